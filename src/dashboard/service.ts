@@ -4,6 +4,7 @@ import type { PageRequest, PageResponse } from './exchange.ts';
 import { exportedLetters } from './pages/dead-letters.ts';
 import { wantedMessage } from './pages/messages.ts';
 import { badRequest, failureOf, Refusal, withoutMessages } from './refusal.ts';
+import { requestPathOf } from './request-path.ts';
 import { Query } from './rows.ts';
 import type { Sources } from './sources.ts';
 
@@ -32,8 +33,6 @@ const MAX_LOGIN_BYTES = 8 * 1024;
 
 /** The second one also comes from the brokers, when a user was deleted or has another password. */
 const NOT_ADMITTED: ReadonlySet<string> = new Set(['UNAUTHORIZED', 'AUTHENTICATION_FAILED']);
-
-const API = /(?:^|\/)ui\/api\/(\w+)$/;
 
 const HEADERS = {
   // Only the page's own files. Users' text that gets into the page as markup could load and run nothing.
@@ -67,15 +66,13 @@ export class PageService {
   }
 
   async #answer(request: PageRequest): Promise<PageResponse> {
-    const url = URL.parse(request.url, 'http://dashboard');
-    const path = url?.pathname ?? '/';
-    const [, name] = API.exec(path) ?? [];
+    const { path, name, query: fields } = requestPathOf(request.url);
     if (name === undefined) return this.#file(request, path);
     if (name === 'login' || name === 'logout') return this.#session(request, name);
     const sources = this.#gate.admit(request);
     if (name === 'act') return json(await answerAct(sources, await posted(request, MAX_REQUEST_BYTES)));
     if (request.method !== 'GET') throw new Refusal(405, 'FORBIDDEN', 'Pages are read with GET.');
-    const query = new Query(url?.searchParams ?? new URLSearchParams());
+    const query = new Query(fields);
     if (name !== 'body' && name !== 'export') {
       const page = await answerPage(sources, name, query);
       if (await isLockedOut(sources, page)) throw new Refusal(401, 'UNAUTHORIZED', 'The brokers no longer accept this login.');

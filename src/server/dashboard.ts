@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { extname, join } from 'node:path';
 import type { BrokerConfig } from '../config.ts';
 import { refused, send, serve } from '../dashboard/http.ts';
+import { asksForData } from '../dashboard/request-path.ts';
 import type { ThreadData } from '../dashboard/thread/messages.ts';
 import { DashboardThread } from '../dashboard/thread/thread.ts';
 import type { Clock } from '../io/clock.ts';
@@ -41,7 +42,7 @@ export function dashboardOf(
     pages: async (request, response) => {
       // Connections that browsers keep open would be missing for health checks.
       response.setHeader('connection', 'close');
-      if (!hasUsers && adminToken?.isIn(request.headers.authorization) === false && /\/ui\/api\//.test(request.url ?? ''))
+      if (!hasUsers && adminToken?.isIn(request.headers.authorization) === false && asksForData(request.url ?? '/'))
         return send(response, refused(401, 'UNAUTHORIZED', 'These pages need the token of the setting adminTokenFile.', 'token'));
       if (open >= MAX_REQUESTS) return send(response, refused(503, 'BUSY', 'Too many pages of this dashboard are open. Try again.'));
       open++;

@@ -1,4 +1,5 @@
 import { writeFileSync } from 'node:fs';
+import { get } from 'node:http';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../src/client/ledger-client.ts';
@@ -54,6 +55,24 @@ test('without users, the admin port shows names and numbers, but no messages, an
     expect(await page.ask(path)).toMatchObject({ status: 403, json: { code: 'READ_ONLY' } });
   expect(await page.post('act', { act: 'createTopic', topic: 'fresh' })).toMatchObject({ status: 403, json: { code: 'READ_ONLY' } });
   expect((await page.ask('topics')).json['total']).toBe(1);
+});
+
+test('without users, the data of the pages needs the token of the port, however its path is written', async () => {
+  await using broker = await OneBroker.start((directory) => {
+    const adminTokenFile = join(directory, 'token');
+    writeFileSync(adminTokenFile, 'sesame\n');
+    return { adminTokenFile };
+  });
+  // fetch() would simplify the path.
+  const statusOf = (path: string, headers = {}): Promise<number | undefined> =>
+    new Promise((resolve, reject) => {
+      get({ host: '127.0.0.1', port: broker.port + 2, path, headers }, (answer) => resolve(answer.resume().statusCode)).on('error', reject);
+    });
+  expect(await statusOf('/')).toBe(200);
+  for (const path of ['/ui/api/topics', '/ui/./api/topics', '/ui/x/%2e%2e/api/topics', '/ui\\api\\topics', '/prefix/ui/api/topics']) {
+    expect([path, await statusOf(path)]).toEqual([path, 401]);
+    expect([path, await statusOf(path, { authorization: 'Bearer sesame' })]).toEqual([path, 200]);
+  }
 });
 
 test('with users, people log in, and the brokers check what they may do', async () => {
