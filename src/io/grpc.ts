@@ -35,6 +35,8 @@ export interface GrpcCall {
   received(): Promise<boolean>;
   /** A field of the call's metadata. `name` is in lower case. */
   metadata(name: string): string | undefined;
+  /** The client may use this server: the limits for guests no longer apply to its connection. */
+  admit?(): void;
 }
 
 /** A method gets and returns encoded messages. It throws GrpcError to end the call with a status. */
@@ -45,6 +47,8 @@ export type GrpcMethod =
 export interface GrpcBounds {
   /** Further connections are closed at once. */
   readonly maxConnections: number;
+  /** Connections on which no call was admitted yet. They also share a limit on memory. Default: maxConnections. */
+  readonly maxGuests?: number;
   /** Maximum number of calls of one connection at the same time. Further ones wait at the client. */
   readonly maxCalls: number;
   readonly maxRequestBytes: number;

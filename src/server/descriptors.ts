@@ -8,6 +8,8 @@ const MAX_ADMIN_CONNECTIONS = 64;
 /** How the process divides its limit on open files and sockets. */
 export interface DescriptorShares {
   readonly clientConnections: number;
+  /** Of RocketMQ's own clients. They get the descriptors that are left. */
+  readonly rocketmqConnections: number;
   readonly adminConnections: number;
   /** Maximum number of open ConsumeQueue files. */
   readonly queueFiles: number;
@@ -20,14 +22,21 @@ export interface DescriptorShares {
  */
 export function descriptorShares(limit: number | undefined, maxConnections: number): DescriptorShares {
   if (limit === undefined) {
-    return { clientConnections: maxConnections, adminConnections: MAX_ADMIN_CONNECTIONS, queueFiles: MAX_QUEUE_FILES };
+    return {
+      clientConnections: maxConnections,
+      rocketmqConnections: maxConnections,
+      adminConnections: MAX_ADMIN_CONNECTIONS,
+      queueFiles: MAX_QUEUE_FILES,
+    };
   }
   const shared = Math.max(12, limit - OWN_DESCRIPTORS);
-  return {
+  const shares = {
     clientConnections: Math.min(maxConnections, Math.floor((shared * 2) / 3)),
     adminConnections: Math.min(MAX_ADMIN_CONNECTIONS, Math.max(2, Math.floor(shared / 12))),
     queueFiles: Math.min(MAX_QUEUE_FILES, Math.max(2, Math.floor(shared / 6))),
   };
+  const left = shared - shares.clientConnections - shares.adminConnections - shares.queueFiles;
+  return { ...shares, rocketmqConnections: Math.min(maxConnections, Math.max(1, left)) };
 }
 
 /** Logs at the start how many client connections the limit of the process allows. */

@@ -9,6 +9,7 @@ import type { Io } from '../io/io.ts';
 import { LatePort } from '../io/node/late-port.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import type { BrokerTls } from './broker-tls.ts';
+import { descriptorShares } from './descriptors.ts';
 import { ownCluster } from './own-cluster.ts';
 
 /** In the package, this module is in another directory of dist/, and the worker's path from there is the same. */
@@ -22,6 +23,8 @@ export interface RocketMqPorts {
   /** Whether the gateway of any broker is connected to this one. */
   readonly hasGateways: () => boolean;
 }
+
+type PortIo = Pick<Io, 'clock' | 'descriptorLimit'>;
 
 const LOOK_FOR_GATEWAYS_MS = 2_000;
 /** A gateway that cannot start is not tried again before, unless a client comes. */
@@ -40,7 +43,12 @@ export class RocketMqPort {
   #startedMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | null = null;
 
-  private constructor(config: BrokerConfig, { tls, access, logins }: RocketMqPorts, { clock }: Pick<Io, 'clock'>, event: ReportEvent) {
+  private constructor(
+    config: BrokerConfig,
+    { tls, access, logins }: RocketMqPorts,
+    { clock, descriptorLimit }: PortIo,
+    event: ReportEvent,
+  ) {
     const { host, advertisedHost, brokerName, replicaId, clientTls, clientAccess, maxMessageBytes, maxConnections } = config;
     this.#event = event;
     this.#options = {
@@ -52,7 +60,7 @@ export class RocketMqPort {
         ...ownCluster(config),
         clientId: `rocketmq-gateway-${brokerName}-${replicaId}`,
         maxBodyBytes: maxMessageBytes,
-        maxConnections,
+        maxConnections: descriptorShares(descriptorLimit, maxConnections).rocketmqConnections,
         access: clientAccess,
         originKey: access.signingKey?.originKey ?? '',
         tls: clientTls === 'required' ? 'required' : 'optional',
@@ -72,7 +80,7 @@ export class RocketMqPort {
   }
 
   /** @returns null if it is switched off. A port that cannot be opened does not keep the broker from its own work */
-  static async open(config: BrokerConfig, ports: RocketMqPorts, io: Pick<Io, 'clock'>, event: ReportEvent): Promise<RocketMqPort | null> {
+  static async open(config: BrokerConfig, ports: RocketMqPorts, io: PortIo, event: ReportEvent): Promise<RocketMqPort | null> {
     if (config.rocketmqClients === 'off') return null;
     const { host } = config;
     const port = rocketmqPortOf(config);

@@ -18,7 +18,7 @@ export type TransactionCheckListener = (brokerName: string, push: TransactionChe
  */
 export class GatewayCluster {
   readonly core: ClientCore;
-  /** The user; empty: clients without a login. What a client has is not shown to other owners. */
+  /** The user and its host, which decide the permissions; empty: clients without a login. Owners do not see each other's clients. */
   readonly owner: string;
   readonly #ends: (() => void)[] = [];
   isClosed = false;

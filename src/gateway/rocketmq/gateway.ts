@@ -1,3 +1,4 @@
+import { hostOf } from '../../base/host-port.ts';
 import type { GrpcCall } from '../../io/grpc.ts';
 import type { Io } from '../../io/io.ts';
 import type { PortTls } from '../../io/net.ts';
@@ -57,12 +58,11 @@ export class RocketMqGateway {
       clock: io.clock,
       access,
       users,
-      clientOf: (address) => this.#passedOn.get(address) ?? address,
       connect: (login) => {
         if (login === null) return new GatewayCluster(options, GATEWAY_AGENT);
         const { user, password, address } = login;
         const origin = (data: string) => ({ address, proof: originProof(originKey, address, data) });
-        return new GatewayCluster({ ...options, credentials: { user, password } }, GATEWAY_AGENT, user, origin);
+        return new GatewayCluster({ ...options, credentials: { user, password } }, GATEWAY_AGENT, `${user} ${hostOf(address)}`, origin);
       },
     });
     const clusterOf = (call: GrpcCall): Promise<GatewayCluster> => logins.clusterOf(call);
@@ -82,9 +82,11 @@ export class RocketMqGateway {
   /** @throws Error if the port is in use; the gateway is then closed */
   async listen(): Promise<void> {
     const { host, port, maxBodyBytes, maxConnections } = this.#settings;
-    const bounds = { maxConnections, maxCalls: MAX_CALLS, maxRequestBytes: maxBodyBytes + FIELDS_BYTES, idleMs: IDLE_MS };
+    const maxGuests = Math.ceil(maxConnections / 2);
+    const clientOf = (address: string): string => this.#passedOn.get(address) ?? address;
+    const bounds = { maxConnections, maxGuests, maxCalls: MAX_CALLS, maxRequestBytes: maxBodyBytes + FIELDS_BYTES, idleMs: IDLE_MS };
     try {
-      this.#listener = await listenGrpc(host, port, this.#service.methods, bounds, this.#onError, this.#tls);
+      this.#listener = await listenGrpc(host, port, this.#service.methods, bounds, this.#onError, this.#tls, clientOf);
     } catch (error) {
       await this.close();
       throw error;

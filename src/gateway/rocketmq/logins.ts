@@ -36,8 +36,6 @@ export interface LoginPorts {
   /** As the broker's setting clientAccess. */
   readonly access: 'open' | 'observe' | 'enforce';
   readonly users: SigningUsers;
-  /** The address of the client behind a connection from this address. */
-  clientOf(address: string): string;
   /** Connects to the cluster. @param login null: as a client without a user */
   connect(login: GatewayLogin | null): GatewayCluster;
 }
@@ -61,7 +59,8 @@ const NOT_ENCRYPTED =
   'the connection is not encrypted, so others could read the signature and use it again: switch TLS on in the client (sslEnabled, enableSsl)';
 
 interface Open {
-  readonly login: GatewayLogin;
+  /** null: for all clients without a login. */
+  readonly login: GatewayLogin | null;
   readonly cluster: GatewayCluster;
   usedMs: number;
 }
@@ -74,7 +73,6 @@ export class GatewayLogins {
   readonly #ports: LoginPorts;
   readonly #open = new Map<string, Open>();
   readonly #users = new Map<string, { readonly sinceMs: number; readonly user: Promise<SigningUser> }>();
-  #anonymous: GatewayCluster | null = null;
   #timer: Timer;
 
   constructor(ports: LoginPorts) {
@@ -85,7 +83,7 @@ export class GatewayLogins {
   /** The cluster, with the login of the client that makes this call. @throws RefusedRequest */
   async clusterOf(call: GrpcCall): Promise<GatewayCluster> {
     const { access, clock } = this.#ports;
-    if (access === 'open') return this.#withoutLogin();
+    if (access === 'open') return this.#clusterOf(null);
     try {
       const signature = signatureOf(call, clock.wallMs());
       if (signature !== null) return this.#clusterOf(await this.#check(signature, call));
@@ -94,18 +92,16 @@ export class GatewayLogins {
       // Programs often have credentials from elsewhere. They must go on until logins are required.
       if (access === 'enforce' || !(error instanceof RefusedRequest)) throw error;
     }
-    return this.#withoutLogin();
+    return this.#clusterOf(null);
   }
 
   close(): void {
     this.#ports.clock.clearTimer(this.#timer);
     for (const { cluster } of this.#open.values()) cluster.close();
     this.#open.clear();
-    this.#anonymous?.close();
   }
 
-  async #check(signature: Signature, { remoteAddress, isEncrypted }: GrpcCall): Promise<GatewayLogin> {
-    const address = this.#ports.clientOf(remoteAddress);
+  async #check(signature: Signature, { remoteAddress: address, isEncrypted }: GrpcCall): Promise<GatewayLogin> {
     const { user: name } = signature;
     const { access, clock, users } = this.#ports;
     const found = async (fresh: boolean): Promise<string | undefined> =>
@@ -129,15 +125,15 @@ export class GatewayLogins {
     const user = this.#ports.users.find(name);
     this.#users.set(name, { sinceMs: nowMs, user });
     user
-      .then(({ passwords }) => this.#closeUnless(({ login }) => login.user !== name || passwords.includes(login.password)))
+      .then(({ passwords }) => this.#closeUnless(({ login }) => login?.user !== name || passwords.includes(login.password)))
       .catch(() => this.#users.delete(name));
     return user;
   }
 
   /** Equal users on one host share a connection. */
-  #clusterOf(login: GatewayLogin): GatewayCluster {
+  #clusterOf(login: GatewayLogin | null): GatewayCluster {
     const { clock, connect } = this.#ports;
-    const key = JSON.stringify([login.user, login.password, hostOf(login.address)]);
+    const key = login === null ? '' : JSON.stringify([login.user, login.password, hostOf(login.address)]);
     let open = this.#open.get(key);
     if (open === undefined) {
       if (this.#open.size >= MAX_LOGINS)
@@ -147,11 +143,6 @@ export class GatewayLogins {
     }
     open.usedMs = clock.monotonicMs();
     return open.cluster;
-  }
-
-  #withoutLogin(): GatewayCluster {
-    this.#anonymous ??= this.#ports.connect(null);
-    return this.#anonymous;
   }
 
   #closeUnless(stays: (open: Open) => boolean): void {

@@ -3,28 +3,40 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { TLSSocket } from 'node:tls';
 import { type GrpcCall, GrpcError, type GrpcMethod, GrpcStatus } from '../grpc.ts';
 import { GrpcFrameReader, grpcFrame } from './grpc-frames.ts';
+import type { GrpcGuest } from './grpc-guests.ts';
 import { wasRead } from './http2-pings.ts';
-import { remoteAddressOf } from './sockets.ts';
 
 const ANSWER_HEADERS = { ':status': 200, 'content-type': 'application/grpc' } as const;
 const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 };
+
+/** Memory of an open stream, roughly. */
+const STREAM_BYTES = 4_096;
+
+/** What all calls of a connection have in common. */
+export interface CallConnection {
+  readonly remoteAddress: string;
+  /** null after a call was admitted. */
+  guest: GrpcGuest | null;
+}
 
 /** One call on its HTTP/2 stream. */
 export class Http2Call implements GrpcCall {
   readonly #stream: ServerHttp2Stream;
   readonly #headers: IncomingHttpHeaders;
   readonly #maxRequestBytes: number;
+  readonly #connection: CallConnection;
+  #guestBytes = 0;
   #ended: AbortController | null = null;
 
-  constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, maxRequestBytes: number) {
+  constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, maxRequestBytes: number, connection: CallConnection) {
+    this.#connection = connection;
     this.#stream = stream;
     this.#headers = headers;
     this.#maxRequestBytes = maxRequestBytes;
   }
 
   get remoteAddress(): string {
-    const socket = this.#stream.session?.socket;
-    return socket === undefined ? 'unknown' : remoteAddressOf(socket);
+    return this.#connection.remoteAddress;
   }
 
   get isEncrypted(): boolean {
@@ -59,6 +71,19 @@ export class Http2Call implements GrpcCall {
     return Array.isArray(value) ? value[0] : value;
   }
 
+  admit(): void {
+    this.#connection.guest?.leave();
+    this.#connection.guest = null;
+  }
+
+  /** Counts the call of a guest until its stream closes. @returns false if there is no room for it */
+  open(): boolean {
+    const { guest } = this.#connection;
+    if (guest === null) return true;
+    this.#stream.once('close', () => guest.release(this.#guestBytes));
+    return this.#take(STREAM_BYTES + JSON.stringify(this.#headers).length);
+  }
+
   async serve(method: GrpcMethod): Promise<void> {
     const stream = this.#stream;
     if (method.kind === 'unary') {
@@ -71,6 +96,8 @@ export class Http2Call implements GrpcCall {
       if (!stream.write(grpcFrame(answer))) await this.#drained();
     }
     if (this.#start()) stream.end();
+    // Further requests would stay in memory until the client ends its side.
+    stream.resume();
   }
 
   /** Ends the call with a status other than `ok`. */
@@ -85,6 +112,18 @@ export class Http2Call implements GrpcCall {
     } else stream.respond({ ...ANSWER_HEADERS, ...status }, { endStream: true });
     // The rest of the request is not read.
     stream.resume();
+  }
+
+  #take(bytes: number): boolean {
+    if (this.#connection.guest?.take(bytes) === false) return false;
+    this.#guestBytes += bytes;
+    return true;
+  }
+
+  /** @throws GrpcError */
+  #counted(chunk: Buffer): Buffer {
+    if (this.#take(chunk.length)) return chunk;
+    throw new GrpcError(GrpcStatus.resourceExhausted, 'clients that have not logged in yet have too many unfinished requests; try again');
   }
 
   /** Sends the headers of the answer before its first message. @returns false if the client has gone */
@@ -110,7 +149,7 @@ export class Http2Call implements GrpcCall {
     return new Promise((resolve, reject) => {
       stream.on('data', (chunk: Buffer) => {
         try {
-          requests.push(...reader.push(chunk));
+          requests.push(...reader.push(this.#counted(chunk)));
           if (requests.length > 1) throw new GrpcError(GrpcStatus.invalidArgument, 'the call has more than one request');
         } catch (error) {
           stream.removeAllListeners('data');
@@ -134,7 +173,7 @@ export class Http2Call implements GrpcCall {
   async *#requests(): AsyncGenerator<Uint8Array> {
     const reader = new GrpcFrameReader(this.#maxRequestBytes);
     // The answer may still be sent after the last request was read.
-    for await (const chunk of this.#stream.iterator({ destroyOnReturn: false })) yield* reader.push(chunk as Buffer);
+    for await (const chunk of this.#stream.iterator({ destroyOnReturn: false })) yield* reader.push(this.#counted(chunk as Buffer));
     if (reader.isInside) throw incomplete();
   }
 }

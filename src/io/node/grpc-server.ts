@@ -1,9 +1,10 @@
-import { performServerHandshake, type ServerHttp2Session, type ServerOptions } from 'node:http2';
+import { constants, performServerHandshake, type ServerHttp2Session, type ServerOptions } from 'node:http2';
 import { createServer, type Socket } from 'node:net';
 import { type GrpcBounds, GrpcError, type GrpcMethod, GrpcStatus } from '../grpc.ts';
 import type { Listener, PortTls } from '../net.ts';
-import { Http2Call } from './grpc-call.ts';
-import { listenerOf } from './sockets.ts';
+import { type CallConnection, Http2Call } from './grpc-call.ts';
+import { GrpcGuests } from './grpc-guests.ts';
+import { listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls } from './tls-port.ts';
 
 /** Bytes that a client may send before it must wait for this server to read them: for each call, and for all of a connection. */
@@ -24,6 +25,7 @@ export interface GrpcListener extends Listener {
  * @param methods by path: `/package.Service/Method`
  * @param onError called with each error that is not a GrpcError: a bug
  * @param port 0 selects a free port
+ * @param clientOf returns the address of the client behind a connection. Asked once for each connection, after its first byte if `tls` is set
  */
 export async function listenGrpc(
   host: string,
@@ -32,23 +34,35 @@ export async function listenGrpc(
   bounds: GrpcBounds,
   onError: (error: unknown) => void,
   tls?: PortTls,
+  clientOf: (address: string) => string = (address) => address,
 ): Promise<GrpcListener> {
   const sessions = new Set<ServerHttp2Session>();
+  const guests = new GrpcGuests(bounds.maxGuests ?? bounds.maxConnections);
   const options: ServerOptions = {
     maxSessionMemory: MAX_CONNECTION_MEMORY_MB,
     settings: { maxConcurrentStreams: bounds.maxCalls, initialWindowSize: CALL_WINDOW_BYTES, enablePush: false },
   };
   const serve = (socket: Socket): void => {
+    const remoteAddress = clientOf(remoteAddressOf(socket));
     const session = performServerHandshake(socket, options);
     sessions.add(session);
-    session.once('close', () => sessions.delete(session));
+    const connection: CallConnection = { remoteAddress, guest: guests.enter(() => socket.destroy()) };
+    session.once('close', () => {
+      sessions.delete(session);
+      connection.guest?.leave();
+    });
     // A broken connection ends its calls, and the client sees it too.
     session.on('error', () => session.destroy());
     session.setTimeout(bounds.idleMs, () => session.destroy());
     session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
     session.on('stream', (stream, headers) => {
       stream.on('error', () => undefined);
-      const call = new Http2Call(stream, headers, bounds.maxRequestBytes);
+      const call = new Http2Call(stream, headers, bounds.maxRequestBytes, connection);
+      if (!call.open()) {
+        // An answer would leave the stream open. Clients report this code as RESOURCE_EXHAUSTED.
+        stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+        return;
+      }
       const path = headers[':path'] ?? '';
       const method = methods.get(path);
       if (method === undefined) {

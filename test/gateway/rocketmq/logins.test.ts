@@ -8,8 +8,6 @@ import { FakeClock } from '../../support/fake-clock.ts';
 const UNKNOWN: SigningUser = { passwords: [], reason: 'there is no such user', isCertain: true };
 const LOCAL = '127.0.0.1:5';
 const REMOTE = '192.0.2.1:5';
-/** A connection from the broker itself, which passes REMOTE on. */
-const PASSED_ON = '127.0.0.1:99';
 
 interface CallOptions {
   readonly address?: string;
@@ -43,7 +41,6 @@ class World {
         },
         failed: (...given) => this.failed.push(given),
       },
-      clientOf: (address) => (address === PASSED_ON ? REMOTE : address),
       connect: (login) => {
         const name = login === null ? 'anonymous' : `${login.user} ${login.password} ${login.address}`;
         this.open.add(name);
@@ -119,7 +116,6 @@ test('from other machines, a signature is accepted only over TLS', async () => {
   const world = new World();
   expect(await world.call('billing', 'new', { address: REMOTE })).toMatch(/^40100 .*not encrypted.*TLS/);
   expect(await world.call('billing', 'new', { address: REMOTE, isEncrypted: true })).toBe(`billing new ${REMOTE}`);
-  expect(await world.call('billing', 'new', { address: PASSED_ON })).toMatch(/^40100 .*not encrypted.*TLS/);
 });
 
 test('a removed password and a deleted user are refused within 2 s, and their connections close', async () => {
@@ -171,4 +167,15 @@ test('while access is open or observed, no client is refused, and the log shows 
   expect(await observed.call('billing', 'guessed')).toBe('anonymous');
   expect(await observed.call('', '', { metadata: {} })).toBe('anonymous');
   expect(observed.failed).toEqual([['billing', LOCAL, 'the secret is wrong']]);
+});
+
+test('the connection without a login closes when all clients log in, so that the metrics show that none is left', async () => {
+  const world = new World('observe');
+  await world.call('', '', { metadata: {} });
+  world.clock.advance(100_000);
+  await world.call('billing', 'new');
+  world.clock.advance(60_000);
+  expect([...world.open]).toEqual([`billing new ${LOCAL}`]);
+  expect(await world.call('', '', { metadata: {} })).toBe('anonymous');
+  expect(world.open.has('anonymous')).toBe(true);
 });

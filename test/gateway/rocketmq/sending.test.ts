@@ -73,3 +73,10 @@ test('the messages of a request keep their order, compressed or not', async () =
   await send('ordered', messages);
   expect((await stored('ordered', 8)).map((text) => text[0])).toEqual([...'01234567']);
 });
+
+test('the compressed bodies of one request are expanded to 64 MiB at most', async () => {
+  const text = 'x'.repeat(4 << 20);
+  const messages = Array.from({ length: 17 }, (_, i) => ({ id: `2${i}`, text, isZipped: true }));
+  const { entries = [] } = await send('missing', messages);
+  expect(entries.map(({ status }) => status?.code)).toEqual(messages.map(() => Code.MESSAGE_BODY_TOO_LARGE));
+});

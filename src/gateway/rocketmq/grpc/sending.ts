@@ -4,7 +4,7 @@ import type { SendResult } from '../../../client/types.ts';
 import { formatTransactionId } from '../../../protocol/transaction-id.ts';
 import { nameOf } from '../names.ts';
 import type { ClientCall } from './client-call.ts';
-import { Code, type Message, MessageType } from './definition/rocketmq-v2_pb.ts';
+import { Code, Encoding, type Message, MessageType } from './definition/rocketmq-v2_pb.ts';
 import type { Answer, Request } from './methods.ts';
 import { type OutgoingMessage, outgoing } from './outgoing.ts';
 import { formatRecallHandle, parseRecallHandle } from './recall-handle.ts';
@@ -16,6 +16,8 @@ type Entry = NonNullable<Answer<'sendMessage'>['entries']>[number];
 /** Clients give up after 3 s. */
 const RECALL_TIMEOUT_MS = 2_500;
 const ROUTE_WAIT_MS = 2_500;
+/** For all compressed bodies of a request together. They are expanded before permissions are checked, and can grow a thousandfold. */
+const MAX_EXPANDED_BYTES = 64 * 1024 * 1024;
 
 /** Stores the messages of RocketMQ's clients. */
 export class Sending {
@@ -28,8 +30,10 @@ export class Sending {
 
   async sendMessage({ messages }: Request<'sendMessage'>, call: ClientCall): Promise<Answer<'sendMessage'>> {
     if (messages.length === 0) return { status: { code: Code.MESSAGE_CORRUPTED, message: 'the request has no message' } };
+    const compressed = messages.filter(({ systemProperties }) => systemProperties?.bodyEncoding === Encoding.GZIP).length;
+    const maxBodyBytes = compressed <= 1 ? this.#maxBodyBytes : Math.min(this.#maxBodyBytes, Math.floor(MAX_EXPANDED_BYTES / compressed));
     // Bodies that must be decompressed take longer, and messages of one group must keep their order.
-    const converted = await Promise.allSettled(messages.map((message) => this.#converted(message, call)));
+    const converted = await Promise.allSettled(messages.map((message) => this.#converted(message, call, maxBodyBytes)));
     const entries = await Promise.all(
       messages.map(({ systemProperties }, i) => {
         const message = converted[i] as (typeof converted)[0];
@@ -55,8 +59,8 @@ export class Sending {
     return this.#senders.close();
   }
 
-  async #converted(given: Message, { cluster, remoteAddress }: ClientCall): Promise<OutgoingMessage> {
-    const message = await outgoing(given, remoteAddress, cluster.core.io.clock.wallMs(), this.#maxBodyBytes);
+  async #converted(given: Message, { cluster, remoteAddress }: ClientCall, maxBodyBytes: number): Promise<OutgoingMessage> {
+    const message = await outgoing(given, remoteAddress, cluster.core.io.clock.wallMs(), maxBodyBytes);
     const { router } = cluster.core;
     const { topic } = message.message;
     const { route } = router.topic(topic) ?? (await router.findToSend(topic, ROUTE_WAIT_MS));

@@ -58,6 +58,7 @@ export class RocketMqService {
       },
       async (call) => {
         const cluster = await clusterOf(call);
+        call.admit?.();
         return new Entered(call, clients.of(call, cluster), cluster);
       },
       this.calls,
