@@ -39,8 +39,8 @@ export class SendBack {
   readonly #settings: ConsumerSettings;
   readonly #member: string;
   readonly #events: SendBackEvents;
-  /** Running requests by queue and reason, each with the messages that are gathered for the next one. */
-  readonly #lines = new Map<string, Gathered | null>();
+  /** Running requests by queue and reason, each with the messages that are gathered for the next ones. */
+  readonly #lines = new Map<string, Gathered[]>();
 
   constructor(core: ClientCore, settings: ConsumerSettings, member: string, events: SendBackEvents) {
     this.#core = core;
@@ -76,26 +76,27 @@ export class SendBack {
   /** Like #ask(), but while a request runs, further failures with the same reason are gathered for the next one: one log entry for many. */
   async #together(queue: MessageQueue, failed: readonly Failed[], reason: string | null): Promise<readonly number[]> {
     const line = `${queue.brokerName}/${queue.queueId}/${queue.topic}/${reason ?? ''}`;
-    const next = this.#lines.get(line);
-    if (next === undefined) {
-      this.#lines.set(line, null);
+    const waiting = this.#lines.get(line);
+    if (waiting === undefined) {
+      this.#lines.set(line, []);
       return this.#ask(queue, failed, reason).finally(() => this.#goOn(line, queue, reason));
     }
-    if (next !== null && next.failed.length + failed.length > MAX_SENT_BACK) return this.#ask(queue, failed, reason);
-    const gathered = next ?? { failed: [], errors: Promise.withResolvers<readonly number[]>() };
-    this.#lines.set(line, gathered);
+    let gathered = waiting.at(-1);
+    if (gathered === undefined || gathered.failed.length + failed.length > MAX_SENT_BACK) {
+      gathered = { failed: [], errors: Promise.withResolvers<readonly number[]>() };
+      waiting.push(gathered);
+    }
     const from = gathered.failed.length;
     gathered.failed.push(...failed);
     return (await gathered.errors.promise).slice(from, from + failed.length);
   }
 
   #goOn(line: string, queue: MessageQueue, reason: string | null): void {
-    const next = this.#lines.get(line) ?? null;
-    if (next === null) {
+    const next = this.#lines.get(line)?.shift();
+    if (next === undefined) {
       this.#lines.delete(line);
       return;
     }
-    this.#lines.set(line, null);
     this.#ask(queue, next.failed, reason)
       .finally(() => this.#goOn(line, queue, reason))
       .then(next.errors.resolve, next.errors.reject);

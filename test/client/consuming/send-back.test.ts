@@ -106,6 +106,15 @@ describe('what is said to the broker', () => {
     expect(asked.map(({ reason }) => reason)).toEqual([0, 1, 2, 3].map((offset) => `Error: no ${offset}`));
   });
 
+  // A request for each further message would use up the requests that a connection may have, and the broker would refuse them all.
+  test('more failures than one request takes, one by one while a request runs, go in full requests', async () => {
+    const { back, asked } = bench({}, allDone);
+    const { messages, ...rest } = failed(Array.from({ length: 2_500 }, () => 1));
+    const results = await Promise.all(messages.map((message) => taken(back.retry({ ...rest, messages: [message] }))));
+    expect(results).toEqual(messages.map(({ offset }) => [offset]));
+    expect(asked.map((request) => request.messages.length)).toEqual([1, 1_024, 1_024, 451]);
+  });
+
   test('in parts of 1,024', async () => {
     const { back, asked } = bench({}, allDone);
     expect(await taken(back.retry(failed(Array.from({ length: 2_500 }, () => 1))))).toHaveLength(2_500);
