@@ -12,6 +12,7 @@ import type { BrokerContext } from './context.ts';
 import { type DeliveryRow, decodeRow, ROW_BYTES, WHOLE_BATCH } from './delivery.ts';
 import { isIntactBatchEntry } from './entry-check.ts';
 import { type Piece, Pieces, writePiece } from './pieces.ts';
+import { RowRuns } from './row-runs.ts';
 import type { Session } from './session.ts';
 import type { QueueState } from './topics.ts';
 
@@ -22,8 +23,8 @@ const MAX_IDLE_UNITS = 64;
 /** Batches that lie closer together in the log than this are read from the files in one read. */
 const SPAN_GAP_BYTES = 64 * 1024;
 const SPAN_BYTES = 4 * 1024 * 1024;
-/** Rows resolved from the files per pull; each costs two reads. */
-const COLD_ROWS = 32;
+/** Reads per pull for rows and for the entries that they refer to. */
+const MAX_ROW_READS = 64;
 
 /** Batches of one queue, ready to be sent. */
 export interface ReadResult {
@@ -81,9 +82,7 @@ interface ColdRow {
 interface Found {
   readonly choice: Chosen;
   readonly piece: Piece;
-  /** The entry; when `isCut`, only the part that is sent. */
-  readonly bytes: Uint8Array;
-  readonly isCut: boolean;
+  readonly entry: Uint8Array;
 }
 
 const isWithin = ({ position, sizeBytes }: Chosen, end: number): boolean => position + sizeBytes <= end;
@@ -195,45 +194,51 @@ export class Reader {
   }
 
   /**
-   * Rows refer to entries anywhere in the log, so each entry is read separately, as many as the limits allow. Neighbouring rows often
-   * refer to the same batch, which is then read once.
+   * Rows refer to entries anywhere in the log, so each entry is read separately, as many as the limits allow. Many rows often refer to the
+   * same entry, which is then read once.
    */
   #readColdRows(queue: QueueState, range: ReadRange, units: readonly ColdRow[]): Promise<ReadResult | null> {
     return this.#inColdSlot(range, async () => {
       const answer = new Answer(range);
       let first: Chosen | undefined;
-      let read: { readonly place: number; readonly entry: Uint8Array } = { place: -1, entry: new Uint8Array(0) };
+      const rows = new RowRuns(this, (i) => units[i]?.position);
+      const entries = new Map<number, Uint8Array>();
       let work = 0;
-      for (const { position, baseOffset, count, logTimeMs, tagBloom } of units) {
-        if (answer.isFull || work > SPAN_BYTES) break;
+      for (const [i, { baseOffset, count, logTimeMs, tagBloom }] of units.entries()) {
+        if (answer.isFull || work > SPAN_BYTES || rows.reads + entries.size >= MAX_ROW_READS) break;
         if (!tagBloomMatches(tagBloom, range.tagHashes)) {
           answer.passOver(baseOffset + count, 0);
           continue;
         }
-        const row = await this.row(position);
+        const row = rows.known(i) ?? (await rows.read(i));
         const place = this.#placeOf(row.position);
         // Retention removed the entry that the row refers to. The message is skipped, like one below minOffset.
         if (place < this.#context.state.startPosition()) {
           answer.passOver(baseOffset + count, 0);
           continue;
         }
-        if (read.place !== place) {
-          const entry: Uint8Array = await this.entry(place, row.sizeBytes).catch((error: unknown) => {
-            // The entry was moved and its old place truncated during the read: the next pull finds it.
-            if (this.#placeOf(row.position) !== place)
-              throw new LedgerError('NOT_READY', `the entry at log position ${place} was moved within the log; try again`);
-            throw error;
-          });
-          read = { place, entry };
+        let entry = entries.get(place);
+        if (entry === undefined) {
+          entry = await this.#entryOf(row, place);
+          entries.set(place, entry);
           work += entry.length;
         }
         const choice = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count, logTimeMs };
         first ??= choice;
-        const piece = answer.pieceOf(choice, read.entry, this.#pieces);
+        const piece = answer.pieceOf(choice, entry, this.#pieces);
         work += piece?.openedBytes ?? 0;
-        if (!answer.add(choice, read.entry, piece, true)) break;
+        if (!answer.add(choice, entry, piece)) break;
       }
       return this.#coldResult(queue, answer, first);
+    });
+  }
+
+  #entryOf(row: DeliveryRow, place: number): Promise<Uint8Array> {
+    return this.entry(place, row.sizeBytes).catch((error: unknown) => {
+      // The entry was moved and its old place truncated during the read: the next pull finds it.
+      if (this.#placeOf(row.position) !== place)
+        throw new LedgerError('NOT_READY', `the entry at log position ${place} was moved within the log; try again`);
+      throw error;
     });
   }
 
@@ -251,9 +256,8 @@ export class Reader {
     const headroomBytes = pullHeadroomBytes(batches.length);
     const raw = new Uint8Array(headroomBytes + sizeBytes);
     let at = headroomBytes;
-    for (const { bytes, isCut, piece } of found) {
-      if (isCut) raw.set(bytes, at);
-      else writePiece(raw, at, bytes, ENTRY_HEADER_BYTES, piece);
+    for (const { entry, piece } of found) {
+      writePiece(raw, at, entry, ENTRY_HEADER_BYTES, piece);
       at += piece.sizeBytes;
     }
     return { ...passed, batches, messages, raw, headroomBytes, coldFrom };
@@ -281,10 +285,20 @@ export class Reader {
 
   /** @throws LedgerError REPAIRING when the row is damaged; the replica fetches it from a peer then */
   async row(position: number): Promise<DeliveryRow> {
-    const bytes = this.#context.replica.readHot(position, ROW_BYTES) ?? (await this.readBytes(position, ROW_BYTES));
-    const row = decodeRow(bytes, 0);
-    if (row === null) throw this.#damaged(position);
-    return row;
+    return (await this.rows(position, 1))[0] as DeliveryRow;
+  }
+
+  /** Reads `count` adjacent rows of one entry. @throws LedgerError as row() */
+  async rows(position: number, count: number): Promise<DeliveryRow[]> {
+    const sizeBytes = count * ROW_BYTES;
+    const bytes = this.#context.replica.readHot(position, sizeBytes) ?? (await this.readBytes(position, sizeBytes));
+    const rows: DeliveryRow[] = [];
+    for (let at = 0; at < sizeBytes; at += ROW_BYTES) {
+      const row = decodeRow(bytes, at);
+      if (row === null) throw this.#damaged(position + at);
+      rows.push(row);
+    }
+    return rows;
   }
 
   /** Reads the entry that a ConsumeQueue unit stands for, and its row if it has one. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
@@ -406,7 +420,7 @@ export class Reader {
 /** Copies the columns that are still needed: the unit buffer is reused while files are read. */
 function coldRows(units: UnitBatch, from: number, length: number, nextOffset: number): ColdRow[] {
   const rows: ColdRow[] = [];
-  for (let i = from; i < length && rows.length < COLD_ROWS && units.sizeBytes[i] === ROW_BYTES; i++) {
+  for (let i = from; i < length && units.sizeBytes[i] === ROW_BYTES; i++) {
     const baseOffset = units.baseOffset[i] as number;
     if (baseOffset >= nextOffset) break;
     rows.push({
@@ -452,11 +466,8 @@ class Answer {
     return pieces.of(entry, ENTRY_HEADER_BYTES, sizeBytes - ENTRY_HEADER_BYTES, position, range);
   }
 
-  /**
-   * @param isCopied copy a part out of `entry`, so that the result does not keep the whole entry in memory
-   * @returns false when there is no room for it
-   */
-  add(choice: Chosen, entry: Uint8Array, piece: Piece | null, isCopied = false): boolean {
+  /** @returns false when there is no room for it */
+  add(choice: Chosen, entry: Uint8Array, piece: Piece | null): boolean {
     const { baseOffset, count, row, sizeBytes } = choice;
     const storedBytes = sizeBytes - ENTRY_HEADER_BYTES;
     if (piece === null) {
@@ -464,13 +475,7 @@ class Answer {
       return true;
     }
     if (!this.#hasRoom(piece.sizeBytes, piece.messages)) return false;
-    const isCut = isCopied && piece.parts !== null;
-    let bytes = entry;
-    if (isCut) {
-      bytes = new Uint8Array(piece.sizeBytes);
-      writePiece(bytes, 0, entry, ENTRY_HEADER_BYTES, piece);
-    }
-    this.found.push({ choice, piece, bytes, isCut });
+    this.found.push({ choice, piece, entry });
     const isFiltered = this.#range.sql !== null || this.#range.tagHashes.length > 0;
     if (row === null && isFiltered) this.filteredBytes += storedBytes - piece.sizeBytes;
     this.sizeBytes += piece.sizeBytes;

@@ -11,7 +11,7 @@ import type { BrokerContext } from './context.ts';
 import type { DeliveryRow } from './delivery.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { ownership } from './groups.ts';
-import { messageRow } from './message-row.ts';
+import { MessageRows } from './message-rows.ts';
 import { nameRefusal } from './name-refusal.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { Reader } from './reader.ts';
@@ -85,7 +85,8 @@ export class SendBacks {
     const { id: topicId, queues } = this.#context.state.topics.named(request.topic) as TopicState;
     const queue = queues[queueId] as QueueState;
     const found: (Prepared | ErrorCode)[] = [];
-    for (const message of messages) found.push(await this.#prepare(queue, message, request));
+    const sources = new MessageRows(queue, this.#reader);
+    for (const message of messages) found.push(await this.#prepare(sources, message, request));
     const prepared = found.filter((each) => typeof each !== 'string');
     const what = { group, member, topicId, queueId, epoch, messages: prepared.map(({ message }) => message) };
     const refusals = found.map((each) => (typeof each === 'string' ? ERRORS[each].number : 0));
@@ -123,8 +124,8 @@ export class SendBacks {
   }
 
   /** @returns the error if the message cannot be sent back, else the message and its next delivery */
-  async #prepare(queue: QueueState, message: SentBackMessage, request: SendBackRequest): Promise<Prepared | ErrorCode> {
-    const source = await messageRow(queue, message.offset, this.#reader);
+  async #prepare(sources: MessageRows, message: SentBackMessage, request: SendBackRequest): Promise<Prepared | ErrorCode> {
+    const source = await sources.of(message.offset);
     if (source === null) return 'MESSAGE_NOT_FOUND';
     const before = Math.min(Math.max(source.attempts, message.attempts - 1), MAX_ATTEMPTS - 1);
     const dead = message.delayLevel < 0 || before >= request.maxReconsumeTimes;

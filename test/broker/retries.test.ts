@@ -182,6 +182,31 @@ describe('send-back', () => {
     expect(await sendBack(broker, session, { epoch, messages: [failed(0)] })).toBe('FEATURE_LEVEL');
   });
 
+  test('messages that were sent back together take two reads from the files, and one more when they fail again', async () => {
+    const broker = start();
+    const session = broker.session();
+    const count = 300;
+    broker.sent(session, 'T', 0, makeBatch({ count, idLow: 200, bodyBytes: 100 }));
+    const all = (from: number, length: number, over: Partial<SentBackMessage>) => Array.from({ length }, (_, i) => failed(from + i, over));
+    await sendBack(broker, session, { epoch: epochOf(join(broker, session), 'T', 0), messages: all(3, count, { delayMs: 1 }) });
+    broker.replica.passTime(1_000);
+    broker.clock.advance(1_000);
+    await new Promise((resolve) => setImmediate(resolve));
+    broker.replica.settle();
+    broker.replica.hotFrom = Number.POSITIVE_INFINITY;
+    const id = broker.pull(session, { topic: RETRY, maxMessages: count });
+    await new Promise((resolve) => setImmediate(resolve));
+    const { batches } = session.answers.get(id) as PullResponse;
+    expect(batches.map(({ reference }) => reference?.originOffset)).toEqual(all(3, count, {}).map(({ offset }) => offset));
+    expect(broker.replica.coldReads).toBe(2);
+
+    const epoch = epochOf(join(broker, session), RETRY, 0);
+    await sendBack(broker, session, { topic: RETRY, epoch, messages: all(0, 60, { delayLevel: -1 }) });
+    expect(broker.replica.coldReads).toBe(3);
+    broker.replica.hotFrom = 0;
+    expect(references(broker, DLQ)).toEqual(Array.from({ length: 60 }, (_, i) => [0, 2, 'T', 0, 3 + i]));
+  });
+
   test('the origin stays over retries of retries, and dead letters of them', async () => {
     const broker = start();
     const session = broker.session();

@@ -1,5 +1,5 @@
 import type { DeliveryRow } from '../delivery.ts';
-import { messageRow } from '../message-row.ts';
+import { MessageRows } from '../message-rows.ts';
 import type { Reader } from '../reader.ts';
 import type { QueueState } from '../topics.ts';
 import type { Checkpoint } from './checkpoints.ts';
@@ -14,9 +14,10 @@ const MAX_ATTEMPTS = 0xffff;
  */
 export async function deadRows(queue: QueueState, checkpoint: Checkpoint, reader: Reader, leastAttempts = 0): Promise<DeliveryRow[]> {
   const rows: DeliveryRow[] = [];
+  const sources = new MessageRows(queue, reader);
   const attempts = Math.min(Math.max(checkpoint.attempts + 1, leastAttempts), MAX_ATTEMPTS);
   for (let offset = checkpoint.firstLeft(); offset < checkpoint.endOffset; offset++) {
-    const row = checkpoint.isAcked(offset) ? null : await messageRow(queue, offset, reader);
+    const row = checkpoint.isAcked(offset) ? null : await sources.of(offset);
     if (row !== null) rows.push({ ...row, attempts, originTopicId: queue.topic.id, originQueueId: queue.queueId, originOffset: offset });
   }
   return rows;
