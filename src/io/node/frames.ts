@@ -5,6 +5,7 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { hasFairRoom } from '../../base/fair-share.ts';
 import { hostOf } from '../../base/host-port.ts';
 import type { FrameConnection, FrameHandlers, Listener, PortTls, SocketBounds, TlsPeer } from '../net.ts';
+import { Corking } from './corking.ts';
 import { reasonOf } from './dial-reasons.ts';
 import type { DialTls } from './dial-tls.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
@@ -30,7 +31,7 @@ class NodeFrames implements FrameConnection {
   readonly #ws: WebSocket;
   #socket: Socket | null;
   #closed = false;
-  #isCorked = false;
+  readonly #corking = new Corking();
   /** Bytes received since the last whole frame, and their maximum. */
   #unfinishedBytes = 0;
   #maxUnfinishedBytes = Number.POSITIVE_INFINITY;
@@ -57,7 +58,7 @@ class NodeFrames implements FrameConnection {
 
   send(frame: Uint8Array, onFlushed?: () => void): void {
     if (this.#ws.readyState !== WebSocket.OPEN) return;
-    this.#cork();
+    if (this.#socket !== null) this.#corking.cork(this.#socket);
     this.#ws.send(
       frame,
       onFlushed === undefined
@@ -66,21 +67,6 @@ class NodeFrames implements FrameConnection {
             if (error === null || error === undefined) onFlushed();
           },
     );
-  }
-
-  /** Frames that are sent in one callback leave in one system call: a leader may answer hundreds of requests at once. */
-  #cork(): void {
-    const socket = this.#socket;
-    if (socket === null || this.#isCorked) return;
-    this.#isCorked = true;
-    socket.cork();
-    process.nextTick(() => this.#uncork());
-  }
-
-  #uncork(): void {
-    if (!this.#isCorked) return;
-    this.#isCorked = false;
-    this.#socket?.uncork();
   }
 
   pause(): void {
@@ -102,7 +88,7 @@ class NodeFrames implements FrameConnection {
 
   destroy(): void {
     // What was sent before may say why.
-    this.#uncork();
+    this.#corking.uncork();
     this.#ws.terminate();
   }
 

@@ -1,6 +1,7 @@
 import { createConnection, createServer, type Socket } from 'node:net';
 import { connect, TLSSocket } from 'node:tls';
 import type { Listener, PortTls, StreamConnection, StreamHandlers } from '../net.ts';
+import { Corking } from './corking.ts';
 import { lookupPeer } from './names.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls } from './tls-port.ts';
@@ -29,6 +30,7 @@ const PEER_TLS = { minVersion: 'TLSv1.3', rejectUnauthorized: false } as const;
 
 class NodeStream implements StreamConnection {
   #socket: Socket;
+  readonly #corking = new Corking();
   #destroyed = false;
   #open = false;
   #onData: StreamHandlers['onData'] | null = null;
@@ -49,6 +51,7 @@ class NodeStream implements StreamConnection {
 
   write(bytes: Uint8Array, onFlushed?: () => void): void {
     if (this.#socket.destroyed) return;
+    this.#corking.cork(this.#socket);
     this.#socket.write(
       bytes,
       onFlushed === undefined
@@ -61,6 +64,8 @@ class NodeStream implements StreamConnection {
 
   destroy(): void {
     this.#destroyed = true;
+    // What was written before may say why.
+    this.#corking.uncork();
     this.#socket.destroy();
   }
 
