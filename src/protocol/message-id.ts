@@ -15,10 +15,12 @@ export interface MessageId {
   readonly low: number;
 }
 
+const BYTE_TEXTS = Array.from({ length: 256 }, (_, value) => value.toString(16).toUpperCase().padStart(2, '0'));
+
 export function messageIdHighText(high: Uint8Array): string {
   let text = '';
-  for (let i = 0; i < MESSAGE_ID_HIGH_BYTES; i++) text += (high[i] as number).toString(16).padStart(2, '0');
-  return text.toUpperCase();
+  for (let i = 0; i < MESSAGE_ID_HIGH_BYTES; i++) text += BYTE_TEXTS[high[i] as number];
+  return text;
 }
 
 /** @param highText from messageIdHighText(), computed once per batch */

@@ -1,6 +1,8 @@
+import { crc32 } from 'node:zlib';
+import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
-import { Ended, EndedTransactions } from '../../../src/broker/transactions/ended-transactions.ts';
+import { Ended, EndedTransactions, proofOf } from '../../../src/broker/transactions/ended-transactions.ts';
 import { type HalfMessage, HalfMessages } from '../../../src/broker/transactions/half-messages.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { GROUP, TransactionBroker } from '../../support/transaction-broker.ts';
@@ -91,5 +93,46 @@ describe('outcomes that are remembered', () => {
     ended.add(StateLimits.maxEndedTransactions, { ...one, endedMs: 6 });
     expect([ended.get(0), ended.get(1)]).toEqual([undefined, one]);
     expect(ended.size).toBe(StateLimits.maxEndedTransactions);
+  });
+});
+
+describe('outcomes against a plain list', () => {
+  test('after any additions, expiries and restores, both have the same outcomes and pack to the same numbers', () => {
+    const step = fc.oneof(fc.record({ add: fc.integer({ min: 1, max: 150 }) }), fc.constantFrom('half a day', 'restore'));
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 20 }), (steps) => {
+        const ended = new EndedTransactions();
+        let list: number[][] = [];
+        let nowMs = 1;
+        let next = 0;
+        for (const each of steps) {
+          if (each === 'half a day') {
+            nowMs += StateLimits.endedTransactionMs / 2;
+            ended.expire(nowMs);
+            list = list.filter(([, , endedMs]) => (endedMs as number) + StateLimits.endedTransactionMs >= nowMs);
+          } else if (each === 'restore') {
+            const packed = ended.pack();
+            ended.clear();
+            ended.unpack(packed);
+          } else {
+            for (let i = 0; i < each.add; i++, next++) {
+              ended.add(next, { how: Ended.rolledBack, endedMs: nowMs, offset: -next, proof: 3 * next });
+              list.push([next, Ended.rolledBack, nowMs, -next, 3 * next]);
+            }
+          }
+        }
+        expect([...new Float64Array(ended.pack().buffer)]).toEqual(list.flat());
+        expect(ended.newestMs).toBe(list.at(-1)?.[2] ?? 0);
+        const known = Array.from({ length: next }, (_, transaction) => ended.get(transaction)?.proof).filter(
+          (proof) => proof !== undefined,
+        );
+        expect(known).toEqual(list.map((row) => row[4]));
+      }),
+    );
+  });
+
+  test('the proof is the CRC-32 of message id and producer group in UTF-8, whatever their length', () => {
+    for (const group of ['g', 'gr\u00fcppe \ud800', '\u20ac'.repeat(2_000)])
+      expect(proofOf('0A', group)).toBe(crc32(new TextEncoder().encode(`0A ${group}`)));
   });
 });
