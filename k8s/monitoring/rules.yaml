@@ -2,12 +2,12 @@
 # test/prometheus/rules.test.yaml and a section in docs/operations/alerts.md. prometheus-rule.yaml is made of this file:
 # `node test/prometheus/write-prometheus-rule.ts`.
 #
-# severity: critical = somebody is woken; warning = looked at the same day; info = looked at some time.
+# severity: critical = act now; warning = act the same day; info = no hurry.
 # `job` is ledgermq (service-monitor.yaml). Series come from replicas: cluster, node_id (the broker group), replica_id.
 groups:
   - name: ledgermq-recorded
     rules:
-      # A pod that is made anew is another target; the replica is the same one.
+      # A recreated pod is another target, but the same replica.
       - record: replica:process_start_time_seconds:max
         expr: max by (cluster, node_id, replica_id) (process_start_time_seconds{node_type="broker"})
       - record: group:voters:max
@@ -20,7 +20,7 @@ groups:
         expr: histogram_quantile(0.99, sum by (cluster, node_id, replica_id, le) (rate(ledgermq_log_write_seconds_bucket[5m])))
       - record: group:send_latency_ms:p99
         expr: histogram_quantile(0.99, sum by (cluster, node_id, le) (rate(rocketmq_rpc_latency_milliseconds_bucket{request_code="send"}[5m])))
-      # Of the followers at their leader, in entries.
+      # Lag of the followers as their leader sees it, in entries.
       - record: peer:raft_lag_entries:leader
         expr: >-
           ledgermq_raft_last_index
@@ -36,7 +36,7 @@ groups:
           summary: 'Broker group {{ $labels.node_id }} has no leader'
           runbook_url: docs/operations/alerts.md#ledgermqnoleader
       - alert: LedgerMQMajorityDown
-        # What the last members said counts for a day: they are the ones that are gone. A group that was removed is none.
+        # Uses the values of the last day, because missing brokers report nothing. Removed groups do not count.
         expr: >-
           (count by (cluster, node_id) (ledgermq_server_state{state="running"} == 1) or last_over_time(group:voters:max[1d]) * 0) * 2
           <= on (cluster, node_id) last_over_time(group:voters:max[1d])
@@ -88,7 +88,7 @@ groups:
           summary: 'The leader of {{ $labels.node_id }} gets no messages from replica {{ $labels.peer }}'
           runbook_url: docs/operations/alerts.md#ledgermqreplicasilent
       - alert: LedgerMQReplicaLagging
-        # Behind, and not because a burst has just come: the gap has been there at every look.
+        # The gap must exist at every scrape, so that a burst does not count.
         expr: min_over_time(peer:raft_lag_entries:leader[5m]) > 10000
         for: 5m
         labels: { severity: warning }
@@ -103,7 +103,7 @@ groups:
           summary: 'Replica {{ $labels.replica_id }} of {{ $labels.node_id }} votes only for replicas that have the damaged end of its log'
           runbook_url: docs/operations/alerts.md#ledgermqvotefloor
       - alert: LedgerMQLeadershipFlapping
-        # A replica that is stopped hands over, and may be given leadership back: a rollout of the whole group is no flapping.
+        # A stopping replica hands over leadership, and may get it back. The threshold allows for a rollout of the whole group.
         expr: >-
           max by (cluster, node_id) (increase(ledgermq_raft_leader_changes_total[15m]))
           - 2 * sum by (cluster, node_id) (changes(replica:process_start_time_seconds:max[15m])) > 4
@@ -115,14 +115,14 @@ groups:
   - name: ledgermq-replicas
     rules:
       - alert: LedgerMQReplicaRestarts
-        # Of one target: on Kubernetes a rollout, a drain or a deletion makes another pod with another address.
+        # Counted for each target: after a rollout, a drain or a deletion, the pod has another address.
         expr: max by (cluster, node_id, replica_id) (changes(process_start_time_seconds{node_type="broker"}[1h])) > 2
         labels: { severity: critical }
         annotations:
           summary: 'Replica {{ $labels.replica_id }} of {{ $labels.node_id }} has been started again {{ $value }} times in an hour'
           runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
       - alert: LedgerMQReplicaEnded
-        # A replica whose disk fails ends at once, and nobody can ask it why: that its pod has another process is what is left to see.
+        # A replica whose disk fails ends at once and reports no metric about it. Only the restart of its process shows.
         expr: max by (cluster, node_id, replica_id) (changes(process_start_time_seconds{node_type="broker",pod!=""}[1h])) > 0
         labels: { severity: warning }
         annotations:
@@ -137,7 +137,7 @@ groups:
           summary: 'The clock of replica {{ $labels.replica_id }} of {{ $labels.node_id }} differs by {{ $value }} s from the other replicas'
           runbook_url: docs/operations/alerts.md#ledgermqclockoff
       - alert: LedgerMQLogTimeOff
-        # Forwards it follows the clocks within seconds. What is left is a catch-up after they were set back.
+        # Log time follows clocks forwards within seconds. A lasting difference means that they were set back.
         expr: abs(ledgermq_log_time_offset_seconds) > 5
         for: 1m
         labels: { severity: warning }
@@ -183,7 +183,7 @@ groups:
   - name: ledgermq-disks
     rules:
       - alert: LedgerMQDiskFilling
-        # Over a day, from the trend of six hours, when it is half full already.
+        # Predicts a day ahead from the trend of six hours, if the disk is half full already.
         expr: predict_linear(ledgermq_disk_free_bytes[6h], 86400) < 0 and replica:disk_used:ratio > 0.5
         for: 30m
         labels: { severity: warning }
@@ -219,7 +219,7 @@ groups:
           summary: 'One durable write in a hundred takes replica {{ $labels.replica_id }} of {{ $labels.node_id }} more than 100 ms'
           runbook_url: docs/operations/alerts.md#ledgermqfsyncslow
       - alert: LedgerMQDiskStuck
-        # Something waits to be written, and nothing was.
+        # Entries wait to be written, but no write has completed.
         expr: >-
           sum without (storage_type, storage_medium) (rocketmq_storage_flush_behind_bytes) > 0
           and increase(ledgermq_log_write_seconds_count[1m]) == 0
@@ -308,7 +308,7 @@ groups:
   - name: ledgermq-clients
     rules:
       - alert: LedgerMQSendErrors
-        # By code; what a client is told to wait for or to ask elsewhere is no failure of a send.
+        # By code. Answers that tell a client to wait or to ask elsewhere do not count as failed sends.
         expr: >-
           sum by (cluster, node_id, response_code) (rate(rocketmq_rpc_latency_milliseconds_count{request_code="send", result="failed", response_code!~"NOT_LEADER|NOT_READY|QUOTA_EXCEEDED"}[5m]))
           / on (cluster, node_id) group_left sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code="send"}[5m])) > 0.01
@@ -365,7 +365,7 @@ groups:
           summary: 'Consumer group {{ $labels.consumer_group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}'
           runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
       - alert: LedgerMQConsumersGone
-        # Who pops is no member, and is known by what it is given.
+        # Pop consumers are not members, so they are recognized by the messages that they get.
         expr: >-
           sum by (cluster, consumer_group) (rocketmq_consumer_lag_messages{consumer_group!~"%BROADCAST%.*"}) > 0
           unless on (cluster, consumer_group) sum by (cluster, consumer_group) (rocketmq_consumer_connections) > 0
@@ -384,7 +384,7 @@ groups:
           summary: '{{ $labels.node_id }} has {{ $value }} consumer groups; the limit is 50000'
           runbook_url: docs/operations/alerts.md#ledgermqgroupsnearlimit
       - alert: LedgerMQDeadLetters
-        # The first dead letter makes the series, so that there is no increase to be seen: a series that is new counts whole.
+        # The first dead letter creates the series, so it shows no increase. The whole value of a new series counts.
         expr: >-
           sum by (cluster, consumer_group, topic) (
             increase(rocketmq_send_to_dlq_messages_total[10m]) > 0

@@ -1,4 +1,4 @@
-# Where clients start: any ready replica of any group. The route that it answers with tells them the rest.
+# First address for clients: any ready replica of any group. Its route names all other brokers.
 apiVersion: v1
 kind: Service
 metadata:

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: ledgermq
   labels:
-    # A pod that asks for more than the manifests here do is refused.
+    # Refuses pods that ask for more privileges than these manifests need.
     pod-security.kubernetes.io/enforce: restricted

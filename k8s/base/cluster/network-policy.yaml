@@ -7,7 +7,7 @@ spec:
     matchLabels: { app.kubernetes.io/name: ledgermq, app.kubernetes.io/component: broker }
   policyTypes: [Ingress, Egress]
   ingress:
-    # Clients: every pod of the cluster, nobody from outside.
+    # Clients: every pod of the cluster, but no address outside of it.
     - from:
         - namespaceSelector: {}
       ports:

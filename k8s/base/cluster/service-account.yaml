@@ -1,4 +1,4 @@
-# Brokers never speak to the API server.
+# Brokers do not use the API server.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -11,5 +11,5 @@ configMapGenerator:
     behavior: merge
     literals:
       - LEDGERMQ_BROKER_NAME=a
-      # Who forms the group; never changed later: the log knows the members from then on.
+      # The replicas that form the group. Do not change it later: the log has the members from then on.
       - LEDGERMQ_REPLICAS=1@ledgermq-a-0.ledgermq-a:7460,2@ledgermq-a-1.ledgermq-a:7460,3@ledgermq-a-2.ledgermq-a:7460

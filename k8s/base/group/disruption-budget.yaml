@@ -1,4 +1,4 @@
-# A group of three bears one replica that is away: drains of several nodes wait for each other here.
+# A group of three tolerates one missing replica, so drains of several nodes must wait for each other.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -6,7 +6,7 @@ metadata:
   labels: { app.kubernetes.io/name: ledgermq }
 spec:
   maxUnavailable: 1
-  # A replica that does not serve may go when all others do; while another one is away, it may not: it could be the second of three.
+  # A replica that is not ready may be evicted only while all others are ready. Otherwise the group could lose its majority.
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels: { app.kubernetes.io/name: ledgermq, app.kubernetes.io/component: broker }

@@ -1,4 +1,4 @@
-# Names of the replicas, also before they are ready: they must find each other to become so.
+# Publishes the replicas' names before they are ready, because they must find each other first.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# What makes a broker group; not applied by itself. A directory of a group (group-a) gives it a suffix, its label, its name and its members.
+# Template of a broker group. Each group's directory (group-a) adds its suffix, label, name and members.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -9,11 +9,11 @@ spec:
   replicas: 3
   # All replicas must meet to form the group, so they start together.
   podManagementPolicy: Parallel
-  # One pod at a time, from the last; the next one goes when the one before it is ready, which means in step.
+  # One pod at a time, from the last; the next one stops when the previous one is ready, and so in sync.
   updateStrategy: { type: RollingUpdate }
-  # Long enough for the service and for clients to see the replica before the next one goes.
+  # Long enough for the service and for clients to see the replica before the next one stops.
   minReadySeconds: 5
-  # A volume that is left over from a scale-down is deleted by hand (docs/operations/kubernetes-scale.md), never by itself.
+  # Volumes stay after a scale-down, until an operator deletes them (docs/operations/kubernetes-scale.md).
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector:
     matchLabels: { app.kubernetes.io/name: ledgermq, app.kubernetes.io/component: broker }
@@ -30,10 +30,10 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
-        # Else every start walks over all segments of a volume.
+        # Otherwise each start changes the owner of every file on the volume.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      # The Service ledgermq would else set LEDGERMQ_PORT=tcp://… in every pod, which is a setting here.
+      # Otherwise the Service ledgermq would set LEDGERMQ_PORT=tcp://… in every pod, which is a setting here.
       enableServiceLinks: false
       affinity:
         podAntiAffinity:
@@ -45,7 +45,7 @@ spec:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
-          # A zone whose nodes are all away is none: else nothing could take the place of what is lost with it.
+          # Ignores a zone whose nodes are all tainted. Otherwise its replicas could not be replaced in other zones.
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app.kubernetes.io/name: ledgermq, app.kubernetes.io/component: broker }
@@ -53,8 +53,8 @@ spec:
         - name: broker
           image: ledgermq:0.1.0
           command: [sh, -c]
-          # LEDGERMQ_REPLICAS names those that form the group. A pod with a later ordinal names itself besides: it waits to be added
-          # (`raft add`), and the pods that run need no restart for it. Clients in other namespaces need the longer name.
+          # LEDGERMQ_REPLICAS names the replicas that form the group. A pod with a higher ordinal also names itself. It waits to be added
+          # (`raft add`), and running pods need no restart for that. Clients in other namespaces need the longer name.
           # exec: the broker itself gets SIGTERM.
           args:
             - |
@@ -86,19 +86,19 @@ spec:
             - { name: gossip, containerPort: 7461, protocol: UDP }
             - { name: admin, containerPort: 7462 }
             - { name: rocketmq, containerPort: 7464 }
-          # Started = the log is recovered; a large log may take a while: an hour.
+          # Succeeds when the log is recovered. It allows an hour, for large logs.
           startupProbe:
             httpGet: { path: /startupz, port: admin }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1800
-          # Ready = this replica serves.
+          # Ready while this replica serves clients.
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
-          # Alive = its own event loop turns; never the state of others. A minute, so that no slow disk restarts it.
+          # Checks only this process's event loop, never other replicas. It allows a minute, so that a slow disk causes no restart.
           livenessProbe:
             httpGet: { path: /livez, port: admin }
             periodSeconds: 10
@@ -107,7 +107,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Leadership goes while this replica still serves; then it serves on until no new client is sent to it.
+                # Transfers leadership first, and then keeps serving until the service sends no new clients here.
                 # SIGTERM comes after it: the broker answers what is pending and ends.
                 command:
                   - sh
@@ -129,6 +129,6 @@ spec:
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
-        # One pod, and not one node: no second process gets at a log that is in use. Needs a CSI driver (docs/operations/kubernetes.md).
+        # Only one pod can mount it, so that no second process opens the log. Needs a CSI driver (docs/operations/kubernetes.md).
         accessModes: [ReadWriteOncePod]
         resources: { requests: { storage: 100Gi } }

@@ -1,4 +1,4 @@
-# To develop against: one group of one replica, small, with a secret that is none. `kubectl apply -k k8s/overlays/dev`.
+# For development: one small group of one replica, with a public secret. `kubectl apply -k k8s/overlays/dev`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ledgermq
@@ -16,7 +16,7 @@ secretGenerator:
   - name: ledgermq-peers
     literals: [secret=for-development-only]
 patches:
-  # Disks of clusters to develop with (kind, minikube, k3s) are mostly no CSI driver's.
+  # Development clusters (kind, minikube, k3s) usually have no CSI driver.
   - target: { kind: StatefulSet, name: ledgermq-a }
     patch: |
       - op: replace

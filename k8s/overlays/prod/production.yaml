@@ -1,4 +1,4 @@
-# No zone holds two replicas of a group of three: a zone that is lost takes one.
+# Each replica of a group of three is in another zone, so a lost zone costs only one.
 - op: replace
   path: /spec/template/spec/topologySpreadConstraints/0/whenUnsatisfiable
   value: DoNotSchedule
@@ -9,7 +9,7 @@
 - op: replace
   path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage
   value: 500Gi
-# Requests equal to limits: the last to be evicted, and no throttled event loop but by its own core. Memory: the heap and the hot tail
+# Requests equal limits, so the pod is evicted last and has its CPU share for certain. Memory: the heap and the hot tail
 # are under 1 GiB, the rest is page cache for consumers that are behind.
 - op: replace
   path: /spec/template/spec/containers/0/resources

@@ -11,7 +11,7 @@ configMapGenerator:
     behavior: merge
     literals:
       - LEDGERMQ_BROKER_NAME=b
-      # Who forms the group; never changed later: the log knows the members from then on.
+      # The replicas that form the group. Do not change it later: the log has the members from then on.
       - LEDGERMQ_REPLICAS=1@ledgermq-b-0.ledgermq-b:7460,2@ledgermq-b-1.ledgermq-b:7460,3@ledgermq-b-2.ledgermq-b:7460
-      # Where the cluster is found.
+      # Brokers through which this group finds the cluster.
       - LEDGERMQ_SEEDS=ledgermq-a-0.ledgermq-a:7460,ledgermq-a-1.ledgermq-a:7460,ledgermq-a-2.ledgermq-a:7460
