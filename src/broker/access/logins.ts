@@ -22,7 +22,7 @@ const MAX_NAMED = 64;
 export interface OpenLogin {
   /** For the client. */
   readonly first: string;
-  /** See Logins.knowsUsers; since the begin of this login. */
+  /** Whether Logins.knowsUsers has been true since this login began. */
   readonly knowsUsers: boolean;
   /** @returns null if the login failed. @throws LedgerError BAD_REQUEST for a malformed message */
   finish(clientFinal: string): { readonly message: string; readonly identity: Identity } | null;
@@ -40,7 +40,7 @@ export interface AccessOptions {
   readonly signingKey?: SigningKey | null;
 }
 
-/** Of a broker that has no one to learn from. */
+/** For a broker without other replicas and groups: its users are always the newest. */
 const COMPLETE: Pick<UserKnowledge, 'isComplete' | 'isAwaited'> = { isComplete: true, isAwaited: false };
 
 /** A client that logs in. */

@@ -17,8 +17,8 @@ const historyResponse = map({
 export type HistoryResponse = Value<typeof historyResponse>;
 
 /**
- * What the replica has seen in the last hour: the lag of `group` in messages, or the messages that were stored per second in `topic`, without
- * both in all topics.
+ * What the replica has seen in the last hour: the lag of `group` in messages, or the messages that were stored per second in `topic`. With
+ * neither, it is the rate of all topics together.
  */
 export const history = operation(48, {
   needs: 'login',
