@@ -66,6 +66,7 @@ describe('options of a consumer', () => {
     [{ subscriptions: [{ topic: 'a', filter: 5 }] }, 'subscriptions[0].filter must be a string, or a function, not number 5'],
     [{ subscriptions: [{ topic: 'a', tags: 'x' }] }, 'subscriptions[0].tags: subscriptions have no such field; use filter'],
     [{ concurency: 5 }, 'concurency: consumer options have no such field; did you mean concurrency?'],
+    [{ retries: 5 }, 'retries: consumer options have no such field; use maxReconsumeTimes'],
     [{ consumeThreadMax: 5 }, 'consumeThreadMax: consumer options have no such field; use concurrency'],
   ])('%o is refused', (given, told) => {
     expect(() => consumer(given)).toThrow(`BAD_REQUEST: ${told}`);
@@ -135,6 +136,7 @@ describe('messages', () => {
   test.each([
     [{ body: new Map([['a', 1]]) }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not a Map'],
     [{ body: Promise.resolve('x') }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not a Promise'],
+    [{ body: 5 }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not number 5'],
     [{ body: new Uint16Array(2) }, 'body must be '],
     [{ properties: new Map([['a', 'b']]) }, 'properties must be an object of strings, not a Map'],
     [{ properties: new Headers({ a: 'b' }) }, 'properties must be an object of strings, not a Headers'],

@@ -5,12 +5,16 @@ import { topicNotFound } from '../../protocol/names.ts';
 import { ReplicationMode } from '../../protocol/operations/send.ts';
 import { Op } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
-import { checkKey, checkTag, checkUserProperties, isReservedProperty, Property } from '../../protocol/properties.ts';
+import { isReservedProperty, Property } from '../../protocol/properties.ts';
 import { DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
 import { checkMessage, encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import type { ClientCore } from '../client-core.ts';
 import { isTransient } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import { refused } from '../options/field.ts';
+import { isPlain, suggestion } from '../options/shape.ts';
+import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';
+import type { JsonMessage } from '../types.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
 /** A replay waits through an election, as a send does. */
@@ -20,7 +24,8 @@ const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUE
 
 /** Changes to a replayed message. Fields that are not given stay as they were. */
 export interface DeadLetterChanges {
-  readonly body?: Uint8Array | string;
+  /** As in send(): an object is sent as JSON. */
+  readonly body?: Uint8Array | string | object;
   /** Replaces all properties. */
   readonly properties?: Readonly<Record<string, string>>;
   readonly tag?: string;
@@ -28,6 +33,8 @@ export interface DeadLetterChanges {
   /** Sends to this topic instead of the original one. */
   readonly topic?: string;
 }
+
+const CHANGES: readonly string[] = ['body', 'properties', 'tag', 'keys', 'topic'] satisfies (keyof DeadLetterChanges)[];
 
 /** The place where the replayed message was stored. It has the same message id as the dead letter. */
 export interface ReplayedLetter extends MessageQueue {
@@ -71,13 +78,23 @@ export class Replayer {
   }
 
   async #replay(letter: DeadLetter, changes: DeadLetterChanges): Promise<ReplayedLetter> {
+    if (typeof letter?.origin !== 'object') throw refused('letter', 'a dead letter from list() or get()', letter);
+    this.#warnOfIgnored(changes);
     const topic = changes.topic ?? letter.origin.topic;
     if (topic === '') throw topicNotFound('(deleted since)');
-    const message = replayMessage(letter, changes);
+    const message = replayMessage(letter, topic, changes);
     const stored = await this.#send(letter, topic, message);
     const { brokerName, offset } = letter;
     await this.#core.askLeader(brokerName, Op.deadLetterMark, { group: this.#group, offsets: [offset] }, TIMEOUT_MS);
     return stored;
+  }
+
+  /** Programs may pass a whole message as changes, so further fields are no error. */
+  #warnOfIgnored(changes: DeadLetterChanges): void {
+    if (!isPlain(changes)) return;
+    const [name] = Object.entries(changes).find(([each, value]) => !CHANGES.includes(each) && value !== undefined) ?? [];
+    if (name === undefined) return;
+    this.#core.warnings.warn('replay changes', () => `a replay ignores the change ${name}${suggestion(name, CHANGES)}`);
   }
 
   /**
@@ -150,8 +167,8 @@ export class Replayer {
   }
 }
 
-/** @throws LedgerError CORRUPT_BATCH, BAD_NAME, MESSAGE_TOO_LARGE */
-function replayMessage({ message, msgId }: DeadLetter, changes: DeadLetterChanges): ReplayMessage {
+/** @throws LedgerError CORRUPT_BATCH, BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE */
+function replayMessage({ message, msgId }: DeadLetter, topic: string, changes: DeadLetterChanges): ReplayMessage {
   const unreadable = !message.hasSoundProperties;
   if (unreadable && changes.properties === undefined)
     throw new LedgerError('CORRUPT_BATCH', `cannot decode the properties of ${msgId}: replace them in the replay`);
@@ -161,11 +178,12 @@ function replayMessage({ message, msgId }: DeadLetter, changes: DeadLetterChange
   const tag = changes.tag ?? (unreadable ? undefined : message.tag);
   const keys = changes.keys ?? (unreadable ? [] : message.keys);
   const uniqueKey = unreadable ? undefined : message.property(Property.uniqueKey);
-  checkUserProperties(Object.entries(changes.properties ?? {}));
-  if (changes.tag !== undefined) checkTag(changes.tag);
-  for (const key of changes.keys ?? []) checkKey(key);
+  // Only the changes are checked like a message of send(): what the dead letter has was accepted before, perhaps from another client.
+  const given = withoutObject({ topic, body: changes.body ?? message.body, tag: changes.tag, keys: changes.keys ?? [] } as JsonMessage);
+  checkFields(given);
+  propertyList(changes.properties ?? {});
   const replayed: ReplayMessage = {
-    body: typeof changes.body === 'string' ? Buffer.from(changes.body) : (changes.body ?? message.body),
+    body: bytesOf(given.body),
     bornTimeMs: message.bornTimeMs,
     tag,
     keys,

@@ -132,6 +132,9 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
       consumeTimeout: 'consumeTimeoutMs',
       pullThresholdForQueue: 'prefetchMessagesPerQueue',
       maxAttempts: 'maxReconsumeTimes',
+      retries: 'maxReconsumeTimes',
+      retry: 'maxReconsumeTimes',
+      maxRetries: 'maxReconsumeTimes',
     },
   },
 );

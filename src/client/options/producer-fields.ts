@@ -37,6 +37,8 @@ export const PRODUCER_KNOWN = {
   timeoutMs: 'deliveryTimeoutMs',
   retryTimesWhenSendAsyncFailed: 'retryTimesWhenSendFailed',
   retries: 'retryTimesWhenSendFailed',
+  retry: 'retryTimesWhenSendFailed',
+  maxRetries: 'retryTimesWhenSendFailed',
   maxMessageSize: 'maxMessageBytes',
   selector: 'messageQueueSelector',
   producerGroup: 'client.transactionProducer({ group, … }); other producers need none',

@@ -77,7 +77,7 @@ export function suggestion(name: string, names: readonly string[], known: Readon
   if (Object.hasOwn(known, name)) return `; use ${known[name]}`;
   const near = names.map((each) => ({ each, edits: edits(name.toLowerCase(), each.toLowerCase()) })).sort((a, b) => a.edits - b.edits)[0];
   if (near !== undefined && near.edits <= Math.max(1, Math.floor(name.length / 4))) return `; did you mean ${near.each}?`;
-  return names.length <= MAX_NAMED ? `; there are ${names.join(', ')}` : '';
+  return names.length <= MAX_NAMED ? `; there are ${names.join(', ')}` : '; the reference of client options lists all';
 }
 
 /** Levenshtein distance: the number of characters to add, remove or change. */

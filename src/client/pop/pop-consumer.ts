@@ -128,6 +128,10 @@ export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
       consumeThreadNumber: 'concurrency',
       invisibleDuration: 'invisibleMs',
       awaitDuration: 'waitMs',
+      retries: 'maxAttempts',
+      retry: 'maxAttempts',
+      maxRetries: 'maxAttempts',
+      maxReconsumeTimes: 'maxAttempts',
     },
   },
 );

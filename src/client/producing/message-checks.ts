@@ -105,6 +105,17 @@ export function withoutObject(message: Message | JsonMessage): Message {
   return { ...message, body: JSON.stringify(body) };
 }
 
+/**
+ * Converts a body to bytes. Any other type must be rejected: a value with a length would be stored as zeros, and one without would break
+ * the whole batch.
+ * @throws LedgerError BAD_REQUEST
+ */
+export function bytesOf(body: string | Uint8Array): Uint8Array {
+  if (typeof body === 'string') return Buffer.from(body);
+  if (!(body instanceof Uint8Array || isUint8Array(body))) throw refused('body', MESSAGE.fields.body.allowed, body);
+  return body;
+}
+
 /** Whether JSON can represent an object. A Map, Promise, ArrayBuffer or stream would become empty or show its internal fields. */
 function saysItselfInJson(body: object): boolean {
   if (isPlain(body) || Array.isArray(body) || typeof (body as { toJSON?: unknown }).toJSON === 'function') return true;

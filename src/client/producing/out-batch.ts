@@ -1,5 +1,4 @@
-import { isUint8Array } from 'node:util/types';
-import { LedgerError } from '../../protocol/errors.ts';
+import type { LedgerError } from '../../protocol/errors.ts';
 import type { MessageIdTexts } from '../../protocol/message-id.ts';
 import type { BatchMessage, EncodedBatch } from '../../protocol/record-batch-encoder.ts';
 import type { Deferral } from '../delay.ts';
@@ -9,17 +8,6 @@ import type { SendCallback, SendResult } from '../types.ts';
 
 type Resolve = (result: SendResult) => void;
 type Reject = (error: LedgerError) => void;
-
-/**
- * Converts a body to bytes. Any other type must be rejected: a value with a length would be stored as zeros, and one without would break
- * the whole batch.
- * @throws LedgerError BAD_REQUEST
- */
-export function bytesOf(body: string | Uint8Array): Uint8Array {
-  if (typeof body === 'string') return Buffer.from(body);
-  if (!(body instanceof Uint8Array || isUint8Array(body))) throw new LedgerError('BAD_REQUEST', 'body must be a string or a Uint8Array');
-  return body;
-}
 
 /** A message between send() and its outcome: the input of the encoder, and the callbacks for the result. */
 export class PendingMessage implements BatchMessage {

@@ -104,6 +104,8 @@ describe('replay', () => {
   function replaying() {
     const epochs = new Map<number, { epoch: number; next: number }>();
     const stored: number[] = [];
+    const batches: string[] = [];
+    const warned: string[] = [];
     const askLeader = async (
       _brokerName: string,
       op: number,
@@ -119,14 +121,40 @@ describe('replay', () => {
         return {
           body: { results: [{ error: ERRORS[isNew ? 'UNKNOWN_PRODUCER' : 'OUT_OF_SEQUENCE'].number, baseOffset: -1, logTimeMs: 0 }] },
         };
+      batches.push(Buffer.from(bytes).toString('latin1'));
       epochs.set(producerId, { epoch, next: sequence + 1 });
       return { body: { results: [{ error: 0, baseOffset: stored.push(sequence) - 1, logTimeMs: 1 }] } };
     };
     const route = { topic: 'orders', perm: 6, placement: [{ brokerName: 'a', queues: 2 }] };
     const io = { random: new SeededRandom(), clock: new ManualClock() };
-    const core = { io, router: { find: async () => ({ route }) }, askLeader } as unknown as ClientCore;
-    return { deadLetters: new DeadLetters(core, 'g'), forget: () => epochs.clear() };
+    const warnings = { warn: (_kind: string, text: () => string) => warned.push(text()) };
+    const core = { io, warnings, router: { find: async () => ({ route }) }, askLeader } as unknown as ClientCore;
+    return { deadLetters: new DeadLetters(core, 'g'), forget: () => epochs.clear(), batches, warned };
   }
+
+  test('a body that is an object is sent as JSON, and a misspelt change is named', async () => {
+    const { deadLetters, batches, warned } = replaying();
+    const letter = await lettersAt(LETTERS).get(idOf(10));
+    await deadLetters.replay(letter, { body: { id: 99 } });
+    expect([batches, warned]).toEqual([[expect.stringContaining('{"id":99}')], []]);
+    await deadLetters.replay(letter, { key: ['k'] } as object);
+    expect(warned).toEqual(['a replay ignores the change key; did you mean keys?']);
+  });
+
+  test.each<[object, string]>([
+    [{ body: 5 }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not number 5'],
+    [{ body: new Map([[1, 2]]) }, 'not a Map'],
+    [{ keys: 'o-1' }, 'keys must be a list of strings'],
+    [{ keys: [7] }, 'keys must be a string, not number 7'],
+    [{ tag: 7 }, 'tag must be a string'],
+    [{ topic: 7 }, 'topic must be a string'],
+    [{ properties: { n: 7 } }, 'property n must be a string'],
+    [{ properties: new Map([['a', 'b']]) }, 'properties must be an object of strings, not a Map'],
+  ])('the changes %o are refused, as by send()', async (changes, told) => {
+    const { deadLetters, batches } = replaying();
+    await expect(deadLetters.replay(await lettersAt(LETTERS).get(idOf(10)), changes)).rejects.toThrow(told);
+    expect(batches).toEqual([]);
+  });
 
   test('a day later the broker group has forgotten who replayed before, and the next letter is stored all the same', async () => {
     const { deadLetters, forget } = replaying();
