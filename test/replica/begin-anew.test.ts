@@ -7,6 +7,7 @@ import { createMeta } from '../../src/log/meta.ts';
 import { MAX_SET_ASIDE, setAside } from '../../src/replica/set-aside.ts';
 import type { Server } from '../../src/server.ts';
 import { tempDisk } from '../support/temp-disk.ts';
+import { diverge } from './damage.ts';
 import { Group } from './loaded-group.ts';
 
 const KIB = 1024;
@@ -225,35 +226,10 @@ describe('a replica whose directory cannot be relied upon begins anew', () => {
   }, 60_000);
 });
 
-/** Copies all files of a replica. @returns a function that restores them */
-function copyOf(group: Group, id: number): () => void {
-  const disk = group.disk(id);
-  const files = disk.paths('/data').map((path) => [path, disk.visibleBytes(path) as Uint8Array] as const);
-  return () => {
-    for (const path of disk.paths('/data')) {
-      const before = files.find(([name]) => name === path)?.[1] ?? new Uint8Array(0);
-      disk.damage(path, 0, (bytes) => bytes.fill(0), disk.visibleSize(path));
-      disk.damage(path, 0, (bytes) => bytes.set(before.subarray(0, bytes.length)), before.length);
-      disk.shorten(path, before.length);
-    }
-  };
-}
-
 describe('the group has another log than a replica has committed', () => {
   test('it sets its directory aside and comes back as a new one, instead of meeting the same again', async () => {
     const group = await formed(15);
-    group.kill(3);
-    await group.run(500);
-    group.kill(2);
-    const restore = copyOf(group, 2);
-    group.start(2, ALL);
-    await group.run(3000);
-    // Replica 1 knows of committed entries that the old copy lacks. No replica can tell this copy from the current data.
-    for (const id of [2, 3]) group.cut(1, id);
-    group.kill(2);
-    restore();
-    for (const id of [2, 3]) group.start(id, ALL);
-    await group.run(4000);
+    await diverge(group);
     const before = metaOf(group, 1).incarnation;
     for (const id of [2, 3]) group.cut(1, id, false);
     await group.run(3000);

@@ -1,53 +1,12 @@
 import { describe, expect, test } from 'vitest';
-import { readGroupHeader } from '../../src/log/group-codec.ts';
-import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry, GROUP_HEADER_BYTES } from '../../src/log/layout.ts';
+import { BLOCK_BYTES } from '../../src/log/layout.ts';
 import { writeRecoverNote } from '../../src/replica/forced-recovery.ts';
 import type { Replica } from '../../src/replica/replica.ts';
-import { EntryType } from '../../src/replica/types.ts';
+import { type FoundGroup, groupsOf, grown } from './damage.ts';
 import { Group } from './loaded-group.ts';
 
 const LOG = '/data/commitlog';
 const ALL = [1, 2, 3];
-
-interface FoundGroup {
-  readonly path: string;
-  /** Position in the file. */
-  readonly at: number;
-  readonly sizeBytes: number;
-  readonly isMembership: boolean;
-}
-
-/** The write groups in the newest segment that is not empty. */
-function groupsOf(group: Group, id: number): FoundGroup[] {
-  const disk = group.disk(id);
-  for (const path of disk.paths(LOG).toReversed()) {
-    const found: FoundGroup[] = [];
-    for (let at = BLOCK_BYTES; ; ) {
-      const bytes = disk.peek(path, at, GROUP_HEADER_BYTES + ENTRY_HEADER_BYTES);
-      const header = bytes.length < GROUP_HEADER_BYTES ? 'short' : readGroupHeader(bytes);
-      if (typeof header === 'string') break;
-      const { sizeBytes } = header;
-      found.push({ path, at, sizeBytes, isMembership: bytes[GROUP_HEADER_BYTES + Entry.type] === EntryType.membership });
-      at += sizeBytes;
-    }
-    if (found.length > 0) return found;
-  }
-  return [];
-}
-
-/** A broker group that started with one replica and got two more. */
-async function grown(seed: number): Promise<Group> {
-  const group = new Group(seed);
-  group.start(1, [1]);
-  await group.run(3000);
-  for (const id of [2, 3]) {
-    group.start(id, [1, id]);
-    await group.run(1000);
-    await group.add(id);
-  }
-  await group.run(1000);
-  return group;
-}
 
 async function expectNothingLost(group: Group): Promise<void> {
   await group.run(15_000);

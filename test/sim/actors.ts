@@ -22,11 +22,21 @@ export const GROUP = 'billing';
 /** RocketMQ's perm bits. */
 const READ_WRITE = 6;
 
+/** The log time and the term of a group's leader. */
+export interface LeaderTime {
+  readonly logTimeMs: number;
+  readonly term: number;
+}
+
 export interface StageGroup {
   readonly brokerName: string;
   readonly endpoints: readonly string[];
   /** Number of elections that produced a leader. */
   readonly terms: number;
+  /** Whether the group has the newest feature level. */
+  readonly isRaised: boolean;
+  /** null if the winner of the newest election does not lead. */
+  leaderTime(): LeaderTime | null;
 }
 
 /** State that actors share: broker endpoints, the referee, and whether new work may still begin. */

@@ -5,6 +5,7 @@ import type { Io } from '../../src/io/io.ts';
 import type { UserRecord } from '../../src/protocol/access/user.ts';
 import type { Quota } from '../../src/protocol/operations/quotas.ts';
 import type { TopicDescription } from '../../src/protocol/operations/topics.ts';
+import type { LeaderTime } from './actors.ts';
 import type { BrokerHandle, StartBroker } from './broker-hook.ts';
 import { Violation } from './checkers/violation.ts';
 import type { SimDisk } from './disk.ts';
@@ -118,6 +119,12 @@ export class BrokerGroup {
       (best, one) => (best === undefined || termOf(one) > termOf(best) ? one : best),
       undefined,
     );
+  }
+
+  leaderTime(): LeaderTime | null {
+    const handle = this.leader?.handle;
+    const term = this.referee.leaders.newestTerm;
+    return handle?.status()?.term === term ? { logTimeMs: handle.logTimeMs(), term } : null;
   }
 
   of(process: SimProcess): SimReplica | undefined {

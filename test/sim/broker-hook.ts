@@ -12,6 +12,8 @@ export interface BrokerHandle {
   status(): RaftStatus | null;
   /** Feature level in the group's state, as applied by this replica. */
   featureLevel(): number;
+  /** Log time of a leader. */
+  logTimeMs(): number;
   /** First retained offset of a queue; 0 when there is no such queue. */
   minOffset(topic: string, queueId: number): number;
   /** User topics, as applied by this replica. */

@@ -30,6 +30,7 @@ export async function startWith(
   return {
     status: () => server.replica?.status() ?? null,
     featureLevel: () => server.stateMachine?.featureLevel ?? FIRST_FEATURE_LEVEL,
+    logTimeMs: () => server.replica?.logTimeMs() ?? 0,
     minOffset: (topic, queueId) => server.stateMachine?.topics.named(topic)?.queues[queueId]?.minOffset ?? 0,
     topics: () => server.stateMachine?.topics.public().map(topicDescription) ?? [],
     quotas: () => server.stateMachine?.quotas.all() ?? [],

@@ -12,22 +12,26 @@ import { MEMBERSHIP_CANARIES } from './canaries/membership.ts';
 import { POP_CANARIES } from './canaries/pop.ts';
 import { QUOTA_CANARIES } from './canaries/quotas.ts';
 import { RAFT_CANARIES } from './canaries/raft.ts';
+import { REPEAT_CANARIES } from './canaries/repeats.ts';
 import { REPLAY_CANARIES } from './canaries/replays.ts';
 import { RESET_CANARIES } from './canaries/resets.ts';
 import { RETRY_CANARIES } from './canaries/retries.ts';
+import { SCENARIO_CANARIES } from './canaries/scenarios.ts';
 import { SELECTION_CANARIES } from './canaries/selection.ts';
 import { TOPIC_CANARIES } from './canaries/topics.ts';
 import { TRANSACTION_CANARIES } from './canaries/transactions.ts';
 import { USER_CANARIES } from './canaries/users.ts';
 import { VERDICT_CANARIES } from './canaries/verdict.ts';
-import { type SeedFailure, trySeed } from './run-seeds.ts';
+import { failureOf, type SeedFailure, trySeed } from './run-seeds.ts';
 
 export const CANARIES: readonly Canary[] = [
   ...DISK_CANARIES,
+  ...SCENARIO_CANARIES,
   ...RAFT_CANARIES,
   ...MEMBERSHIP_CANARIES,
   ...BROKER_CANARIES,
   ...POP_CANARIES,
+  ...REPEAT_CANARIES,
   ...RETRY_CANARIES,
   ...CONSUMER_CANARIES,
   ...TRANSACTION_CANARIES,
@@ -47,14 +51,25 @@ export const CANARIES: readonly Canary[] = [
 
 /** Runs the canary's seeds until one fails. @returns that failure; null when the bug was not found */
 export async function runCanary(canary: Canary): Promise<SeedFailure | null> {
+  // A scenario that fails by itself would find every bug.
+  await canary.scenario?.(canary.firstSeed);
   const remove = canary.plant();
   try {
     for (let seed = canary.firstSeed; seed < canary.firstSeed + canary.seeds; seed++) {
-      const { failure } = await trySeed(seed, canary.startBroker ?? startBroker, undefined, canary.faults, canary.workloads ?? []);
+      const failure = await runOnce(canary, seed);
       if (failure !== null) return failure;
     }
     return null;
   } finally {
     remove();
   }
+}
+
+async function runOnce(canary: Canary, seed: number): Promise<SeedFailure | null> {
+  if (canary.scenario === undefined)
+    return (await trySeed(seed, canary.startBroker ?? startBroker, undefined, canary.faults, canary.workloads ?? [])).failure;
+  return canary.scenario(seed).then(
+    () => null,
+    (error: unknown) => failureOf(seed, error),
+  );
 }

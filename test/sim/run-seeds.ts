@@ -31,11 +31,16 @@ export async function trySeed(
     const options = { ...(sink === undefined ? {} : { sink }), ...(workloads === undefined ? {} : { workloads }) };
     return { result: await runSeed({ seed, startBroker, faults, ...options }), failure: null };
   } catch (error) {
-    const checker = error instanceof Violation ? error.checker : error instanceof Error ? error.name : 'error';
-    const message = error instanceof Violation ? error.message : error instanceof Error ? (error.stack ?? error.message) : String(error);
-    sink?.(`failed: ${message}`);
-    return { result: null, failure: { seed, checker, message } };
+    const failure = failureOf(seed, error);
+    sink?.(`failed: ${failure.message}`);
+    return { result: null, failure };
   }
+}
+
+export function failureOf(seed: number, error: unknown): SeedFailure {
+  const checker = error instanceof Violation ? error.checker : error instanceof Error ? error.name : 'error';
+  const message = error instanceof Violation ? error.message : error instanceof Error ? (error.stack ?? error.message) : String(error);
+  return { seed, checker, message };
 }
 
 /** Runs a seed twice and reports a failure when the runs differ: a run must be deterministic. */

@@ -5,7 +5,9 @@ import { makeKeeping } from './workloads/keeping.ts';
 import { makeLogins } from './workloads/logins.ts';
 import { makeOrderly } from './workloads/orderly.ts';
 import { makePop } from './workloads/pop.ts';
+import { makePunctual } from './workloads/punctual.ts';
 import { makeQuotas } from './workloads/quotas.ts';
+import { makeRepeats } from './workloads/repeats.ts';
 import { makeReplays } from './workloads/replays.ts';
 import { makeResets } from './workloads/resets.ts';
 import { makeRetries } from './workloads/retries.ts';
@@ -31,12 +33,15 @@ export const WORKLOADS = {
   keeping: makeKeeping,
   users: makeUsers,
   logins: makeLogins,
+  repeats: makeRepeats,
+  punctual: makePunctual,
 } as const satisfies Record<string, MakeWorkload>;
 export type WorkloadName = keyof typeof WORKLOADS;
 const MAKERS: Readonly<Record<WorkloadName, MakeWorkload>> = WORKLOADS;
 
+const NOT_DRAWN: readonly WorkloadName[] = ['users', 'logins', 'repeats', 'punctual'];
 /** Workloads that a seed can draw. Another one changes the runs of all seeds, and planted bugs are found by their seeds (canaries.ts). */
-const DRAWN = (Object.keys(WORKLOADS) as WorkloadName[]).filter((name) => name !== 'users' && name !== 'logins');
+const DRAWN = (Object.keys(WORKLOADS) as WorkloadName[]).filter((name) => !NOT_DRAWN.includes(name));
 /** Share of the runs in which brokers require logins, besides the drawn workloads. */
 const LOGINS_SHARE = 0.25;
 

@@ -15,6 +15,11 @@ export interface Canary {
   plant(): () => void;
   /** Replaces the normal start of a broker. */
   readonly startBroker?: StartBroker;
+  /**
+   * Replaces the random run, for a situation that random faults cannot bring about or seldom do. It must pass without the bug.
+   * @throws Violation
+   */
+  readonly scenario?: (seed: number) => Promise<void>;
   /** Faults to enable in each seed, because the bug rarely shows without them. */
   readonly faults?: readonly FaultKind[];
   /** Workloads to run in each seed, because the bug doesn't show without them. */

@@ -2,6 +2,7 @@ import type { Command } from '../../../src/broker/commands.ts';
 import { TimerWheel } from '../../../src/broker/delay/timer-wheel.ts';
 import { Timers } from '../../../src/broker/delay/timers.ts';
 import { PendingCommands } from '../../../src/broker/pending-commands.ts';
+import { CommitLog } from '../../../src/log/commit-log.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const DELAY_CANARIES: readonly Canary[] = [
@@ -59,6 +60,27 @@ export const DELAY_CANARIES: readonly Canary[] = [
             return original.call(this, Math.max(this.cursor.dueMs + 1, dueMs - 2_000), ...rest);
           },
       ),
+  },
+  {
+    name: 'an entry carries the time at which its write group was opened',
+    breaks: 'a delay counts from the send at the earliest, also while followers are slow',
+    caughtBy: ['early'],
+    firstSeed: 3,
+    seeds: 10,
+    workloads: ['punctual'],
+    faults: ['slowDisk', 'frozenDisk'],
+    plant: () => {
+      const openedMs = new WeakMap<CommitLog, number>();
+      return patch(
+        CommitLog.prototype,
+        'append',
+        (original) =>
+          function (this: CommitLog, ...args: Parameters<CommitLog['append']>) {
+            if (this.openBytes === 0) openedMs.set(this, args[6]);
+            return original.apply(this, args.with(6, openedMs.get(this) as number));
+          },
+      );
+    },
   },
   {
     name: 'a new leader does not read the timers of its predecessors',

@@ -11,6 +11,10 @@ export class LeadersChecker {
     this.#leaders.set(term, replicaId);
   }
 
+  get newestTerm(): number {
+    return Math.max(0, ...this.#leaders.keys());
+  }
+
   get terms(): number {
     return this.#leaders.size;
   }

@@ -1,0 +1,15 @@
+import { AnswerTable } from '../../../src/broker/repeats/answer-table.ts';
+import { type Canary, patch } from './canary.ts';
+
+export const REPEAT_CANARIES: readonly Canary[] = [
+  {
+    name: 'a repeated request is taken for a new one',
+    breaks: 'a request whose answer was lost gets the answer of its first attempt',
+    caughtBy: ['not live'],
+    firstSeed: 3,
+    seeds: 10,
+    workloads: ['repeats'],
+    faults: ['reset', 'transfer'],
+    plant: () => patch(AnswerTable.prototype, 'remember', () => () => {}),
+  },
+];

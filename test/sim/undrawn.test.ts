@@ -1,0 +1,16 @@
+import { expect, test } from 'vitest';
+import { startBroker } from './broker-process.ts';
+import { trySeed } from './run-seeds.ts';
+
+// No seed draws these workloads. Each runs here with the seed and the faults with which it finds its planted bug.
+test.each([
+  ['repeats', 3, ['reset', 'transfer']],
+  ['punctual', 3, ['slowDisk', 'frozenDisk']],
+] as const)(
+  'the workload %s passes under faults, seed %i',
+  async (workload, seed, faults) => {
+    const { failure } = await trySeed(seed, startBroker, undefined, faults, [workload]);
+    expect(failure).toBeNull();
+  },
+  120_000,
+);
