@@ -92,6 +92,8 @@ export class Server implements ServerView {
   admin: Listener | null = null;
   /** Certificate of the ports with TLS. Set by startServer(). */
   tls: BrokerTls | null = null;
+  /** Periodic checks that only write to the log. */
+  watches: readonly { close(): void }[] = [];
   /** Port for RocketMQ's own clients. Set by startServer(). */
   rocketmq: RocketMqPort | null = null;
   /** Secrets for logins and for the admin server. Set by startServer(). */
@@ -271,6 +273,7 @@ export class Server implements ServerView {
     if (this.#replica === null) await this.#repair?.stop();
     await this.#starting?.catch(() => undefined);
     await this.#forming?.catch(() => undefined);
+    for (const watch of this.watches) watch.close();
     this.#balance?.stop();
     this.#options.history?.close();
     await this.#formerContents?.stop();

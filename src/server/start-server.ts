@@ -8,10 +8,12 @@ import { openAdmin } from './admin.ts';
 import { BrokerAccess } from './broker-access.ts';
 import { BrokerTls } from './broker-tls.ts';
 import { reportDescriptors } from './descriptors.ts';
+import { FormationWatch } from './formation-watch.ts';
 import { openLog } from './open-log.ts';
 import { RecentHistory } from './recent-history.ts';
 import { RepeatedEvents } from './repeated-events.ts';
 import { Server, type ServerEvents, type ServerOptions } from './replica-server.ts';
+import { ReserveWatch } from './reserve-watch.ts';
 import { RocketMqPort } from './rocketmq-gateway.ts';
 import { ServerMetrics } from './server-metrics.ts';
 
@@ -58,6 +60,10 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
   access.watch(() => server.broker?.adminChanged());
   try {
     await server.start();
+    server.watches = [
+      new FormationWatch(config, io.clock, () => server.missing, onEvent),
+      new ReserveWatch(config, io.clock, () => server.recovered?.log.diskFull ?? false, onEvent),
+    ];
     server.rocketmq = await RocketMqPort.open(
       config,
       {
