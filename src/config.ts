@@ -133,7 +133,6 @@ export const SETTINGS = {
     default: '',
     text: 'Host names under which browsers may open the admin port. IP addresses, advertisedHost and private names such as `localhost`, `broker-1` and `….internal` are always allowed. Other programs may use any name. `*` allows all names.',
   },
-  ...SECURITY_SETTINGS,
 
   flush: {
     kind: 'choice',

@@ -62,7 +62,7 @@ describe('config', () => {
       env: { LEDGERMQ_RETENTION_HOURS: '-1' },
     });
     expect(problems).toHaveLength(4);
-    expect(problems.join('\n')).toContain('--port: "70000" is not allowed; use a whole number of port, 1 … 65531');
+    expect(problems.join('\n')).toContain('--port: "70000" is not allowed; use a whole number, 1 … 65531');
     expect(problems.join('\n')).toContain('configuration file, flush: "sometimes" is not allowed; use one of sync | async');
     expect(problems.join('\n')).toContain('configuration file, ports: there is no such setting');
     expect(problems.join('\n')).toContain('LEDGERMQ_RETENTION_HOURS: "-1" is not allowed');

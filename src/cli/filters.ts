@@ -28,8 +28,8 @@ const RESERVED: Readonly<Record<string, string>> = { tag: 'TAGS', tags: 'TAGS', 
 export function filterOption(context: Context): (text: string) => Filter {
   return (text) => {
     const filter = parseFilter(text);
-    if (filter.sql !== undefined)
-      for (const doubt of doubtsAbout(parseExpression(filter.sql))) note(context, `warning: --filter: ${doubt}`);
+    const doubts = filter.sql === undefined ? doubtsAboutTags(filter.filter ?? '') : doubtsAbout(parseExpression(filter.sql));
+    for (const doubt of doubts) note(context, `warning: --filter: ${doubt}`);
     return filter;
   };
 }
@@ -51,6 +51,14 @@ export function parseFilter(given: string): Filter {
     throw new InvalidArgumentError((error as LedgerError).detail);
   }
   return filter;
+}
+
+function doubtsAboutTags(filter: string): string[] {
+  const patterns = filter
+    .split('||')
+    .map((tag) => tag.trim())
+    .filter((tag) => tag !== '*' && tag.includes('*'));
+  return patterns.map((tag) => `${tag} matches only the tag with exactly this text; * is no wildcard within a tag`);
 }
 
 function doubtsAbout(condition: Condition): string[] {

@@ -60,6 +60,11 @@ export function hours(min: number, max: number): (text: string) => number {
   };
 }
 
+/** Parses bytes per second as the settings do: `1MiB`, `1MiB/s`. */
+export function byteRate(text: string): number {
+  return size(1)(unquoted(text).replace(/\s*\/\s*s$/i, ''));
+}
+
 /** Returns a parser for bytes, or a size with a unit: `1048576`, `1MiB`. */
 export function size(min: number, max = Number.MAX_SAFE_INTEGER): (text: string) => number {
   return (text) => {

@@ -91,6 +91,12 @@ function inheritSettings(command: Command): void {
   }
 }
 
+/** An error of several attempts says only how many failed, so the reason of the last one is added. */
+export function describeFailure(error: Error): string {
+  const last = error instanceof LedgerError ? error.causes.at(-1) : undefined;
+  return last === undefined || error.message.includes(last.detail) ? error.message : `${error.message}; last error: ${last.message}`;
+}
+
 /** Advice for the two errors that new users meet most often. */
 function nextStep(error: unknown, context: Context): string | null {
   const program = programName(context);
@@ -109,18 +115,24 @@ async function warnOfVariables(context: Context): Promise<void> {
   for (const warning of unknownVariables(context.env, CONFIG_KEYS.map(environmentOf))) note(context, `warning: ${warning}`);
 }
 
+/** Whether a variable of this program begins with a character that a shell would have removed or expanded. */
+function hasUnexpandedVariable({ env }: Context): boolean {
+  return Object.entries(env).some(([name, value = '']) => name.startsWith('LEDGERMQ_') && /^["'~]/.test(value));
+}
+
 /** Runs one command line. Never throws. @returns the exit code */
 export async function run(args: readonly string[], context: Context): Promise<number> {
   try {
     const names = args.filter((argument) => Object.hasOwn(COMMANDS, argument)).slice(0, 1);
     const program = await createProgram(context, COMMANDS[names[0] ?? '']?.needsAll === true ? Object.keys(COMMANDS) : names);
+    if (hasUnexpandedVariable(context)) (await import('./typed-variables.ts')).cleanVariables(context);
     // A broker writes these warnings to its log.
     if (!names.includes('broker')) await warnOfVariables(context);
     await program.parseAsync([...args], { from: 'user' });
     return context.exit;
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? Exit.done : Exit.usage;
-    note(context, `ledgermq: ${(error as Error).message}`);
+    note(context, `ledgermq: ${describeFailure(error as Error)}`);
     const next = nextStep(error, context);
     if (next !== null) note(context, next);
     if (context.env['LEDGERMQ_DEBUG'] !== undefined) note(context, String((error as Error).stack));

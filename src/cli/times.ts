@@ -121,6 +121,7 @@ function timeOf([year, month, date]: readonly [number, number, number], clock = 
   const [wholeSeconds, ms] = [Math.floor(seconds), Math.floor((seconds % 1) * 1000 + 1e-6)];
   if (zone === undefined) return new Date(year, month - 1, date, hours, minutes, wholeSeconds, ms).getTime();
   const [, sign, zoneHours = '0', zoneMinutes = '0'] = /^([+-])(\d{2}):?(\d{2})?$/.exec(zone) ?? [];
+  if (Number(zoneHours) > 23 || Number(zoneMinutes) > 59) return null;
   const aheadMs = (Number(zoneHours) * 60 + Number(zoneMinutes)) * (sign === '-' ? -60_000 : 60_000);
   return Date.UTC(year, month - 1, date, hours, minutes, wholeSeconds, ms) - aheadMs;
 }

@@ -11,6 +11,8 @@ import {
 } from './setting.ts';
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, hours: 3_600_000 };
+/** Settings that count nothing. */
+const NO_UNITS: readonly string[] = ['', 'id', 'port'];
 const SWITCH: Readonly<Record<string, string>> = {
   true: 'on',
   yes: 'on',
@@ -54,7 +56,9 @@ function parseNumber(setting: NumberSetting, value: unknown): number {
   const parsed = typeof value === 'number' ? value : numberIn(text, setting.unit);
   if (Number.isSafeInteger(parsed) && parsed >= setting.min && parsed <= setting.max) return parsed;
   const problem = setting.unit.startsWith('bytes') ? unitProblem(text) : '';
-  throw new Error(`a whole number of ${setting.unit}, ${rangeOf(setting)}${problem === '' ? '' : `; ${problem}`}`);
+  throw new Error(
+    `a whole number${NO_UNITS.includes(setting.unit) ? '' : ` of ${setting.unit}`}, ${rangeOf(setting)}${problem === '' ? '' : `; ${problem}`}`,
+  );
 }
 
 function numberIn(text: string, unit: string): number {

@@ -300,6 +300,20 @@ describe('administration', () => {
     );
   });
 
+  test.each([
+    [-1, true],
+    [4, false],
+  ])('command line: reset-offset says when the group had no offsets (before: %i)', async (previous, isSaid) => {
+    const script: Script = (_replica, request) => {
+      if (request.op === Op.topicList) return { topics: [TOPIC] };
+      if (request.op === Op.queueRange) return { minOffset: 0, maxOffset: 10, timeOffset: 7 };
+      return request.op === Op.groupResetOffset ? { previous } : undefined;
+    };
+    const ran = await ask(script, ['group', 'reset-offset', 'biling', '--topic', 'orders', '--to', 'first']);
+    expect(ran.exit).toBe(0);
+    expect(ran.stderr.includes('consumer group biling had no offsets')).toBe(isSaid);
+  });
+
   const chain = (request: { fromIndex: number; toIndex: number }, hash: number, digest = 7): VerifyChainResponse => ({
     ...request,
     slices:

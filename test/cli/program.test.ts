@@ -1,11 +1,13 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { brokersOf } from '../../src/cli/brokers.ts';
 import { type Context, exitOf } from '../../src/cli/context.ts';
+import { explainListening } from '../../src/cli/listen-failure.ts';
 import { freeBasePort } from '../../src/cli/local-ports.ts';
-import { COMMANDS, packageVersion } from '../../src/cli/program.ts';
+import { COMMANDS, describeFailure, packageVersion } from '../../src/cli/program.ts';
+import { cleanVariables } from '../../src/cli/typed-variables.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
 import { cli } from './run.ts';
 
@@ -142,6 +144,35 @@ describe('command line', () => {
     expect(ran.stderr).toContain('--dir /proc/no-such-directory: ');
     const below = await cli(['bench', 'produce', '--dir', '/proc/no/such/directory']);
     expect(below).toMatchObject({ exit: 1, stdout: '' });
+  });
+
+  test('variables that no shell has expanded lose their quotation marks, and ~ is the home directory', async () => {
+    const ran = await cli(['topic', 'list'], { LEDGERMQ_ENDPOINT: '"localhost"' });
+    expect(ran.stderr).toContain('LEDGERMQ_ENDPOINT: "localhost" is not an address');
+    const env = { LEDGERMQ_USER: "'ann'", LEDGERMQ_CONTEXT: '"live"', LEDGERMQ_PASSWORD_FILE: '"~/p"', LEDGERMQ_CA_FILE: '~/ca' };
+    cleanVariables({ env });
+    expect(Object.values(env)).toEqual(['ann', 'live', join(homedir(), 'p'), join(homedir(), 'ca')]);
+  });
+
+  test.each([
+    ['EADDRINUSE', 'listen', 'needs the ports 80 to 82 (setting port): stop the program'],
+    ['EADDRINUSE', 'bind', 'needs the ports 80 to 82'],
+    ['EACCES', 'listen', 'choose a port above 1023'],
+    ['EADDRNOTAVAIL', 'listen', 'the setting host (public) must be an address of this machine'],
+    ['ENOTFOUND', 'getaddrinfo', 'the setting host (public)'],
+  ])('a port that cannot be opened names the setting: %s of %s', (code, syscall, advice) => {
+    const explained = (call: string): string =>
+      String(explainListening(Object.assign(new Error(code), { code, syscall: call }), { host: 'public', port: 80 }));
+    expect(explained(syscall)).toContain(`${code}; `);
+    expect(explained(syscall)).toContain(advice);
+    if (code === 'EACCES') expect(explained('open')).toBe('Error: EACCES');
+  });
+
+  test('a failure after several attempts shows the error of the last one', () => {
+    const causes = [new LedgerError('BUSY'), new LedgerError('DISK_FULL')];
+    const shown = describeFailure(new LedgerError('RETRIES_EXHAUSTED', '2 attempts failed', causes));
+    expect(shown).toMatch(/^RETRIES_EXHAUSTED: 2 attempts failed; last error: DISK_FULL: The free disk space/);
+    expect(describeFailure(new LedgerError('BUSY', 'later'))).toBe('BUSY: later');
   });
 
   test('an endpoint has a port, which may be the default one of ws', () => {

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { parseDurationMs } from '../../src/base/units.ts';
 import type { Context } from '../../src/cli/context.ts';
 import { filterOption, parseFilter } from '../../src/cli/filters.ts';
-import { hours, seconds, secondsOrNone, size } from '../../src/cli/options.ts';
+import { byteRate, hours, seconds, secondsOrNone, size } from '../../src/cli/options.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../../src/cli/output.ts';
 import { parseTime, showTime, timeOption } from '../../src/cli/times.ts';
 import { typedPath } from '../../src/cli/typed-path.ts';
@@ -67,6 +67,8 @@ describe('command line: values as people type them', () => {
     ['Feb 30 2026', 'not a time'],
     ['Tue, 31 Nov 2026 14:00:00 GMT', 'not a time'],
     ['2026-12-03 25:00', 'not a time'],
+    ['2026-12-03T14:00+25:00', 'not a time'],
+    ['2026-12-03T14:00+01:75', 'not a time'],
     ['3 Dec 2026 14:00 CET', 'not a time'],
     ['yesterday', 'yesterday 14:00'],
     ['-5', 'not a time'],
@@ -95,6 +97,8 @@ describe('command line: values as people type them', () => {
     [hours(1, 1000), '2d', 48],
     [size(1), '1048576', 2 ** 20],
     [size(1), '1 MiB', 2 ** 20],
+    [byteRate, '1MiB/s', 2 ** 20],
+    [byteRate, '1000', 1000],
   ])('sizes and durations have units: %o %s', (parse, text, expected) => {
     expect(parse(text)).toBe(expected);
   });
@@ -130,6 +134,7 @@ describe('command line: values as people type them', () => {
 
   test.each([
     ['paid or refunded', 'are used as properties with the value true or false'],
+    ['new || paid*', 'paid* matches only the tag with exactly this text'],
     ['TAGS = paid', "TAGS = 'paid'"],
     ["tags = 'paid'", "for the message's own, write TAGS"],
     ["TAGS = 'a' AND TAGS = 'b'", 'the filter matches no message'],
@@ -138,7 +143,7 @@ describe('command line: values as people type them', () => {
   });
 
   test('a filter without a doubt has no warning', () => {
-    for (const text of ['a || b', "TAGS = 'a' OR TAGS = 'b'", "amount > 100 and TAGS = 'a'", 'paid AND amount > 5'])
+    for (const text of ['*', 'a || b', "TAGS = 'a' OR TAGS = 'b'", "amount > 100 and TAGS = 'a'", 'paid AND amount > 5'])
       expect(captured((context) => void filterOption(context)(text))).toBe('');
   });
 

@@ -117,6 +117,9 @@ describe('command line', () => {
     });
     const rest = await cluster.cli('consume', 'sales', '--group', 'desk', '--max', '2', '--timeout', '30');
     expect(rest.stdout).toBe('m8\nm9\n');
+    const again = await cluster.cli('consume', 'sales', '--group', 'desk', '--from', 'first', '--timeout', '0.5');
+    expect(again.stdout).toBe('');
+    expect(again.stderr).toContain('--from applies only to a new group');
     expect((await cluster.cli('group', 'lag', 'nobody')).exit).toBe(Exit.failed);
   });
 

@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import { type ConfigFile, parseConfigFile } from '../../config/file.ts';
 import { CONFIG_KEYS, ConfigError, type Configuration, defaultOf, flagOf, rangeOf, readConfig, settingOf } from '../../config.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
+import { explainListening } from '../listen-failure.ts';
 import { note } from '../output.ts';
 import { typedPath } from '../typed-path.ts';
 
@@ -44,7 +45,10 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   await holdDirectory(config.dataDir, FORMER_PROCESS_MS);
   const stopAsked = Promise.race([stopSignal(Exit.failed), ...(flags.stopWithStdin ? [endOf(context.stdin)] : [])]);
   // The start may wait for peers without limit. It can be aborted: there are no clients yet, and every start recovers as after kill -9.
-  const server = await Promise.race([startServer(config, nodeIo(), { settings, warnings }), stopAsked.then(() => null)]);
+  const starting = startServer(config, nodeIo(), { settings, warnings }).catch((error: unknown) => {
+    throw explainListening(error, config);
+  });
+  const server = await Promise.race([starting, stopAsked.then(() => null)]);
   if (server === null) return endProcess(Exit.done);
   // Write the compile cache now, because a replica that is killed with -9 would not write it at its end.
   flushCompileCache();

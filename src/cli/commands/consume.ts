@@ -109,6 +109,8 @@ async function consume(context: Context, topic: string, flags: ConsumeFlags): Pr
   release();
   // After a timeout, check whether messages could have arrived: an unreadable topic is a failure, an empty one is not.
   await Promise.all([consumer.close(), how === 'timeout' ? assertReadable(brokers, topic, flags, lastError) : undefined]);
+  if (how === 'timeout' && received === 0 && lastError === null && flags.from !== undefined && flags.from !== 'last')
+    note(context, '--from applies only to a new group; `group reset-offset` moves a group that has consumed before');
   if (how === 'timeout' && flags.max !== undefined) {
     note(context, `timed out: ${received} of ${flags.max} messages received`);
     context.exit = Exit.timedOut;

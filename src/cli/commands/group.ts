@@ -11,7 +11,7 @@ import { AdminSession } from '../admin-session.ts';
 import { type Context, usageError } from '../context.ts';
 import { endWith, failedField, failedGroups } from '../failed-groups.ts';
 import { type ClientFlags, type From, fromOption, integer, withClientFlags } from '../options.ts';
-import { formatTable, grouped, write, writeJson } from '../output.ts';
+import { formatTable, grouped, note, write, writeJson } from '../output.ts';
 import { TIME_FORMS } from '../times.ts';
 
 /** How long to wait for a broker group without a leader before it is reported as failed. */
@@ -214,6 +214,9 @@ async function reset(context: Context, group: string, flags: SkipFlags, to: Rese
     );
     const verdict = dryRun ? 'would be' : 'are';
     write(context, `${grouped(repeats)} messages ${verdict} repeated, ${grouped(skips)} ${verdict} skipped\n`);
+    // A mistyped group looks like a success otherwise. It is no error: offsets can be set before a group's first start.
+    if (results.length > 0 && outcome.queues.every(({ previous }) => previous === null))
+      note(context, `consumer group ${group} had no offsets in these queues; if it is not a new group, check its name`);
   }
   endWith(context, outcome.failed);
 }

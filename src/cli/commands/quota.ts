@@ -3,7 +3,7 @@ import { type QuotaLimits, type QuotaSubject, quotaOf, quotas, removeQuota, setQ
 import { AdminSession } from '../admin-session.ts';
 import { type Context, rethrowAsUsage, usageError } from '../context.ts';
 import { endWith, failedGroups, listed } from '../failed-groups.ts';
-import { type ClientFlags, integer, size, withClientFlags } from '../options.ts';
+import { byteRate, type ClientFlags, integer, withClientFlags } from '../options.ts';
 import { formatTable, write, writeJson } from '../output.ts';
 
 const GROUP_TIMEOUT_MS = 10_000;
@@ -31,7 +31,7 @@ export function register(program: Command, context: Context): void {
       .option('--namespace <name>', 'a namespace: the part of a topic name before %');
   ofSubject(sub('set', 'Sets the limits of a client or namespace and replaces earlier ones. A limit that is not given does not apply.'))
     .option('--each', 'apply the limits to each matching client separately, not to all together')
-    .option('--bytes-per-s <n>', 'maximum bytes sent per second', size(1))
+    .option('--bytes-per-s <n>', 'maximum bytes sent per second', byteRate)
     .option('--messages-per-s <n>', 'maximum messages sent per second', integer(1))
     .option('--connections <n>', 'maximum connections to each broker (only with --client)', integer(0))
     .option('--topics <n>', 'maximum number of topics (only with --namespace)', integer(0))
