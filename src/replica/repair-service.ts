@@ -8,6 +8,7 @@ import type { LogDamage } from '../protocol/operations/replicas.ts';
 import type { ReplicaId } from '../raft/types.ts';
 import { untilOthersLead } from './leader-question.ts';
 import { LogRemainder } from './log-remainder.ts';
+import { LostEnd } from './lost-end.ts';
 import type { PeerLinks, RepairFrameHandlers } from './peer-links.ts';
 import { answerGroups, LogRepair, RepairStopped, type RepairView } from './repair.ts';
 import { RepairKind, type RepairQuestion, RepairStatus } from './repair-frames.ts';
@@ -59,6 +60,7 @@ export class RepairService {
   readonly #repair: LogRepair;
   readonly #peers: RepairPeers;
   readonly #floor: VoteFloorQuestion;
+  readonly #lostEnd: LostEnd;
   readonly #comparer: (log: Log) => SliceComparer;
   #links: PeerLinks | null = null;
   #view: RepairView | null = null;
@@ -92,6 +94,7 @@ export class RepairService {
       onEvent,
     });
     this.#floor = new VoteFloorQuestion({ clock, peers: this.#peers, others: ports.others, onEvent });
+    this.#lostEnd = new LostEnd(this.#repair.counts, onEvent);
     this.#comparer = (log) => new SliceComparer({ log, peers: this.#peers, onEvent });
   }
 
@@ -141,6 +144,11 @@ export class RepairService {
     return repairSnapshot(this.#ports, this.#peers, store, position);
   }
 
+  /** The log is recovered: reports it if its end is lost. */
+  recovered(log: Log): void {
+    this.#lostEnd.recovered(log.recovery, log.lastIndex);
+  }
+
   /** The replica runs: reads that find damage wait for its repair, and the scrub looks for more. */
   run(running: RunningLog): void {
     const { log } = running;
@@ -174,11 +182,19 @@ export class RepairService {
 
   /** For the running log: see VoteFloorQuestion and LogRemainder. */
   watchFloor(holder: FloorHolder): void {
+    const noteLifted = (): void => {
+      if (holder.floor().index === 0) this.#lostEnd.restored();
+    };
+    noteLifted();
     if (holder.floor().index === 0) return;
     const { log } = this.#running as RunningLog;
     const { clock, others } = this.#ports;
     this.#remainder = new LogRemainder({ clock, log, peers: this.#peers, others, asked: this.#repair.withoutBridge });
-    this.#floor.ask(holder).catch((error: unknown) => this.#failed(error));
+    const lower: FloorHolder['lower'] = (floor) => {
+      this.#lostEnd.givenUp();
+      holder.lower(floor);
+    };
+    this.#floor.ask({ ...holder, lower }).then(noteLifted, (error: unknown) => this.#failed(error));
     this.#remainder.watch().catch((error: unknown) => this.#failed(error));
   }
 

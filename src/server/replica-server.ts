@@ -249,6 +249,7 @@ export class Server implements ServerView {
       voteFloor: log.recovery.voteFloor,
       recoveryMs: Math.round(clock.monotonicMs() - startedMs),
     });
+    repair.recovered(log);
   }
 
   /** Rejects new requests, transfers leadership to the best follower, and completes pending answers for up to drainTimeoutMs. */

@@ -97,6 +97,8 @@ const DAMAGES: Readonly<Record<string, (group: Group, id: number, last: number) 
   },
 };
 
+const reported = (group: Group, id: number): string[] => (group.events.get(id) ?? []).filter((name) => name.startsWith('log end'));
+
 describe('a log that has lost its end', () => {
   test.each(Object.keys(DAMAGES).flatMap((how) => [1, 40].map((last) => [how, last] as const)))(
     '%s, %i groups: with one that was down it does not decide what was acknowledged',
@@ -128,6 +130,23 @@ describe('a log that has lost its end', () => {
     group.start(3, ALL);
     await expectNothingLost(group);
     expect(group.disk(3).paths('/data/set-aside')).toEqual([]);
+    expect(ALL.map((id) => reported(group, id))).toEqual([[], [], ['log end lost', 'log end restored']]);
+    expect(group.servers.get(3)?.repair?.counts).toMatchObject({ damages: 1, repairs: 1 });
+  });
+
+  test('entries that no other replica has are not reported as restored', async () => {
+    const group = new Group(4);
+    for (const id of ALL) group.start(id, ALL);
+    await group.run(3000);
+    const leader = group.leader?.replica?.id as number;
+    for (const id of ALL) if (id !== leader) group.kill(id);
+    await group.run(200);
+    group.kill(leader);
+    (DAMAGES['cut between two groups'] as (typeof DAMAGES)[string])(group, leader, 2);
+    for (const id of ALL) group.start(id, ALL);
+    await expectNothingLost(group);
+    expect(reported(group, leader)).toEqual(['log end lost', 'log end not restored']);
+    expect(group.servers.get(leader)?.repair?.counts).toMatchObject({ damages: 1, repairs: 0 });
   });
 
   test('the whole log is gone from two of three: the third one leads them', async () => {
