@@ -1,6 +1,7 @@
 import { DEFAULT_DELAY_LEVELS, DELAY_LEVELS_PATTERN, parseDelayLevels } from './base/delay-table.ts';
 import { hostPort } from './base/host-port.ts';
 import { nearestName } from './base/nearest.ts';
+import { mismatchDoubts } from './config/doubts.ts';
 import type { ConfigFile } from './config/file.ts';
 import { addressDoubts, advertisedHostOf } from './config/own-address.ts';
 import { parseValue, unquoted } from './config/parse-value.ts';
@@ -467,7 +468,12 @@ export function readConfig(sources: ConfigSources): Configuration {
   ) as Record<ConfigKey, SettingInForce>;
   const isAlone = config.replicas.length === 1 && config.seeds === '';
   const doubts = [...addressDoubts(values as BrokerConfig), ...secretDoubts(config, isAlone, (key) => settings[key].from)];
-  const warnings = [...unknownVariables(sources.env ?? {}, CONFIG_KEYS.map(environmentOf)), ...doubts, ...securityDoubts(config)];
+  const warnings = [
+    ...unknownVariables(sources.env ?? {}, CONFIG_KEYS.map(environmentOf)),
+    ...doubts,
+    ...securityDoubts(config),
+    ...mismatchDoubts(config),
+  ];
   return { config, settings, warnings };
 }
 

@@ -286,3 +286,19 @@ test.each([
   const { warnings } = readConfig({ flags: { advertisedHost: 'broker-1', ...flags } });
   expect(warnings).toEqual(remedies.map((remedy) => expect.stringContaining(remedy)));
 });
+
+test.each([
+  [{ retentionBytes: '100' }, ['retentionBytes (100 bytes) is less than segmentBytes']],
+  [{ retentionBytes: '1GiB' }, []],
+  [{ port: 8000, replicas: '1@127.0.0.1:7460' }, ['port is 8000, but replicas has port 7460']],
+  [{ port: 8000 }, []],
+])('settings that do not fit together are reported: %j', (flags, doubts) => {
+  expect(readConfig({ flags }).warnings).toEqual(doubts.map((doubt) => expect.stringContaining(doubt)));
+});
+
+test.each([
+  ['segmentSize', 'segmentBytes'],
+  ['retentionDays', 'retentionHours'],
+])('a setting with another unit gets a suggestion: %s', (key, meant) => {
+  expect(problemsOf({ file: { [key]: 1 } })).toEqual([expect.stringContaining(`did you mean ${meant}?`)]);
+});

@@ -4,7 +4,19 @@ const plain = (name: string): string => name.replace(/[^a-z0-9]/gi, '').toLowerC
 /** Shorter inputs are not searched for as a part of a known name. */
 const MIN_PART = 4;
 
-/** The known name that was probably meant: at most a third of its letters are wrong, or one name is a part of the other. null: none. */
+/** A name without its last word, which is often a unit: `segmentSize` and `SEGMENT_BYTES` have the same. Empty for a single word. */
+const stemOf = (name: string): string =>
+  plain(
+    name
+      .split(/[^a-zA-Z0-9]+|(?<=[a-z0-9])(?=[A-Z])/)
+      .slice(0, -1)
+      .join(''),
+  );
+
+/**
+ * The known name that was probably meant: at most a third of its letters are wrong, one name is a part of the other, or only the last word
+ * differs. null: none.
+ */
 export function nearestName<T extends string>(name: string, known: readonly T[]): T | null {
   const wanted = plain(name);
   let best: T | null = null;
@@ -18,7 +30,9 @@ export function nearestName<T extends string>(name: string, known: readonly T[])
   }
   if (best !== null || wanted.length < MIN_PART) return best;
   const containing = known.filter((candidate) => plain(candidate).includes(wanted) || wanted.includes(plain(candidate)));
-  return containing.toSorted((a, b) => Math.abs(a.length - name.length) - Math.abs(b.length - name.length))[0] ?? null;
+  const [closest] = containing.toSorted((a, b) => Math.abs(a.length - name.length) - Math.abs(b.length - name.length));
+  const stem = stemOf(name);
+  return closest ?? (stem.length < MIN_PART ? null : (known.find((candidate) => stemOf(candidate) === stem) ?? null));
 }
 
 /** Number of letters to insert, remove, replace or swap with their neighbour to get from `left` to `right`. */

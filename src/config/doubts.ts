@@ -1,0 +1,22 @@
+interface Settings {
+  readonly port: number;
+  readonly replicaId: number;
+  readonly replicas: readonly { readonly replicaId: number; readonly port: number }[];
+  readonly retentionBytes: number;
+  readonly segmentBytes: number;
+}
+
+/** Warns of settings that are allowed together, but rarely meant. */
+export function mismatchDoubts({ port, replicaId, replicas, retentionBytes, segmentBytes }: Settings): string[] {
+  const doubts: string[] = [];
+  const listed = replicas.find((replica) => replica.replicaId === replicaId)?.port ?? port;
+  if (listed !== port)
+    doubts.push(
+      `port is ${port}, but replicas has port ${listed} for this replica (${replicaId}), and the others connect there; make them equal, unless the ports are forwarded`,
+    );
+  if (retentionBytes > 0 && retentionBytes < segmentBytes)
+    doubts.push(
+      `retentionBytes (${retentionBytes} bytes) is less than segmentBytes (${segmentBytes}): the log still grows to one segment, and each segment is deleted as soon as it is full, consumed or not; use several segments, with a unit like 100GiB`,
+    );
+  return doubts;
+}
