@@ -47,6 +47,16 @@ describe('ledgermq user', () => {
     expect(await user(['update', 'billing'])).toMatchObject({ exit: 1, stderr: expect.stringContaining('there is no user billing') });
   });
 
+  test.each([
+    ['Pub,Sub Group:billing', 'Pub on Group:billing'],
+    ['Get,Create Cluster:*', 'Create on Cluster:*'],
+    ['Sub Topic:%DLQ%billing', 'a permission on Topic:%DLQ%billing'],
+  ])('an entry that no request needs is stored with a warning: %s', async (entry, told) => {
+    const warning = expect.stringContaining(`warning: no request needs ${told}`);
+    expect(await user(['create', 'idle', '--allow', entry])).toMatchObject({ exit: 0, stderr: warning });
+    await user(['delete', 'idle']);
+  });
+
   test('a password comes from a file or from standard input, and is never printed', async () => {
     const file = join(tempDisk().directory, 'password');
     writeFileSync(file, '\uFEFFcorrect horse\r\n');

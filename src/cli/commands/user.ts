@@ -10,7 +10,7 @@ import {
   usersOf,
 } from '../../client/admin/users.ts';
 import type { Action } from '../../protocol/access/actions.ts';
-import { actionsOf, resourceOf, showPermission, sourceOf } from '../../protocol/access/permissions.ts';
+import { actionsOf, type Permission, permissionDoubt, resourceOf, showPermission, sourceOf } from '../../protocol/access/permissions.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { AdminSession } from '../admin-session.ts';
 import { type Context, programName, rethrowAsUsage, usageError } from '../context.ts';
@@ -20,7 +20,7 @@ import { formatTable, note, write, writeJson } from '../output.ts';
 import { newPassword, PASSWORD_FILE, PASSWORD_STDIN, type PasswordFlags } from '../password.ts';
 
 /** Entries as they are typed, without effect and addresses. */
-type Entry = Pick<PermissionEntry, 'resource' | 'actions'>;
+type Entry = Pick<Permission, 'resource' | 'actions'>;
 
 interface RecordFlags extends ClientFlags, PasswordFlags {
   readonly allow?: readonly Entry[];
@@ -139,8 +139,9 @@ function actionOf(text: string): Action {
   return action;
 }
 
-function added({ allow = [], deny = [], from: sources = [] }: RecordFlags): PermissionEntry[] {
+function added(context: Context, { allow = [], deny = [], from: sources = [] }: RecordFlags): PermissionEntry[] {
   if (sources.length > 0 && allow.length + deny.length === 0) throw usageError('--from needs --allow or --deny');
+  for (const doubt of [...allow, ...deny].map(permissionDoubt)) if (doubt !== null) note(context, `warning: ${doubt}`);
   return [...allow.map((entry) => ({ ...entry, sources })), ...deny.map((entry) => ({ ...entry, sources, effect: 'Deny' as const }))];
 }
 
@@ -149,7 +150,7 @@ function recordOf({ type, dnsName }: RecordFlags): UserChange {
 }
 
 async function create(context: Context, name: string, flags: RecordFlags): Promise<void> {
-  const permissions = withPermissions([], added(flags).map(entryOf));
+  const permissions = withPermissions([], added(context, flags).map(entryOf));
   const byCertificate = flags.dnsName !== undefined && flags.passwordFile === undefined && flags.passwordStdin !== true;
   const given = byCertificate ? null : await newPassword(context, flags);
   const { rocketmqClients = false } = flags;
@@ -161,7 +162,7 @@ async function create(context: Context, name: string, flags: RecordFlags): Promi
 
 async function change(context: Context, name: string, flags: UpdateFlags): Promise<void> {
   const { revoke = [], enable, disable, newPassword: replaces = false, addPassword: adds = false, removeOldPassword = false } = flags;
-  const entries = added(flags).map(entryOf);
+  const entries = added(context, flags).map(entryOf);
   const changesRecord =
     entries.length + revoke.length > 0 || [enable, disable, flags.type, flags.dnsName].some((flag) => flag !== undefined);
   const passwordChanges = [replaces, adds, removeOldPassword].filter(Boolean).length;

@@ -1,7 +1,7 @@
 import { nearestName } from '../../base/nearest.ts';
 import { NetworkList, networkOf } from '../../io/node/networks.ts';
 import { LedgerError } from '../errors.ts';
-import { DISCARDED_HALVES_TOPIC } from '../names.ts';
+import { DISCARDED_HALVES_TOPIC, isDlqTopic, isRetryTopic } from '../names.ts';
 import { list, map, oneOf, textUpTo, type Value } from '../schema.ts';
 import { ACTIONS, type Action, type ActionBits, ALL_ACTIONS, actionsIn, bitsOf, type ResourceKind } from './actions.ts';
 
@@ -76,6 +76,17 @@ export function checkedPermissions(given: readonly Permission[]): Permission[] {
     sources: sources.map(sourceOf),
     effect,
   }));
+}
+
+/** Says why no request asks for an entry, or for one of its actions. null: the entry is of use. */
+export function permissionDoubt({ resource, actions }: Pick<Permission, 'resource' | 'actions'>): string | null {
+  const [kind, name = ''] = resource.split(':');
+  if (kind === 'Topic' && (isRetryTopic(name) || isDlqTopic(name)))
+    return `no request needs a permission on ${resource}: retries and dead letters belong to their consumer group, Group:NAME`;
+  if (kind === 'Group' && actions.includes('Pub'))
+    return `no request needs Pub on ${resource}: a consumer needs Sub on its group, a producer Pub on its topics`;
+  const idle = kind === 'Cluster' ? actions.filter((action) => !['Get', 'Update', 'All'].includes(action)) : [];
+  return idle.length === 0 ? null : `no request needs ${idle.join(',')} on ${resource}: the actions on the cluster are Get and Update`;
 }
 
 export function showPermission({ resource, actions, sources, effect }: Permission): string {
