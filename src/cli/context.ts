@@ -35,10 +35,12 @@ export class CommandError extends Error {
 
 /** None of the given addresses answers. */
 export class NoBrokerError extends CommandError {
+  readonly endpoints: readonly string[];
   /** What answers there instead of a broker, or why a broker was not accepted, by address. */
   readonly mistakes: readonly string[];
   constructor(endpoints: readonly string[], mistakes: readonly string[] = []) {
     super(Exit.unreachable, `no broker answers at ${endpoints.join(', ')}${mistakes.length === 0 ? '' : ` (${mistakes.join('; ')})`}`);
+    this.endpoints = endpoints;
     this.mistakes = mistakes;
   }
 }

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
-import { LedgerError } from '../protocol/errors.ts';
-import { type Context, Exit, exitOf, NoBrokerError, programName } from './context.ts';
+import { explain, suggestOption } from './advice.ts';
+import { type Context, Exit, exitOf } from './context.ts';
 import { note } from './output.ts';
 
 /** A file under commands/: adds its command to the program. Heavy modules are imported when the command runs. */
@@ -91,20 +91,10 @@ function inheritSettings(command: Command): void {
   }
 }
 
-/** An error of several attempts says only how many failed, so the reason of the last one is added. */
-export function describeFailure(error: Error): string {
-  const last = error instanceof LedgerError ? error.causes.at(-1) : undefined;
-  return last === undefined || error.message.includes(last.detail) ? error.message : `${error.message}; last error: ${last.message}`;
-}
-
-/** Advice for the two errors that new users meet most often. */
-function nextStep(error: unknown, context: Context): string | null {
-  const program = programName(context);
-  if (error instanceof NoBrokerError && error.mistakes.length === 0)
-    return `\`${program} dev\` starts a local cluster; for another cluster, give its address with --endpoint or LEDGERMQ_ENDPOINT`;
-  if (error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND')
-    return `\`${program} topic list\` shows the topics, \`${program} topic create TOPIC\` creates one`;
-  return null;
+/** Reports each command on the way to the one that runs, before its options are read. */
+function whenChosen(command: Command, chosen: (command: Command) => void): void {
+  command.hook('preSubcommand', (_parent, child) => chosen(child));
+  for (const child of command.commands) whenChosen(child, chosen);
 }
 
 /** Warns of unknown variables: a misspelt LEDGERMQ_ENDPOINT sends a command to another cluster, a misspelt setting has no effect. */
@@ -122,19 +112,24 @@ function hasUnexpandedVariable({ env }: Context): boolean {
 
 /** Runs one command line. Never throws. @returns the exit code */
 export async function run(args: readonly string[], context: Context): Promise<number> {
+  let chosen: Command | null = null;
   try {
     const names = args.filter((argument) => Object.hasOwn(COMMANDS, argument)).slice(0, 1);
     const program = await createProgram(context, COMMANDS[names[0] ?? '']?.needsAll === true ? Object.keys(COMMANDS) : names);
     if (hasUnexpandedVariable(context)) (await import('./typed-variables.ts')).cleanVariables(context);
     // A broker writes these warnings to its log.
     if (!names.includes('broker')) await warnOfVariables(context);
+    whenChosen(program, (command) => {
+      chosen = command;
+    });
     await program.parseAsync([...args], { from: 'user' });
     return context.exit;
   } catch (error) {
-    if (error instanceof CommanderError) return error.exitCode === 0 ? Exit.done : Exit.usage;
-    note(context, `ledgermq: ${describeFailure(error as Error)}`);
-    const next = nextStep(error, context);
-    if (next !== null) note(context, next);
+    if (error instanceof CommanderError) {
+      if (chosen !== null) suggestOption(context, error, chosen);
+      return error.exitCode === 0 ? Exit.done : Exit.usage;
+    }
+    await explain(context, error, chosen);
     if (context.env['LEDGERMQ_DEBUG'] !== undefined) note(context, String((error as Error).stack));
     return exitOf(error);
   }

@@ -12,6 +12,7 @@ import { type ClientFlags, type From, fromOption, integer, seconds, withClientFl
 import { note, writeThrough } from '../output.ts';
 import { shownMessage } from '../show-message.ts';
 import { TIME_FORMS } from '../times.ts';
+import { warnIfMistyped } from '../unknown-names.ts';
 
 interface ConsumeFlags extends ClientFlags {
   readonly group: string;
@@ -58,6 +59,7 @@ async function consume(context: Context, topic: string, flags: ConsumeFlags): Pr
   const { promise: ended, resolve: end } = Promise.withResolvers<'signal' | 'timeout'>();
   /** The last error since the last message. */
   let lastError = null as Error | null;
+  let advice: Promise<void> | undefined;
   const consumer = client.consumer({
     group: flags.group,
     subscriptions: [{ topic, ...flags.filter }],
@@ -68,6 +70,7 @@ async function consume(context: Context, topic: string, flags: ConsumeFlags): Pr
       // The consumer retries, for example while the topic is missing: print the same error only once.
       if (error.message !== lastError?.message) note(context, `ledgermq: ${error.message}; trying again`);
       lastError = error;
+      if (error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND') advice ??= warnIfMistyped(context, flags, 'topic', topic);
     },
   });
   await consumer.start();
@@ -107,6 +110,7 @@ async function consume(context: Context, topic: string, flags: ConsumeFlags): Pr
   }
   waiting.abort();
   release();
+  await advice;
   // After a timeout, check whether messages could have arrived: an unreadable topic is a failure, an empty one is not.
   await Promise.all([consumer.close(), how === 'timeout' ? assertReadable(brokers, topic, flags, lastError) : undefined]);
   if (how === 'timeout' && received === 0 && lastError === null && flags.from !== undefined && flags.from !== 'last')

@@ -4,6 +4,7 @@ import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter
 import type { DeadLetterChanges } from '../../client/admin/dead-letter-replay.ts';
 import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import type { LedgerClient } from '../../client/ledger-client.ts';
+import { LedgerError } from '../../protocol/errors.ts';
 import { brokersOf } from '../brokers.ts';
 import { type Context, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../options.ts';
@@ -11,6 +12,7 @@ import { excerpt, formatFields, formatTable, grouped, Progress, write, writeJson
 import { type ShownMessage, shownBody, shownMessage } from '../show-message.ts';
 import { TIME_FORMS, timeOption } from '../times.ts';
 import { typedPath } from '../typed-path.ts';
+import { warnIfUnknown } from '../unknown-names.ts';
 
 const MESSAGE_ID = /^[0-9A-Fa-f]{32}$/;
 const PLACE = /^([^:]+):(\d+)$/;
@@ -142,13 +144,23 @@ async function withLetters(
 ): Promise<void> {
   const { connectClient } = await import('../client.ts');
   await using client: LedgerClient = await connectClient(brokersOf(context, flags), context);
-  await work(client.admin().deadLetters(group));
+  await work(client.admin().deadLetters(group)).catch(async (error: unknown) => {
+    if (error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND') await warnIfUnknown(context, flags, 'consumer group', group);
+    throw error;
+  });
+}
+
+/** Explains an empty result. The dead letters of a deleted group or topic stay, so the names are not checked before. */
+async function warnOfNames(context: Context, group: string, flags: FilterFlags): Promise<void> {
+  await warnIfUnknown(context, flags, 'consumer group', group);
+  if (flags.topic !== undefined) await warnIfUnknown(context, flags, 'topic', flags.topic);
 }
 
 async function list(context: Context, group: string, flags: ListFlags): Promise<void> {
   await withLetters(context, group, flags, async (deadLetters) => {
     const { limit, from } = flags;
     const { letters, next } = await deadLetters.list({ limit, filter: filterOf(flags), ...(from && { from }) });
+    if (letters.length === 0) await warnOfNames(context, group, flags);
     const shown = letters.map(shownLetter);
     if (flags.json) return writeJson(context, { group, letters: shown, next: next === null ? null : placeText(next) });
     const rows = shown.map((letter) => [
@@ -222,6 +234,7 @@ async function replayLetters(context: Context, group: string, named: readonly st
       else write(context, `${placeText(letter)}  ${stored.msgId}  ${stored.topic} queue ${stored.queueId} offset ${stored.offset}\n`);
       progress.tick(() => `${grouped(replayed)} replayed`);
     }
+    if (replayed === 0) await warnOfNames(context, group, flags);
     if (!flags.json && replayed !== 1) write(context, `${replayed} replayed\n`);
   });
 }

@@ -1,10 +1,12 @@
 import type { Command } from 'commander';
 import { removeRetention, retentions, setRetention } from '../../client/admin/retentions.ts';
+import { DLQ_TOPIC_PREFIX, isDlqTopic } from '../../protocol/names.ts';
 import { AdminSession } from '../admin-session.ts';
 import { type Context, rethrowAsUsage } from '../context.ts';
 import { endWith, failedGroups, listed } from '../failed-groups.ts';
 import { type ClientFlags, hours, size, withClientFlags } from '../options.ts';
 import { formatTable, write, writeJson } from '../output.ts';
+import { warnIfMistyped } from '../unknown-names.ts';
 
 const GROUP_TIMEOUT_MS = 10_000;
 const HOUR_MS = 3_600_000;
@@ -40,6 +42,8 @@ async function set(context: Context, name: string, flags: SetFlags): Promise<voi
   const retention = { name, retentionMs: flags.hours * HOUR_MS, maxBytes: flags.maxBytes };
   using session = await AdminSession.open(context, flags);
   const { done, failed } = await setRetention(session.groups(), retention, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
+  if (!isDlqTopic(name)) await warnIfMistyped(context, flags, 'topic', name);
+  else if (!name.endsWith('*')) await warnIfMistyped(context, flags, 'consumer group', name.slice(DLQ_TOPIC_PREFIX.length));
   if (flags.json) writeJson(context, { retention, done, failed: failedGroups(failed) });
   else write(context, `${name}: ${flags.hours} h, at most ${flags.maxBytes} bytes at ${listed(done)}\n`);
   endWith(context, failed);

@@ -127,7 +127,7 @@ export class DeadLetters {
     let found: DeadLetter | null = null;
     if (typeof at === 'string') {
       for await (const letter of this) if (letter.msgId === at && letter.deadTimeMs >= (found?.deadTimeMs ?? 0)) found = letter;
-    } else {
+    } else if (at.offset < (await this.#range(at.brokerName)).end) {
       for await (const letter of this.#walk(at.brokerName, at.offset, at.offset + 1)) found = letter;
     }
     if (found !== null) return found;
