@@ -4,6 +4,7 @@ import { type GrpcBounds, GrpcError, type GrpcMethod, GrpcStatus } from '../grpc
 import type { Listener, PortTls } from '../net.ts';
 import { type CallConnection, Http2Call } from './grpc-call.ts';
 import { GrpcGuests } from './grpc-guests.ts';
+import { closeInOrder } from './http2-pings.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls } from './tls-port.ts';
 
@@ -86,7 +87,7 @@ export async function listenGrpc(
     renewal: () => {
       const present = [...sessions];
       return () => {
-        for (const session of present) session.close();
+        for (const session of present) closeInOrder(session);
       };
     },
     drain: async () => {
@@ -101,6 +102,6 @@ export async function listenGrpc(
 function ended(session: ServerHttp2Session): Promise<void> {
   return new Promise((resolve) => {
     session.once('close', resolve);
-    session.close();
+    closeInOrder(session);
   });
 }

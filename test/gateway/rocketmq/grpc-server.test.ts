@@ -106,6 +106,24 @@ test('the server learns whether the client has read an answer', async () => {
   expect(await received[3]).toBe(false);
 });
 
+test.each(['renewal', 'drain'])('an answer on a connection that ends in order counts as received: %s', async (way) => {
+  const received: Promise<boolean>[] = [];
+  const asked = Promise.withResolvers<void>();
+  const release = Promise.withResolvers<void>();
+  await unary(async (request, call) => {
+    if (received.push(call.received()) === 2) asked.resolve();
+    await release.promise;
+    return request;
+  });
+  const answers = Promise.all(['a', 'b'].map((text) => ask(Buffer.from(text))));
+  await asked.promise;
+  const ended = way === 'drain' ? listener.drain() : listener.renewal()();
+  release.resolve();
+  expect((await answers).map(String)).toEqual(['a', 'b']);
+  expect(await Promise.all(received)).toEqual([true, true]);
+  await ended;
+});
+
 test('both sides send while the call is open', async () => {
   await serve({
     kind: 'stream',
