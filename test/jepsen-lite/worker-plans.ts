@@ -13,7 +13,7 @@ const FIFO_SHARE = 0.35;
 const MAX_FIFO_MESSAGES_PER_S = 5_000;
 
 export const WORKLOADS: readonly string[] = Object.keys(COUNTS);
-/** Without RocketMQ's client: its consumers in order fall behind on a busy machine, and a full disk deletes messages that they have not had. */
+/** Without RocketMQ's client: after a fault its messages are invisible for 10 s, and a full disk may delete them meanwhile. */
 export const DEFAULT_WORKLOADS: readonly string[] = WORKLOADS.filter((name) => name !== 'rocketmq');
 
 export function workerPlans(workloads: readonly string[], benchMsgsPerS: number): WorkerPlan[] {

@@ -12,9 +12,11 @@ import { ensureTopic, type Stage, type Workload } from './workload.ts';
 const TOPIC = 'chaos-rocketmq';
 const ORDERED_TOPIC = 'chaos-rocketmq-fifo';
 const QUEUES = 4;
+/** The client hashes each of these message groups to another queue. */
+const KEYS = ['k6', 'k7', 'k8', 'k9'];
 /** Concurrent sends to each topic. */
-const SENDERS = 4;
-/** Concurrent requests for messages of each topic. An ordered queue is asked by itself, and a request waits for its messages. */
+const SENDERS = KEYS.length;
+/** Concurrent requests for messages of each topic. An answer has messages of one queue. */
 const RECEIVERS = QUEUES;
 const RECEIVE_LANE = 100;
 const DRAIN_LANE = 200;
@@ -83,7 +85,7 @@ export class RocketMqWorkload implements Workload {
   async #send(at: number, producer: ConnectedClient<Producer>): Promise<void> {
     const { id, rate, stop } = this.#stage;
     const lane = this.#stage.lane(at);
-    const key = at < SENDERS ? '' : `k${at}`;
+    const key = at < SENDERS ? '' : (KEYS[at - SENDERS] as string);
     const pace = new Pace((Number.isFinite(rate) ? rate : DEFAULT_RATE) / (2 * SENDERS));
     const stream = key === '' ? `rocketmq.w${id}.${at}/-` : `rocketmq.w${id}/${key}`;
     for (let n = 0; !stop.aborted; n++) {
@@ -104,8 +106,8 @@ export class RocketMqWorkload implements Workload {
       const client = await consumer.get();
       const messages = await receive(lane, client, { group: topic, topic, member: `w${this.#stage.id}` });
       try {
-        // After an error, messages come again.
-        for (const message of messages ?? []) await client.ack(message);
+        // All at once: each takes a commit, and an ordered queue waits for the last one. After an error, messages come again.
+        await Promise.all((messages ?? []).map((message) => client.ack(message)));
         if (messages !== null) consumer.worked();
         else await consumer.failed(client);
       } catch {
