@@ -1,6 +1,7 @@
 import type { Clock } from '../io/clock.ts';
 import type { GroupRun, Log } from '../log/types.ts';
 import type { AppendRequest, Message, ReplicaId } from '../raft/types.ts';
+import { CommitNotices } from './commit-notices.ts';
 
 export interface AppendStreamPorts {
   readonly clock: Clock;
@@ -27,6 +28,7 @@ const MAX_QUEUED_MESSAGES = 4096;
  */
 export class AppendStreams {
   readonly #ports: AppendStreamPorts;
+  readonly #notices: CommitNotices;
   readonly #queues = new Map<ReplicaId, Message[]>();
   /** Cold reads whose bytes the follower's socket has not taken yet. */
   readonly #onTheWay = new Map<ReplicaId, Promise<void>>();
@@ -35,9 +37,14 @@ export class AppendStreams {
 
   constructor(ports: AppendStreamPorts) {
     this.#ports = ports;
+    this.#notices = new CommitNotices(ports.clock, (message) => this.#pass(message));
   }
 
   deliver(message: Message): void {
+    this.#notices.deliver(message);
+  }
+
+  #pass(message: Message): void {
     const queue = this.#queues.get(message.to);
     if (queue !== undefined && message.type !== 'heartbeatRequest') {
       // When a heartbeat overtakes an append, Raft takes the answer as a sign that the append was lost, and repeats it. Such
@@ -52,11 +59,13 @@ export class AppendStreams {
 
   /** The link to a follower closed: drops the messages that wait for it. */
   lost(peer: ReplicaId): void {
+    this.#notices.lost(peer);
     const queue = this.#queues.get(peer);
     if (queue !== undefined) queue.length = 0;
   }
 
   stop(): void {
+    this.#notices.stop();
     this.#stopped = true;
     for (const queue of this.#queues.values()) queue.length = 0;
   }
