@@ -49,7 +49,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-const ZEROS = new Uint8Array(4096);
+const ZEROS = new Uint8Array(32 * 1024);
 
 /** Whether bytes[from…to) are all zero. Buffer.compare() is fifteen times as fast as a loop over a block. */
 export function isZero(bytes: Uint8Array, from: number, to: number): boolean {

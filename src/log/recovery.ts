@@ -76,7 +76,8 @@ class Window {
   constructor(store: SegmentStore, segmentBytes: number) {
     this.#store = store;
     this.#segmentBytes = segmentBytes;
-    this.#buffer = new Uint8Array(Math.min(SCAN_BYTES, segmentBytes));
+    // Not zeroed: only bytes that #fill() has set are used.
+    this.#buffer = new Uint8Array(Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, segmentBytes)).buffer);
   }
 
   /** Returns a view of at least `sizeBytes` (fewer at the segment's end), valid until the next call. */
@@ -333,7 +334,8 @@ class Recovery {
       const got = await readOrNull(store, buffer.subarray(0, size), end - size);
       // An unreadable range counts as written.
       if (got === null) return end - 1;
-      const words = new Uint32Array(buffer.buffer, 0, got / 4);
+      // Usually all of it is zero, which a comparison finds much faster than this loop.
+      const words = new Uint32Array(buffer.buffer, 0, isZero(buffer, 0, got) ? 0 : got / 4);
       for (let word = words.length - 1; word >= 0; word--) if (words[word] !== 0) return end - size + word * 4 + 3;
       end -= size;
     }
