@@ -97,7 +97,8 @@ export class RocketMqPort {
     }
     const opened = new RocketMqPort(config, ports, io, event);
     const start = (free: () => Promise<void>): Promise<GatewayThread> => opened.#start(free);
-    opened.#port = await LatePort.open({ host, port, clock: io.clock, start, onBlocked: ({ message }) => closed(message) });
+    const maxDescriptors = descriptorShares(io.descriptorLimit, config.maxConnections).spare;
+    opened.#port = await LatePort.open({ host, port, clock: io.clock, maxDescriptors, start, onBlocked: ({ message }) => closed(message) });
     opened.#watch(ports.hasGateways);
     return opened;
   }

@@ -62,7 +62,7 @@ async function openPort(
   start: (free: () => Promise<void>) => Promise<LateServer>,
   onBlocked: (error: Error) => void = blocked,
 ) {
-  const opened = await LatePort.open({ host: HOST, port, clock, start, onBlocked });
+  const opened = await LatePort.open({ host: HOST, port, clock, maxDescriptors: 60, start, onBlocked });
   open.push(opened);
 }
 
@@ -89,6 +89,22 @@ test('the server starts once for all clients that wait, answers them, and takes 
   expect(servers[0]?.clients.sort()).toEqual(addresses.sort());
   expect(await ask(port, 'late')).toBe('server 0: late');
   await servers[0]?.end();
+});
+
+test('only as many clients wait as the descriptors allow, three for each; the others are disconnected', async () => {
+  const port = await freePort();
+  const loaded = Promise.withResolvers<void>();
+  const server = new EchoServer('server');
+  await openPort(port, async (free) => {
+    await loaded.promise;
+    await free();
+    return server.listen(port);
+  });
+  const asked = Array.from({ length: 21 }, () => ask(port, 'client'));
+  expect(await Promise.race(asked)).not.toContain('server');
+  loaded.resolve();
+  expect((await Promise.all(asked)).filter((answer) => answer === 'server: client')).toHaveLength(20);
+  await server.end();
 });
 
 test('if the server cannot start, its clients are disconnected, and the next one starts it again', async () => {

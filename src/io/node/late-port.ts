@@ -4,6 +4,8 @@ import { listenerOf, localAddressOf, remoteAddressOf } from './sockets.ts';
 
 /** Connections that wait for the server. Further ones are closed. */
 const MAX_WAITING = 1_024;
+/** A connection that is passed on takes its own descriptor, and one for each end of its link to the server. */
+const DESCRIPTORS_EACH = 3;
 const RETRY_MS = 1_000;
 
 /** A server that listens on the port until it ends. */
@@ -22,6 +24,8 @@ export interface LatePortOptions {
   readonly host: string;
   readonly port: number;
   readonly clock: Clock;
+  /** File descriptors that the connections which wait for the server may take. */
+  readonly maxDescriptors: number;
   /**
    * Starts the server. It must call `free` when it is able to listen, and resolve when it does. If it rejects, the waiting clients are
    * disconnected, and the next client starts it again.
@@ -105,7 +109,8 @@ export class LatePort {
   #accept(socket: Socket): void {
     this.#accepted++;
     socket.on('error', () => socket.destroy());
-    if (this.#waiting.size >= MAX_WAITING) {
+    const maxWaiting = Math.min(MAX_WAITING, Math.ceil(this.#options.maxDescriptors / DESCRIPTORS_EACH));
+    if (this.#waiting.size >= maxWaiting) {
       socket.destroy();
       return;
     }
