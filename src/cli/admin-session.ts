@@ -102,6 +102,19 @@ export class AdminSession {
     return { answers, failed: real };
   }
 
+  /**
+   * Does work that needs an answer of every broker group for each group alone, so that one that is down does not hide the others.
+   * @throws LedgerError of the first group, if none answers
+   */
+  async eachGroup<T>(
+    work: (port: GroupPort) => Promise<T>,
+  ): Promise<{ readonly parts: readonly T[]; readonly failed: readonly FailedGroup[] }> {
+    const { brokerNames, askLeader } = this.groups();
+    const { answers, failed } = await askAll(await brokerNames(), (name) => work({ brokerNames: async () => [name], askLeader }));
+    if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
+    return { parts: answers.map(({ body }) => body), failed };
+  }
+
   /** Returns the interface for changes to topics on all broker groups. */
   topics(): TopicAdmin {
     return topicsOf(this.core, this.groups());

@@ -28,6 +28,16 @@ const GROUP = {
     { topic: 'other', queueId: 0, owner: 'm@1', committedOffset: -1, maxOffset: 3, lag: 3 },
   ],
 };
+const HALF = {
+  transaction: 4_096,
+  messageId: 'A'.repeat(32),
+  producerGroup: 'shop',
+  topic: 'orders',
+  queueId: 0,
+  storedMs: 1,
+  nextCheckMs: 20,
+  checks: 0,
+};
 
 describe('administration', () => {
   let brokers: FakeBrokers | null = null;
@@ -186,6 +196,9 @@ describe('administration', () => {
       if (op === Op.topicList) return { topics: [TOPIC] };
       if (op === Op.groupList) return { groups: [{ group: 'billing', epoch: 2, members: 1, lag: 9 }] };
       if (op === Op.groupDescribe) return { ...GROUP, strategy: 'sticky' };
+      if (op === Op.delayList)
+        return { logTimeMs: 9, levels: [], timers: 2, nextDueMs: 20, nearTimers: 2, cancelledMessages: 0, buckets: [], bucketCount: 1 };
+      if (op === Op.transactionList) return { logTimeMs: 9, total: 1, halves: [HALF] };
       if (op !== Op.clusterStatus) return undefined;
       const replicas = brokers?.endpoints.map((endpoint, at) => ({ replicaId: at + 1, endpoint }));
       const groups = ['a', 'b'].map((brokerName) => ({ brokerName, term: 4, leader: brokerName === 'a' ? 2 : 0, replicas }));
@@ -198,6 +211,8 @@ describe('administration', () => {
       'topic describe orders': 'queues',
       'group list': 'groups',
       'group describe billing': 'members',
+      'delay list': 'groups',
+      'transaction list': 'transactions',
     };
     const ran = await Promise.all(Object.keys(shown).map((command) => cli([...command.split(' '), '--json', '--endpoint', endpoint])));
     for (const [at, field] of Object.values(shown).entries()) {

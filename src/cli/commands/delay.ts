@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import { delayed } from '../../client/admin/delay-admin.ts';
 import { AdminSession } from '../admin-session.ts';
 import type { Context } from '../context.ts';
+import { endWith, failedField } from '../failed-groups.ts';
 import { type ClientFlags, integer, withClientFlags } from '../options.ts';
 import { formatTable, write, writeJson } from '../output.ts';
 
@@ -26,8 +27,10 @@ const time = (ms: number): string => (ms < 0 ? '-' : new Date(ms).toISOString())
 
 async function list(context: Context, flags: ListFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const groups = await delayed(session.groups(), flags.buckets, TIMEOUT_MS);
-  if (flags.json) return writeJson(context, { groups });
+  const { parts, failed } = await session.eachGroup((port) => delayed(port, flags.buckets, TIMEOUT_MS));
+  const groups = parts.flat();
+  endWith(context, failed);
+  if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
   for (const { brokerName, levels, timers, nextDueMs, buckets, bucketCount } of groups) {
     const rows = levels.map(({ level, delayMs, pending, nextDueMs: due }) => [level, `${delayMs / 1_000} s`, pending, time(due)]);
     write(context, `group ${brokerName}\n${formatTable(['level', 'delay', 'pending', 'next due'], rows)}`);

@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import { discardedTransactions, endByHand, pendingTransaction, pendingTransactions } from '../../client/admin/transaction-admin.ts';
 import { AdminSession } from '../admin-session.ts';
 import { type Context, rethrowAsUsage } from '../context.ts';
+import { endWith, failedField } from '../failed-groups.ts';
 import { type ClientFlags, integer, withClientFlags } from '../options.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output.ts';
 import { shownMessage } from '../show-message.ts';
@@ -40,8 +41,14 @@ export function register(program: Command, context: Context): void {
 
 async function list(context: Context, flags: ListFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const { transactions, total } = await pendingTransactions(session.groups(), flags.group ?? '', flags.max, GROUP_TIMEOUT_MS);
-  if (flags.json) return writeJson(context, { transactions, total });
+  const { parts, failed } = await session.eachGroup((port) => pendingTransactions(port, flags.group ?? '', flags.max, GROUP_TIMEOUT_MS));
+  const transactions = parts
+    .flatMap((part) => part.transactions)
+    .sort((a, b) => a.storedMs - b.storedMs)
+    .slice(0, flags.max);
+  const total = parts.reduce((sum, part) => sum + part.total, 0);
+  endWith(context, failed);
+  if (flags.json) return writeJson(context, { transactions, total, ...failedField(failed) });
   const rows = transactions.map(({ transactionId, producerGroup, topic, queueId, ageMs, checks }) => [
     transactionId,
     producerGroup,
@@ -56,8 +63,10 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
 
 async function discarded(context: Context, flags: ListFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const messages = await discardedTransactions(session.groups(), flags.max, GROUP_TIMEOUT_MS);
-  if (flags.json) return writeJson(context, { messages: messages.map(shownMessage) });
+  const { parts, failed } = await session.eachGroup((port) => discardedTransactions(port, flags.max, GROUP_TIMEOUT_MS));
+  const messages = parts.flat();
+  endWith(context, failed);
+  if (flags.json) return writeJson(context, { messages: messages.map(shownMessage), ...failedField(failed) });
   const rows = messages.map(({ msgId, topic, brokerName, offset, keys, storeTimeMs }) => [
     msgId,
     topic,
