@@ -88,7 +88,7 @@ export interface Plot {
 // Overview
 
 export interface Problem {
-  /** `noLeader`, `replicaDown`, `replicaBehind`, `consumerLag`, `noMembers`, `deadLetters`, `diskReserve`, `noAnswer`; more may follow. */
+  /** `noLeader`, `replicaDown`, `replicaBehind`, `consumerLag`, `noMembers`, `deadLetters`, `diskReserve`, `noAnswer` and others; more may follow. */
   readonly kind: string;
   readonly severity: 'bad' | 'warning';
   /** Such as “No leader”. */
@@ -103,6 +103,17 @@ export interface Problem {
   readonly remedy: string;
 }
 
+/** Send requests that the leader of a broker group has answered in the last 5 minutes. */
+export interface Sends {
+  readonly count: number;
+  /** 99% were answered within this time; null = in more than 10 s. */
+  readonly p99Ms: number | null;
+  /** Refused requests, without those after which the producer only waits or asks elsewhere. */
+  readonly failed: number;
+  /** All refused requests by error code, the most frequent first. */
+  readonly refused: readonly { readonly code: string; readonly count: number }[];
+}
+
 export interface BrokerGroupSummary {
   readonly brokerName: string;
   /** Id of the leading replica; null = there is none. */
@@ -111,6 +122,7 @@ export interface BrokerGroupSummary {
   readonly voters: number;
   /** Used part of the fullest replica's disk, 0…1. */
   readonly diskUsed: number | null;
+  readonly sends: Sends | null;
 }
 
 /** A consumer group that is behind or fails, whether that is a problem already or not. */
@@ -126,6 +138,8 @@ export interface OverviewPage extends Answer {
   readonly checked: readonly string[];
   /** At most 5, those with the oldest message first. */
   readonly toWatch: readonly GroupToWatch[];
+  /** Number of such groups, also those that are not in `toWatch`. */
+  readonly watched: number;
   readonly brokerGroups: readonly BrokerGroupSummary[];
   readonly topics: number;
   readonly groups: number;
@@ -190,6 +204,8 @@ export interface GroupPage extends Answer {
   readonly strategy: string | null;
   /** The likely cause of the lag, in a sentence; null if there is nothing to explain. */
   readonly cause: string | null;
+  /** The message that holds up a queue, if that is the cause. */
+  readonly blockedAt: MessagePlace | null;
   /** At most 200, those with the largest lag first. */
   readonly members: readonly GroupMember[];
   readonly memberCount: number;
@@ -206,7 +222,6 @@ export interface GroupPage extends Answer {
 export interface TopicRow {
   readonly topic: string;
   readonly messagesPerS: number | null;
-  readonly bytesPerS: number | null;
   /** Number of consumer groups that read it. */
   readonly groups: number | null;
   readonly largestLag: number | null;
@@ -305,6 +320,8 @@ export interface MessageContent {
 
 export interface MessagePage extends Answer {
   readonly message: MessageRow;
+  /** false: further consumer groups may read its topic. */
+  readonly knowsGroups: boolean;
   readonly bornMs: number;
   readonly content: MessageContent;
 }

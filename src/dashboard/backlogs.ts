@@ -12,13 +12,15 @@ const FRESH_MS = 8_000;
 /** Without lag there is no age, and the topics that a group reads seldom change. */
 const FRESH_WITHOUT_LAG_MS = 60_000;
 /** A page waits this long for backlogs that are not known yet. The next refresh shows the others. */
-const PATIENCE_MS = 300;
+const PATIENCE_MS = 150;
 
 interface Known {
   readonly backlog: Backlog;
   readonly readAt: number;
   /** Since when the group has had messages and the same offsets. */
   readonly movedAt: number;
+  /** The same for each queue that has messages, by keyOf(). */
+  readonly queuesMovedAt: ReadonlyMap<string, number>;
 }
 
 /** What a consumer group has to do in one topic. */
@@ -45,11 +47,11 @@ export class Backlogs {
   }
 
   /** Reads what is out of date, and waits a moment for it. */
-  async refresh(groups: Iterable<GroupSummary>): Promise<void> {
+  async refresh(groups: Iterable<GroupSummary>, patienceMs = PATIENCE_MS): Promise<void> {
     this.#reading ??= this.#readAll([...groups]).finally(() => {
       this.#reading = null;
     });
-    await soon(this.#cluster.clock, this.#reading, PATIENCE_MS, undefined);
+    await soon(this.#cluster.clock, this.#reading, patienceMs, undefined);
   }
 
   /** Reads everything that is out of date, for acts that depend on it. */
@@ -65,7 +67,9 @@ export class Backlogs {
     const before = this.#known.get(group);
     // A group that had nothing to do begins to be idle with the first message.
     const isIdle = before !== undefined && before.backlog.lag > 0 && positionOf(before.backlog) === positionOf(found);
-    this.#known.set(group, { backlog: found, readAt, movedAt: isIdle ? before.movedAt : readAt });
+    const waiting = found.queues.filter(({ lag }) => lag > 0).map(keyOf);
+    const queuesMovedAt = new Map(waiting.map((key) => [key, before?.queuesMovedAt.get(key) ?? readAt]));
+    this.#known.set(group, { backlog: found, readAt, movedAt: isIdle ? before.movedAt : readAt, queuesMovedAt });
     return found;
   }
 
@@ -73,6 +77,12 @@ export class Backlogs {
   idleMs(group: string): number {
     const known = this.#known.get(group);
     return known === undefined ? 0 : known.readAt - known.movedAt;
+  }
+
+  /** For how long the same message has been the next one in a queue, as far as the dashboard has looked. */
+  unmovedMs(group: string, queue: QueueLag): number {
+    const known = this.#known.get(group);
+    return known === undefined ? 0 : known.readAt - (known.queuesMovedAt.get(keyOf(queue)) ?? known.readAt);
   }
 
   /** Consumer groups by topic, those with the largest lag first. */
@@ -120,6 +130,9 @@ export class Backlogs {
     if (error.code === 'GROUP_NOT_FOUND') this.#known.delete(group);
   }
 }
+
+/** Names the next message of a queue. */
+const keyOf = ({ topic, brokerName, queueId, maxOffset, lag }: QueueLag): string => `${brokerName}/${queueId}/${maxOffset - lag}/${topic}`;
 
 /** Changes with each commit, and not with new messages. */
 const positionOf = ({ queues }: Backlog): number => queues.reduce((sum, { maxOffset, lag }) => sum + maxOffset - lag, 0);

@@ -1,8 +1,11 @@
 import type { GroupMember, GroupQueueRow, Trend } from './api.ts';
-import { LIMITS } from './limits.ts';
+import type { KeySample } from './hot-key.ts';
+import { BLOCKED, LIMITS } from './limits.ts';
 
 /** One queue or member is the cause when it has this part of the lag. */
 const MOST = 0.8;
+/** An ordering key is the cause when this part of a queue's messages has it. */
+const HOT_KEY = 0.5;
 /** A smaller lag is normal while messages arrive. */
 const NOTABLE_LAG = 100;
 
@@ -19,6 +22,10 @@ export interface Symptoms {
   readonly recentRetries: number;
   /** For how long the group has had messages and committed nothing, as far as the server has looked. */
   readonly idleMs: number;
+  /** Queues that have an owner and an old message, and do not move. */
+  readonly blocked: readonly GroupQueueRow[];
+  /** Of the hotQueue(); null = not known. */
+  readonly keys: KeySample | null;
 }
 
 /** Says in a few sentences why a consumer group is probably behind, or that messages fail; null if there is nothing to explain. */
@@ -30,35 +37,73 @@ export function likelyCause(symptoms: Symptoms): string | null {
   return `${failed} in the last ${LIMITS.recentMs / 60_000} minutes, and the group tries them again. The other messages are not held up.`;
 }
 
-function causeOfLag({ lag, queues, members, trend, retries, idleMs }: Symptoms): string | null {
+function causeOfLag(symptoms: Symptoms): string | null {
+  const { lag, queues, members, trend, retries, idleMs, blocked } = symptoms;
   if (lag === 0) return null;
   // Pop consumers may be reading, and the brokers do not list them.
   if (members.length === 0) return 'The group has no members. Pop consumers are not members, and are not shown here.';
   const waiting = queues.filter((queue) => queue.lag > 0);
   const orphans = waiting.filter(({ owner }) => owner === null);
   if (orphans.length === waiting.length) return 'No member owns the queues that have messages: look at the subscriptions of the members.';
+  const first = blockingQueue(symptoms);
+  if (first !== null) {
+    const others = blocked.length === 1 ? '' : ` ${blocked.length - 1} more ${blocked.length === 2 ? 'queue is' : 'queues are'} blocked.`;
+    const message = `The message at offset ${first.end - first.lag} blocks the queue ${placeOf(first)}`;
+    return `${message}: the handler of ${first.owner} fails on it again and again, or hangs.${others}`;
+  }
   const idle = idleMs < IDLE_MS ? null : `No member has committed anything for ${duration(idleMs)}: the handlers hang, or take very long.`;
-  const place = lag < NOTABLE_LAG ? null : mostOf(lag, queues, members, idle === null);
+  const place = lag < NOTABLE_LAG ? null : mostOf(symptoms, idle === null);
   if (place !== null || idle !== null) return [place, idle].filter((text) => text !== null).join(' ');
-  if (lag < NOTABLE_LAG) return null;
+  if (lag < NOTABLE_LAG) return lateMessage(waiting);
   if (retries >= lag * MOST) return 'Most of the lag are messages that failed and are tried again: look at the errors of the consumers.';
   if (trend === 'rising') return 'Messages arrive faster than the members process them. All queues are behind.';
   if (trend === 'falling') return 'The group is catching up.';
   return trend === null ? null : 'All queues are behind. The members process messages about as fast as new ones arrive.';
 }
 
+/** The blocked queue with the oldest message. null also if several queues have messages and none moves: that is not one message's fault. */
+export function blockingQueue({ queues, blocked }: Pick<Symptoms, 'queues' | 'blocked'>): GroupQueueRow | null {
+  if (blocked.length > 1 && blocked.length === queues.filter(({ lag }) => lag > 0).length && blocked.length * 2 > queues.length)
+    return null;
+  return oldestOf(blocked) ?? null;
+}
+
+/** The queue that has most of a notable lag, among several. */
+export function hotQueue(lag: number, queues: readonly GroupQueueRow[]): GroupQueueRow | null {
+  return lag < NOTABLE_LAG || queues.length < 2 ? null : (queues.find((queue) => queue.lag >= lag * MOST) ?? null);
+}
+
 /** The queue or the member that has most of the lag; null if several share it. */
-function mostOf(lag: number, queues: readonly GroupQueueRow[], members: readonly GroupMember[], isMoving: boolean): string | null {
-  const [worst] = queues.toSorted((a, b) => b.lag - a.lag);
-  if (worst !== undefined && queues.length > 1 && worst.lag >= lag * MOST) {
+function mostOf({ lag, queues, members, keys, trend }: Symptoms, isMoving: boolean): string | null {
+  const worst = hotQueue(lag, queues);
+  if (worst !== null) {
     const owner = worst.owner === null ? 'It has no owner.' : `Its owner is ${worst.owner}.`;
-    const place = `${worst.topic} ${worst.brokerName}/${worst.queueId}`;
-    return `One queue holds ${percent(worst.lag, lag)} of the lag: ${place}. ${owner}${isMoving ? ' Perhaps most messages have the same ordering key.' : ''}`;
+    return `One queue holds ${percent(worst.lag, lag)} of the lag: ${placeOf(worst)}. ${owner}${isMoving ? whyHot(keys, trend) : ''}`;
   }
   const [slowest] = members;
   if (slowest === undefined || members.length === 1 || slowest.lag < lag * MOST) return null;
   return `One member holds ${percent(slowest.lag, lag)} of the lag: ${slowest.member} at ${slowest.address}.`;
 }
 
+function whyHot(keys: KeySample | null, trend: Trend | null): string {
+  if (keys !== null && keys.withKey >= keys.messages * HOT_KEY) {
+    const share = `${keys.withKey} of its ${keys.messages} newest messages have the ordering key ${JSON.stringify(keys.key)}`;
+    return ` ${share}. More members do not help: the producer needs a key with more values.`;
+  }
+  if (trend === 'falling') return ' The group is catching up.';
+  return keys === null ? ' Perhaps most messages have the same ordering key.' : ' No single ordering key fills it now.';
+}
+
+/** For the time until it is known whether the queue moves. */
+function lateMessage(waiting: readonly GroupQueueRow[]): string | null {
+  const late = oldestOf(waiting);
+  const oldestMs = late?.oldestMs ?? 0;
+  if (late === undefined || oldestMs < BLOCKED.oldestMs) return null;
+  return `The next message of the queue ${placeOf(late)} has waited for ${duration(oldestMs)}.`;
+}
+
+const oldestOf = (queues: readonly GroupQueueRow[]): GroupQueueRow | undefined =>
+  queues.toSorted((a, b) => (b.oldestMs ?? 0) - (a.oldestMs ?? 0))[0];
+const placeOf = ({ topic, brokerName, queueId }: GroupQueueRow): string => `${topic} ${brokerName}/${queueId}`;
 const duration = (ms: number): string => (ms < 120_000 ? `${Math.floor(ms / 1_000)} s` : `${Math.floor(ms / 60_000)} min`);
 const percent = (part: number, whole: number): string => `${Math.floor((part / whole) * 100)}%`;

@@ -2,10 +2,13 @@ import type { QueueLag } from '../client/admin/backlog.ts';
 import type { FailedGroup } from '../client/admin/every-group.ts';
 import { type GroupDetails, inspectGroup } from '../client/admin/partial-lists.ts';
 import { retryTopicOf } from '../protocol/names.ts';
+import type { MessagePlace } from './act-api.ts';
 import type { GroupMember, GroupQueueRow, Plot, Trend } from './api.ts';
-import { likelyCause } from './cause.ts';
+import { blockingQueue, hotQueue, likelyCause } from './cause.ts';
 import { ANSWER_MS } from './cluster.ts';
 import { trendIn } from './history.ts';
+import { sampleKeys } from './hot-key.ts';
+import { BLOCKED } from './limits.ts';
 import { SERIES } from './lists.ts';
 import { recentFailures } from './recent-failures.ts';
 import { recentPlot } from './recent-plot.ts';
@@ -22,6 +25,7 @@ export interface GroupNow {
   readonly recentRetries: number;
   readonly strategy: string | null;
   readonly cause: string | null;
+  readonly blockedAt: MessagePlace | null;
   readonly queues: readonly GroupQueueRow[];
   readonly members: readonly GroupMember[];
   /** Lag in the last hour. */
@@ -48,6 +52,13 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     trendOf(sources, group, backlog.lag, backlog.failed.length === 0, nowMs) ??
     (noted === null || first === undefined ? null : trendIn(noted.timesMs, first.values, backlog.lag, nowMs));
   const retries = backlog.queues.filter(({ topic }) => topic === retryTopicOf(group)).reduce((sum, { lag }) => sum + lag, 0);
+  const isBlocked = (queue: QueueLag): boolean =>
+    queue.owner !== '' && (queue.ageMs ?? 0) >= BLOCKED.oldestMs && backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
+  const blocked = queuesOf(details, backlog.queues.filter(isBlocked));
+  const blocking = blockingQueue({ queues, blocked });
+  // Keys may contain personal data.
+  const hot = sources.viewer.isReadOnly || members.length === 0 || blocking !== null ? null : hotQueue(backlog.lag, queues);
+  const keys = hot === null ? null : await sampleKeys(cluster, hot);
   return {
     lag: backlog.lag,
     oldestMs: backlog.ageMs,
@@ -56,7 +67,8 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     retries,
     recentRetries,
     strategy: details.parts[0]?.strategy ?? null,
-    cause: likelyCause({ lag: backlog.lag, queues, members, trend, retries, recentRetries, idleMs: backlogs.idleMs(group) }),
+    cause: likelyCause({ lag: backlog.lag, queues, members, trend, retries, recentRetries, idleMs: backlogs.idleMs(group), blocked, keys }),
+    blockedAt: blocking === null ? null : nextMessageOf(blocking),
     queues,
     members,
     history: noted ?? lists.history.plot(SERIES.lag + group, 'lag'),
@@ -68,6 +80,13 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
 export function trendOf({ lists }: Sources, group: string, lag: number, isComplete: boolean, atMs: number): Trend | null {
   return isComplete ? lists.history.trend(SERIES.lag + group, lag, atMs) : null;
 }
+
+const nextMessageOf = ({ topic, brokerName, queueId, end, lag }: GroupQueueRow): MessagePlace => ({
+  topic,
+  brokerName,
+  queueId,
+  offset: end - lag,
+});
 
 function queuesOf({ parts }: GroupDetails, queues: readonly QueueLag[]): GroupQueueRow[] {
   const addresses = new Map(parts.flatMap(({ members }) => members.map(({ member, address }) => [member, address])));

@@ -12,4 +12,11 @@ export const LIMITS = {
   diskNearlyFull: 0.9,
   /** Dead letters and failed deliveries count as new for this time: LedgerMQDeadLetters. */
   recentMs: 600_000,
+  /** Part of the sends to a broker group that fail: LedgerMQSendErrors. */
+  failedSends: 0.01,
+  /** Time in which 99% of the sends are answered: LedgerMQSendSlow. */
+  sendP99Ms: 1_000,
 } as const;
+
+/** A queue counts as blocked when its next message is this old, and its offset was the same for this time. Members commit more often. */
+export const BLOCKED = { oldestMs: 30_000, unmovedMs: 10_000 } as const;

@@ -5,8 +5,8 @@ import { dlqTopicOf, isReservedTopic, retryTopicOf } from '../protocol/names.ts'
 import { Cached } from './cached.ts';
 import { ANSWER_MS, type Cluster } from './cluster.ts';
 import { History } from './history.ts';
-import { type LogEnds, logEnds, logRates, Rates } from './rates.ts';
-import type { Replicas } from './replica-states.ts';
+import { type LogEnds, logEnds, logRates, Rates, replicaKey } from './rates.ts';
+import { type Replicas, replicaStates } from './replica-states.ts';
 
 export type TopicPart = TopicList['topics'][number];
 
@@ -39,7 +39,7 @@ export interface Groups {
 }
 
 /** Prefixes of series in the history. */
-export const SERIES = { lag: 'lag/', topic: 'topic/', stored: 'stored' } as const;
+export const SERIES = { lag: 'lag/', topic: 'topic/', stored: 'stored', behind: 'behind/' } as const;
 
 /** The lists behind all pages, shared by all viewers. */
 export class Lists {
@@ -77,7 +77,11 @@ export class Lists {
     const views = await this.#cluster.replicas();
     const before = this.#logs;
     this.#logs = { ends: logEnds(views), at: this.#cluster.clock.monotonicMs() };
-    return { views, bytesPerS: logRates(before, this.#logs) };
+    const replicas = { views, bytesPerS: logRates(before, this.#logs) };
+    const nowMs = this.#cluster.clock.wallMs();
+    for (const row of replicaStates(replicas))
+      if (row.behind !== null) this.history.add(SERIES.behind + replicaKey(row), row.behind, nowMs);
+    return replicas;
   }
 
   async #readGroups(): Promise<Groups> {

@@ -1,4 +1,4 @@
-import type { Problem, ReplicaRow } from './api.ts';
+import type { Problem, ReplicaRow, Sends, Trend } from './api.ts';
 import { LIMITS } from './limits.ts';
 import type { GroupState } from './lists.ts';
 
@@ -22,8 +22,29 @@ export class ProblemAges {
   }
 }
 
-/** Problems of broker groups and replicas. @param silent broker groups that did not answer */
-export function replicaProblems(replicas: readonly ReplicaRow[], silent: readonly string[]): Found[] {
+const TOO_SLOW = 'Its disk or its network is too slow for the load: mend that, or move the replica to another machine.';
+/** For a replica that is behind, by the trend of its distance. */
+const CATCHING_UP: Readonly<Record<Trend | 'unknown', string>> = {
+  falling: 'It is catching up: wait.',
+  steady: `It is not catching up. ${TOO_SLOW}`,
+  rising: `It falls further behind. ${TOO_SLOW}`,
+  unknown: 'Within half a minute, the dashboard shows whether it catches up. If not, its disk or its network is too slow.',
+};
+
+function remedyOfLate({ behind, silentMs }: ReplicaRow, trend: Trend | null): string {
+  if ((silentMs ?? 0) > LIMITS.silentMs) return 'It runs, but its leader does not hear from it. Look at the network between them.';
+  return `It lacks ${behind?.toLocaleString('en-US')} entries of the log. ${CATCHING_UP[trend ?? 'unknown']}`;
+}
+
+/**
+ * Problems of broker groups and replicas.
+ * @param silent broker groups that did not answer @param trendOf of a replica's distance from its leader
+ */
+export function replicaProblems(
+  replicas: readonly ReplicaRow[],
+  silent: readonly string[],
+  trendOf: (replica: ReplicaRow) => Trend | null,
+): Found[] {
   const byGroup = Map.groupBy(replicas, ({ brokerName }) => brokerName);
   const names = [...new Set([...byGroup.keys(), ...silent])].sort((a, b) => (a < b ? -1 : 1));
   return names.flatMap((brokerName) => {
@@ -43,7 +64,8 @@ export function replicaProblems(replicas: readonly ReplicaRow[], silent: readonl
       const remedy = 'The leader is known, but does not answer in time. Look at its load, its disk and its log.';
       found.push({ kind: 'noAnswer', severity: 'bad', title: 'No answer', object: brokerName, link, remedy });
     }
-    for (const { replicaId, fault, role, diskFull, diskUsed, silentMs } of own) {
+    for (const replica of own) {
+      const { replicaId, fault, role, diskFull, diskUsed, silentMs } = replica;
       const object = `${brokerName}-${replicaId}`;
       const about = { object, link, severity: 'warning' } as const;
       if (diskFull) {
@@ -58,9 +80,27 @@ export function replicaProblems(replicas: readonly ReplicaRow[], silent: readonl
       } else if (role === 'down') {
         found.push({ ...about, kind: 'replicaDown', title: 'Replica down', remedy: 'Start the replica. Its log says why it ended.' });
       } else if (fault !== null) {
-        const remedy = 'It catches up by itself. If the distance grows, look at its disk and its network.';
+        const remedy = remedyOfLate(replica, trendOf(replica));
         found.push({ ...about, kind: 'replicaBehind', title: 'Replica behind', remedy, ...(silentMs === null ? {} : { forMs: silentMs }) });
       }
+    }
+    return found;
+  });
+}
+
+/** Problems of producers. @param sends by broker group */
+export function sendProblems(sends: ReadonlyMap<string, Sends>): Found[] {
+  return [...sends].flatMap(([brokerName, { count, p99Ms, failed, refused }]) => {
+    const about = { object: brokerName, link: { page: 'brokers', name: brokerName }, severity: 'warning' } as const;
+    const found: Found[] = [];
+    if (failed > count * LIMITS.failedSends) {
+      const codes = refused.map(({ code }) => code).join(', ');
+      const remedy = `${failed} of ${count} sends failed in the last 5 minutes: ${codes}. The errors of the producers say more.`;
+      found.push({ ...about, kind: 'sendErrors', title: 'Sends refused', remedy });
+    }
+    if (p99Ms === null || p99Ms > LIMITS.sendP99Ms) {
+      const remedy = 'More than 1% of the sends took over a second. Look at the disks and the network of the replicas.';
+      found.push({ ...about, kind: 'sendSlow', title: 'Slow sends', remedy });
     }
     return found;
   });

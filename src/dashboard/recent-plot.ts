@@ -1,4 +1,4 @@
-import { askAll } from '../client/admin/every-group.ts';
+import { askAll, type FailedGroup, type GroupAnswer } from '../client/admin/every-group.ts';
 import { HISTORY_STEP_MS, HISTORY_VALUES, type HistoryResponse } from '../protocol/operations/history.ts';
 import { Op, type RequestBody } from '../protocol/operations.ts';
 import type { Plot } from './api.ts';
@@ -15,10 +15,23 @@ export async function recentPlot(
   label: string,
   now: number | null,
 ): Promise<Plot | null> {
-  const { answers, failed } = await askAll(
+  return plotOf(await askHistory(cluster, wanted), label, now, cluster.clock.wallMs());
+}
+
+export interface Histories {
+  readonly answers: readonly GroupAnswer<HistoryResponse>[];
+  readonly failed: readonly FailedGroup[];
+}
+
+export async function askHistory(cluster: Cluster, wanted: RequestBody<'history'>): Promise<Histories> {
+  return askAll(
     await cluster.brokerNames(),
     async (brokerName) => (await cluster.askLeader(brokerName, Op.history, wanted, ANSWER_MS)).body,
   );
+}
+
+/** See recentPlot(). */
+export function plotOf({ answers, failed }: Histories, label: string, now: number | null, nowMs: number): Plot | null {
   // Groups without this topic or consumer group have no values.
   const known = answers.map(({ body }) => body).filter(({ values }) => values.length > 0);
   if (failed.length > 0 || known.length === 0) return null;
@@ -28,7 +41,6 @@ export async function recentPlot(
   const first = points.findIndex(({ value }) => value !== null);
   if (first < 0) return null;
   const end = points.findLastIndex(({ value }) => value !== null) + 1;
-  const nowMs = cluster.clock.wallMs();
   const isLater = nowMs > (points[end - 1]?.timeMs ?? 0);
   const shown = [...points.slice(first, end), ...(now === null || !isLater ? [] : [{ timeMs: nowMs, value: now }])];
   return { timesMs: shown.map(({ timeMs }) => timeMs), series: [{ label, values: shown.map(({ value }) => value) }] };

@@ -57,7 +57,7 @@ function faultOf(
   if (role === 'down') return 'does not answer';
   if (diskFull) return 'disk full';
   if ((diskUsed ?? 0) > LIMITS.diskUsed) return 'disk nearly full';
-  if ((behind ?? 0) > LIMITS.behindEntries) return `${behind} entries behind`;
+  if ((behind ?? 0) > LIMITS.behindEntries) return `${behind?.toLocaleString('en-US')} entries behind`;
   if ((silentMs ?? 0) > LIMITS.silentMs) return 'silent';
   return null;
 }

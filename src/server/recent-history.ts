@@ -2,7 +2,9 @@ import { groupLag } from '../broker/describe.ts';
 import type { HistorySource } from '../broker/ports.ts';
 import type { BrokerStateMachine } from '../broker/state-machine.ts';
 import type { Clock, Timer } from '../io/clock.ts';
+import type { BucketCounts } from '../metrics/bucket-counts.ts';
 import { HISTORY_STEP_MS, HISTORY_VALUES, type HistoryResponse } from '../protocol/operations/history.ts';
+import { RecentSends } from './recent-sends.ts';
 import type { ServerView } from './server-view.ts';
 
 /** 1 KB each. Further topics and groups have no history. */
@@ -39,6 +41,7 @@ class Series {
  */
 export class RecentHistory implements HistorySource {
   readonly #clock: Clock;
+  readonly #sends: RecentSends;
   readonly #series = new Map<string, Series>();
   /** Messages that were ever stored in each topic, at the last step. */
   #stored = new Map<number, number>();
@@ -46,8 +49,10 @@ export class RecentHistory implements HistorySource {
   #timer: Timer | null = null;
   #isClosed = false;
 
-  constructor(clock: Clock) {
+  /** @param sendMs durations of sends by error number */
+  constructor(clock: Clock, sendMs: ReadonlyMap<number, BucketCounts> = new Map()) {
     this.#clock = clock;
+    this.#sends = new RecentSends(sendMs);
   }
 
   start(view: Pick<ServerView, 'state' | 'stateMachine'>): void {
@@ -68,7 +73,7 @@ export class RecentHistory implements HistorySource {
   read({ group, topic }: { readonly group?: string | undefined; readonly topic?: string | undefined }): HistoryResponse {
     const name = group !== undefined ? `group ${group}` : topic !== undefined ? `topic ${topic}` : 'all';
     const step = Math.floor(this.#clock.wallMs() / HISTORY_STEP_MS);
-    return { step, values: this.#series.get(name)?.upTo(step) ?? [] };
+    return { step, values: this.#series.get(name)?.upTo(step) ?? [], ...(name === 'all' ? { sends: this.#sends.read() } : {}) };
   }
 
   /** Notes the present values, in several turns of the event loop if there are many. */
@@ -76,6 +81,7 @@ export class RecentHistory implements HistorySource {
     const step = Math.floor(this.#clock.wallMs() / HISTORY_STEP_MS);
     const now = this.#clock.monotonicMs();
     const seconds = (now - this.#storedAt) / 1_000;
+    this.#sends.note();
     const before = this.#stored;
     this.#stored = new Map();
     this.#storedAt = now;

@@ -46,7 +46,7 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
   };
   const access = await BrokerAccess.open(config, io, onEvent).catch(refused);
   const tls = await BrokerTls.open(config, io, onEvent).catch(refused);
-  const history = new RecentHistory(io.clock);
+  const history = new RecentHistory(io.clock, metrics.broker.sendMs);
   const server = new Server(
     config,
     { ...io, net: netWithTls(io.net, tls) },

@@ -172,6 +172,8 @@ describe('the likely cause of a lag', () => {
       retries: 0,
       recentRetries: 0,
       idleMs: 0,
+      blocked: [],
+      keys: null,
       ...more,
     });
   };
@@ -193,6 +195,26 @@ describe('the likely cause of a lag', () => {
       cause([900, 1], ['web-1', 'web-2'], two, { idleMs: 300_000 }),
       'web-1. No member has committed anything for 5 min',
     ],
+    [
+      'a blocked queue',
+      cause([27, 2], ['web-1', 'web-2'], two, { blocked: [queue(0, 27, 'web-1')] }),
+      'The message at offset 0 blocks the queue orders a/0: the handler of web-1 fails',
+    ],
+    [
+      'all queues blocked',
+      cause([5, 5], ['web-1', 'web-2'], two, { idleMs: 45_000, blocked: [queue(0, 5, 'web-1'), queue(1, 5, 'web-2')] }),
+      'No member has committed anything',
+    ],
+    [
+      'one key',
+      cause([900, 1], ['web-1', 'web-2'], two, { keys: { key: 'north', withKey: 46, messages: 50 } }),
+      '46 of its 50 newest messages have the ordering key "north"',
+    ],
+    [
+      'a key that was mended',
+      cause([900, 1], ['web-1', 'web-2'], two, { trend: 'falling', keys: { key: 's-1', withKey: 1, messages: 50 } }),
+      'web-1. The group is catching up.',
+    ],
     ['all', cause([500, 500], ['web-1', 'web-2'], [member('web-1', 500), member('web-2', 500)]), 'All queues are behind.'],
   ])('%s', (_, found, expected) => expect(found).toContain(expected));
 
@@ -213,6 +235,8 @@ test('problems begin where the alerts do', () => {
     silentMs: limit('LedgerMQReplicaSilent') * 1_000,
     diskUsed: limit('LedgerMQDiskHigh'),
     diskNearlyFull: limit('LedgerMQDiskNearlyFull'),
+    failedSends: limit('LedgerMQSendErrors'),
+    sendP99Ms: limit('LedgerMQSendSlow'),
     recentMs: Number(/\[(\d+)m\]/.exec(expr('LedgerMQDeadLetters'))?.[1]) * 60_000,
   });
 });

@@ -1,6 +1,8 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { answerPage } from '../../src/dashboard/answers.ts';
 import type { GroupPage, GroupsPage, OverviewPage, TopicsPage } from '../../src/dashboard/api.ts';
+import { sendProblems } from '../../src/dashboard/problems.ts';
+import { sendsOf } from '../../src/dashboard/sends.ts';
 import { type Sources, sourcesOf } from '../../src/dashboard/sources.ts';
 import { Op } from '../../src/protocol/operations.ts';
 import { FakeCluster, query, replica } from './fake-cluster.ts';
@@ -106,6 +108,36 @@ test('a group that had nothing to do is not idle when a message arrives', async 
   expect(sources.backlogs.idleMs('billing')).toBe(40_000);
 });
 
+test('a queue that does not move is noticed, although the others do', async () => {
+  const unmovedMs = async (): Promise<number[]> =>
+    (await sources.backlogs.fresh('billing')).queues.map((queue) => sources.backlogs.unmovedMs('billing', queue));
+  expect(await unmovedMs()).toEqual([0, 0]);
+  cluster.clock.advance(12_000);
+  cluster.groups.store('a', 'orders', 0, 5);
+  await cluster.commit('billing', 'orders', 'b', 0, 1);
+  expect(await unmovedMs()).toEqual([12_000, 0]);
+});
+
+test('refused and slow sends are problems, but not those that are only sent elsewhere', () => {
+  const group = (brokerName: string, p99Ms: number, code: string, count: number) => ({
+    brokerName,
+    body: { step: 0, values: [], sends: { count: 1_000, p99Ms, refused: [{ code, count }] } },
+  });
+  const older = { brokerName: 'e', body: { step: 0, values: [] } };
+  const answers = [
+    group('a', 1_000, 'NOT_LEADER', 500),
+    group('b', 5, 'BUSY', 11),
+    group('c', 2_000, 'BUSY', 10),
+    group('d', -1, 'BUSY', 1),
+    older,
+  ];
+  expect(sendProblems(sendsOf(answers)).map(({ kind, object }) => `${kind} ${object}`)).toEqual([
+    'sendErrors b',
+    'sendSlow c',
+    'sendSlow d',
+  ]);
+});
+
 test('without problems, the overview says what was checked', async () => {
   const { problems, checked } = await page<OverviewPage>('overview');
   expect(problems).toEqual([]);
@@ -128,6 +160,20 @@ test('problems of replicas: one that is down, one that is behind, one with a ful
   ]);
   cluster.clock.advance(60_000);
   expect((await page<OverviewPage>('overview')).problems.map(({ forMs }) => forMs)).toEqual([60_000, 60_000, 60_000]);
+});
+
+test.each([
+  [30_000, 'It is not catching up'],
+  [20_000, 'It falls further behind'],
+  [35_000, 'It is catching up'],
+])('a replica that matches its leader up to 30000, then up to %i: %s', async (later, expected) => {
+  const remedy = async (matchIndex: number): Promise<string | undefined> => {
+    cluster.views = [replica('a', 1, { peers: [{ replicaId: 2, matchIndex, silentMs: 3 }] } as never), replica('a', 2)];
+    return (await page<OverviewPage>('overview')).problems[0]?.remedy;
+  };
+  expect(await remedy(30_000)).toContain('It lacks 20,000 entries of the log. Within half a minute');
+  cluster.clock.advance(25_000);
+  expect(await remedy(later)).toContain(expected);
 });
 
 test.each([

@@ -56,7 +56,7 @@ export function Share({ value }: { readonly value: number | null }): JSX.Element
     'span',
     { class: 'share' },
     h('span', { class: `meter${severity}`, 'aria-hidden': true }, h('i', { style: { width: `${Math.min(1, value) * 100}%` } })),
-    formatPercent(value),
+    h('span', { class: 'percent' }, formatPercent(value)),
   );
 }
 

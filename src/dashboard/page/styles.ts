@@ -91,6 +91,7 @@ main:focus { outline: none; }
 .panel > .title + .pad { border-top: 1px solid var(--line); }
 .pad { padding: 12px 16px; }
 .strip { display: flex; flex-wrap: wrap; align-items: center; gap: 4px 12px; padding: 8px 16px; background: var(--panel); border: 1px solid var(--line); border-left: 4px solid var(--warning); border-radius: 4px; }
+.strip.cause > span { flex: 1 1 320px; }
 .strip.bad { color: inherit; border-left-color: var(--bad); }
 .strip.good { color: inherit; border-left-color: var(--good); }
 .strip > :last-child:is(button) { margin-left: auto; }
@@ -115,6 +116,7 @@ thead th { color: var(--secondary); font-size: 13px; font-weight: 600; vertical-
 tbody th { font-weight: 400; }
 caption { text-align: left; }
 td.number, th.number { text-align: right; white-space: nowrap; }
+.number + :is(td, th):not(.number) { padding-left: 24px; }
 td:has(.long), tbody th:has(.long) { min-width: 180px; }
 thead button { display: inline; min-height: 0; padding: 0; border: 0; background: none; color: inherit; font-weight: inherit; }
 th[aria-sort] button { color: var(--text); }
@@ -123,6 +125,7 @@ tbody tr.selected { background: var(--selected); }
 .more { display: flex; flex-wrap: wrap; align-items: center; gap: 8px 16px; padding: 8px 16px; border-top: 1px solid var(--line); color: var(--secondary); }
 .status { display: inline-flex; align-items: baseline; gap: 6px; white-space: nowrap; }
 .meter { display: inline-block; width: 64px; height: 6px; margin-right: 8px; border-radius: 3px; background: var(--line); vertical-align: middle; overflow: hidden; }
+.percent { display: inline-block; min-width: 5ch; }
 .meter > i { display: block; height: 100%; background: var(--accent); }
 .meter.warning > i { background: var(--warning); }
 .meter.bad > i { background: var(--bad); }
@@ -181,6 +184,7 @@ dl.facts dd { overflow-wrap: anywhere; }
   nav a { padding: 8px 8px 6px; }
   .tools { margin-left: 0; }
   .tiles { gap: 8px; }
+  .tile dd small { display: block; line-height: 20px; }
   .problems { grid-template-columns: minmax(0, 1fr) max-content; }
   .problems li > :is(.status, .object, .remedy) { grid-column: 1; }
   .problems .since { grid-column: 2; }

@@ -38,7 +38,8 @@ export async function messagesPage(sources: Sources, query: Query): Promise<Mess
 export async function messagePage(sources: Sources, query: Query): Promise<MessagePage> {
   const { message, pendingUntilMs } = await wantedMessage(sources, query);
   const row = rowOf(message, pendingUntilMs, await freshReaders(sources, message.queue.topic));
-  return { ...answerOf(sources, []), message: row, bornMs: message.bornTimeMs, content: contentOf(message) };
+  const knowsGroups = sources.backlogs.knowsAll((await sources.lists.groups.get()).value.groups.values());
+  return { ...answerOf(sources, []), message: row, knowsGroups, bornMs: message.bornTimeMs, content: contentOf(message) };
 }
 
 /** The message of a page or a download, by id or by place. @throws LedgerError MESSAGE_NOT_FOUND */
@@ -105,7 +106,9 @@ function onlyQueue(topic: TopicState, queue: string): TopicState {
 
 /** Consumer groups of the topic, with offsets of just now: the lists may be a minute old. */
 async function freshReaders({ backlogs, lists }: Sources, topic: string): Promise<readonly Reader[]> {
-  await backlogs.refresh((await lists.groups.get()).value.groups.values());
+  const all = [...(await lists.groups.get()).value.groups.values()];
+  // These pages are seldom refreshed, so they wait longer for groups that are not known at all.
+  await backlogs.refresh(all, backlogs.knowsAll(all) ? undefined : ANSWER_MS);
   const groups = (backlogs.readers().get(topic) ?? []).slice(0, MAX_CONSUMERS).map(({ group }) => group);
   await Promise.allSettled(groups.map((group) => backlogs.fresh(group)));
   return (backlogs.readers().get(topic) ?? []).filter(({ group }) => groups.includes(group));

@@ -1,12 +1,14 @@
-import type { BrokerGroupSummary, GroupRow, GroupToWatch, OverviewPage, ReplicaRow } from '../api.ts';
+import type { BrokerGroupSummary, GroupRow, GroupToWatch, OverviewPage, ReplicaRow, Sends, Trend } from '../api.ts';
 import { groupNow } from '../group-state.ts';
 import { LIMITS } from '../limits.ts';
 import { SERIES } from '../lists.ts';
-import { groupProblems, replicaProblems } from '../problems.ts';
+import { groupProblems, replicaProblems, sendProblems } from '../problems.ts';
+import { replicaKey } from '../rates.ts';
 import { recentFailures } from '../recent-failures.ts';
-import { recentPlot } from '../recent-plot.ts';
+import { askHistory, plotOf } from '../recent-plot.ts';
 import { failedGroups } from '../refusal.ts';
 import { replicaStates } from '../replica-states.ts';
+import { sendsOf } from '../sends.ts';
 import { answerOf, type Sources } from '../sources.ts';
 import { groupRows } from './groups.ts';
 
@@ -19,11 +21,10 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const { cluster, lists, backlogs, problemAges } = sources;
   const [topics, groups, views] = await Promise.all([lists.topics.get(), lists.groups.get(), lists.replicas.get()]);
   const all = [...groups.value.groups.values()];
-  const [{ retries, deaths }] = await Promise.all([recentFailures(cluster, all), backlogs.refresh(all)]);
-  const toWatch = await withCauses(
-    sources,
-    groupRows(sources, groups).filter(({ group, oldestMs }) => (oldestMs ?? 0) > WATCHED_MS || (retries.get(group) ?? 0) > 0),
-  );
+  const [{ retries, deaths }, history] = await Promise.all([recentFailures(cluster, all), askHistory(cluster, {}), backlogs.refresh(all)]);
+  const watched = groupRows(sources, groups).filter(({ group, oldestMs }) => (oldestMs ?? 0) > WATCHED_MS || (retries.get(group) ?? 0) > 0);
+  const toWatch = await withCauses(sources, watched);
+  const sends = sendsOf(history.answers);
   const replicas = replicaStates(views.value);
   const silent = failedGroups(topics.value.failed, groups.value.failed).map(({ brokerName }) => brokerName);
   const known = all.map((group) => ({
@@ -32,9 +33,11 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     newDeadLetters: deaths.get(group.group) ?? 0,
   }));
   const answer = answerOf(sources, [topics, groups, views], topics.value.failed, groups.value.failed);
-  const found = [...replicaProblems(replicas, silent), ...groupProblems(known)];
+  const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
+  const found = [...replicaProblems(replicas, silent, trendOf), ...sendProblems(sends), ...groupProblems(known)];
   const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
-  const brokerGroups = summaries(replicas, silent);
+  const brokerGroups = summaries(replicas, silent, sends);
+  const traffic = plotOf(history, TRAFFIC, topics.value.messagesPerS, answer.nowMs) ?? lists.history.plot(SERIES.stored, TRAFFIC);
   return {
     ...answer,
     problems,
@@ -45,13 +48,15 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
       `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
     ],
     toWatch,
+    watched: watched.length,
     brokerGroups,
     topics: [...topics.value.topics.values()].filter(({ system }) => !system).length,
     groups: all.length,
     lag: all.reduce((sum, { lag }) => sum + lag, 0),
     deadLetters: all.reduce((sum, { deadLetters }) => sum + deadLetters, 0),
-    messagesPerS: topics.value.messagesPerS,
-    traffic: (await recentPlot(cluster, {}, TRAFFIC, topics.value.messagesPerS)) ?? lists.history.plot(SERIES.stored, TRAFFIC),
+    // The first look has no earlier list to compare with.
+    messagesPerS: topics.value.messagesPerS ?? traffic?.series[0]?.values.at(-1) ?? null,
+    traffic,
   };
 }
 
@@ -75,7 +80,7 @@ function withCauses(sources: Sources, rows: readonly GroupRow[]): Promise<GroupT
 
 const count = (number: number, noun: string): string => `${number} ${noun}${number === 1 ? '' : 's'}`;
 
-function summaries(replicas: readonly ReplicaRow[], silent: readonly string[]): BrokerGroupSummary[] {
+function summaries(replicas: readonly ReplicaRow[], silent: readonly string[], sends: ReadonlyMap<string, Sends>): BrokerGroupSummary[] {
   const byGroup = Map.groupBy(replicas, ({ brokerName }) => brokerName);
   const names = [...new Set([...byGroup.keys(), ...silent])].sort((a, b) => (a < b ? -1 : 1));
   return names.map((brokerName) => {
@@ -87,6 +92,7 @@ function summaries(replicas: readonly ReplicaRow[], silent: readonly string[]): 
       votersUp: voters.filter(({ role }) => role !== 'down').length,
       voters: voters.length,
       diskUsed: fullest(voters),
+      sends: sends.get(brokerName) ?? null,
     };
   });
 }

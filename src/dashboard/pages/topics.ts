@@ -28,7 +28,6 @@ export async function topicsPage(sources: Sources, query: Query): Promise<Topics
     return {
       topic: topic.topic,
       messagesPerS,
-      bytesPerS: null,
       groups: isComplete ? (reading?.length ?? 0) : (reading?.length ?? null),
       largestLag: reading?.[0]?.lag ?? null,
       queues: parts.reduce((sum, { queues }) => sum + queues.length, 0),
@@ -40,7 +39,6 @@ export async function topicsPage(sources: Sources, query: Query): Promise<Topics
   const sorts = {
     messagesPerS: 'desc',
     topic: 'asc',
-    bytesPerS: 'desc',
     groups: 'desc',
     largestLag: 'desc',
     queues: 'desc',

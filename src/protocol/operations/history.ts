@@ -1,4 +1,4 @@
-import { list, map, optional, type Schema, u53, type Value } from '../schema.ts';
+import { list, map, optional, type Schema, text, u53, u53OrNone, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
 /** One hour in steps of 15 s. */
@@ -8,11 +8,24 @@ export const HISTORY_VALUES = 240;
 /** −1: unknown, such as before the replica started. */
 const measured: Schema<number> = (value, field) => (typeof value === 'number' && value >= -1 ? value : u53(value, field));
 
+export const SENDS_WINDOW_MS = 300_000;
+
+/** Send requests that the replica has answered in the last SENDS_WINDOW_MS. A request may have many messages. */
+const sendFigures = map({
+  count: u53,
+  /** 99% were answered within this time: a bound of the latency histogram. −1: above its last one. 0: there were none. */
+  p99Ms: u53OrNone,
+  refused: list(map({ code: text, count: u53 })),
+});
+export type SendFigures = Value<typeof sendFigures>;
+
 const historyResponse = map({
   /** Number of the last step since 1970, by the wall clock: steps of different brokers with the same number are at the same time. */
   step: u53,
   /** Oldest first; the last one belongs to `step`. */
   values: list(measured, HISTORY_VALUES),
+  /** Only without `group` and `topic`. */
+  sends: optional(sendFigures),
 });
 export type HistoryResponse = Value<typeof historyResponse>;
 

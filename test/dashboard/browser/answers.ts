@@ -55,7 +55,6 @@ const TOPICS: readonly TopicRow[] = [
   {
     topic: 'orders',
     messagesPerS: 1_250,
-    bytesPerS: 1_210_000,
     groups: 3,
     largestLag: 12_400,
     queues: 24,
@@ -66,7 +65,6 @@ const TOPICS: readonly TopicRow[] = [
   {
     topic: HOSTILE,
     messagesPerS: 3.4,
-    bytesPerS: 812,
     groups: 1,
     largestLag: 310,
     queues: 8,
@@ -77,7 +75,6 @@ const TOPICS: readonly TopicRow[] = [
   {
     topic: LONG,
     messagesPerS: null,
-    bytesPerS: null,
     groups: null,
     largestLag: null,
     queues: 8,
@@ -155,20 +152,25 @@ export const ANSWERS: Pages = {
     ],
     checked: [],
     toWatch: GROUPS.slice(0, 2).map((row, at) => ({ ...row, cause: at === 0 ? 'One queue holds 98% of the lag: orders a/3.' : null })),
+    watched: 7,
     brokerGroups: [
-      { brokerName: 'a', leader: 1, votersUp: 3, voters: 3, diskUsed: 0.41 },
-      { brokerName: 'b', leader: null, votersUp: 1, voters: 3, diskUsed: 0.83 },
-      { brokerName: 'c', leader: 2, votersUp: 2, voters: 3, diskUsed: null },
+      {
+        brokerName: 'a',
+        leader: 1,
+        votersUp: 3,
+        voters: 3,
+        diskUsed: 0.41,
+        sends: { count: 48_200, p99Ms: 7, failed: 12, refused: [{ code: 'BUSY', count: 12 }] },
+      },
+      { brokerName: 'b', leader: null, votersUp: 1, voters: 3, diskUsed: 0.83, sends: null },
+      { brokerName: 'c', leader: 2, votersUp: 2, voters: 3, diskUsed: null, sends: { count: 0, p99Ms: 0, failed: 0, refused: [] } },
     ],
     topics: 3,
     groups: 4,
     lag: 12_728,
     deadLetters: 6,
     messagesPerS: 1_253,
-    traffic: plot(
-      ['stored', (part) => 1_200 + 300 * Math.sin(9 * part)],
-      ['consumed', (part) => 1_150 - 500 * part * part + 200 * Math.sin(11 * part)],
-    ),
+    traffic: plot(['stored', (part) => 1_200 + 300 * Math.sin(9 * part)]),
   },
   groups: { ...BASE, ...list(GROUPS, 'oldestMs') },
   group: {
@@ -182,6 +184,7 @@ export const ANSWERS: Pages = {
     recentRetries: 35,
     strategy: 'average',
     cause: 'One queue holds 98% of the lag: orders a/3, owned by web-2@1.',
+    blockedAt: { topic: 'orders', brokerName: 'a', queueId: 3, offset: 812 },
     members: [
       { member: 'web-2@1', address: '10.0.0.7:51044', topics: ['orders'], queues: 8, lag: 12_210 },
       { member: 'web-1@1', address: '10.0.0.6:40112', topics: ['orders'], queues: 8, lag: 190 },
@@ -263,7 +266,7 @@ export const ANSWERS: Pages = {
     ],
     next: null,
   },
-  message: { ...BASE, message: MESSAGE, bornMs: NOW - 3 * MINUTE - 12, content: CONTENT },
+  message: { ...BASE, message: MESSAGE, knowsGroups: true, bornMs: NOW - 3 * MINUTE - 12, content: CONTENT },
   deadLetters: {
     ...BASE,
     group: 'billing',

@@ -1,3 +1,6 @@
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
 import { type Browser, chromium, type Page } from 'playwright-core';
 
 /** Debian's Chromium, so that Playwright need not download its own build. */
@@ -13,4 +16,19 @@ export function troubleOf(page: Page): string[] {
   page.on('pageerror', (error) => trouble.push(error.message));
   page.on('console', (message) => trouble.push(message.text()));
   return trouble;
+}
+
+/** Looks for what people cannot read, or cannot use with a keyboard or a screen reader. */
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const VIOLATIONS = 'axe.run().then(({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.map(({ html }) => html)]))';
+
+export async function violations(page: Page): Promise<unknown> {
+  await page.evaluate(AXE);
+  return page.evaluate(VIOLATIONS);
+}
+
+/** Saves a picture to be looked at, if LEDGERMQ_PICTURES names a folder. */
+export async function takePicture(page: Page, name: string, fullPage = true): Promise<void> {
+  const folder = process.env['LEDGERMQ_PICTURES'];
+  if (folder !== undefined) await page.screenshot({ path: join(folder, `${name}.png`), fullPage, animations: 'disabled' });
 }

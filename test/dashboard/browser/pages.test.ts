@@ -1,13 +1,8 @@
-import { mkdirSync, readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { join } from 'node:path';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type CannedHost, startCannedHost } from './canned-host.ts';
-import { launchChromium, troubleOf } from './chromium.ts';
+import { launchChromium, takePicture, troubleOf, violations } from './chromium.ts';
 
-/** A folder for the pictures, to be looked at. */
-const PICTURES = process.env['LEDGERMQ_PICTURES'];
 /** Run in the page. */
 const OVERHANG = 'document.documentElement.scrollWidth - window.innerWidth';
 
@@ -29,6 +24,7 @@ const PAGES = {
 /** A page, its button, and a text in the dialog. */
 const DIALOGS = [
   ['groups/billing', 'Reset offsets…', '12,210'],
+  ['groups/billing', 'Skip this message…', 'offset 812'],
   ['topics', 'Create topic…', 'ordering key'],
   ['topics/orders', 'Delete topic…', 'will be lost'],
   ['dead-letters/billing', 'Replay all…', 'The dead letters stay'],
@@ -36,21 +32,11 @@ const DIALOGS = [
   ['brokers', 'Make leader…', 'no message is lost'],
 ] as const;
 
-/** Looks for what people cannot read, or cannot use with a keyboard or a screen reader. */
-const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-const VIOLATIONS = 'axe.run().then(({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.map(({ html }) => html)]))';
-
-async function violations(page: Page): Promise<unknown> {
-  await page.evaluate(AXE);
-  return page.evaluate(VIOLATIONS);
-}
-
 let host: CannedHost;
 let browser: Browser;
 beforeAll(async () => {
   host = await startCannedHost();
   browser = await launchChromium();
-  if (PICTURES !== undefined) mkdirSync(PICTURES, { recursive: true });
 });
 afterAll(async () => {
   await browser.close();
@@ -76,7 +62,7 @@ test.each([
     expect({ name, trouble, overhang: await page.evaluate<number>(OVERHANG) }).toEqual({ name, trouble: [], overhang: 0 });
     expect(await page.locator('main :is(img, b)').count()).toBe(0);
     expect({ name, violations: await violations(page) }).toEqual({ name, violations: [] });
-    if (PICTURES !== undefined) await page.screenshot({ path: join(PICTURES, `${name}-${width}-${colorScheme}.png`), fullPage: true });
+    await takePicture(page, `${name}-${width}-${colorScheme}`);
   }
   await page.close();
 });
@@ -85,7 +71,7 @@ test.each(['light', 'dark'] as const)('%s: dialogs and the login form are access
   const page = await browser.newPage({ viewport: { width: 1_280, height: 800 }, colorScheme });
   const check = async (name: string): Promise<void> => {
     expect({ name, violations: await violations(page) }).toEqual({ name, violations: [] });
-    if (PICTURES !== undefined) await page.screenshot({ path: join(PICTURES, `${name}-${colorScheme}.png`) });
+    await takePicture(page, `${name}-${colorScheme}`, false);
   };
   for (const [address, button, content] of DIALOGS) {
     await page.goto(`${host.url}#/${address}`);

@@ -206,6 +206,7 @@ describe('acts', () => {
   test.each([
     ['groups/billing', 'Reset offsets…'],
     ['groups/billing', 'Skip messages…'],
+    ['groups/billing', 'Skip this message…'],
     ['topics/orders', 'Delete topic…'],
     ['dead-letters/billing/a/101', 'Replay…'],
     ['dead-letters/billing/a/101', 'Edit and replay…'],
@@ -242,6 +243,15 @@ describe('acts', () => {
       },
       { act: 'reset', group: 'billing', topic: 'orders', queues: [{ brokerName: 'a', queueId: 3, from: 13_022, to: 812 }] },
     ]);
+  });
+
+  test('a blocking message is not skipped once the group has passed it', async () => {
+    const queues = [{ brokerName: 'a', queueId: 3, from: 900, to: 813, repeats: 87, skips: 0 }];
+    host.actAnswers.previewReset = { ...ACT_ANSWERS.previewReset, queues };
+    await open('groups/billing');
+    await page.getByRole('button', { name: 'Skip this message…' }).click();
+    await page.getByText('The group is no longer at this message.').waitFor();
+    expect(await page.getByRole('button', { name: 'Skip 1 message' }).isDisabled()).toBe(true);
   });
 
   test('a reset of one queue does not become one of all queues when a refresh lacks the queue', async () => {

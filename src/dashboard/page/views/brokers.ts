@@ -7,8 +7,8 @@ import { type Column, Filter, List } from '../list.ts';
 import { ActButton, type ViewProps } from '../view.ts';
 
 const COLUMNS: readonly Column<ReplicaRow>[] = [
-  { id: 'brokerName', title: 'Broker group', cell: ({ brokerName }) => h(Name, { text: brokerName }) },
-  { id: 'replicaId', title: 'Replica', isNumber: true, cell: ({ replicaId }) => String(replicaId) },
+  { id: 'brokerName', title: 'Group', cell: ({ brokerName }) => h(Name, { text: brokerName }) },
+  { id: 'replicaId', title: 'Replica', cell: ({ brokerName, replicaId }) => h(Name, { text: `${brokerName}-${replicaId}` }) },
   { id: 'role', title: 'Role', cell: ({ role }) => (role === 'leader' ? h('strong', null, role) : role) },
   {
     id: 'healthy',
@@ -19,7 +19,7 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
   { id: 'behind', title: 'Behind', isNumber: true, cell: ({ behind }) => formatCount(behind) },
   {
     id: 'silentMs',
-    title: 'Heard',
+    title: 'Last contact',
     isNumber: true,
     cell: ({ role, silentMs }) => (role === 'leader' ? '' : silentText(silentMs)),
   },
@@ -31,7 +31,7 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
     hasValue: ({ diskUsed }) => diskUsed !== null,
   },
   { id: 'bytesPerS', title: 'Written/s', isNumber: true, cell: ({ bytesPerS }) => formatBytes(bytesPerS) },
-  { id: 'featureLevel', title: 'Level', isNumber: true, cell: ({ featureLevel }) => formatCount(featureLevel) },
+  { id: 'featureLevel', title: 'Feature level', isNumber: true, cell: ({ featureLevel }) => formatCount(featureLevel) },
   { id: 'address', title: 'Address', cell: ({ address }) => (address === '' ? UNKNOWN : h(Name, { text: address })) },
 ];
 

@@ -87,7 +87,7 @@ function Letters({ answer, place, refresh, notify, group }: ViewProps<'deadLette
     h(
       Head,
       { title: h(Name, { text: group }), above: { title: 'Dead letters', path: ['dead-letters'] } },
-      h('a', { class: 'button', href: addressOf(['groups', group]) }, 'Consumer group'),
+      h('a', { class: 'button', href: addressOf(['groups', group]) }, 'Show the group'),
       total === 0
         ? null
         : h(

@@ -1,6 +1,9 @@
 import { h, type JSX } from 'preact';
+import type { MessagePlace } from '../../act-api.ts';
 import type { GroupMember, GroupPage, GroupQueueRow } from '../../api.ts';
 import { ResetDialog } from '../acts/reset.ts';
+import { SkipOneDialog } from '../acts/skip-one.ts';
+import { addressOf } from '../address.ts';
 import { Empty, Head, Link, Name, NameLink, Panel, Status, Tiles } from '../elements.ts';
 import { formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../format.ts';
 import { type Column, Filter, List, Table } from '../list.ts';
@@ -12,7 +15,7 @@ const QUEUES: readonly Column<GroupQueueRow>[] = [
   { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
   { id: 'queueId', title: 'Queue', cell: (row) => h(QueueLink, row) },
   { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
-  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)) },
+  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: (row) => (row.lag === 0 ? '' : h(OldestLink, row)) },
   { id: 'committed', title: 'Committed', isNumber: true, cell: ({ committed }) => formatCount(committed) },
   { id: 'end', title: 'End', isNumber: true, cell: ({ end }) => formatCount(end) },
   {
@@ -38,7 +41,8 @@ const MEMBERS: readonly Column<GroupMember>[] = [
 /** Answers why a consumer group is behind. */
 export function GroupView(props: ViewProps<'group'>): JSX.Element {
   const { answer, place } = props;
-  const { group, lag, oldestMs, trend, deadLetters, retries, recentRetries, cause, members, memberCount, queues, history } = answer;
+  const { group, lag, oldestMs, trend, deadLetters, retries, recentRetries, cause, blockedAt, members, memberCount, queues, history } =
+    answer;
   return h(
     'div',
     { class: 'stack' },
@@ -48,7 +52,15 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
       h(ResetButton, { ...props, isSkip: false }),
       h(ResetButton, { ...props, isSkip: true }),
     ),
-    cause === null ? null : h('div', { class: 'strip' }, h('strong', null, 'Likely cause'), h('span', null, h(Name, { text: cause }))),
+    cause === null
+      ? null
+      : h(
+          'div',
+          { class: 'strip cause' },
+          h('strong', null, 'Likely cause'),
+          h('span', null, h(Name, { text: cause })),
+          blockedAt === null ? null : h(Unblock, { ...props, message: blockedAt }),
+        ),
     h(Tiles, {
       tiles: [
         ['Lag', formatCount(lag), lag === 0 || trend === null ? (lag === 1 ? 'message' : 'messages') : h(TrendText, { trend })],
@@ -89,7 +101,8 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
       members.length === 0
         ? h(Empty, {
             title: 'The group has no members',
-            text: 'Are the processes of its consumers running, and can they reach the brokers? Pop consumers are not members, and are not shown here.',
+            // The likely cause above says the same about pop consumers.
+            text: `Are its consumers running, and can they reach the brokers?${lag > 0 ? '' : ' Pop consumers are not members, and are not shown here.'}`,
           })
         : h(
             'div',
@@ -111,6 +124,31 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
 export function QueueLink({ topic, brokerName, queueId }: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): JSX.Element {
   const queue = `${brokerName}/${queueId}`;
   return h(Link, { path: ['messages'], query: { topic, queue } }, h(Name, { text: queue }));
+}
+
+/** Leads to the message that the group must process next in a queue. */
+function OldestLink({ topic, brokerName, queueId, end, lag, oldestMs }: GroupQueueRow): JSX.Element {
+  const query = { topic, brokerName, queueId, offset: end - lag };
+  return oldestMs === null ? h('span', null, UNKNOWN) : h(Link, { path: ['message'], query }, formatDuration(oldestMs));
+}
+
+/** What can be done about the message that blocks a queue. */
+function Unblock({ answer, message, refresh, notify }: ViewProps<'group'> & { readonly message: MessagePlace }): JSX.Element {
+  const { group } = answer;
+  const { topic, brokerName, queueId, offset } = message;
+  const queue = `--topic ${shellWord(topic)} --broker-group ${shellWord(brokerName)} --queue ${queueId}`;
+  return h(
+    'div',
+    { class: 'acts' },
+    h('a', { class: 'button', href: addressOf(['message'], { ...message }) }, 'Show the message'),
+    h(ActButton, {
+      label: 'Skip this message…',
+      act: 'reset',
+      answer,
+      command: `ledgermq group reset-offset ${shellWord(group)} ${queue} --offset ${offset + 1} --dry-run`,
+      dialog: (onClose) => h(SkipOneDialog, { group, message, onClose, refresh, notify }),
+    }),
+  );
 }
 
 /** Leads to the messages that fail. */

@@ -16,7 +16,7 @@ const CONSUMERS: readonly Column<ConsumedBy>[] = [
 ];
 
 export function MessageView({ answer, place, notify }: ViewProps<'message'>): JSX.Element {
-  const { message, bornMs, content } = answer;
+  const { message, knowsGroups, bornMs, content } = answer;
   const { msgId, topic, brokerName, queueId, offset, storedMs, tag, keys, orderingKey, size, dueMs, consumers } = message;
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
   const facts: readonly (readonly [string, JSX.Element | string])[] = [
@@ -60,7 +60,7 @@ export function MessageView({ answer, place, notify }: ViewProps<'message'>): JS
           'div',
           { class: 'panel' },
           consumers.length === 0
-            ? h(Empty, { title: 'No consumer group reads this topic' })
+            ? h(Empty, { title: knowsGroups ? 'No consumer group reads this topic' : 'The groups that read this topic are not known yet' })
             : h(Table<ConsumedBy>, { caption: 'Consumer groups', columns: CONSUMERS, rows: consumers, keyOf: ({ group }) => group }),
         ),
     h(Content, { content }),

@@ -1,5 +1,5 @@
 import { h, type JSX } from 'preact';
-import type { BrokerGroupSummary, GroupToWatch, Problem } from '../../api.ts';
+import type { BrokerGroupSummary, GroupToWatch, Problem, Sends } from '../../api.ts';
 import { Head, Link, Name, Panel, Share, Status, Tiles } from '../elements.ts';
 import { formatCount, formatDuration, formatNumberOf, formatRate, UNKNOWN } from '../format.ts';
 import { type Column, Table } from '../list.ts';
@@ -33,7 +33,23 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
     cell: ({ diskUsed }) => h(Share, { value: diskUsed }),
     hasValue: ({ diskUsed }) => diskUsed !== null,
   },
+  { id: 'sends', title: 'Sends in 5 min', isNumber: true, cell: ({ sends }) => formatCount(sends?.count ?? null), hasValue: hasSends },
+  { id: 'p99Ms', title: '99% answered in', isNumber: true, cell: ({ sends }) => latencyText(sends), hasValue: hasSends },
+  { id: 'refused', title: 'Refused', cell: ({ sends }) => refusedText(sends), hasValue: hasSends },
 ];
+
+function hasSends({ sends }: BrokerGroupSummary): boolean {
+  return sends !== null;
+}
+
+function latencyText(sends: Sends | null): string {
+  if (sends === null || sends.count === 0) return UNKNOWN;
+  return sends.p99Ms === null ? 'more than 10 s' : `${formatCount(sends.p99Ms)} ms`;
+}
+
+function refusedText(sends: Sends | null): string {
+  return sends === null ? UNKNOWN : sends.refused.map(({ code, count }) => `${formatCount(count)} ${code}`).join(', ') || 'none';
+}
 
 const TO_WATCH: readonly Column<GroupToWatch>[] = [
   ...GROUP_COLUMNS.filter(({ id }) => !['members', 'deadLetters'].includes(id)),
@@ -42,12 +58,13 @@ const TO_WATCH: readonly Column<GroupToWatch>[] = [
 
 /** Says first what is wrong. */
 export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
-  const { problems, checked, toWatch, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
+  const { problems, checked, toWatch, watched, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
   return h(
     'div',
     { class: 'stack' },
     h(Head, { title: 'Overview' }),
-    problems.length === 0 ? h(Healthy, { checked }) : h(Problems, { problems }),
+    // A green “No problems” above groups that are behind would contradict them.
+    problems.length > 0 ? h(Problems, { problems }) : watched === 0 ? h(Healthy, { checked }) : null,
     toWatch.length === 0
       ? null
       : h(
@@ -59,6 +76,9 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
             rows: toWatch,
             keyOf: ({ group }) => group,
           }),
+          watched > toWatch.length
+            ? h('div', { class: 'more' }, h(Link, { path: ['groups'] }, formatNumberOf(watched - toWatch.length, 'more group')))
+            : null,
         ),
     h(Tiles, {
       tiles: [

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { TopicRow } from '../../api.ts';
 import { CreateTopicDialog } from '../acts/topic.ts';
 import { Empty, emptyTitle, Head, NameLink } from '../elements.ts';
-import { formatBytes, formatCount, formatRate } from '../format.ts';
+import { formatCount, formatRate } from '../format.ts';
 import { type Column, Filter, List } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActButton, type ViewProps } from '../view.ts';
@@ -12,13 +12,6 @@ const PERMISSIONS: Readonly<Record<string, string>> = { rw: 'read, write', r: 'r
 const COLUMNS: readonly Column<TopicRow>[] = [
   { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
   { id: 'messagesPerS', title: 'Messages/s', isNumber: true, cell: ({ messagesPerS }) => formatRate(messagesPerS) },
-  {
-    id: 'bytesPerS',
-    title: 'Bytes/s',
-    isNumber: true,
-    cell: ({ bytesPerS }) => formatBytes(bytesPerS),
-    hasValue: ({ bytesPerS }) => bytesPerS !== null,
-  },
   { id: 'messages', title: 'Stored', isNumber: true, cell: ({ messages }) => formatCount(messages) },
   { id: 'groups', title: 'Groups', isNumber: true, cell: ({ groups }) => formatCount(groups) },
   { id: 'largestLag', title: 'Largest lag', isNumber: true, cell: ({ largestLag }) => formatCount(largestLag) },

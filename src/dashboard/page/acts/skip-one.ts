@@ -1,0 +1,54 @@
+import { h, type JSX } from 'preact';
+import type { MessagePlace } from '../../act-api.ts';
+import { Dialog, Failed, useAct, usePreview } from '../dialog.ts';
+import { Name } from '../elements.ts';
+import { formatCount } from '../format.ts';
+import type { Notice } from '../view.ts';
+import { resetNotice } from './restore.ts';
+
+interface SkipOneProps {
+  readonly group: string;
+  readonly message: MessagePlace;
+  readonly onClose: () => void;
+  readonly refresh: () => void;
+  readonly notify: (notice: Notice) => void;
+}
+
+/** Moves a group past the message that holds up a queue, if that is still its next one. */
+export function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProps): JSX.Element {
+  const { topic, brokerName, queueId, offset } = message;
+  const preview = usePreview('previewReset', { group, topic, to: { offset: offset + 1 }, queue: { brokerName, queueId } });
+  const { isRunning, error, run } = useAct();
+  const move = preview.answer?.queues[0];
+  // Without a commit, the group is at the first stored message, and the preview has no counts.
+  const isNext = move !== undefined && (move.from === null || move.skips === 1);
+  const skip = (): void =>
+    run('reset', { group, topic, queues: [{ brokerName, queueId, from: move?.from ?? null, to: offset + 1 }] }, (result) => {
+      notify(resetNotice({ group, topic, notify, refresh }, result));
+      refresh();
+      onClose();
+    });
+  const place = h(Name, { text: `${topic} ${brokerName}/${queueId}` });
+  return h(
+    Dialog,
+    {
+      title: ['Skip one message for ', h(Name, { text: group })],
+      onClose,
+      buttons: h('button', { type: 'button', class: 'danger', disabled: !isNext || isRunning, onClick: skip }, 'Skip 1 message'),
+    },
+    h(
+      'p',
+      null,
+      h('strong', null, h(Name, { text: group }), ` will never process the message at offset ${formatCount(offset)} of `, place, '.'),
+    ),
+    h(
+      'p',
+      null,
+      'The group continues with the next one. The message stays in its topic, and does not become a dead letter. Other groups still get it.',
+    ),
+    preview.answer === null || isNext
+      ? null
+      : h('p', { class: 'warning' }, move === undefined ? `${brokerName} does not answer.` : 'The group is no longer at this message.'),
+    h(Failed, { error: preview.error ?? error }),
+  );
+}
