@@ -7,6 +7,7 @@ import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../options.ts';
 import { formatTable, note, write, writeJson } from '../output.ts';
 import { registerBalance } from './cluster-balance.ts';
+import { registerCheck } from './cluster-check.ts';
 import { registerDrain } from './cluster-drain.ts';
 import { registerUpgrade } from './cluster-upgrade.ts';
 
@@ -17,6 +18,7 @@ export function register(program: Command, context: Context): void {
       .command('status')
       .description('Shows each broker group with its leader, term and commit index, and how far each replica is behind.'),
   ).action((flags: ClientFlags) => status(context, flags));
+  registerCheck(cluster, context);
   registerDrain(cluster, context);
   registerUpgrade(cluster, context);
   registerBalance(cluster, context);

@@ -21,6 +21,7 @@ interface FilterFlags extends ClientFlags {
   readonly topic?: string;
   readonly tag?: string;
   readonly key?: string;
+  readonly reason?: string;
   readonly since?: number;
   readonly until?: number;
   readonly notReplayed?: boolean;
@@ -71,6 +72,7 @@ function withFilter(context: Context, command: Command): Command {
     .option('--topic <topic>', 'only messages of this topic')
     .option('--tag <tag>', 'only messages with this tag')
     .option('--key <key>', 'only messages with this key')
+    .option('--reason <text>', 'only messages whose last error contains this text, in any letter case')
     .option('--since <time>', `only messages that became dead letters at or after this time: ${TIME_FORMS}`, timeOption(context, 'past'))
     .option('--until <time>', 'only messages that became dead letters before this time', timeOption(context))
     .option('--not-replayed', 'only dead letters that were never replayed');
@@ -98,9 +100,10 @@ function parseLetter(text: string): string | DeadLetterPlace {
 
 const placeText = ({ brokerName, offset }: DeadLetterPlace): string => `${brokerName}:${offset}`;
 
-function filterOf({ topic, tag, key, since, until, notReplayed }: FilterFlags): (letter: DeadLetter) => boolean {
+function filterOf({ topic, tag, key, reason: text, since, until, notReplayed }: FilterFlags): (letter: DeadLetter) => boolean {
   if (since !== undefined && until !== undefined && since >= until) throw usageError('--since must be earlier than --until');
-  return ({ origin, message, deadTimeMs, replays }) => {
+  return ({ origin, message, deadTimeMs, replays, reason }) => {
+    if (text !== undefined && !(reason ?? '').toLowerCase().includes(text.toLowerCase())) return false;
     if (topic !== undefined && origin.topic !== topic) return false;
     if (since !== undefined && deadTimeMs < since) return false;
     if (until !== undefined && deadTimeMs >= until) return false;

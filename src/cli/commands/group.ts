@@ -13,6 +13,7 @@ import { endWith, failedField, failedGroups } from '../failed-groups.ts';
 import { type ClientFlags, type From, fromOption, integer, withClientFlags } from '../options.ts';
 import { formatTable, grouped, note, write, writeJson } from '../output.ts';
 import { TIME_FORMS } from '../times.ts';
+import { registerExplain } from './group-explain.ts';
 
 /** How long to wait for a broker group without a leader before it is reported as failed. */
 const GROUP_TIMEOUT_MS = 15_000;
@@ -45,6 +46,7 @@ export function register(program: Command, context: Context): void {
     .argument('<group>')
     .option('--topic <topic>', 'only this topic')
     .action((name: string, flags: LagFlags) => lag(context, name, flags));
+  registerExplain(group, context);
   sub('reset-offset', 'Moves the committed offsets of a group. Its members may be running.')
     .argument('<group>')
     .requiredOption('--topic <topic>', 'topic')

@@ -17,6 +17,7 @@ import { type ClientFlags, integer, seconds, withClientFlags } from '../options.
 import { excerpt, formatFields, formatTable, note, write, writeJson } from '../output.ts';
 import { shownMessage } from '../show-message.ts';
 import { TIME_FORMS, timeOption } from '../times.ts';
+import { registerList } from './message-list.ts';
 
 const GROUP_TIMEOUT_MS = 10_000;
 
@@ -68,6 +69,7 @@ export function register(program: Command, context: Context): void {
     .option('--cursor <text>', 'start of the page, as printed at the end of the previous page (`next` with --json)')
     .option('--timeout <seconds>', 'how long to wait for a broker group without a leader', seconds, GROUP_TIMEOUT_MS / 1_000)
     .action((flags: QueryFlags) => query(context, flags));
+  registerList(message, context);
 }
 
 async function cancel(context: Context, id: string, flags: CancelFlags): Promise<void> {

@@ -11,6 +11,7 @@ import { endWith, failedField } from '../failed-groups.ts';
 import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showReplication, withClientFlags } from '../options.ts';
 import { formatTable, note, write, writeJson } from '../output.ts';
 import { reportGroups } from '../topic-report.ts';
+import { registerActivity } from './topic-activity.ts';
 
 interface CreateFlags extends ClientFlags {
   readonly group?: readonly string[];
@@ -62,6 +63,7 @@ export function register(program: Command, context: Context): void {
   sub('describe', 'Shows a topic and the offsets of its queues.')
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => describe(context, name, flags));
+  registerActivity(topic, context);
   sub('delete', 'Deletes a topic and all its messages.')
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => remove(context, name, flags));

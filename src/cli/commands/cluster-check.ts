@@ -1,0 +1,48 @@
+import type { Command } from 'commander';
+import { type Context, Exit } from '../context.ts';
+import { type ClientFlags, withClientFlags } from '../options.ts';
+import { formatTable, write, writeJson } from '../output.ts';
+
+export function registerCheck(cluster: Command, context: Context): void {
+  const description = [
+    'Looks for problems, like the overview of the dashboard: leaders, replicas, disks, refused and slow sends, lag and dead letters.',
+    'The exit code is 1 if there is a problem.',
+  ];
+  withClientFlags(cluster.command('check').description(description.join('\n'))).action((flags: ClientFlags) => check(context, flags));
+}
+
+async function check(context: Context, flags: ClientFlags): Promise<void> {
+  const { PageAnswers } = await import('../page-answers.ts');
+  using answers = await PageAnswers.open(context, flags);
+  await answers.readBacklogs();
+  const overview = await answers.of('overview');
+  const { problems, checked, toWatch, watched, brokerGroups, failed } = overview;
+  answers.endWith(overview);
+  if (problems.length > 0) context.exit = Exit.failed;
+  if (flags.json) {
+    const found = problems.map(({ kind, severity, object, remedy }) => ({ kind, severity, object, remedy }));
+    return writeJson(context, { problems: found, groupsBehind: toWatch, groupsBehindCount: watched, brokerGroups, failed });
+  }
+  if (problems.length === 0) write(context, `no problems: ${checked.join('; ')}\n`);
+  for (const { title, object, remedy } of problems) write(context, `${title}: ${object}. ${remedy}\n`);
+  if (toWatch.length > 0) {
+    const rows = toWatch.map(({ group, lag, oldestMs, cause }) => [
+      group,
+      lag,
+      oldestMs === null ? null : Math.round(oldestMs / 1_000),
+      cause,
+    ]);
+    write(context, `\n${formatTable(['consumer group', 'lag', 'age s', 'likely cause'], rows)}`);
+    if (watched > toWatch.length) write(context, `and ${watched - toWatch.length} more\n`);
+  }
+  const rows = brokerGroups.map(({ brokerName, leader, votersUp, voters, diskUsed, sends }) => [
+    brokerName,
+    leader,
+    `${votersUp}/${voters}`,
+    diskUsed === null ? null : Math.round(diskUsed * 100),
+    sends?.count ?? null,
+    sends?.p99Ms || null,
+    sends?.refused.map(({ code, count }) => `${count} ${code}`).join(', ') ?? null,
+  ]);
+  write(context, `\n${formatTable(['group', 'leader', 'voters', 'disk %', 'sends in 5 min', 'p99 ms', 'refused'], rows)}`);
+}

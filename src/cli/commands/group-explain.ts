@@ -1,0 +1,43 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { BLOCKED } from '../../dashboard/limits.ts';
+import type { Context } from '../context.ts';
+import { type ClientFlags, withClientFlags } from '../options.ts';
+import { formatFields, note, write, writeJson } from '../output.ts';
+
+/** Timers may fire a moment early. */
+const WATCH_MS = BLOCKED.unmovedMs + 100;
+
+export function registerExplain(group: Command, context: Context): void {
+  const description = [
+    'Says why a group is probably behind, like its page in the dashboard. With --json it also prints the lag of the last hour.',
+    `If a message has waited for ${BLOCKED.oldestMs / 1_000} s, the command watches for ${BLOCKED.unmovedMs / 1_000} s whether its queue moves.`,
+  ];
+  withClientFlags(group.command('explain').description(description.join('\n')))
+    .argument('<group>')
+    .action((name: string, flags: ClientFlags) => explain(context, name, flags));
+}
+
+async function explain(context: Context, group: string, flags: ClientFlags): Promise<void> {
+  const { PageAnswers } = await import('../page-answers.ts');
+  using answers = await PageAnswers.open(context, flags);
+  let page = await answers.of('group', { group });
+  if (page.memberCount > 0 && (page.oldestMs ?? 0) >= BLOCKED.oldestMs) {
+    note(context, 'watching whether the queues move …');
+    await sleep(WATCH_MS);
+    page = await answers.of('group', { group });
+  }
+  answers.endWith(page);
+  const { cause, blockedAt, lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, history, failed } = page;
+  if (flags.json)
+    return writeJson(context, { group, cause, blockedAt, lag, oldestMs, trend, members, recentRetries, deadLetters, history, failed });
+  const rows: [string, string][] = [
+    ['lag', trend === null ? String(lag) : `${lag}, ${trend}`],
+    ['oldest message', lag === 0 || oldestMs === null ? '-' : `${Math.round(oldestMs / 1_000)} s`],
+    ['members', String(members)],
+    ['retries in 10 min', String(recentRetries)],
+    ['dead letters', String(deadLetters ?? '-')],
+    ['likely cause', cause ?? '-'],
+  ];
+  write(context, formatFields(rows, 19));
+}

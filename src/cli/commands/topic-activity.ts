@@ -1,0 +1,31 @@
+import type { Command } from 'commander';
+import type { Context } from '../context.ts';
+import { type ClientFlags, withClientFlags } from '../options.ts';
+import { formatTable, write, writeJson } from '../output.ts';
+
+export function registerActivity(topic: Command, context: Context): void {
+  const description =
+    'Shows how many messages a topic gets per second, and the consumer groups that read it. --json has the rates of the last hour.';
+  withClientFlags(topic.command('activity').description(description))
+    .argument('<topic>')
+    .action((name: string, flags: ClientFlags) => activity(context, name, flags));
+}
+
+async function activity(context: Context, topic: string, flags: ClientFlags): Promise<void> {
+  const { PageAnswers } = await import('../page-answers.ts');
+  using answers = await PageAnswers.open(context, flags);
+  await answers.readBacklogs();
+  const page = await answers.of('topic', { topic });
+  answers.endWith(page);
+  const { messages, groups, history, failed } = page;
+  const messagesPerS = history?.series[0]?.values.at(-1) ?? null;
+  if (flags.json) return writeJson(context, { topic, messages, messagesPerS, groups, history, failed });
+  write(context, `${topic}: ${messages} messages stored${messagesPerS === null ? '' : `, ${messagesPerS.toFixed(1)} per second`}\n`);
+  const rows = (groups ?? []).map(({ group, members, lag, oldestMs }) => [
+    group,
+    members,
+    lag,
+    oldestMs === null ? null : Math.round(oldestMs / 1_000),
+  ]);
+  write(context, formatTable(['consumer group', 'members', 'lag', 'age s'], rows));
+}
