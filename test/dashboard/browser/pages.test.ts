@@ -24,8 +24,8 @@ const PAGES = {
 /** A page, its button, and a text in the dialog. */
 const DIALOGS = [
   ['groups/billing', 'Reset offsets…', '12,210'],
-  ['groups/billing', 'Skip this message…', 'offset 812'],
   ['topics', 'Create topic…', 'ordering key'],
+  ['groups/billing', 'Skip this message…', 'offset 812'],
   ['topics/orders', 'Delete topic…', 'will be lost'],
   ['dead-letters/billing', 'Replay all…', 'The dead letters stay'],
   ['dead-letters/billing/a/101', 'Edit and replay…', 'Keys, one in a line'],

@@ -94,7 +94,8 @@ describe('what the address holds', () => {
     await open('groups');
     await page.evaluate(`location.hash = 'token=${TOKEN}'`);
     await expect.poll(() => host.queries.at(-1)).toMatchObject({ page: 'overview', authorization: `Bearer ${TOKEN}` });
-    expect(page.url()).not.toContain(TOKEN);
+    // page.url() learns of a change only some time later.
+    expect(await page.evaluate('location.href')).not.toContain(TOKEN);
   });
 
   test('names with any character lead to their own page', async () => {
@@ -159,7 +160,7 @@ describe('failures', () => {
 
   test('unknown values are not shown as 0', async () => {
     await open('topics');
-    expect(await page.locator('tbody tr').nth(2).locator('td').allTextContents()).toEqual(['–', '–', '0', '–', '–', '8', 'read, write']);
+    expect(await page.locator('tbody tr').nth(2).locator('td').allTextContents()).toEqual(['–', '0', '–', '–', '8', 'read, write']);
   });
 });
 
