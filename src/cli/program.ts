@@ -46,7 +46,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   consume: { summary: 'receive messages as a member of a consumer group', load: () => import('./commands/consume.ts') },
   message: { summary: 'find stored messages; cancel delayed ones', load: () => import('./commands/message.ts') },
   dlq: { summary: 'list, show and replay the dead letters of a consumer group', load: () => import('./commands/dlq.ts') },
-  bench: { summary: 'measure throughput and latency: produce, consume, e2e', load: () => import('./commands/bench.ts') },
+  bench: { summary: 'measure throughput and latency: report, produce, consume, e2e', load: () => import('./commands/bench.ts') },
   verify: { summary: 'check that the logs and states of all replicas are identical', load: () => import('./commands/verify.ts') },
   completion: {
     summary: 'print a completion script for bash, zsh or fish',

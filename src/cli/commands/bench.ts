@@ -1,19 +1,18 @@
-import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { type Command, Option } from 'commander';
-import { LedgerError } from '../../protocol/errors.ts';
-import { Op } from '../../protocol/operations.ts';
-import { AdminSession } from '../admin-session.ts';
-import type { BenchResult, ProduceMode } from '../bench-run.ts';
+import type { BenchResult, ProduceMode } from '../bench/load.ts';
 import { type Brokers, brokersOf } from '../brokers.ts';
 import { type BrokerFlags, namesCluster } from '../chosen-context.ts';
 import { CommandError, type Context, Exit, usageError } from '../context.ts';
-import { makeDirectory } from '../make-directory.ts';
 import { CONTEXT_FLAG, integer, notNegative, seconds, secondsOrNone, size } from '../options.ts';
 import { formatTable, note, write, writeJson } from '../output.ts';
 import { typedPath } from '../typed-path.ts';
 
+interface ReportFlags {
+  readonly json?: boolean;
+  readonly dir?: string;
+  readonly seconds: number;
+}
 interface BenchFlags extends BrokerFlags {
   readonly json?: boolean;
   readonly topic: string;
@@ -41,15 +40,23 @@ interface EndToEndFlags extends BenchFlags {
 
 const CONSUME_TIMEOUT_S = 300;
 const MAX_OWN_GROUPS = 9;
-/** Disk space for each group of three replicas: preallocated segments, and the reserve that each replica keeps free. */
-const MIN_FREE_BYTES = 2 * 2 ** 30;
+const DIR_FLAG = ['--dir <dir>', 'data directory of the temporary cluster (default: the temporary directory of the system)'] as const;
 
 export function register(program: Command, context: Context): void {
   const bench = program
     .command('bench')
     .description(
-      'Measures throughput and latency. Without --endpoint, --context and their variables, starts a temporary local cluster with --groups broker groups of three replicas each.',
+      'Measures throughput and latency. Without a subcommand, prints the report. Without --endpoint, --context and their variables, the other subcommands start a temporary local cluster with --groups broker groups of three replicas each.',
     );
+  bench
+    .command('report', { isDefault: true })
+    .description(
+      'Measures this machine and a temporary cluster on it, in about a minute. Prints rates and latencies beside the limits of disk, loopback and processors, the bottleneck of each row, and a plot of latency against throughput.',
+    )
+    .option('--json', 'print one JSON document')
+    .option(...DIR_FLAG, typedPath)
+    .option('--seconds <s>', 'duration of each row; the whole report takes about 15 times as long', seconds, 4)
+    .action((flags: ReportFlags) => report(context, flags));
   const sub = (name: string, text: string): Command =>
     bench
       .command(name)
@@ -60,7 +67,7 @@ export function register(program: Command, context: Context): void {
       .option('--topic <topic>', 'topic; created if it does not exist', 'bench')
       .option('--queues <n>', 'queues in each broker group if the topic is created', integer(1, 65_535), 8)
       .option('--size <bytes>', 'size of a message body', size(8, 4 * 1024 * 1024), 1024)
-      .option('--dir <dir>', 'data directory of the temporary cluster (default: the temporary directory of the system)', typedPath)
+      .option(...DIR_FLAG, typedPath)
       .option('--groups <n>', 'broker groups of the temporary cluster, three replicas each (default: 1)', integer(1, MAX_OWN_GROUPS));
   sub('produce', 'Measures sending. Latency is the time from the call of send() to the acknowledgement.')
     .option('--seconds <s>', 'duration of the measurement', seconds, 20)
@@ -89,15 +96,25 @@ export function register(program: Command, context: Context): void {
     .action((flags: EndToEndFlags) => endToEnd(context, flags));
 }
 
+async function report(context: Context, flags: ReportFlags): Promise<void> {
+  const { measureReport } = await import('../bench/report.ts');
+  const { reportText } = await import('../bench/report-text.ts');
+  const result = await measureReport({ parent: flags.dir ?? tmpdir(), seconds: flags.seconds, onProgress: (text) => note(context, text) });
+  if (flags.json) writeJson(context, result);
+  else write(context, reportText(result));
+  if (result.rows.some((row) => row.msgs_per_s === 0)) context.exit = Exit.failed;
+}
+
 async function produce(context: Context, flags: ProduceFlags): Promise<void> {
-  const { benchProduce } = await import('../bench-run.ts');
+  const { benchProduce } = await import('../bench/load.ts');
   await measured(context, flags, (brokers, onProgress) =>
     benchProduce({ ...shared(flags, brokers, onProgress), mode: flags.mode, concurrency: flags.concurrency, producers: flags.producers }),
   );
 }
 
 async function consume(context: Context, flags: ConsumeFlags): Promise<void> {
-  const { benchConsume } = await import('../bench-run.ts');
+  const { benchConsume } = await import('../bench/load.ts');
+  const { fill, lagOf } = await import('../bench/backlog.ts');
   await measured(context, flags, async (brokers, onProgress, own) => {
     if (own) await fill(brokers, flags, onProgress);
     const backlog = await lagOf(brokers, flags.group, flags.topic);
@@ -124,7 +141,7 @@ async function consume(context: Context, flags: ConsumeFlags): Promise<void> {
 }
 
 async function endToEnd(context: Context, flags: EndToEndFlags): Promise<void> {
-  const { benchEndToEnd } = await import('../bench-run.ts');
+  const { benchEndToEnd } = await import('../bench/load.ts');
   await measured(context, flags, (brokers, onProgress) =>
     benchEndToEnd({ ...shared(flags, brokers, onProgress), group: flags.group, rate: flags.rate, inFlight: flags.concurrency }),
   );
@@ -150,83 +167,13 @@ async function measured(
     await ensureTopic(brokers, flags.topic, flags.queues);
     return run(brokers, onProgress, own);
   };
-  const result = own ? await onOwnCluster(flags, onProgress, on) : await on(brokersOf(context, flags));
+  const onOwnCluster = async (): Promise<BenchResult> => {
+    const { Scratch } = await import('../bench/scratch.ts');
+    using scratch = new Scratch(flags.dir ?? tmpdir(), flags.groups ?? 1);
+    return await scratch.withCluster({}, onProgress, (cluster) => on(cluster.brokers));
+  };
+  const result = own ? await onOwnCluster() : await on(brokersOf(context, flags));
   if (flags.json) writeJson(context, result);
   else write(context, formatTable(Object.keys(result), [Object.values(result) as (string | number)[]]));
   if (result.msgs_per_s === 0) context.exit = Exit.failed;
-}
-
-async function onOwnCluster(
-  flags: BenchFlags,
-  onProgress: (text: string) => void,
-  run: (brokers: Brokers) => Promise<BenchResult>,
-): Promise<BenchResult> {
-  const { LocalCluster } = await import('../local-cluster.ts');
-  const { onStopSignal } = await import('../signals.ts');
-  const groups = flags.groups ?? 1;
-  const dir = ownDirectory(flags.dir ?? tmpdir(), groups);
-  const { promise: interrupted, reject: interrupt } = Promise.withResolvers<never>();
-  const release = onStopSignal(
-    () => interrupt(new CommandError(Exit.failed, 'interrupted')),
-    () => process.exit(Exit.failed),
-  );
-  // The promise is awaited only after the cluster has started. An earlier rejection must not count as unhandled.
-  interrupted.catch(() => undefined);
-  onProgress(`starting ${3 * groups} replicas in ${dir}`);
-  try {
-    await using cluster = await LocalCluster.start({ dir, groups });
-    return await Promise.race([run(cluster.brokers), interrupted]);
-  } finally {
-    release();
-    rmSync(dir, { recursive: true, force: true });
-  }
-}
-
-/** @throws CommandError (failed) early, for a directory in which the replicas could not start */
-function ownDirectory(parent: string, groups: number): string {
-  try {
-    makeDirectory(parent);
-    const { bavail, bsize } = statfsSync(parent);
-    const freeBytes = bavail * bsize;
-    const neededBytes = groups * MIN_FREE_BYTES;
-    if (freeBytes >= neededBytes) return mkdtempSync(join(parent, 'ledgermq-bench-'));
-    const free = `${Math.floor(freeBytes / 2 ** 20)} MiB`;
-    throw new CommandError(
-      Exit.failed,
-      `--dir ${parent}: only ${free} are free, but ${3 * groups} replicas need ${neededBytes / 2 ** 20} MiB`,
-    );
-  } catch (error) {
-    if (error instanceof CommandError) throw error;
-    throw new CommandError(Exit.failed, `--dir ${parent}: ${(error as Error).message}`);
-  }
-}
-
-/** Sends the backlog for `bench consume`. */
-async function fill(brokers: Brokers, flags: ConsumeFlags, onProgress: (text: string) => void): Promise<void> {
-  const { connectClient } = await import('../client.ts');
-  await using client = await connectClient(brokers);
-  const producer = client.producer();
-  const body = Buffer.alloc(flags.size, 0x61);
-  const step = 10_000;
-  for (let sent = 0; sent < flags.backlog; sent += step) {
-    const count = Math.min(step, flags.backlog - sent);
-    await Promise.all(Array.from({ length: count }, () => producer.send({ topic: flags.topic, body })));
-    if (sent % (10 * step) === 0) onProgress(`backlog: ${sent + count} of ${flags.backlog} messages`);
-  }
-}
-
-async function lagOf(brokers: Brokers, group: string, topic: string): Promise<number> {
-  using session = await AdminSession.connect(brokers);
-  try {
-    const { answers } = await session.leaders(Op.groupDescribe, { group }, 'GROUP_NOT_FOUND');
-    const ofTopic = answers.flatMap(({ body }) => body.queues).filter((queue) => queue.topic === topic);
-    if (ofTopic.length > 0) return ofTopic.reduce((sum, queue) => sum + queue.lag, 0);
-  } catch (error) {
-    if (!(error instanceof LedgerError) || error.code !== 'GROUP_NOT_FOUND') throw error;
-  }
-  // A new group starts at the first message.
-  const { answers } = await session.leaders(Op.topicList, { topics: [topic] });
-  return answers
-    .flatMap(({ body }) => body.topics.flatMap(({ queues }) => queues))
-    .reduce((sum, queue) => sum + queue.maxOffset - queue.minOffset, 0);
 }

@@ -1,11 +1,11 @@
 import { createHistogram } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LedgerClient } from '../client/ledger-client.ts';
-import type { Producer } from '../client/producing/producer.ts';
-import { LedgerError } from '../protocol/errors.ts';
-import type { Brokers } from './brokers.ts';
-import { connectClient } from './client.ts';
-import { longSleep } from './long-sleep.ts';
+import type { LedgerClient } from '../../client/ledger-client.ts';
+import type { Producer } from '../../client/producing/producer.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import type { Brokers } from '../brokers.ts';
+import { connectClient } from '../client.ts';
+import { longSleep } from '../long-sleep.ts';
 
 const MAX_LATENCY_US = 2 ** 33;
 
@@ -28,6 +28,9 @@ export interface BenchResult {
 
 export type ProduceMode = 'sync' | 'async' | 'batch';
 
+/** Is called when the measured time begins. @returns the function to call when it ends */
+export type Watch = () => () => void;
+
 export interface ProduceOptions {
   readonly brokers: Brokers;
   readonly topic: string;
@@ -38,6 +41,7 @@ export interface ProduceOptions {
   readonly warmupS: number;
   readonly seconds: number;
   readonly onProgress: (text: string) => void;
+  readonly watch?: Watch;
 }
 
 /** Messages per call in mode `batch`. */
@@ -87,7 +91,7 @@ export class Measurement {
   }
 }
 
-function round(value: number, digits: number): number {
+export function round(value: number, digits: number): number {
   return Math.round(value * 10 ** digits) / 10 ** digits;
 }
 
@@ -193,9 +197,10 @@ function batchLane(producer: Producer, topic: string, body: Uint8Array, measurem
 /** Runs the warm-up and then the measurement. @returns the actual duration of the measurement in seconds */
 async function measure(
   measurement: Measurement,
-  options: { readonly warmupS: number; readonly seconds: number; readonly onProgress: (text: string) => void },
+  options: Pick<ProduceOptions, 'warmupS' | 'seconds' | 'onProgress' | 'watch'>,
 ): Promise<number> {
   await longSleep(options.warmupS * 1000);
+  const endWatch = options.watch?.();
   measurement.recording = true;
   const startMs = performance.now();
   const endMs = startMs + options.seconds * 1000;
@@ -209,7 +214,9 @@ async function measure(
     lastMs = performance.now();
   }
   measurement.recording = false;
-  return (performance.now() - startMs) / 1000;
+  const seconds = (performance.now() - startMs) / 1000;
+  endWatch?.();
+  return seconds;
 }
 
 export interface ConsumeOptions {
@@ -220,6 +227,7 @@ export interface ConsumeOptions {
   readonly backlog: number;
   readonly timeoutS: number;
   readonly onProgress: (text: string) => void;
+  readonly watch?: Watch;
 }
 
 /** Consumes and acknowledges a backlog. Latency is the time between two calls of the handler. */
@@ -253,9 +261,11 @@ export async function benchConsume(options: ConsumeOptions): Promise<BenchResult
       onError: (error) => measurement.failed(1, error),
     });
     await consumer.start();
+    const endWatch = options.watch?.();
     const ticker = setInterval(() => options.onProgress(`${consumed} of ${options.backlog} messages`), 2000);
     const timeout = new AbortController();
     await Promise.race([promise, sleep(options.timeoutS * 1000, undefined, { signal: timeout.signal }).catch(() => undefined)]);
+    endWatch?.();
     timeout.abort();
     clearInterval(ticker);
     await consumer.close();
