@@ -1,22 +1,81 @@
-#!/bin/sh
-# LedgerMQ and others, alternating, one at a time. JSON lines on stdout; medians and ratios as a table on stderr at the end.
-# env: ROUNDS=3 SECONDS_EACH=20 WARMUP=5 BENCH_RIVALS='commands that print JSON lines, separated by blanks' BENCH_DIR=where data lies
-set -eu
+#!/usr/bin/env bash
+# Runs LedgerMQ and its rivals on the same work, in alternation. JSON lines go to stdout; a table of medians and ratios to stderr.
+# bench/README.md describes the settings, which are variables: RIVALS, ROWS, ROUNDS, SECONDS_EACH, WARMUP and others.
+set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-lines=$(mktemp)
-trap 'rm -f "$lines"' EXIT
-ledgermq() {
-  (cd "$here/.." && npm run -s bench -- "$@" --json --warmup "${WARMUP:-5}" --seconds "${SECONDS_EACH:-20}" ${BENCH_DIR:+--dir "$BENCH_DIR"}) | tee -a "$lines"
+known='limit nats-synced nats bullmq-synced bullmq kafka-synced kafka rocketmq-synced rocketmq'
+read -ra rivals <<<"${RIVALS-limit nats-synced bullmq-synced bullmq kafka rocketmq-synced}"
+read -ra rows <<<"${ROWS:-sync-64 async-1024 batch-64 batch-64-retention consume pop}"
+missing_program=69
+
+refuse() {
+  echo "compare.sh: $1" >&2
+  exit 2
 }
-for round in $(seq "${ROUNDS:-3}"); do
-  echo "round $round" >&2
-  ledgermq produce --mode async --concurrency 1024
-  ledgermq produce --mode sync --concurrency 64
-  ledgermq produce --mode sync --concurrency 16
-  ledgermq produce --mode batch --concurrency 64
-  for rival in ${BENCH_RIVALS:-}; do
-    # A rival that fails is missing in the table; ours are not thrown away for it.
-    "$rival" | tee -a "$lines" || echo "$rival failed" >&2
-  done
+[ $# -eq 0 ] || refuse "takes no arguments; $here/README.md describes its variables"
+[[ ${ROUNDS:=3} =~ ^[0-9]+$ ]] || refuse "ROUNDS=$ROUNDS: use a whole number"
+for rival in ${rivals[@]+"${rivals[@]}"}; do [[ " $known " == *" $rival "* ]] || refuse "RIVALS has $rival; use some of: $known"; done
+for row in "${rows[@]}"; do
+  [[ $row =~ ^((sync|async|batch)-[1-9][0-9]*|batch-[1-9][0-9]*-retention|consume|pop|pop256|retried|transactions)$ ]] ||
+    refuse "ROWS has $row; use some of: sync-N async-N batch-N batch-N-retention consume pop pop256 retried transactions"
 done
-"$here/../node_modules/.bin/node" "$here/medians.ts" "$lines" >&2
+
+lines=$(mktemp)
+output=$(mktemp)
+running=
+trap '[ -z "$running" ] || { kill "$running"; wait "$running"; } 2>/dev/null || true; rm -f "$lines" "$output"' EXIT
+trap 'exit 130' INT
+trap 'exit 143' TERM HUP
+
+# run COMMAND…: prints and keeps its lines. In the background, because a shell handles no signal while it waits in the foreground.
+run() {
+  local status=0
+  "$@" >"$output" &
+  running=$!
+  wait "$running" || status=$?
+  running=
+  tee -a "$lines" <"$output"
+  return "$status"
+}
+
+# peer NAME ROW…: without rows, it only installs.
+peer() {
+  local synced=no
+  [[ $1 != *-synced ]] || synced=yes
+  SYNCED=$synced run "$here/rivals/${1%-synced}.sh" "${@:2}"
+}
+
+# A peer that fails is missing in the table and changes the exit code; the other measurements go on.
+has_failed=0
+failed() {
+  echo "compare.sh: $1 failed" >&2
+  has_failed=1
+}
+
+(cd "$here/.." && npm run -s prebench)
+# Java needs long to start and to warm up, so these rivals run all their rows at the end of a round. The others follow each row of ours.
+by_row=(ledgermq)
+by_round=()
+for rival in ${rivals[@]+"${rivals[@]}"}; do
+  if peer "$rival"; then
+    case $rival in kafka* | rocketmq*) by_round+=("$rival") ;; *) by_row+=("$rival") ;; esac
+  elif [ $? -eq $missing_program ]; then
+    echo "compare.sh: $rival is left out" >&2
+  else
+    failed "the installation of $rival"
+  fi
+done
+
+for ((round = 1; round <= ROUNDS; round++)); do
+  for row in "${rows[@]}"; do
+    echo "round $round of $ROUNDS: $row" >&2
+    for name in "${by_row[@]}"; do peer "$name" "$row" || failed "$row of $name"; done
+  done
+  for name in ${by_round[@]+"${by_round[@]}"}; do
+    echo "round $round of $ROUNDS: $name" >&2
+    peer "$name" "${rows[@]}" || failed "$name"
+  done
+  for program in ${BENCH_RIVALS:-}; do run "$program" || failed "$program"; done
+done
+((ROUNDS == 0)) || "$here/../node_modules/.bin/node" "$here/medians.ts" "$lines" >&2
+exit $has_failed

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { grouped } from '../src/cli/output.ts';
 
 /** Prints medians of JSON lines by peer, mode and size as a Markdown table, with the ratio of our rate to the other's in the same mode. */
 interface Line {
@@ -6,8 +7,10 @@ interface Line {
   readonly mode: string;
   readonly msg_bytes: number;
   readonly msgs_per_s: number;
-  readonly p50_ms: number;
-  readonly p99_ms: number;
+  /** Missing in the lines of bench/jobs.ts. */
+  readonly p50_ms?: number;
+  readonly p99_ms?: number;
+  readonly errors?: number;
 }
 
 const OURS = 'ledgermq';
@@ -35,12 +38,18 @@ export function mediansTable(text: string): string {
     const rate = rates.get(key) as number;
     const ours = rates.get(`${mode}\t${OURS}\t${bytes}`);
     const ratio = peer === OURS || ours === undefined || rate === 0 ? '' : (ours / rate).toFixed(2);
-    const of = (field: 'p50_ms' | 'p99_ms'): string => median(lines.map((line) => line[field])).toFixed(2);
-    return `| ${mode} | ${peer} | ${bytes} | ${Math.round(rate).toLocaleString('en-US')} | ${of('p50_ms')} | ${of('p99_ms')} | ${lines.length} | ${ratio} |`;
+    const of = (field: 'p50_ms' | 'p99_ms'): string => {
+      const values = lines.flatMap((line) => line[field] ?? []);
+      return values.length === 0 ? '–' : median(values).toFixed(2);
+    };
+    const each = lines.map((line) => line.msgs_per_s);
+    const range = `${grouped(Math.min(...each))}–${grouped(Math.max(...each))}`;
+    const errors = lines.reduce((sum, line) => sum + (line.errors ?? 0), 0);
+    return `| ${mode} | ${peer} | ${bytes} | ${grouped(rate)} | ${of('p50_ms')} | ${of('p99_ms')} | ${lines.length} | ${ratio} | ${range} | ${errors} |`;
   });
   return [
-    '| mode | peer | bytes | msgs/s | p50 ms | p99 ms | runs | LedgerMQ ÷ peer |',
-    '| --- | --- | --- | --- | --- | --- | --- | --- |',
+    '| mode | peer | bytes | msgs/s | p50 ms | p99 ms | runs | LedgerMQ ÷ peer | msgs/s, range | errors |',
+    '| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |',
     ...rows,
     '',
   ].join('\n');

@@ -18,4 +18,12 @@ describe('medians of measurements', () => {
     expect(table).toContain('| sync-16 | ledgermq | 1024 | 200 | 1.00 | 2.00 | 3 |  |');
     expect(table).toContain('| sync-16 | other | 1024 | 50 | 1.00 | 2.00 | 1 | 4.00 |');
   });
+
+  test('lines without latencies have none in the table; the range of the rates and all errors are shown', () => {
+    const line = (rate: number, errors: number): string =>
+      JSON.stringify({ peer: 'ledgermq', mode: 'pop', msg_bytes: 1024, msgs_per_s: rate, errors });
+    expect(mediansTable([line(3000, 2), line(1000, 5)].join('\n'))).toContain(
+      '| pop | ledgermq | 1024 | 2,000 | – | – | 2 |  | 1,000–3,000 | 7 |',
+    );
+  });
 });

@@ -1,0 +1,85 @@
+/** Measures one row on BullMQ, and prints the JSON line of `ledgermq bench`. bullmq.sh starts Redis and calls this. */
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { BATCH_MESSAGES, Measurement } from '../../../src/cli/bench/load.ts';
+
+/** The used part of BullMQ, which is no dependency of the project. */
+interface BullMq {
+  Queue: new (name: string, options: object) => Queue;
+  Worker: new (name: string, handler: () => Promise<void>, options: object) => Worker;
+}
+interface Queue {
+  add(name: string, data: string): Promise<unknown>;
+  addBulk(jobs: readonly { name: string; data: string }[]): Promise<unknown>;
+  close(): Promise<void>;
+}
+interface Worker {
+  on(event: 'completed' | 'error', listener: (value: unknown) => void): void;
+  close(): Promise<void>;
+}
+
+const BODY_BYTES = 1024;
+/** Handlers that run at the same time, as in LedgerMQ's rows of these names. */
+const HANDLERS: Readonly<Record<string, number>> = { pop: 20, pop256: 256 };
+/** Jobs of one call while a backlog is written. */
+const FILL_JOBS = 1000;
+const JOB = { name: 'job', data: 'a'.repeat(BODY_BYTES) };
+
+const text = { type: 'string', default: '' } as const;
+const { values } = parseArgs({ options: { installed: text, port: text, peer: text, row: text, warmup: text, seconds: text, jobs: text } });
+const bullmq = createRequire(join(values.installed, 'package.json'))('bullmq') as BullMq;
+const connection = { host: '127.0.0.1', port: Number(values.port), maxRetriesPerRequest: null };
+const queue = new bullmq.Queue(values.row, { connection, defaultJobOptions: { removeOnComplete: true } });
+const measurement = new Measurement();
+
+/** Keeps `calls` calls in flight, each with `jobs` jobs. @returns the measured seconds */
+async function send(calls: number, jobs: number): Promise<number> {
+  const batch = Array.from({ length: jobs }, () => JOB);
+  let isStopped = false;
+  const loop = async (): Promise<void> => {
+    while (!isStopped) {
+      const startMs = performance.now();
+      await (jobs === 1 ? queue.add(JOB.name, JOB.data) : queue.addBulk(batch));
+      measurement.done(startMs, jobs);
+    }
+  };
+  const loops = Promise.all(Array.from({ length: calls }, loop));
+  await sleep(Number(values.warmup) * 1000);
+  measurement.recording = true;
+  const startMs = performance.now();
+  await sleep(Number(values.seconds) * 1000);
+  measurement.recording = false;
+  const seconds = (performance.now() - startMs) / 1000;
+  isStopped = true;
+  await loops;
+  return seconds;
+}
+
+/** Writes a backlog and processes it. Latency is the time between two completed jobs. @returns seconds from the worker's start */
+async function drain(jobs: number, concurrency: number): Promise<number> {
+  for (let added = 0; added < jobs; added += FILL_JOBS)
+    await queue.addBulk(Array.from({ length: Math.min(FILL_JOBS, jobs - added) }, () => JOB));
+  const { promise: completed, resolve, reject } = Promise.withResolvers<void>();
+  const startMs = performance.now();
+  let lastMs = startMs;
+  measurement.recording = true;
+  const worker = new bullmq.Worker(values.row, async () => undefined, { connection, concurrency });
+  worker.on('error', reject);
+  worker.on('completed', () => {
+    measurement.done(lastMs, 1);
+    lastMs = performance.now();
+    if (measurement.messages === jobs) resolve();
+  });
+  await completed;
+  await worker.close();
+  return (lastMs - startMs) / 1000;
+}
+
+const [kind, calls] = values.row.split('-');
+const handlers = HANDLERS[values.row];
+const seconds =
+  handlers === undefined ? await send(Number(calls), kind === 'batch' ? BATCH_MESSAGES : 1) : await drain(Number(values.jobs), handlers);
+await queue.close();
+console.log(JSON.stringify({ ...measurement.result(values.row, BODY_BYTES, seconds), peer: values.peer }));
