@@ -48,6 +48,7 @@ export interface ProduceOptions {
 export const BATCH_MESSAGES = 32;
 /** How long to wait for outstanding responses at the end. */
 const DRAIN_MS = 30_000;
+const MIN_PROGRESS_MS = 50;
 
 /** Counters of a benchmark. Only calls that end after the warm-up are recorded. */
 export class Measurement {
@@ -209,7 +210,8 @@ async function measure(
   for (let nowMs = startMs; nowMs < endMs; nowMs = performance.now()) {
     await sleep(Math.min(2000, endMs - nowMs));
     const rate = ((measurement.messages - lastCount) * 1000) / (performance.now() - lastMs);
-    options.onProgress(`${Math.round(rate)} messages/s`);
+    // A timer that fires early leaves a last interval that is too short for a rate.
+    if (performance.now() - lastMs >= MIN_PROGRESS_MS) options.onProgress(`${Math.round(rate)} messages/s`);
     lastCount = measurement.messages;
     lastMs = performance.now();
   }
