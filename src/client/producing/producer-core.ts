@@ -54,6 +54,8 @@ type Unplaced = { readonly message: Message; readonly pending: PendingMessage; r
  * `Producer` can continue with it.
  */
 export class ProducerCore {
+  /** May be replaced while all sends are settled. */
+  selector: ProducerSettings['messageQueueSelector'];
   readonly #io: ClientIo;
   readonly #router: Router;
   readonly #settings: ProducerSettings;
@@ -89,6 +91,7 @@ export class ProducerCore {
     this.#io = io;
     this.#router = router;
     this.#settings = settings;
+    this.selector = settings.messageQueueSelector;
     this.#buffer = new SendBuffer(io.clock, this.#settings);
     this.#limits = { ...DEFAULT_BATCH_LIMITS, maxMessageBytes: this.#settings.maxMessageBytes };
     this.#ids = new MessageIdGenerator(io.random);
@@ -383,7 +386,7 @@ export class ProducerCore {
   }
 
   #wanted(topic: ProducerTopic, message: Message, arg: unknown): MessageQueue | null {
-    return wantedQueue(this.#settings.messageQueueSelector, (topic.known as KnownTopic).queues, message, arg);
+    return wantedQueue(this.selector, (topic.known as KnownTopic).queues, message, arg);
   }
 
   #place(topic: ProducerTopic, wanted: MessageQueue | null): SendQueue {

@@ -3,6 +3,7 @@ import type { ClientIo } from '../link.ts';
 import type { ProducerOptions } from '../options.ts';
 import type { Router } from '../router.ts';
 import type { Tracing } from '../tracing.ts';
+import type { MessageQueueSelector } from '../types.ts';
 import { ProducerCore } from './producer-core.ts';
 import { type ProducerSettings, producerSettings } from './producer-settings.ts';
 
@@ -38,7 +39,8 @@ export class ProducerPool {
   }
 
   /**
-   * Returns the same object as an idle core with equal settings, if there is one: take() compares by identity.
+   * Returns the same object as an idle core with equal settings, if there is one: take() compares by identity. Selectors may differ,
+   * because a function that is written in the call is a new one each time.
    * @throws LedgerError BAD_REQUEST
    */
   settings(options: ProducerOptions): ProducerSettings {
@@ -56,10 +58,11 @@ export class ProducerPool {
   }
 
   /** The caller must return the core with give() when everything that was sent with it has settled. */
-  take(settings: ProducerSettings): ProducerCore {
+  take(settings: ProducerSettings, selector: MessageQueueSelector): ProducerCore {
     if (this.#closed) return this.refusing;
     const at = this.#idle.findLastIndex(({ core }) => core.settings === settings);
     const core = this.#idle.splice(at, at < 0 ? 0 : 1)[0]?.core ?? this.#made(settings);
+    core.selector = selector;
     this.#busy.add(core);
     return core;
   }
@@ -90,6 +93,8 @@ function isSame(a: object, b: object): boolean {
   const names = Object.keys(a) as (keyof typeof a)[];
   return names.every((name) => {
     const [one, other] = [a[name] as unknown, b[name] as unknown];
-    return Object.is(one, other) || (typeof one === 'object' && one !== null && isSame(one, other as object));
+    return (
+      name === 'messageQueueSelector' || Object.is(one, other) || (typeof one === 'object' && one !== null && isSame(one, other as object))
+    );
   });
 }

@@ -1,8 +1,9 @@
 import type { ProducerOptions } from '../options.ts';
-import type { JsonMessage, Message, SendCallback, SendResult } from '../types.ts';
+import type { JsonMessage, Message, MessageQueueSelector, SendCallback, SendResult } from '../types.ts';
 import type { ProducerCore } from './producer-core.ts';
 import type { ProducerPool } from './producer-pool.ts';
 import type { ProducerSettings } from './producer-settings.ts';
+import { selectByOrderingKeyHash } from './selector.ts';
 
 /**
  * Sends messages. Each is stored exactly once, in the order of the calls for each queue, or its promise rejects with a
@@ -15,6 +16,7 @@ import type { ProducerSettings } from './producer-settings.ts';
 export class Producer {
   readonly #pool: ProducerPool;
   readonly #settings: ProducerSettings;
+  readonly #selector: MessageQueueSelector;
   /** null while all sends are settled. */
   #core: ProducerCore | null = null;
   #closed = false;
@@ -23,6 +25,7 @@ export class Producer {
   constructor(pool: ProducerPool, options: ProducerOptions) {
     this.#pool = pool;
     this.#settings = pool.settings(options);
+    this.#selector = options.messageQueueSelector ?? selectByOrderingKeyHash;
   }
 
   /** Bytes of messages that are not settled yet. */
@@ -85,7 +88,7 @@ export class Producer {
   }
 
   #use(): ProducerCore {
-    return this.#closed ? this.#pool.refusing : (this.#core ?? this.#pool.take(this.#settings));
+    return this.#closed ? this.#pool.refusing : (this.#core ?? this.#pool.take(this.#settings, this.#selector));
   }
 
   /** Keeps the core while some sends of this producer are unsettled, then returns it to the pool. */

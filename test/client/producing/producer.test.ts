@@ -67,6 +67,21 @@ describe('a producer for each request', () => {
     expect(new Set(group.sent.map(({ producerId }) => producerId)).size).toBe(3);
   });
 
+  test('with a selector of its own is no new producer for the broker, and its selector decides', async () => {
+    const group = new ScriptedGroup();
+    group.queues = 2;
+    const client = group.client();
+    const producers = [0, 1, 0, 1].map((at) => () => client.producer({ messageQueueSelector: (queues) => queues[at] }));
+    const queueIds: number[] = [];
+    for (const producer of producers) {
+      const sent = producer().send({ topic: 't', body: 'x' });
+      await group.clock.run(100);
+      queueIds.push((await sent).queueId);
+    }
+    expect(queueIds).toEqual([0, 1, 0, 1]);
+    expect(new Set(group.sent.map(({ producerId }) => producerId)).size).toBe(1);
+  });
+
   test('each waits for what it has sent itself, refuses when it is closed, and a message that is refused holds nothing', async () => {
     const group = new ScriptedGroup();
     const client = group.client();
