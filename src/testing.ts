@@ -8,6 +8,8 @@
  */
 import './base/node-version.ts';
 import { LedgerClient } from './client/ledger-client.ts';
+import { recordOf, text, whole } from './client/options/field.ts';
+import { Shape } from './client/options/shape.ts';
 import { resolveConfig } from './config.ts';
 import type { Io } from './io/io.ts';
 import { nodeIo } from './io/node/io.ts';
@@ -32,6 +34,11 @@ export interface TestBrokerOptions {
   readonly logLevel?: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
 }
 
+const OPTIONS = new Shape<TestBrokerOptions>('options of startTestBroker()', {
+  topics: recordOf(whole(1, 0xffff, 'queues'), 'numbers of queues by topic'),
+  logLevel: text,
+});
+
 /** A running test broker. `await using` stops it at the end of the block. */
 export interface TestBroker extends AsyncDisposable {
   /** Address for the option `endpoints` of a client: ws://host:port. */
@@ -41,7 +48,8 @@ export interface TestBroker extends AsyncDisposable {
 }
 
 /** Starts a broker. Resolves when it is ready and has the topics. If it cannot start, the promise rejects and the directory is deleted. */
-export async function startTestBroker(options: TestBrokerOptions = {}): Promise<TestBroker> {
+export async function startTestBroker(given: TestBrokerOptions = {}): Promise<TestBroker> {
+  const options = OPTIONS.read(given);
   const io = nodeIo();
   const directory = await makeTemporaryDirectory('ledgermq-test-');
   let server: Server | null = null;

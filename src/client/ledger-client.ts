@@ -10,6 +10,7 @@ import { PullConsumer } from './consuming/pull-consumer.ts';
 import type { Link } from './link.ts';
 import { type MemberPush, openCore } from './open-core.ts';
 import { milliseconds } from './options/field.ts';
+import { Shape } from './options/shape.ts';
 import type { ClientOptions, ConsumerOptions, ProducerOptions } from './options.ts';
 import { PopConsumer, type PopConsumerOptions } from './pop/pop-consumer.ts';
 import { Producer } from './producing/producer.ts';
@@ -28,6 +29,8 @@ export interface ConnectOptions {
   /** How long to wait for the first answer. Default 5 s. */
   readonly timeoutMs?: number;
 }
+
+const CONNECT_OPTIONS = new Shape<ConnectOptions>('options of connect()', { timeoutMs: milliseconds(1) });
 
 /**
  * Connects to a cluster and creates producers, consumers and the admin API. One client for each process is enough: it can have any number
@@ -69,9 +72,9 @@ export class LedgerClient {
    * Resolves when a broker has answered. You can call it at the start of a program to detect a wrong address early.
    * @throws LedgerError NO_ROUTE with the error of each address; CLOSED
    */
-  async connect({ timeoutMs = CONNECT_TIMEOUT_MS }: ConnectOptions = {}): Promise<void> {
+  async connect(options: ConnectOptions = {}): Promise<void> {
     this.#assertOpen();
-    milliseconds(1).read(timeoutMs, 'timeoutMs');
+    const { timeoutMs = CONNECT_TIMEOUT_MS } = CONNECT_OPTIONS.read(options);
     this.#connecting++;
     try {
       await this.#router.findBrokers(timeoutMs);

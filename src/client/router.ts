@@ -1,5 +1,6 @@
 import type { Timer } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
+import { checkRequest } from '../protocol/frame.ts';
 import { topicNotFound } from '../protocol/names.ts';
 import type { BrokerRoute, RouteResponse, TopicRoute } from '../protocol/operations/routes.ts';
 import { Op } from '../protocol/operations.ts';
@@ -8,6 +9,7 @@ import type { Connections } from './connections.ts';
 import type { ClientIo, Link } from './link.ts';
 import type { MessageQueue } from './message-queue.ts';
 import { Naps } from './naps.ts';
+import { text } from './options/field.ts';
 import { configuredQueues } from './producing/selector.ts';
 
 /**
@@ -191,6 +193,8 @@ export class Router {
   async find(name: string, timeoutMs: number): Promise<KnownTopic> {
     const known = this.#topics.get(name);
     if (known !== undefined) return known;
+    // Each later route request repeats the name, and a broker ends the connection at a request that it cannot read.
+    checkRequest(Op.route, { topics: [text.read(name, 'topic')] });
     const clock = this.#io.clock;
     const deadlineAt = clock.monotonicMs() + timeoutMs;
     for (let attempt = 0; !this.#closed; attempt++) {

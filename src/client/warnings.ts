@@ -1,5 +1,6 @@
 import type { Clock } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
+import { thrownText } from './thrown.ts';
 
 /** Takes the client's warnings: a pino logger, `console`, or anything else with this method. */
 export interface ClientLogger {
@@ -55,5 +56,5 @@ function kindOf(error: unknown): string {
 /** Errors of the user are logged with their stack, errors of the client only with their message. */
 function textOf(error: unknown): string {
   if (error instanceof LedgerError) return error.message;
-  return error instanceof Error ? (error.stack ?? String(error)) : String(error);
+  return (error instanceof Error ? error.stack : undefined) ?? thrownText(error);
 }

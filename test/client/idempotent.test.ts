@@ -336,3 +336,16 @@ describe('a unique key in the transaction of the work: SQLite', () => {
     for (const table of ['a b', 'x;drop', 'A', '']) expect(() => new SqliteMarks(database, { table })).toThrow('BAD_NAME');
   });
 });
+
+test('SqliteMarks.prune() waits for the lock of another process, and handlers still do not', () => {
+  const database = new DatabaseSync(':memory:');
+  const timeoutMs = (): unknown => database.prepare('PRAGMA busy_timeout').get()?.['timeout'];
+  let whilePruning: unknown = 0;
+  const prepare = (sql: string) => {
+    if (sql.startsWith('DELETE')) whilePruning = timeoutMs();
+    return database.prepare(sql);
+  };
+  new SqliteMarks({ exec: (sql) => database.exec(sql), prepare }).prune(1_000);
+  expect(whilePruning).toBeGreaterThan(0);
+  expect(timeoutMs()).toBe(0);
+});

@@ -1,4 +1,5 @@
 import { inspect } from 'node:util';
+import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 import { DeadLetters } from '../../src/client/admin/dead-letters.ts';
 import { reasonOf } from '../../src/client/consuming/send-back.ts';
@@ -65,12 +66,12 @@ describe('administration and pulls', () => {
     [
       'a retention as text',
       (client) => client.admin().setRetention('t', { retentionMs: '72h', maxBytes: 1 } as never),
-      'field body.retentionMs',
+      'retention.retentionMs must be a whole number of ms 0 or more, not string "72h"',
     ],
     [
       'a quota as text',
       (client) => client.admin().setQuota({ client: 'a' }, { bytesPerSecond: '1M' } as never),
-      'field body.bytesPerSecond',
+      'bytesPerSecond must be a whole number -1 or more, not string "1M"',
     ],
   ])('%s is refused before it is sent', async (_what, ask, told) => {
     const group = new ScriptedGroup();
@@ -140,6 +141,8 @@ test.each([
   [null, 'the handler did not acknowledge it'],
   ['out of stock', 'out of stock'],
   [{ id: 5 }, 'object'],
+  [{ status: 503, message: 'down' }, 'down'],
+  [runInNewContext('new TypeError("down")'), 'TypeError: down'],
   [new Error('😀'.repeat(600)), `Error: ${'😀'.repeat(252)}\ufffd`],
 ])('the reason of a dead letter is %o as text', (failure, reason) => {
   expect(reasonOf(failure)).toBe(reason);

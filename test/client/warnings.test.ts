@@ -25,6 +25,12 @@ describe('warnings', () => {
     expect(lines[2]).toContain('(and 499 more like it since the last one)');
   });
 
+  test('a thrown object without a prototype is logged like others', () => {
+    const { lines, logger } = logged();
+    new Warnings(new ManualClock(), logger).of('g')(Object.assign(Object.create(null), { message: 'down' }));
+    expect(lines).toEqual(['ledgermq: g: down']);
+  });
+
   test('kinds that never end take no more than their room', () => {
     const { lines, logger } = logged();
     const warnings = new Warnings(new ManualClock(), logger);

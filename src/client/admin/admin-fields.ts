@@ -1,7 +1,21 @@
-import { either, type Field, flag, instant, list, milliseconds, text, textOrNone, whole, word } from '../options/field.ts';
+import {
+  amount,
+  either,
+  type Field,
+  flag,
+  instant,
+  list,
+  MAX_TIMER_MS,
+  milliseconds,
+  text,
+  textOrNone,
+  whole,
+  word,
+} from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { ResetScope, ResetTarget } from './backlog.ts';
 import type { MessageQuery } from './message-search.ts';
+import type { TopicRetention } from './retentions.ts';
 
 /** Checks for arguments of the admin API. Arguments without a check here are checked with their request (checkRequest()). */
 export const NAMES = list(text, 'names');
@@ -37,3 +51,18 @@ export const MESSAGE_QUERY = new Shape<MessageQuery>(
 );
 
 export const QUEUE_OFFSET = whole(0, Number.MAX_SAFE_INTEGER);
+/** Callers may pass the time until a deadline, which can be fractional. */
+export const TIMEOUT = amount(0, MAX_TIMER_MS);
+
+/** Open, because an entry of retentions() may be passed. Both fields are required, so a typing error still shows. */
+export const RETENTION = new Shape<TopicRetention>(
+  'retentions',
+  { retentionMs: whole(0, Number.MAX_SAFE_INTEGER, 'ms'), maxBytes: whole(0, Number.MAX_SAFE_INTEGER, 'bytes') },
+  { required: ['retentionMs', 'maxBytes'], open: true },
+);
+export const DELETE_GROUP_OPTIONS = new Shape<{ readonly deadLetters?: boolean }>('options of deleteGroup()', { deadLetters: flag });
+export const PENDING_OPTIONS = new Shape<{ readonly producerGroup?: string; readonly max?: number }>(
+  'options of pendingTransactions()',
+  { producerGroup: text, max: whole(0, Number.MAX_SAFE_INTEGER, 'transactions') },
+  { known: { group: 'producerGroup', limit: 'max' } },
+);

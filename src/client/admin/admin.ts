@@ -14,7 +14,17 @@ import { QUEUE } from '../options/consumer-fields.ts';
 import { text, whole, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { Replication } from '../types.ts';
-import { MESSAGE_QUERY, NAMES, QUEUE_OFFSET, RESET_SCOPE, RESET_TARGET } from './admin-fields.ts';
+import {
+  DELETE_GROUP_OPTIONS,
+  MESSAGE_QUERY,
+  NAMES,
+  PENDING_OPTIONS,
+  QUEUE_OFFSET,
+  RESET_SCOPE,
+  RESET_TARGET,
+  RETENTION,
+  TIMEOUT,
+} from './admin-fields.ts';
 import { type Backlog, backlog, type ResetOutcome, type ResetPlace, type ResetScope, resetOffsets } from './backlog.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { cancelDelayed, type DelayedInGroup, delayed } from './delay-admin.ts';
@@ -102,6 +112,7 @@ export class Admin {
 
   /** Deletes a topic on all broker groups. */
   async deleteTopic(topic: string): Promise<void> {
+    text.read(topic, 'topic');
     for (const outcome of await this.#topics.delete(topic)) assertApplied(outcome);
   }
 
@@ -117,8 +128,8 @@ export class Admin {
    * Describes topics like topics(), and names the broker groups that did not answer.
    * @param topics default: all @param timeoutMs how long to wait for a broker group without a leader
    */
-  listTopics(topics: readonly string[] = [], timeoutMs = ADMIN_TIMEOUT_MS): Promise<TopicList> {
-    return listTopics(this.#groups, NAMES.read(topics, 'topics'), timeoutMs);
+  async listTopics(topics: readonly string[] = [], timeoutMs = ADMIN_TIMEOUT_MS): Promise<TopicList> {
+    return listTopics(this.#groups, NAMES.read(topics, 'topics'), TIMEOUT.read(timeoutMs, 'timeoutMs'));
   }
 
   /**
@@ -134,8 +145,8 @@ export class Admin {
    * Lists the consumer groups like groups(), without the broker groups that don't answer, and names those.
    * @param timeoutMs how long to wait for a broker group without a leader
    */
-  listGroups(timeoutMs = ADMIN_TIMEOUT_MS): Promise<GroupList> {
-    return listGroups(this.#groups, timeoutMs);
+  async listGroups(timeoutMs = ADMIN_TIMEOUT_MS): Promise<GroupList> {
+    return listGroups(this.#groups, TIMEOUT.read(timeoutMs, 'timeoutMs'));
   }
 
   /**
@@ -151,8 +162,8 @@ export class Admin {
    * @param timeoutMs how long to wait for a broker group without a leader
    * @throws LedgerError GROUP_NOT_FOUND if every broker group answered and none has it
    */
-  inspectGroup(group: string, timeoutMs = ADMIN_TIMEOUT_MS): Promise<GroupDetails> {
-    return inspectGroup(this.#groups, text.read(group, 'group'), timeoutMs);
+  async inspectGroup(group: string, timeoutMs = ADMIN_TIMEOUT_MS): Promise<GroupDetails> {
+    return inspectGroup(this.#groups, text.read(group, 'group'), TIMEOUT.read(timeoutMs, 'timeoutMs'));
   }
 
   /**
@@ -161,8 +172,8 @@ export class Admin {
    * @returns the number of dead letters that stay
    * @throws LedgerError GROUP_IN_USE while it has members; GROUP_NOT_FOUND
    */
-  deleteGroup(group: string, options: { readonly deadLetters?: boolean } = {}): Promise<number> {
-    return deleteGroup(this.#groups, group, options.deadLetters ?? false, ADMIN_TIMEOUT_MS);
+  async deleteGroup(group: string, options: { readonly deadLetters?: boolean } = {}): Promise<number> {
+    return deleteGroup(this.#groups, group, DELETE_GROUP_OPTIONS.read(options).deadLetters ?? false, ADMIN_TIMEOUT_MS);
   }
 
   /** The dead letters of a consumer group, to inspect them and to send them again. */
@@ -190,8 +201,8 @@ export class Admin {
    * @param timeoutMs how long to wait for a broker group without a leader
    * @throws LedgerError GROUP_NOT_FOUND if no broker group has the consumer group
    */
-  backlog(group: string, topic = '', timeoutMs = ADMIN_TIMEOUT_MS): Promise<Backlog> {
-    return backlog(this.#groups, group, topic, timeoutMs);
+  async backlog(group: string, topic = '', timeoutMs = ADMIN_TIMEOUT_MS): Promise<Backlog> {
+    return backlog(this.#groups, group, topic, TIMEOUT.read(timeoutMs, 'timeoutMs'));
   }
 
   /**
@@ -214,12 +225,12 @@ export class Admin {
   }
 
   /** Sets a quota on all broker groups and replaces an earlier one for the same client or namespace. @throws LedgerError BAD_REQUEST */
-  setQuota(subject: QuotaSubject, limits: QuotaLimits): Promise<GroupOutcome> {
+  async setQuota(subject: QuotaSubject, limits: QuotaLimits): Promise<GroupOutcome> {
     return setQuota(this.#groups, quotaOf(subject, limits), ADMIN_TIMEOUT_MS);
   }
 
   /** Removes a quota on all broker groups. */
-  removeQuota(subject: QuotaSubject): Promise<GroupOutcome> {
+  async removeQuota(subject: QuotaSubject): Promise<GroupOutcome> {
     return removeQuota(this.#groups, subject, ADMIN_TIMEOUT_MS);
   }
 
@@ -233,8 +244,8 @@ export class Admin {
    * all broker groups and replaces an earlier setting for the same name. Messages that retention has already deleted are not restored.
    * @throws LedgerError BAD_REQUEST. `failed` has FEATURE_LEVEL if a replica runs a release without longer retentions
    */
-  setRetention(name: string, { retentionMs, maxBytes }: TopicRetention): Promise<GroupOutcome> {
-    return setRetention(this.#groups, { name, retentionMs, maxBytes }, ADMIN_TIMEOUT_MS);
+  async setRetention(name: string, retention: TopicRetention): Promise<GroupOutcome> {
+    return setRetention(this.#groups, { name, ...RETENTION.read(retention, 'retention') }, ADMIN_TIMEOUT_MS);
   }
 
   /** Removes a longer retention. The messages that it kept are deleted with the next cleanup of the log. */
@@ -337,7 +348,7 @@ export class Admin {
   async pendingTransactions(
     options: { readonly producerGroup?: string; readonly max?: number } = {},
   ): Promise<readonly PendingTransaction[]> {
-    const { producerGroup = '', max = 1_000 } = options;
+    const { producerGroup = '', max = 1_000 } = PENDING_OPTIONS.read(options);
     return (await pendingTransactions(this.#groups, producerGroup, max, ADMIN_TIMEOUT_MS)).transactions;
   }
 
@@ -347,6 +358,7 @@ export class Admin {
    * @throws LedgerError TRANSACTION_NOT_FOUND if the transaction has already ended
    */
   async endTransaction(transactionId: string, outcome: 'commit' | 'rollback'): Promise<number | null> {
+    text.read(transactionId, 'transactionId');
     word(['commit', 'rollback']).read(outcome, 'outcome');
     return endByHand(this.#groups, transactionId, outcome, ADMIN_TIMEOUT_MS);
   }

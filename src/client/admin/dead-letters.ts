@@ -3,6 +3,9 @@ import { dlqTopicOf } from '../../protocol/names.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
+import { callable, list, orEndless, text, whole } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
+import { QUEUE_OFFSET, TIMEOUT } from './admin-fields.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { type DeadLetterChanges, type ReplayedLetter, Replayer } from './dead-letter-replay.ts';
 import { askAll, type FailedGroup } from './every-group.ts';
@@ -69,6 +72,27 @@ export interface ReplayQuery {
   readonly changes?: (letter: DeadLetter) => DeadLetterChanges | Promise<DeadLetterChanges>;
 }
 
+/** Unknown fields are refused: a condition that was ignored would select, and replay, all dead letters. */
+const BY_FILTER = { topic: 'filter: (letter) => letter.origin.topic === …', since: 'filter: (letter) => letter.deadTimeMs >= …' };
+const LIMIT = orEndless(whole(0, Number.MAX_SAFE_INTEGER, 'dead letters'));
+
+const PLACE = new Shape<DeadLetterPlace>(
+  'places of dead letters',
+  { brokerName: text, offset: QUEUE_OFFSET },
+  { required: ['brokerName', 'offset'], open: true },
+);
+const LIST_QUERY = new Shape<DeadLetterQuery>(
+  'dead letter queries',
+  { from: PLACE, limit: LIMIT, filter: callable() },
+  { known: BY_FILTER },
+);
+const NEWEST_QUERY = new Shape<NewestQuery>('queries of the newest dead letters', {
+  before: list(PLACE, 'places like { brokerName, offset }'),
+  limit: LIMIT,
+  timeoutMs: TIMEOUT,
+});
+const REPLAY_QUERY = new Shape<ReplayQuery>('replay queries', { filter: callable(), changes: callable() }, { known: BY_FILTER });
+
 /** The dead letters of a consumer group on all broker groups, ordered by broker group and age, oldest first. */
 export class DeadLetters {
   readonly group: string;
@@ -82,7 +106,8 @@ export class DeadLetters {
   }
 
   /** Returns one page of dead letters, oldest first in each broker group. Pass `next` as `from` to get the next page. */
-  async list({ from, limit = PAGE_LETTERS, filter = () => true }: DeadLetterQuery = {}): Promise<DeadLetterPage> {
+  async list(query: DeadLetterQuery = {}): Promise<DeadLetterPage> {
+    const { from, limit = PAGE_LETTERS, filter = () => true } = LIST_QUERY.read(query);
     const letters: DeadLetter[] = [];
     const brokerNames = await this.#core.router.findBrokerNames(TIMEOUT_MS);
     for (const { brokerName, offset, end } of await this.#ranges(brokerNames, from)) {
@@ -96,7 +121,8 @@ export class DeadLetters {
   }
 
   /** Returns one page of dead letters, newest first. Pass `next` as `before` to get the next page. */
-  async newest({ before = [], limit = PAGE_LETTERS, timeoutMs = TIMEOUT_MS }: NewestQuery = {}): Promise<NewestDeadLetters> {
+  async newest(query: NewestQuery = {}): Promise<NewestDeadLetters> {
+    const { before = [], limit = PAGE_LETTERS, timeoutMs = TIMEOUT_MS } = NEWEST_QUERY.read(query);
     const brokerNames = await this.#core.router.findBrokerNames(timeoutMs);
     const { answers, failed } = await askAll(brokerNames, async (brokerName) => {
       const { offset: first, end } = await this.#range(brokerName, timeoutMs);
@@ -127,7 +153,7 @@ export class DeadLetters {
     let found: DeadLetter | null = null;
     if (typeof at === 'string') {
       for await (const letter of this) if (letter.msgId === at && letter.deadTimeMs >= (found?.deadTimeMs ?? 0)) found = letter;
-    } else if (at.offset < (await this.#range(at.brokerName)).end) {
+    } else if (PLACE.read(at, 'at').offset < (await this.#range(at.brokerName)).end) {
       for await (const letter of this.#walk(at.brokerName, at.offset, at.offset + 1)) found = letter;
     }
     if (found !== null) return found;
@@ -145,7 +171,8 @@ export class DeadLetters {
   }
 
   /** Replays all dead letters that exist at the start, in order. Stops and rejects at the first failure. @returns the number of replays */
-  async replayAll({ filter = () => true, changes = () => ({}) }: ReplayQuery = {}): Promise<number> {
+  async replayAll(query: ReplayQuery = {}): Promise<number> {
+    const { filter = () => true, changes = () => ({}) } = REPLAY_QUERY.read(query);
     let replayed = 0;
     for await (const letter of this) {
       if (!(await filter(letter))) continue;

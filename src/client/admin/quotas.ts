@@ -1,5 +1,7 @@
 import type { Quota, QuotaUse } from '../../protocol/operations/quotas.ts';
 import { Op } from '../../protocol/operations.ts';
+import { flag, refused, whole } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
 import { everywhere, type GroupOutcome, type GroupPort } from './every-group.ts';
 
 /** The subject of a quota: a client id, `billing-*` for all client ids with this prefix, or a namespace (`shop` in topic `shop%orders`). */
@@ -25,14 +27,24 @@ export interface GroupQuota extends QuotaUse {
 }
 
 const NO_LIMIT = -1;
+const limit = whole(NO_LIMIT, Number.MAX_SAFE_INTEGER);
+const FIELDS = { bytesPerSecond: limit, messagesPerSecond: limit, connections: limit, topics: limit, each: flag };
+/** A misspelt limit that was ignored would replace the quota by one that limits nothing. */
+const LIMITS = new Shape<QuotaLimits>('quota limits', FIELDS);
+/** An entry of quotas(), which has further fields. */
+const LISTED = new Shape<QuotaLimits>('quota limits', FIELDS, { open: true });
 
-export function quotaOf(subject: QuotaSubject, limits: QuotaLimits): Quota {
+export function quotaOf(subject: QuotaSubject, given: QuotaLimits): Quota {
+  const limits = ((given as Partial<GroupQuota> | null)?.kind === undefined ? LIMITS : LISTED).read(given);
   const { bytesPerSecond = NO_LIMIT, messagesPerSecond = NO_LIMIT, connections = NO_LIMIT, topics = NO_LIMIT, each = false } = limits;
   return { ...keyOf(subject), each, bytesPerSecond, messagesPerSecond, connections, topics };
 }
 
 function keyOf(subject: QuotaSubject): Pick<Quota, 'kind' | 'name'> {
-  return 'client' in subject ? { kind: 'client', name: subject.client } : { kind: 'namespace', name: subject.namespace };
+  const { client, namespace } = (subject ?? {}) as { readonly client?: unknown; readonly namespace?: unknown };
+  if (typeof client === 'string') return { kind: 'client', name: client };
+  if (typeof namespace === 'string') return { kind: 'namespace', name: namespace };
+  throw refused('subject', '{ client } or { namespace } with a name', subject);
 }
 
 /** @throws LedgerError BAD_REQUEST: not a quota */

@@ -1,6 +1,7 @@
 import { crc32 } from '../../base/crc.ts';
 import type { Disk } from '../../io/disk.ts';
 import { nodeIo } from '../../io/node/io.ts';
+import { text } from '../options/field.ts';
 import type { OffsetOwner, OffsetStore, StoredOffset, StoredQueue } from './offset-store.ts';
 
 const FILE = 'offsets.json';
@@ -29,7 +30,7 @@ export class FileOffsetStore implements OffsetStore {
 
   /** @param disk default: this machine's */
   constructor(directory: string, disk: Disk = nodeIo().disk) {
-    this.#directory = directory;
+    this.#directory = text.read(directory, 'directory');
     this.#disk = disk;
   }
 

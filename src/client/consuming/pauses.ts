@@ -1,5 +1,7 @@
 import { isRetryTopic } from '../../protocol/names.ts';
-import { refused } from '../options/field.ts';
+import { list, refused, text } from '../options/field.ts';
+
+const TOPICS = list(text, "topics' names");
 
 /** The paused topics of a consumer. */
 export class Pauses {
@@ -26,7 +28,7 @@ export class Pauses {
 
   /** @param topics undefined: all @throws LedgerError BAD_REQUEST for one that the consumer has not subscribed to */
   set(topics: string | readonly string[] | undefined, isPaused: boolean): void {
-    const named = topics === undefined ? [...this.#topics] : typeof topics === 'string' ? [topics] : topics;
+    const named = topics === undefined ? [...this.#topics] : typeof topics === 'string' ? [topics] : TOPICS.read(topics, 'topics');
     for (const topic of named) {
       if (!this.#topics.has(topic)) throw refused('topic', `one of this consumer's, ${[...this.#topics].join(', ')}`, topic);
     }

@@ -76,7 +76,8 @@ export class PullConsumer {
   }
 
   /** Commits an offset for a group without members. @throws LedgerError NOT_OWNER if the group has members */
-  async commit(group: string, { topic, queueId, brokerName }: MessageQueue, offset: number): Promise<void> {
+  async commit(group: string, queue: MessageQueue, offset: number): Promise<void> {
+    const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
     const request = { group, member: '', epoch: 0, offsets: [{ topic, queueId, offset }] };
     const { body } = await this.#core.askLeader(brokerName, Op.offsetCommit, request);
     const error = body.errors[0] ?? 0;
@@ -84,7 +85,8 @@ export class PullConsumer {
   }
 
   /** @returns the committed offset of the group; null if it has never committed */
-  async committed(group: string, { topic, queueId, brokerName }: MessageQueue): Promise<number | null> {
+  async committed(group: string, queue: MessageQueue): Promise<number | null> {
+    const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
     const { body } = await this.#core.askLeader(brokerName, Op.offsetFetch, { group, queues: [{ topic, queueId }] });
     const offset = body.offsets[0] ?? -1;
     return offset < 0 ? null : offset;

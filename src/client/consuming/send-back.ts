@@ -5,6 +5,7 @@ import { backoffMs } from '../backoff.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import { thrownText } from '../thrown.ts';
 import type { ConsumerSettings } from './consumer-settings.ts';
 import type { FailedMessages, TakeFailed } from './failed-messages.ts';
 
@@ -156,9 +157,7 @@ export class SendBack {
 /** Name and message of a handler's error, cut to the length that a dead letter stores. */
 export function reasonOf(failure: unknown): string {
   if (failure === null || failure === undefined) return 'the handler did not acknowledge it';
-  // A value that cannot be converted to text must not prevent the message from being sent back.
-  const text = failure instanceof Error ? `${failure.name}: ${failure.message}` : typeof failure === 'string' ? failure : typeof failure;
-  return text
+  return thrownText(failure)
     .slice(0, MAX_REASON)
     .toWellFormed()
     .replace(/^\uFEFF+/, '');

@@ -1,5 +1,7 @@
 import { failureOf } from '../consuming/handler-result.ts';
 import type { ReceivedMessage } from '../message.ts';
+import { callable, withMethods } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
 import type { ConsumeContext, MessageHandler } from '../types.ts';
 import { byMessageId, checkedKey, type IdempotenceKey, isRefused, type TransactionalMarkStore } from './marks.ts';
 
@@ -16,6 +18,16 @@ export interface IdempotentInTransactionOptions<Tx, Done> {
 type Options<Tx, Done> = IdempotentInTransactionOptions<Tx, Done>;
 type Handler<Tx, Done> = (message: ReceivedMessage, tx: Tx, context: ConsumeContext) => Done;
 
+const OPTIONS = new Shape<Options<unknown, unknown>>(
+  'options of idempotentInTransaction()',
+  {
+    store: withMethods<TransactionalMarkStore<unknown, unknown>>('a store of marks in a database', 'once'),
+    key: callable(),
+    onDuplicate: callable(),
+  },
+  { required: ['store'] },
+);
+
 /** Thrown to roll the transaction back when the handler rejected its message without throwing. */
 class Refused extends Error {}
 
@@ -29,7 +41,8 @@ export function idempotentInTransaction<Tx>(options: Options<Tx, Promise<void>>,
 /** For SQLite: the handler must be synchronous; one that returns a promise is rejected. */
 export function idempotentInTransaction<Tx>(options: Options<Tx, undefined>, handler: Handler<Tx, undefined>): MessageHandler;
 export function idempotentInTransaction<Tx, Done>(options: Options<Tx, Done>, handler: Handler<Tx, Done>): MessageHandler {
-  const { store, key = byMessageId, onDuplicate } = options;
+  const { store, key = byMessageId, onDuplicate } = OPTIONS.read(options) as Options<Tx, Done>;
+  callable().read(handler, 'handler');
   return async (message, context) => {
     const work = (tx: Tx): Done => {
       const done = handler(message, tx, context);

@@ -1,4 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { amount, withMethods } from '../options/field.ts';
 import type { TransactionalMarkStore } from './marks.ts';
 import { checkedTableName } from './table-name.ts';
 
@@ -46,6 +47,7 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
     if (typeof pool === 'function') {
       this.#connect = pool;
     } else {
+      withMethods<PostgresPool<C>>('a connection pool', 'connect', 'on').read(pool, 'pool');
       pool.on('error', ignore);
       this.#connect = () => pool.connect();
     }
@@ -80,6 +82,7 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
 
   /** Deletes old marks. They must outlive any duplicate: the topic's retention and all retries. @returns the number of deleted marks */
   async prune(olderThanMs: number): Promise<number> {
+    amount(0).read(olderThanMs, 'olderThanMs');
     let pruned = 0;
     await this.#transaction(async (client) => {
       const text = `DELETE FROM ${this.#table} WHERE done_at < now() - $1 * interval '1 millisecond'`;

@@ -1,3 +1,4 @@
+import { withMethods } from '../options/field.ts';
 import type { Claim, MarkStore } from './marks.ts';
 
 /** The required method of a Redis client. `Redis` and `Cluster` of ioredis have it. */
@@ -24,7 +25,7 @@ export class RedisMarks implements MarkStore {
 
   /** @param prefix prepended to each key; consumers share marks only if prefix and group are the same */
   constructor(redis: RedisCommands, options: { readonly prefix?: string } = {}) {
-    this.#redis = redis;
+    this.#redis = withMethods<RedisCommands>('a Redis client', 'call').read(redis, 'redis');
     this.#prefix = options.prefix ?? 'ledgermq:once:';
   }
 

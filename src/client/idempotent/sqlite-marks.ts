@@ -1,6 +1,7 @@
 import type { Clock } from '../../io/clock.ts';
 import { nodeIo } from '../../io/node/io.ts';
 import { LedgerError } from '../../protocol/errors.ts';
+import { amount, withMethods } from '../options/field.ts';
 import type { TransactionalMarkStore } from './marks.ts';
 import { checkedTableName } from './table-name.ts';
 
@@ -18,8 +19,8 @@ export interface SqliteMarksOptions {
 }
 
 const DEFAULT_WAIT_MS = 30_000;
-/** SQLite waits for locks synchronously, which blocks the whole process. Limits for creating the table, and for a transaction. */
-const BLOCKED_AT_START_MS = 5_000;
+/** SQLite waits for locks synchronously, which blocks the whole process. Limits for creating or pruning the table, and for a transaction. */
+const BLOCKED_OUTSIDE_HANDLERS_MS = 5_000;
 const BLOCKED_AT_COMMIT_MS = 1_000;
 const RETRY_MS = 20;
 /** Primary result code, in the low 8 bits of an extended one. */
@@ -40,12 +41,12 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
 
   /** Creates the table if it does not exist. */
   constructor(database: D, options: SqliteMarksOptions = {}) {
-    this.#database = database;
+    this.#database = withMethods<D>('an SQLite connection', 'exec', 'prepare').read(database, 'database');
     this.#table = checkedTableName(options.table ?? 'ledgermq_done');
-    this.#waitMs = options.waitMs ?? DEFAULT_WAIT_MS;
+    this.#waitMs = amount(0).read(options.waitMs ?? DEFAULT_WAIT_MS, 'waitMs');
     this.#clock = options.clock ?? nodeIo().clock;
     this.#hasTimeout = waitsForLocks(database);
-    this.#blockFor(BLOCKED_AT_START_MS);
+    this.#blockFor(BLOCKED_OUTSIDE_HANDLERS_MS);
     database.exec(
       `CREATE TABLE IF NOT EXISTS ${this.#table} (
         consumer_group TEXT NOT NULL,
@@ -86,7 +87,13 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   /** Deletes old marks. They must outlive any duplicate: the topic's retention and all retries. @returns the number of deleted marks */
   prune(olderThanMs: number): number {
     const text = `DELETE FROM ${this.#table} WHERE done_at_s < CAST(strftime('%s', 'now') AS INTEGER) - ?`;
-    return Number(this.#database.prepare(text).run(olderThanMs / 1_000).changes);
+    const seconds = amount(0).read(olderThanMs, 'olderThanMs') / 1_000;
+    this.#blockFor(BLOCKED_OUTSIDE_HANDLERS_MS);
+    try {
+      return Number(this.#database.prepare(text).run(seconds).changes);
+    } finally {
+      this.#blockFor(0);
+    }
   }
 
   /**

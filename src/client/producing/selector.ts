@@ -3,6 +3,7 @@ import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import { refused } from '../options/field.ts';
 import type { MessageQueueSelector } from '../types.ts';
 
 /**
@@ -27,9 +28,16 @@ export function queuesOf(route: TopicRoute): MessageQueue[] {
  */
 export const selectByOrderingKeyHash: MessageQueueSelector = (queues, { orderingKey }, arg) => {
   if (orderingKey === undefined && arg === undefined) return undefined;
-  const hash = tagHash(orderingKey ?? String(arg)) | 0;
+  const hash = tagHash(orderingKey ?? keyOf(arg)) | 0;
   return queues[Math.abs(hash % queues.length)];
 };
+
+/** Rejects objects without a text of their own, such as options: all of them would be the same key. */
+function keyOf(arg: unknown): string {
+  const key = String(arg);
+  if (typeof arg !== 'object' || key !== '[object Object]') return key;
+  throw refused('the second argument', 'an ordering key (options such as delayMs belong in the message)', arg);
+}
 
 /** A parsed tag expression; null matches all messages. */
 export type TagFilter = { readonly tags: ReadonlySet<string>; readonly hashes: readonly number[] } | null;
