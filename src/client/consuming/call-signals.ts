@@ -1,4 +1,5 @@
 import type { MessageQueue } from '../message-queue.ts';
+import { refused } from '../options/field.ts';
 import type { ConsumeContext } from '../types.ts';
 
 /**
@@ -31,6 +32,9 @@ export class CallSignals {
     this.#calls.clear();
   }
 }
+
+/** The highest that a request can name. */
+const MAX_DELAY_LEVEL = 0xffff;
 
 /** Enumerable like the other fields, because wrappers of handlers may spread the context. */
 const SIGNAL: PropertyDescriptor = {
@@ -68,6 +72,25 @@ export class HandlerContext implements ConsumeContext {
     this.delayLevelWhenNextConsume = 0;
     this.suspendCurrentQueueTimeMillis = null;
     this.#isRunning = true;
+  }
+
+  /**
+   * Converts the fields that the handler may have set to numbers. Others are reported and replaced: a pause that is not a number would
+   * repeat the message without any delay, and the broker would refuse such a delay level.
+   */
+  check(onError: (error: unknown) => void): void {
+    const read = <T>(name: string, value: unknown, isValid: (number: number) => boolean, otherwise: T): number | T => {
+      const number = typeof value === 'string' && value !== '' ? Number(value) : value;
+      if (typeof number === 'number' && isValid(number)) return number;
+      onError(refused(`context.${name}`, 'a whole number', value));
+      return otherwise;
+    };
+    const isNumber = (number: number): boolean => !Number.isNaN(number);
+    const { ackIndex = null, delayLevelWhenNextConsume: level, suspendCurrentQueueTimeMillis: suspendMs = null } = this;
+    if (ackIndex !== null) this.ackIndex = read('ackIndex', ackIndex, isNumber, -1);
+    if (suspendMs !== null) this.suspendCurrentQueueTimeMillis = read('suspendCurrentQueueTimeMillis', suspendMs, isNumber, null);
+    const wanted = read('delayLevelWhenNextConsume', level ?? 0, Number.isInteger, 0);
+    this.delayLevelWhenNextConsume = Math.min(Math.max(wanted, -1), MAX_DELAY_LEVEL);
   }
 
   end(): void {

@@ -20,6 +20,7 @@ import { HandlerRunner } from './handler-runner.ts';
 import { MessageIterator } from './message-iterator.ts';
 import { OffsetCommitter, type OffsetKeeper } from './offset-committer.ts';
 import { Pauses } from './pauses.ts';
+import { Probations } from './probations.ts';
 import { ProcessQueue } from './process-queue.ts';
 import { SendBack } from './send-back.ts';
 import { StartPlaces } from './start-places.ts';
@@ -50,6 +51,7 @@ export class Consumer implements AsyncIterable<ReceivedMessage> {
   readonly #runner: HandlerRunner;
   readonly #pauses: Pauses;
   readonly #committer: OffsetKeeper;
+  readonly #probations: Probations;
   /** null: clustering. */
   readonly #broadcast: BroadcastOffsets | null;
   #placementTimer: Timer | null = null;
@@ -103,11 +105,15 @@ export class Consumer implements AsyncIterable<ReceivedMessage> {
     const { group, commitIntervalMs } = this.#settings;
     this.#broadcast = settings.broadcasting ? broadcastOffsets(core, this.#settings, this.#queues) : null;
     this.#places = new StartPlaces(core, this.#settings, async (queue) => (await this.#broadcast?.load(queue)) ?? -1);
-    this.#committer =
-      this.#broadcast ??
-      new OffsetCommitter(core, { group, member: this.#member, intervalMs: commitIntervalMs }, this.#queues, {
-        ownershipRefused: (queue) => this.#doubt(queue),
-      });
+    const committer = new OffsetCommitter(core, { group, member: this.#member, intervalMs: commitIntervalMs }, this.#queues, {
+      ownershipRefused: (queue) => this.#doubt(queue),
+    });
+    this.#committer = this.#broadcast ?? committer;
+    this.#probations = new Probations(
+      core.io.clock,
+      (queue) => committer.commitNow(queue),
+      (queue) => this.#runner.offer(queue),
+    );
   }
 
   /** The name of this member in its group. */
@@ -233,6 +239,7 @@ export class Consumer implements AsyncIterable<ReceivedMessage> {
     this.#forgetRoutes();
     this.#fetcher.close();
     this.#runner.close();
+    this.#probations.close();
     const queues = [...this.#queues.values()];
     for (const queue of queues) {
       if (queue.state === 'active') queue.state = 'revoking';
@@ -373,6 +380,7 @@ export class Consumer implements AsyncIterable<ReceivedMessage> {
     if (known !== undefined) this.#lose(key, known);
     const queue = new ProcessQueue({ topic, brokerName, queueId }, this.#settings.filters.get(topic) ?? null, epoch, committedOffset);
     queue.silentOwners = assigned.silentOwners ?? 0;
+    if (queue.silentOwners > 0) this.#probations.begin(queue);
     this.#queues.set(key, queue);
     const isPlaced = this.#sessions.get(brokerName)?.placed === true && !LEAVE_QUEUES.has(this.#settings.share.strategy);
     // The broker group has set start offsets for all queues that existed then, so this queue was created later: read it from offset 0.

@@ -17,6 +17,7 @@ import { HandlerTimings } from './handler-timings.ts';
 import { blocked, countHung, levelAfterHanging } from './hung-members.ts';
 import { Pauses } from './pauses.ts';
 import type { ProcessQueue } from './process-queue.ts';
+import { ReadyQueues } from './ready-queues.ts';
 
 /** Maximum number of synchronous handler calls before the event loop serves sockets and heartbeats. */
 const MAX_CALLS_PER_TURN = 256;
@@ -44,7 +45,7 @@ interface Waiter {
 }
 
 /**
- * Gives messages to handlers: `concurrency` at a time, round robin over the queues, in offset order within each queue; with
+ * Gives messages to handlers: `concurrency` at a time, fairly among the topics, in offset order within each queue; with
  * `ordered`, one call at a time for each queue. Failed messages go where `seams` say, or to the handler again after a delay.
  * They are never acknowledged or skipped: until they are processed or sent back, the queue's committed offset stays before them.
  */
@@ -61,9 +62,7 @@ export class HandlerRunner {
   readonly #timings: HandlerTimings;
   readonly #timeouts: ConsumeTimeouts<Attempt>;
   #concurrency: number;
-  /** Queues with messages that are ready for a handler, in round-robin order. */
-  #ready: ProcessQueue[] = [];
-  readonly #listed = new Set<ProcessQueue>();
+  readonly #ready = new ReadyQueues();
   readonly #retries: Attempt[] = [];
   #waiters: Waiter[] = [];
   /** Messages that a loop left without acknowledging them. The next loop that asks gets them first. */
@@ -112,7 +111,7 @@ export class HandlerRunner {
 
   /** Called when the queue has messages. */
   offer(queue: ProcessQueue): void {
-    this.#list(queue);
+    this.#ready.add(queue);
     this.#schedule();
   }
 
@@ -192,7 +191,7 @@ export class HandlerRunner {
   #queueHeldBy({ held }: MessageLoop): ProcessQueue | null {
     for (const message of held) {
       const queue = this.#owners.get(message);
-      if (queue?.state === 'active' && queue.readyCount > 0 && !this.#pauses.has(queue.queue.topic)) return queue;
+      if (queue?.mayStart && !this.#pauses.has(queue.queue.topic)) return queue;
     }
     return null;
   }
@@ -217,8 +216,11 @@ export class HandlerRunner {
   }
 
   #serveWaiters(): void {
-    // With iteration, only undecodable messages are retried here: they must still reach the dead letters.
-    for (const attempt of this.#retries.splice(0)) this.#again(attempt);
+    for (const attempt of this.#retries.splice(0)) {
+      // Undecodable messages must still reach the dead letters. Others were not sent back after members hung: a loop gets them.
+      if (attempt.messages[0]?.decodable) for (const message of attempt.messages) this.#left.add(attempt.queue, message);
+      else this.#again(attempt);
+    }
     for (let at = 0; at < this.#waiters.length && this.#allowed(); ) {
       const { loop, resolve } = this.#waiters[at] as Waiter;
       const message = this.#takeOne(loop);
@@ -244,8 +246,9 @@ export class HandlerRunner {
       this.#owners.set(message, queue);
       const attempt = attemptAt(queue, [message], 0);
       if (!message.decodable) this.#undecodable(attempt);
-      const isFree = message.decodable && this.#unpaused(attempt) !== null;
-      if (queue.readyCount > 0) this.#list(queue);
+      const isFree =
+        message.decodable && this.#unpaused(attempt) !== null && (queue.silentOwners === 0 || this.#harmless(attempt) !== null);
+      if (queue.readyCount > 0) this.#ready.add(queue);
       if (!isFree) continue;
       this.#rate?.take(1);
       return message;
@@ -269,7 +272,7 @@ export class HandlerRunner {
       const { consumeMessageBatchMaxSize } = this.#settings;
       const messages = queue.take(this.#rate?.atMost(consumeMessageBatchMaxSize) ?? consumeMessageBatchMaxSize);
       // An ordered queue is listed again when its handler has finished.
-      if (!this.#settings.ordered && queue.readyCount > 0) this.#list(queue);
+      if (!this.#settings.ordered && queue.readyCount > 0) this.#ready.add(queue);
       const attempt = this.#unpaused(attemptAt(queue, messages, 0));
       if (attempt === null) continue;
       this.#rate?.take(attempt.messages.length);
@@ -278,18 +281,11 @@ export class HandlerRunner {
   }
 
   #nextQueue(): ProcessQueue | null {
-    for (let queue = this.#ready.shift(); queue !== undefined; queue = this.#ready.shift()) {
-      this.#listed.delete(queue);
+    for (let queue = this.#ready.take(); queue !== null; queue = this.#ready.take()) {
       const busy = this.#settings.ordered && queue.startedCount > 0;
-      if (queue.state === 'active' && queue.readyCount > 0 && !busy && !this.#pauses.has(queue.queue.topic)) return queue;
+      if (queue.mayStart && !busy && !this.#pauses.has(queue.queue.topic)) return queue;
     }
     return null;
-  }
-
-  #list(queue: ProcessQueue): void {
-    if (this.#listed.has(queue)) return;
-    this.#listed.add(queue);
-    this.#ready.push(queue);
   }
 
   #allowed(): boolean {
@@ -345,6 +341,7 @@ export class HandlerRunner {
     }
     this.#tellBlocked(attempt, this.#io.clock.monotonicMs());
     this.#running += 1;
+    this.#ready.count(attempt.queue, 1);
     this.#timings.running(attempt);
     this.#timeouts.watch(attempt);
     outcome.then(
@@ -359,6 +356,7 @@ export class HandlerRunner {
   /** The promise that a handler returned has settled. */
   #ended(attempt: Attempt, failed: boolean, error: unknown): void {
     this.#running -= 1;
+    this.#ready.count(attempt.queue, -1);
     attempt.ended = true;
     this.#timeouts.forget(attempt);
     if (attempt.late === null) {
@@ -382,6 +380,7 @@ export class HandlerRunner {
     const { queue } = attempt;
     const { sendBack } = this.#seams;
     if (sendBack === null || queue.state === 'lost') return;
+    attempt.context?.check(this.#settings.onError);
     const done = doneCount(attempt, false);
     const messages = attempt.undone.slice(done);
     if (done > 0) this.#finish(queue, attempt.undone.slice(0, done));
@@ -472,6 +471,7 @@ export class HandlerRunner {
   #outcome(attempt: Attempt, failed: boolean, error: unknown): void {
     const { queue, undone } = attempt;
     const context = attempt.context as HandlerContext;
+    if (failed || context.ackIndex !== null) context.check(this.#settings.onError);
     const { delayLevelWhenNextConsume: delayLevel, suspendCurrentQueueTimeMillis: suspendMs } = context;
     const done = doneCount(attempt, !failed);
     context.end();
@@ -492,7 +492,7 @@ export class HandlerRunner {
     for (const message of messages) queue.finish(message);
     this.#events.finished(queue, messages);
     if (queue.readyCount > 0) this.offer(queue);
-    else if (this.#ready.length > 0 || this.#retries.length > 0) this.#schedule();
+    else if (!this.#ready.isEmpty || this.#retries.length > 0) this.#schedule();
   }
 
   #failed(attempt: Attempt, delayLevel: number, suspendMs: number | null, error: unknown): void {

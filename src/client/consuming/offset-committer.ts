@@ -61,6 +61,13 @@ export class OffsetCommitter implements OffsetKeeper {
     });
   }
 
+  /** Commits the offset of one queue now. Also resolves if that fails. */
+  async commitNow(queue: ProcessQueue): Promise<void> {
+    if (this.#closed || queue.released) return;
+    const round = { brokerName: queue.queue.brokerName, epoch: queue.epoch, queues: [queue], offsets: [queue.doneOffset] };
+    await this.#send(round, this.#core.requestTimeoutMs);
+  }
+
   async close(timeoutMs: number): Promise<void> {
     this.#closed = true;
     if (this.#timer !== null) this.#core.io.clock.clearTimer(this.#timer);

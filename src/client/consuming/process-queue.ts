@@ -20,6 +20,10 @@ export class ProcessQueue {
   state: 'active' | 'revoking' | 'lost' = 'active';
   /** Number of consecutive owners that hung before they finished the first message; 0 once the runner has counted them. */
   silentOwners = 0;
+  /** Number of messages that may still be given to handlers; finite only during a probation. */
+  allowance = Number.POSITIVE_INFINITY;
+  /** Called when the allowance is used up and no handler has a message of this queue. */
+  onSpent: (() => void) | null = null;
   /** Number of times that the queue was revoked. */
   revocations = 0;
   /** The release was sent: the broker may assign the queue to another member. */
@@ -56,6 +60,10 @@ export class ProcessQueue {
 
   get readyCount(): number {
     return this.#ready.length - this.#readyHead;
+  }
+  /** Whether a further message may be given to a handler. */
+  get mayStart(): boolean {
+    return this.state === 'active' && this.readyCount > 0 && this.allowance > 0;
   }
   get startedCount(): number {
     return this.#started.length - this.#startedHead;
@@ -133,7 +141,7 @@ export class ProcessQueue {
 
   /** Returns the next messages for a handler. They belong to this queue until finish(). */
   take(maxMessages: number): ReceivedMessage[] {
-    const messages = this.#ready.slice(this.#readyHead, this.#readyHead + maxMessages);
+    const messages = this.#ready.slice(this.#readyHead, this.#readyHead + Math.min(maxMessages, this.allowance));
     this.#readyHead += messages.length;
     for (const message of messages) this.#start(message);
     this.#compact();
@@ -153,6 +161,7 @@ export class ProcessQueue {
     message.place = this.#firstPlace + this.#started.length;
     this.#started.push(message);
     this.#startedUndone += 1;
+    this.allowance -= 1;
   }
 
   /** Takes the undecodable messages at the head, `maxMessages` at most. */
@@ -231,6 +240,7 @@ export class ProcessQueue {
   }
 
   #tellIdle(): void {
+    if (this.allowance === 0 && !this.busy) this.onSpent?.();
     if (this.#drained.length > 0 && !this.busy) for (const resolve of this.#drained.splice(0)) resolve();
   }
 

@@ -5,7 +5,7 @@ import type { FailedMessages, FailureSeams } from '../../../src/client/consuming
 import { HandlerRunner } from '../../../src/client/consuming/handler-runner.ts';
 import { HANDLER_DURATION_BUCKETS_MS } from '../../../src/client/consuming/handler-timings.ts';
 import { ProcessQueue } from '../../../src/client/consuming/process-queue.ts';
-import { ReceivedBatch } from '../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../src/client/message.ts';
 import type { ConsumerOptions } from '../../../src/client/options.ts';
 import type { ConsumeContext, SlowHandler } from '../../../src/client/types.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
@@ -463,5 +463,56 @@ describe('concurrency and durations', () => {
     queue(0, 1);
     await clock.run(1);
     expect(slow).toMatchObject([{ running: false, durationMs: 600 }]);
+  });
+});
+
+describe('a slow topic with a backlog in many queues', () => {
+  test('does not ration a quick one: a free handler goes to the topic that has the fewest', async () => {
+    let quick = 0;
+    const handler = async ({ topic }: ReceivedMessage): Promise<void> => {
+      await new Promise<void>((resolve) => clock.setTimer(topic === 't' ? 1_000 : 1, resolve));
+      if (topic !== 't') quick += 1;
+    };
+    const { clock, queue, feed } = bench({ concurrency: 4, handler });
+    for (const queueId of dense(32)) queue(queueId, 100);
+    await clock.run(10);
+    feed(new ProcessQueue({ ...queueAt(0), topic: 'quick' }, null, 1, 0), 500);
+    await clock.run(1_900);
+    expect(quick).toBe(500);
+  });
+});
+
+describe('fields of the context that are set from plain JavaScript', () => {
+  const failing = (fields: object) => (_message: unknown, context: ConsumeContext) => {
+    Object.assign(context, fields);
+    throw new Error('down');
+  };
+
+  test('a pause that is no number is reported, and the usual one applies', async () => {
+    const { clock, queue, errors } = bench({ ordered: true, handler: failing({ suspendCurrentQueueTimeMillis: '1s' }) });
+    queue(0, 1);
+    await clock.run(900);
+    expect(errors.map(String)).toEqual([
+      'LedgerError: BAD_REQUEST: context.suspendCurrentQueueTimeMillis must be a whole number, not string "1s"',
+      'Error: down',
+    ]);
+  });
+
+  test.each([
+    ['-1', -1, 1],
+    [-2, -1, 1],
+    [null, 0, 1],
+    ['10s', 0, 2],
+    [1.5, 0, 2],
+  ])('the delay level %o is sent as %i', async (delayLevelWhenNextConsume, sent, errorCount) => {
+    const levels: number[] = [];
+    const sendBack = ({ messages, delayLevel }: FailedMessages) => {
+      levels.push(delayLevel);
+      return messages;
+    };
+    const { clock, queue, errors } = bench({ handler: failing({ delayLevelWhenNextConsume }) }, { sendBack });
+    queue(0, 1);
+    await clock.run(10);
+    expect([levels, errors.length]).toEqual([[sent], errorCount]);
   });
 });

@@ -1,0 +1,66 @@
+import type { Clock, Timer } from '../../io/clock.ts';
+import type { ProcessQueue } from './process-queue.ts';
+
+/** Duration of a probation. It bounds the cost when the previous owner was silent for another reason, such as a network fault. */
+const PROBATION_MS = 5_000;
+/** A step has this fraction of the messages before it, so each further hang narrows the search by this factor. */
+const STEP_DIVISOR = 16;
+
+interface Probation {
+  readonly timer: Timer;
+  /** Number of messages in all steps so far. */
+  allowed: number;
+  isCommitting: boolean;
+}
+
+/**
+ * Finds the message at which the previous owner of a queue hung. The broker blames the message at the committed offset, but a process
+ * that is blocked cannot commit the messages that it finished just before. So the next owner handles the queue in small steps, and commits
+ * after each. Without that, no owner would ever commit, and all of them would hang at the same message.
+ */
+export class Probations {
+  readonly #clock: Clock;
+  readonly #commit: (queue: ProcessQueue) => Promise<void>;
+  readonly #offer: (queue: ProcessQueue) => void;
+  readonly #running = new Map<ProcessQueue, Probation>();
+
+  /** @param commit never rejects @param offer called when further messages of the queue may start */
+  constructor(clock: Clock, commit: (queue: ProcessQueue) => Promise<void>, offer: (queue: ProcessQueue) => void) {
+    this.#clock = clock;
+    this.#commit = commit;
+    this.#offer = offer;
+  }
+
+  begin(queue: ProcessQueue): void {
+    const timer = this.#clock.setTimer(PROBATION_MS, () => {
+      this.#running.delete(queue);
+      this.#allow(queue, Number.POSITIVE_INFINITY);
+    });
+    this.#running.set(queue, { timer, allowed: 1, isCommitting: false });
+    queue.allowance = 1;
+    queue.onSpent = () => this.#stepEnded(queue);
+  }
+
+  #stepEnded(queue: ProcessQueue): void {
+    const probation = this.#running.get(queue);
+    if (probation === undefined || probation.isCommitting || queue.state === 'lost') return;
+    probation.isCommitting = true;
+    void this.#commit(queue).then(() => {
+      if (!this.#running.has(queue)) return;
+      const step = Math.ceil(probation.allowed / STEP_DIVISOR);
+      probation.allowed += step;
+      probation.isCommitting = false;
+      this.#allow(queue, step);
+    });
+  }
+
+  close(): void {
+    for (const { timer } of this.#running.values()) this.#clock.clearTimer(timer);
+    this.#running.clear();
+  }
+
+  #allow(queue: ProcessQueue, messages: number): void {
+    queue.allowance = messages;
+    this.#offer(queue);
+  }
+}
