@@ -48,6 +48,7 @@ export class Lists {
   readonly groups: Cached<Groups>;
   readonly replicas: Cached<Replicas>;
   readonly #cluster: Cluster;
+  #endpoints: ReadonlyMap<string, string> = new Map();
   #logs: LogEnds = { ends: new Map(), at: Number.NEGATIVE_INFINITY };
   #before: { readonly topics: readonly TopicPart[]; readonly at: number } = { topics: [], at: Number.NEGATIVE_INFINITY };
 
@@ -74,7 +75,12 @@ export class Lists {
   }
 
   async #readReplicas(): Promise<Replicas> {
-    const views = await this.#cluster.replicas();
+    // Routes drop the address of a replica that is down, just when people need it.
+    const views = (await this.#cluster.replicas()).map((view) => ({
+      ...view,
+      endpoint: view.endpoint || (this.#endpoints.get(replicaKey(view)) ?? ''),
+    }));
+    this.#endpoints = new Map(views.map((view) => [replicaKey(view), view.endpoint]));
     const before = this.#logs;
     this.#logs = { ends: logEnds(views), at: this.#cluster.clock.monotonicMs() };
     const replicas = { views, bytesPerS: logRates(before, this.#logs) };

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { answerPage } from '../../src/dashboard/answers.ts';
-import type { GroupPage, GroupsPage, OverviewPage, TopicsPage } from '../../src/dashboard/api.ts';
+import type { BrokersPage, GroupPage, GroupsPage, OverviewPage, TopicsPage } from '../../src/dashboard/api.ts';
 import { sendProblems } from '../../src/dashboard/problems.ts';
 import { sendsOf } from '../../src/dashboard/sends.ts';
 import { type Sources, sourcesOf } from '../../src/dashboard/sources.ts';
@@ -136,6 +136,13 @@ test('refused and slow sends are problems, but not those that are only sent else
     'sendSlow c',
     'sendSlow d',
   ]);
+});
+
+test('a replica that went down keeps its address', async () => {
+  await page('brokers');
+  cluster.views = cluster.views.map((view) => (view.replicaId === 3 ? { ...view, endpoint: '', status: null } : view));
+  cluster.clock.advance(5_000);
+  expect((await page<BrokersPage>('brokers')).rows[0]).toMatchObject({ role: 'down', address: 'a-3:7460' });
 });
 
 test('without problems, the overview says what was checked', async () => {

@@ -71,7 +71,7 @@ nav a:hover { color: var(--text); text-decoration: none; }
 nav a[aria-current] { color: var(--text); border-color: var(--accent); font-weight: 600; }
 .tools { display: flex; flex-wrap: wrap; align-items: center; gap: 8px; margin-left: auto; padding: 8px 0; }
 .tools input { width: 176px; }
-input.filter { width: 256px; max-width: 100%; }
+input.filter { width: 280px; max-width: 100%; }
 .tools select { border-color: transparent; background: none; color: var(--secondary); padding: 4px 0; }
 .tools select option { background: var(--panel); color: var(--text); }
 .user { display: inline-flex; align-items: center; gap: 8px; }

@@ -99,7 +99,7 @@ describe('a real cluster with faults', PATIENCE, () => {
     await press('Skip this message…');
     await page.getByRole('button', { name: 'Skip 1 message', disabled: false }).waitFor();
     expect(await violations(page)).toEqual([]);
-    await takePicture(page, 'cluster-dialog-skip-light');
+    await takePicture(page, 'cluster-dialog-skip-light', false);
     await press('Skip 1 message');
     await expect.poll(() => troubled.booked, PATIENCE).toEqual(['{"amount":1}', '{"amount":3}']);
   });
@@ -109,7 +109,7 @@ describe('a real cluster with faults', PATIENCE, () => {
     await troubled.client.admin().resetOffsets('archive', 'shipments', 'first');
     await open('groups/archive');
     const skip = async (): Promise<void> => {
-      await press('Skip messages…');
+      await press('Skip all messages…');
       await press('Skip 900 messages');
       await expect.poll(lag, PATIENCE).toBe(0);
     };

@@ -206,7 +206,7 @@ describe('settings', () => {
 describe('acts', () => {
   test.each([
     ['groups/billing', 'Reset offsets…'],
-    ['groups/billing', 'Skip messages…'],
+    ['groups/billing', 'Skip all messages…'],
     ['groups/billing', 'Skip this message…'],
     ['topics/orders', 'Delete topic…'],
     ['dead-letters/billing/a/101', 'Replay…'],
@@ -227,7 +227,7 @@ describe('acts', () => {
 
   test('skip moves the offsets that were shown, and Restore sends the previous ones', async () => {
     await open('groups/billing');
-    await page.getByRole('button', { name: 'Skip messages…' }).click();
+    await page.getByRole('button', { name: 'Skip all messages…' }).click();
     await page.getByRole('button', { name: 'Skip 12,400 messages' }).click();
     await page.getByRole('button', { name: 'Restore the previous offsets' }).click();
     await page.getByText('2 queues restored').waitFor();
@@ -288,7 +288,7 @@ describe('acts', () => {
 
   test('offsets that could not be restored are offered again', async () => {
     await open('groups/billing');
-    await page.getByRole('button', { name: 'Skip messages…' }).click();
+    await page.getByRole('button', { name: 'Skip all messages…' }).click();
     await page.getByRole('button', { name: 'Skip 12,400 messages' }).click();
     const restore = page.getByRole('button', { name: 'Restore the previous offsets' });
     await restore.waitFor();
@@ -314,7 +314,7 @@ describe('acts', () => {
     await page.getByText('Replica 2 leads a.').waitFor();
     await page.getByRole('link', { name: 'Groups' }).click();
     await page.getByRole('link', { name: 'billing' }).click();
-    await page.getByRole('button', { name: 'Skip messages…' }).click();
+    await page.getByRole('button', { name: 'Skip all messages…' }).click();
     expect(await page.getByText('Replica 2 leads a.').count()).toBe(0);
     await page.getByRole('button', { name: 'Skip 12,400 messages' }).click();
     await page.getByText('2 queues moved').waitFor();
@@ -415,7 +415,7 @@ describe('acts', () => {
   test('viewers without the permission get the command', async () => {
     host.answers.group = { ...ANSWERS.group, allowed: [] };
     await open('groups/billing');
-    await page.getByRole('button', { name: 'Skip messages…' }).click();
+    await page.getByRole('button', { name: 'Skip all messages…' }).click();
     expect(await page.getByRole('dialog').locator('code').textContent()).toBe('ledgermq group skip billing --topic orders --dry-run');
     expect(host.acts).toEqual([]);
   });

@@ -158,7 +158,7 @@ function RecentRetries({ group, count }: { readonly group: string; readonly coun
 
 function ResetButton({ isSkip, answer, refresh, notify }: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {
   return h(ActButton, {
-    label: isSkip ? 'Skip messages…' : 'Reset offsets…',
+    label: isSkip ? 'Skip all messages…' : 'Reset offsets…',
     act: 'reset',
     answer,
     command: commandOf(answer, isSkip),

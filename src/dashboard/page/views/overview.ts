@@ -82,7 +82,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
         ),
     h(Tiles, {
       tiles: [
-        ['Stored', formatRate(messagesPerS), 'messages/s'],
+        ['Incoming', formatRate(messagesPerS), 'messages/s'],
         ['Not consumed yet', formatCount(lag), 'messages'],
         ['Dead letters', h(Link, { path: ['dead-letters'] }, formatCount(deadLetters))],
         ['Consumer groups', h(Link, { path: ['groups'] }, formatCount(groups))],

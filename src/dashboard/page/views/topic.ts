@@ -47,8 +47,8 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
     ),
     h(Tiles, {
       tiles: [
-        ['Stored', formatRate(messagesPerS), 'messages/s'],
-        ['Messages', formatCount(messages)],
+        ['Incoming', formatRate(messagesPerS), 'messages/s'],
+        ['Stored', formatCount(messages), 'messages'],
         ['Consumer groups', formatCount(groups?.length)],
         ['Queues', formatCount(queues.total)],
       ],
@@ -74,7 +74,7 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
         { class: 'pad facts' },
         h('dt', null, 'Permission'),
         h('dd', null, permissionText(permission)),
-        h('dt', null, 'Messages'),
+        h('dt', null, 'Message type'),
         h('dd', null, messageType === 'fifo' ? 'with an ordering key' : 'any'),
         h('dt', null, 'Confirmed by'),
         h('dd', null, REPLICATION[replication] ?? replication),
