@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { TestCluster, until } from '../e2e/test-cluster.ts';
 import { type Consume, Driver, type Outgoing, type Received, type Sent } from './driver.ts';
 import { type Example, runExample } from './example.ts';
+import { MAX_DELIVERIES, MIXED_ORDER_TOPIC, MIXED_TOPIC, MixedLoad } from './mixed-load.ts';
 
 /** The scenarios run at the same time, since most of them wait. */
 const MAX_SCENARIOS = 50;
@@ -11,25 +12,25 @@ const WAIT_MS = 300_000;
 const TEST_MS = 400_000;
 /** RocketMQ's gRPC port of a broker is this much above its own port. */
 const GRPC_PORT = 4;
-/** After this many deliveries a message is a dead letter. */
-const MAX_DELIVERIES = 17;
 
-const NORMAL = ['many', 'kill', 'fields', 'delay', 'tags', 'sql', 'transactions', 'retries', 'dead', 'recall'];
-const SETTINGS = { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_000 };
+const NORMAL = ['many', 'kill', 'fields', 'delay', 'tags', 'sql', 'transactions', 'retries', 'dead', 'recall', MIXED_TOPIC];
+const ORDERED = ['order', MIXED_ORDER_TOPIC];
+/** The checks of a transaction must not run out while its producer connects again. */
+const SETTINGS = { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_000, transactionCheckMax: 1_000 };
 
 /** The client for one language. */
 export interface Client {
   /** Command that starts its driver. */
   readonly driver: readonly string[];
   readonly example: Example;
-  /** What it cannot do: recall messages, take several addresses. */
-  readonly without?: readonly ('recall' | 'addresses')[];
+  /** What it cannot do: recall messages, take several addresses, answer checks of transactions soon after a restart of its broker. */
+  readonly without?: readonly ('recall' | 'addresses' | 'checks after restart')[];
 }
 
 export interface Extent {
   /** Ids of the brokers that clients connect to. */
   readonly brokers: readonly number[];
-  /** Messages of the scenario that sends many. */
+  /** Messages of each scenario that sends many, through all brokers together. */
   readonly messages: number;
 }
 
@@ -45,6 +46,12 @@ const SENDERS = 32;
 const failures = (sent: readonly Sent[]): Sent[] => sent.filter(({ error }) => error !== undefined);
 const bodies = (received: readonly Received[]): string[] => received.map(({ body }) => body);
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i));
+
+async function untilNone(what: string, missing: () => readonly string[]): Promise<void> {
+  await until(what, () => missing().length === 0, WAIT_MS).catch((error: Error) => {
+    throw new Error(`${error.message}; missing: ${missing().join(', ')}`);
+  });
+}
 
 /** What RocketMQ's clients must be able to do, through each broker. */
 export function describeClient({ driver: command, example, without = [] }: Client, { brokers, messages }: Extent = WHOLE): void {
@@ -67,8 +74,8 @@ export function describeClient({ driver: command, example, without = [] }: Clien
     for (const broker of brokers) {
       // With one queue, messages arrive in their order: what was filtered out is missing before what follows.
       for (const topic of NORMAL) await admin.createTopic(named(topic, broker), { queues: topic === 'many' ? 4 : 1 });
-      await admin.createTopic(named('order', broker), { queues: 4, messageType: 'fifo' });
-      const topics = [...NORMAL, 'order'].map((topic) => named(topic, broker));
+      for (const topic of ORDERED) await admin.createTopic(named(topic, broker), { queues: 4, messageType: 'fifo' });
+      const topics = [...NORMAL, ...ORDERED].map((topic) => named(topic, broker));
       await driver.ask({ do: 'produce', client: named('producer', broker), endpoints: endpointOf(broker), topics });
     }
   });
@@ -96,7 +103,15 @@ export function describeClient({ driver: command, example, without = [] }: Clien
       return driver.received(client);
     };
     const stop = (client: string) => driver.ask({ do: 'stop', client: named(client, broker) });
-    return { trySend, send, consume, stop };
+    const recall = (topic: string, sent: Sent | undefined) =>
+      driver.ask({ do: 'recall', client: named('producer', broker), topic: named(topic, broker), handle: sent?.recallHandle ?? '' });
+    const consumeLetters = async (name: string): Promise<readonly Received[]> => {
+      const group = named(name, broker);
+      const letters = cluster.client().admin().deadLetters(group);
+      await until('its topic exists', async () => (await letters.list()).letters.length > 0, WAIT_MS);
+      return consume(name, { client: `${name}-letters`, kind: 'simple', topic: `%DLQ%${group}` });
+    };
+    return { trySend, send, consume, stop, recall, consumeLetters };
   };
   const arrived = (received: readonly Received[], body: string) => until(`${body} arrives`, () => bodies(received).includes(body), WAIT_MS);
 
@@ -120,7 +135,7 @@ export function describeClient({ driver: command, example, without = [] }: Clien
   });
 
   describe.concurrent.each(brokers)('through broker %i', (broker) => {
-    const { send, consume, stop } = through(broker);
+    const { send, consume, stop, recall, consumeLetters } = through(broker);
 
     test('a message arrives with all its fields', async () => {
       const message = { body: 'größer', tag: 'paid', keys: ['order-7'], properties: { region: 'eu' } };
@@ -151,16 +166,25 @@ export function describeClient({ driver: command, example, without = [] }: Clien
 
     const recalls = async (): Promise<void> => {
       const received = await consume('recall');
-      const [recalled, kept] = await send('recall', [
-        { body: 'recalled', delayMs: 9_000 },
-        { body: 'kept', delayMs: 10_000 },
-      ]);
-      const recall = (sent: Sent | undefined) =>
-        driver.ask({ do: 'recall', client: named('producer', broker), topic: named('recall', broker), handle: sent?.recallHandle ?? '' });
-      await recall(recalled);
+      // On a busy machine, a message may be due before its recall arrives. The next one gets twice the time.
+      const tooLate: string[] = [];
+      let delayMs = 4_000;
+      for (; ; delayMs *= 2) {
+        const body = `recalled within ${delayMs} ms`;
+        const beginMs = Date.now();
+        const [recalled] = await send('recall', [{ body, delayMs }]);
+        try {
+          await recall('recall', recalled);
+          break;
+        } catch (error) {
+          if (!String(error).includes('already') || Date.now() - beginMs < delayMs) throw error;
+          tooLate.push(body);
+        }
+      }
+      const [kept] = await send('recall', [{ body: 'kept', delayMs: delayMs + 1_000 }]);
       await arrived(received, 'kept');
-      expect(bodies(received)).toEqual(['kept']);
-      await expect(recall(kept)).rejects.toThrow('already');
+      expect(bodies(received).filter((body) => !tooLate.includes(body))).toEqual(['kept']);
+      await expect(recall('recall', kept)).rejects.toThrow('already');
     };
     if (!without.includes('recall')) test('a recalled message does not arrive', recalls);
 
@@ -212,23 +236,26 @@ export function describeClient({ driver: command, example, without = [] }: Clien
       const received = await consume('dead', { kind: 'simple', failures: MAX_DELIVERIES });
       await send('dead', [{ body: 'hopeless', keys: ['order-8'] }]);
       await until('all deliveries', () => received.length >= MAX_DELIVERIES, WAIT_MS);
-      const group = named('dead', broker);
-      await until('its topic exists', async () => (await cluster.client().admin().deadLetters(group).list()).letters.length > 0, WAIT_MS);
-      const letters = await consume('dead', { client: 'letters', kind: 'simple', topic: `%DLQ%${group}` });
+      const letters = await consumeLetters('dead');
       await arrived(letters, 'hopeless');
       expect(received).toHaveLength(MAX_DELIVERIES);
       expect(letters).toMatchObject([{ body: 'hopeless', keys: ['order-8'] }]);
     });
   });
-  test('no acknowledged message is lost when the leader is killed', async () => {
+
+  test(`the leader is killed: none of ${messages} acknowledged messages is lost, and every feature keeps its promise`, async () => {
     await cluster.lead(LEADER);
     let isOver = false;
+    // A send that is repeated after the kill of its broker may be stored twice, and a recall removes only one of the copies.
+    const canRecall = (broker: number): boolean => broker !== LEADER && !without.includes('recall');
+    const loads = await Promise.all(brokers.map((broker) => MixedLoad.start(through(broker), canRecall(broker))));
+    const running = loads.map((load) => load.run(() => isOver));
     const clients = brokers.map(async (broker) => {
       const { trySend, consume } = through(broker);
       const received = await consume('kill');
       const acknowledged: string[] = [];
       const errors: Sent[] = [];
-      for (let round = 0; !isOver; round++) {
+      for (let round = 0; !isOver || acknowledged.length < messages / brokers.length; round++) {
         const list = numbers(50).map((number) => ({ body: `${round}-${number}` }));
         const sent = await trySend('kill', list, 10);
         const failed = failures(sent);
@@ -239,9 +266,18 @@ export function describeClient({ driver: command, example, without = [] }: Clien
       return { broker, received, acknowledged, errors };
     });
     await until('messages arrive', () => brokers.every((broker) => driver.received(named('kill', broker)).length > 100), WAIT_MS);
+    await until('every feature is in use', () => loads.every((load) => load.rounds > 0), WAIT_MS);
     await cluster.local.kill(LEADER);
     await cluster.local.waitLeader();
     await cluster.local.restart(LEADER);
+    // Such a client opens the stream for checks again only every 5 minutes. Any producer of the topic can answer.
+    if (without.includes('checks after restart') && brokers.includes(LEADER))
+      await driver.ask({
+        do: 'produce',
+        client: 'checker',
+        endpoints: endpointOf(brokers[0] as number),
+        topics: [named(MIXED_TOPIC, LEADER)],
+      });
     const before = brokers.map((broker) => driver.received(named('kill', broker)).length);
     await until(
       'more arrive',
@@ -258,7 +294,10 @@ export function describeClient({ driver: command, example, without = [] }: Clien
       // The other brokers wait for the new leader.
       if (broker !== LEADER) expect(errors).toEqual([]);
     }
+    await Promise.all(running);
+    await Promise.all(loads.map((load) => load.check(untilNone)));
   });
+
   const failsOver = async (): Promise<void> => {
     const endpoints = [1, 2, 3].map(endpointOf).join(';');
     const topic = 'addresses';

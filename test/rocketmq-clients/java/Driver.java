@@ -202,7 +202,7 @@ public class Driver {
                         if (received(command, message)) consumer.ack(message);
                         else consumer.changeInvisibleDuration(message, Duration.ZERO);
                     }
-                } catch (ClientException error) {
+                } catch (ClientException | RuntimeException error) {
                     error.printStackTrace();
                     LockSupport.parkNanos(PAUSE.toNanos());
                 }
