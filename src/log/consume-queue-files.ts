@@ -1,9 +1,9 @@
 import { assert } from '../base/assert.ts';
 import { readU32, readU53, writeU32, writeU53 } from '../base/bytes.ts';
 import { shortCrc32 } from '../base/short-crc.ts';
-import type { Disk } from '../io/disk.ts';
+import { type Disk, type DiskFile, isUnreadable } from '../io/disk.ts';
 import { unitIsValid } from './consume-queue-tail.ts';
-import { CONSUME_QUEUE_UNIT_BYTES as UNIT } from './consume-queue-types.ts';
+import { QueueUnit, CONSUME_QUEUE_UNIT_BYTES as UNIT } from './consume-queue-types.ts';
 import { markDamaged } from './damage-mark.ts';
 import type { OpenFiles } from './open-files.ts';
 
@@ -44,6 +44,56 @@ function headerIsValid(bytes: Uint8Array, queueId: number, firstUnit: number): b
   );
 }
 
+/** The part of a file that a start keeps. */
+interface FileScan {
+  readonly topicId: number;
+  /** Number of whole units in the file, and of those that are kept. */
+  readonly units: number;
+  readonly kept: number;
+  /** The first and the last unit that is kept; null when none is. */
+  readonly first: Uint8Array | null;
+  readonly last: Uint8Array | null;
+}
+
+/**
+ * Checks a file's header, and its units up to the first one that is damaged or whose entry is at or after `beforePosition`. A small file
+ * takes a single read, because a start may have to check 100,000 of them.
+ * @param beforePosition null: reads only the header, and keeps all units
+ * @returns null when the header is damaged
+ */
+async function scanFile(file: DiskFile, queueId: number, start: number, beforePosition: number | null): Promise<FileScan | null> {
+  const units = Math.floor((await file.sizeBytes()) / UNIT) - 1;
+  if (units < 0) return null;
+  const checked = beforePosition === null ? 0 : units;
+  let topicId = -1;
+  let first: Uint8Array | null = null;
+  let last: Uint8Array | null = null;
+  // The header has the place of unit -1.
+  for (let from = -1; from < checked; from += LOAD_UNITS) {
+    const block = new Uint8Array(Math.min(LOAD_UNITS, checked - from) * UNIT);
+    // Bytes that cannot be read count as damaged.
+    const read = await file.read(block, (1 + from) * UNIT).catch((error: unknown) => (isUnreadable(error) ? 0 : Promise.reject(error)));
+    if (from < 0 && (read < UNIT || !headerIsValid(block, queueId, start))) return null;
+    if (from < 0) topicId = readU32(block, FileHeader.topicId);
+    const begin = from < 0 ? UNIT : 0;
+    let at = begin;
+    while (at + UNIT <= read && unitIsValid(block, at) && readU53(block, at + QueueUnit.position) < (beforePosition ?? 0)) at += UNIT;
+    if (at > begin) {
+      first ??= block.slice(begin, begin + UNIT);
+      last = block.slice(at - UNIT, at);
+    }
+    if (at < block.length) return { topicId, units, kept: from + at / UNIT, first, last };
+  }
+  return { topicId, units, kept: units, first, last };
+}
+
+/** The files of a queue as a start found them, with the queue's first and last unit if they were read anyway. */
+export interface LoadedFiles {
+  readonly files: QueueFiles;
+  readonly first: Uint8Array | null;
+  readonly last: Uint8Array | null;
+}
+
 /** The unit files of one queue: units [first, end), in files of `unitsPerFile`. */
 export class QueueFiles {
   readonly #disk: Disk;
@@ -58,6 +108,7 @@ export class QueueFiles {
   readonly #unsynced = new Set<string>();
   #directoryMade: boolean;
   #namesUnsynced: boolean;
+  #hasSurplus = false;
   end: number;
 
   constructor(disk: Disk, files: OpenFiles, directory: string, unitsPerFile: number, topicId: number, queueId: number, end = 0) {
@@ -86,49 +137,60 @@ export class QueueFiles {
     return this.#starts[1];
   }
 
-  /** Loads the files in `directory`. @returns null when there are none or they are damaged; the queue must then be rebuilt */
-  static async load(disk: Disk, files: OpenFiles, directory: string, unitsPerFile: number, queueId: number): Promise<QueueFiles | null> {
-    const starts = (await disk.list(directory)).map((name) => (/^\d{20}$/.test(name) ? Number(name) / UNIT : Number.NaN));
-    if (starts.length === 0 || !starts.every((start) => Number.isSafeInteger(start))) return null;
-    let topicId = -1;
-    let end = 0;
-    for (const [i, start] of starts.entries()) {
-      const header = new Uint8Array(UNIT);
-      const path = `${directory}/${fileName(start)}`;
-      await files.read(path, header, 0);
-      const sizeBytes = await files.use(path, false, (file) => file.sizeBytes());
-      const id = readU32(header, FileHeader.topicId);
-      if (!headerIsValid(header, queueId, start) || (topicId !== -1 && topicId !== id)) return null;
-      topicId = id;
-      end = start + Math.floor(sizeBytes / UNIT) - 1;
-      const next = starts[i + 1];
-      if (next !== undefined && next !== end) return null;
-    }
-    const loaded = new QueueFiles(disk, files, directory, unitsPerFile, topicId, queueId, end);
-    loaded.#starts.push(...starts);
-    loaded.#directoryMade = true;
-    await loaded.#cutAtFirstBadUnit(starts.at(-1) as number);
-    return loaded;
+  /** Whether the newest file may have units behind `end`. trim() removes them. */
+  get hasSurplus(): boolean {
+    return this.#hasSurplus;
   }
 
   /**
-   * Truncates the newest file at its first damaged unit. After a crash of the machine, units that were flushed but not synced may be lost
-   * or damaged. If a synced unit is damaged, too, the queue becomes too short, and restore() returns false.
+   * Loads the files in `directory`. The newest one ends before its first unit that is damaged, or at or after `beforePosition`. After a crash
+   * of the machine, units that were flushed but not synced may be lost or damaged. If a synced unit is damaged, too, the queue becomes too
+   * short, and restore() returns false.
+   * @returns null when there are no files or they are damaged; the queue must then be rebuilt
    */
-  async #cutAtFirstBadUnit(start: number): Promise<void> {
-    const block = new Uint8Array(Math.min(this.end - start, LOAD_UNITS) * UNIT);
-    const path = `${this.#directory}/${fileName(start)}`;
-    for (let unit = start; unit < this.end; unit += LOAD_UNITS) {
-      const wanted = block.subarray(0, Math.min(LOAD_UNITS, this.end - unit) * UNIT);
-      const read = await this.#files.read(path, wanted, (1 + unit - start) * UNIT);
-      for (let at = 0; at < wanted.length; at += UNIT) {
-        if (at + UNIT > read || !unitIsValid(wanted, at)) return this.truncate(unit + at / UNIT);
-      }
+  static async load(
+    disk: Disk,
+    files: OpenFiles,
+    directory: string,
+    unitsPerFile: number,
+    queueId: number,
+    beforePosition: number,
+  ): Promise<LoadedFiles | null> {
+    const starts = (await disk.list(directory)).map((name) => (/^\d{20}$/.test(name) ? Number(name) / UNIT : Number.NaN));
+    if (!starts.every((start) => Number.isSafeInteger(start))) return null;
+    let newest = null as FileScan | null;
+    for (const [i, start] of starts.entries()) {
+      const next = starts[i + 1];
+      const path = `${directory}/${fileName(start)}`;
+      const scan = await files.use(path, false, (file) => scanFile(file, queueId, start, next === undefined ? beforePosition : null));
+      if (scan === null || (newest !== null && newest.topicId !== scan.topicId)) return null;
+      if (next !== undefined && next !== start + scan.units) return null;
+      newest = scan;
     }
+    if (newest === null) return null;
+    const loaded = new QueueFiles(disk, files, directory, unitsPerFile, newest.topicId, queueId, (starts.at(-1) as number) + newest.kept);
+    loaded.#starts.push(...starts);
+    loaded.#directoryMade = true;
+    loaded.#hasSurplus = newest.kept < newest.units;
+    // A file of which nothing is kept is newer than the snapshot, so its name may never have been synced.
+    loaded.#namesUnsynced = newest.kept === 0;
+    // Only the first file may be empty: a cut reads the first unit of each later one.
+    if (newest.kept === 0 && starts.length > 1) await loaded.truncate(loaded.end);
+    return { files: loaded, first: starts.length === 1 ? newest.first : null, last: newest.last };
+  }
+
+  /** Removes the units behind `end` from the newest file. */
+  async trim(): Promise<void> {
+    const last = this.#starts.at(-1);
+    if (this.#hasSurplus && last !== undefined) {
+      await this.#files.use(`${this.#directory}/${fileName(last)}`, false, (file) => file.truncate((1 + this.end - last) * UNIT));
+    }
+    this.#hasSurplus = false;
   }
 
   /** Appends encoded units. */
   async write(units: Uint8Array): Promise<void> {
+    assert(!this.#hasSurplus, 'trim() comes before a write');
     if (!this.#directoryMade) await this.#disk.mkdir(this.#directory);
     this.#directoryMade = true;
     for (let done = 0; done < units.length; ) {
@@ -187,9 +249,8 @@ export class QueueFiles {
     assert(end <= this.end, 'truncating forwards');
     this.end = Math.max(end, this.first);
     while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end) await this.#removeFile(this.#starts.pop() as number);
-    const last = this.#starts.at(-1);
-    if (last === undefined) return;
-    await this.#files.use(`${this.#directory}/${fileName(last)}`, false, (file) => file.truncate((1 + end - last) * UNIT));
+    this.#hasSurplus = true;
+    await this.trim();
   }
 
   /**
@@ -205,11 +266,17 @@ export class QueueFiles {
     await this.#removeFile(this.#starts.shift() as number);
   }
 
-  async removeAll(): Promise<void> {
+  /** The caller is about to remove the directory. Another queue may get its name, so this one must not use its paths again. */
+  forget(): void {
     this.#starts.length = 0;
     this.#unsynced.clear();
     this.#namesUnsynced = false;
     this.#directoryMade = false;
+    this.#hasSurplus = false;
+  }
+
+  async removeAll(): Promise<void> {
+    this.forget();
     await this.#files.closeUnder(this.#directory);
     await this.#disk.remove(this.#directory);
   }

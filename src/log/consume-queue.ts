@@ -1,7 +1,7 @@
 import { assert } from '../base/assert.ts';
 import { readU53 } from '../base/bytes.ts';
 import { LedgerError } from '../protocol/errors.ts';
-import type { QueueFiles } from './consume-queue-files.ts';
+import type { LoadedFiles, QueueFiles } from './consume-queue-files.ts';
 import { endOffsetOf, takeUnit, UnitTail } from './consume-queue-tail.ts';
 import { type ConsumeQueue, QueueUnit, CONSUME_QUEUE_UNIT_BYTES as UNIT, type UnitBatch } from './consume-queue-types.ts';
 
@@ -48,9 +48,9 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   /** @throws DamagedQueueError */
-  static async load(owner: QueueOwner, topic: string, queueId: number, files: QueueFiles): Promise<StoredConsumeQueue> {
+  static async load(owner: QueueOwner, topic: string, queueId: number, { files, first, last }: LoadedFiles): Promise<StoredConsumeQueue> {
     const queue = new StoredConsumeQueue(owner, topic, queueId, files);
-    await queue.#readEnds();
+    await queue.#readEnds(first, last);
     return queue;
   }
 
@@ -132,9 +132,14 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return this.#tail.copy(from, to);
   }
 
+  /** Whether the queue has a unit whose entry starts at or after `position`. */
+  reaches(position: number): boolean {
+    return !this.#isEmpty && this.#lastPosition >= position;
+  }
+
   /** Drops units whose entries start at or after `position`. Must not run during a flush. */
   async truncateFrom(position: number): Promise<void> {
-    if (this.#isEmpty || this.#lastPosition < position) return;
+    if (!this.reaches(position)) return;
     const inTail = this.#tail.lowerBound(QueueUnit.position, position);
     const end = inTail > this.#tail.first ? inTail : await this.#searchFiles(QueueUnit.position, position);
     this.#tail.truncate(Math.max(Math.min(end, this.#tail.end), this.files.first));
@@ -153,15 +158,15 @@ export class StoredConsumeQueue implements ConsumeQueue {
     }
   }
 
-  /** Reads the first and the last unit to find the offsets that the queue covers. */
-  async #readEnds(): Promise<void> {
+  /** Finds the offsets that the queue covers from its first and last unit. Reads those that are not given. */
+  async #readEnds(firstUnit: Uint8Array | null = null, lastUnit: Uint8Array | null = null): Promise<void> {
     if (this.#isEmpty) {
       this.#lastPosition = -1;
       this.nextOffset = this.#firstOffset;
       return;
     }
-    this.#firstOffset = await this.#fieldAt(this.files.first, QueueUnit.baseOffset);
-    const last = await this.#unitBytes(this.#tail.end - 1);
+    this.#firstOffset = readU53(firstUnit ?? (await this.#unitBytes(this.files.first)), QueueUnit.baseOffset);
+    const last = lastUnit ?? (await this.#unitBytes(this.#tail.end - 1));
     this.#lastPosition = readU53(last, QueueUnit.position);
     this.nextOffset = endOffsetOf(last, 0);
   }

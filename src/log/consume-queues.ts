@@ -1,3 +1,4 @@
+import { assert } from '../base/assert.ts';
 import type { Disk } from '../io/disk.ts';
 import { type QueueOwner, StoredConsumeQueue } from './consume-queue.ts';
 import { DamagedQueueError, QueueFiles } from './consume-queue-files.ts';
@@ -24,14 +25,16 @@ const UNITS_PER_FILE = 65_536;
 /** At most 20 KB per queue. */
 const HOT_UNITS = 512;
 const MAX_OPEN_FILES = 256;
-/** Number of queues that are written or loaded at the same time. */
+/** Number of queues that are written at the same time. More would make the log's writes wait for a thread. */
 const PARALLEL = 8;
+/** Number of queues that are loaded at the same time. With many, the threads and the event loop rarely have to wake each other. */
+const PARALLEL_LOADS = 64;
 
 /**
  * All ConsumeQueues of a replica. They are derived from the CommitLog: units are added when entries are applied, flushed after the log is
  * durable, and rebuilt by replaying the log.
  *
- * Start: open() → restore a state snapshot → truncateFrom(its position) → queue().restore() for each queue of the state →
+ * Start: unread() → restore a state snapshot → truncateFrom(its position) → queue().restore() for each queue of the state →
  * dropUnclaimed() → replay from the snapshot's position. If a restore() returns false, do the same with an older snapshot. The
  * one at the log's start always works (pass minOffset = nextOffset there, because nothing before it is retained).
  * Before a snapshot at position P is saved, call flush(P) and then sync(). Otherwise a crash could leave a snapshot without its units.
@@ -41,7 +44,9 @@ export class ConsumeQueues {
   readonly #unitsPerFile: number;
   readonly #files: OpenFiles;
   readonly #owner: QueueOwner;
-  readonly #queues = new Map<string, StoredConsumeQueue>();
+  /** By topic, then by queue id. */
+  readonly #topics = new Map<string, Map<number, StoredConsumeQueue>>();
+  #isUnread = true;
   /** Queues that were found on disk and not requested by queue() yet. */
   readonly #unclaimed = new Set<StoredConsumeQueue>();
   readonly #dirty = new Set<StoredConsumeQueue>();
@@ -64,61 +69,97 @@ export class ConsumeQueues {
     };
   }
 
+  /**
+   * Opens the queues without reading their files. The first truncateFrom() reads them: only then is it known how much of each is needed.
+   * Rejects with a DiskError.
+   */
+  static async unread(options: ConsumeQueuesOptions): Promise<ConsumeQueues> {
+    await options.disk.mkdir(options.directory);
+    return new ConsumeQueues(options);
+  }
+
   /** Loads the queues on disk. Missing and damaged ones are empty, for which restore() returns false. Rejects with a DiskError. */
   static async open(options: ConsumeQueuesOptions): Promise<ConsumeQueues> {
-    const queues = new ConsumeQueues(options);
-    await options.disk.mkdir(options.directory);
-    const found: { topic: string; queueId: number }[] = [];
-    for (const topic of await options.disk.list(options.directory)) {
-      for (const name of await options.disk.list(`${options.directory}/${topic}`)) {
-        if (/^\d{1,5}$/.test(name)) found.push({ topic, queueId: Number(name) });
-      }
-    }
-    await inParallel(found, ({ topic, queueId }) => queues.#load(topic, queueId));
+    const queues = await ConsumeQueues.unread(options);
+    await queues.truncateFrom(Number.POSITIVE_INFINITY);
     return queues;
   }
 
   /** Returns the queue, and creates it if needed. Discards one with another topic id, whose topic was deleted and created again. */
   queue(topic: string, topicId: number, queueId: number): ConsumeQueue {
-    const key = keyOf(topic, queueId);
-    const known = this.#queues.get(key);
+    assert(!this.#isUnread, 'truncateFrom() comes before the first use of a queue');
+    const known = this.#topics.get(topic)?.get(queueId);
     if (known?.topicId === topicId) {
       this.#unclaimed.delete(known);
       return known;
     }
     if (known !== undefined) this.#remove(known);
     const made = StoredConsumeQueue.empty(this.#owner, topic, queueId, this.#newFiles(topic, topicId, queueId));
-    this.#queues.set(key, made);
+    this.#add(made);
     return made;
   }
 
   /** Removes a topic's queues when its deletion is applied. The files are removed in the background. */
   removeTopic(topic: string): void {
-    for (const queue of [...this.#queues.values()]) if (queue.topic === topic) this.#remove(queue);
-    this.#inBackground(() => this.#options.disk.remove(`${this.#options.directory}/${topic}`));
+    const queues = [...(this.#topics.get(topic)?.values() ?? [])];
+    this.#topics.delete(topic);
+    for (const queue of queues) {
+      queue.remove();
+      this.#unclaimed.delete(queue);
+      this.#dirty.delete(queue);
+    }
+    this.#inBackground(() => {
+      for (const { files } of queues) files.forget();
+      return this.#removeDirectory(`${this.#options.directory}/${topic}`);
+    });
   }
 
-  /** Removes queues found on disk that the restored state does not have. */
-  async dropUnclaimed(): Promise<void> {
-    for (const queue of [...this.#unclaimed]) this.#remove(queue);
-    // Removes the directories of unknown topics, too.
-    const topics = new Set([...this.#queues.values()].map((queue) => queue.topic));
-    for (const name of await this.#options.disk.list(this.#options.directory)) if (!topics.has(name)) this.removeTopic(name);
-    await this.#work.run(async () => undefined);
+  /**
+   * Removes queues found on disk that the restored state does not have. The queues can be used before this resolves, because later flushes
+   * wait for it. A failure rejects those, too.
+   */
+  dropUnclaimed(): Promise<void> {
+    for (const [topic, queues] of this.#topics) {
+      const unclaimed = [...queues.values()].filter((queue) => this.#unclaimed.has(queue));
+      if (unclaimed.length === queues.size) this.removeTopic(topic);
+      else for (const queue of unclaimed) this.#remove(queue);
+    }
+    const topics = new Set(this.#topics.keys());
+    return this.#work.runPoisoning(() => this.#removeTopicsExcept(topics));
   }
 
-  /** Drops the units at and after a log position in all queues. Rejects with a DiskError. */
+  /**
+   * Drops the units at and after a log position in all queues. Rejects with a DiskError.
+   *
+   * The first call leaves most changes of files to the background and the next flush(), so that a start does not wait for thousands of them.
+   * After a crash in between, the next start restores the same snapshot or an older one, and drops those units again. Before any other
+   * snapshot may be used, call truncateFrom() again: later calls change the files before they resolve.
+   */
   truncateFrom(position: number): Promise<void> {
-    return this.#work.run(() =>
-      inParallel([...this.#queues.values()], async (queue) => {
-        try {
-          await queue.truncateFrom(position);
-        } catch (error) {
-          if (!(error instanceof DamagedQueueError)) throw error;
-          this.#clear(queue);
-        }
-      }),
-    );
+    if (this.#isUnread && position === 0) {
+      this.#isUnread = false;
+      this.#inBackground(() => this.#removeTopicsExcept(new Set()));
+      return Promise.resolve();
+    }
+    return this.#work.run(async () => {
+      if (this.#isUnread) await this.#loadAll(position);
+      else
+        await inParallel(
+          this.#queuesWhere(({ files }) => files.hasSurplus),
+          ({ files }) => files.trim(),
+        );
+      await inParallel(
+        this.#queuesWhere((queue) => queue.reaches(position)),
+        async (queue) => {
+          try {
+            await queue.truncateFrom(position);
+          } catch (error) {
+            if (!(error instanceof DamagedQueueError)) throw error;
+            this.#clear(queue);
+          }
+        },
+      );
+    });
   }
 
   /** Number of unflushed units, which are in memory only. The owner flushes after some time, or when this number grows. */
@@ -138,6 +179,7 @@ export class ConsumeQueues {
     return this.#work.runPoisoning(() => {
       const dirty = [...this.#dirty];
       return inParallel(dirty, async (queue) => {
+        if (!queue.removed && queue.files.hasSurplus) await queue.files.trim();
         const units = queue.removed ? new Uint8Array(0) : queue.takeFlushable(durablePosition);
         if (units.length > 0) {
           this.#unsynced.add(queue);
@@ -160,15 +202,18 @@ export class ConsumeQueues {
   /** The log's start moved to `position`: removes whole files before it. The owner must set minOffset itself. Rejects with a DiskError. */
   cutBefore(position: number): Promise<void> {
     return this.#work.run(() =>
-      inParallel([...this.#queues.values()], async (queue) => {
-        try {
-          await queue.cutBefore(position);
-        } catch (error) {
-          // The damaged queue's old files stay until the next start rebuilds it.
-          if (!(error instanceof DamagedQueueError)) throw error;
-          this.#owner.onDamage(queue, error);
-        }
-      }),
+      inParallel(
+        this.#queuesWhere(({ files }) => files.secondFileStart !== undefined),
+        async (queue) => {
+          try {
+            await queue.cutBefore(position);
+          } catch (error) {
+            // The damaged queue's old files stay until the next start rebuilds it.
+            if (!(error instanceof DamagedQueueError)) throw error;
+            this.#owner.onDamage(queue, error);
+          }
+        },
+      ),
     );
   }
 
@@ -177,21 +222,62 @@ export class ConsumeQueues {
     return this.#work.run(() => this.#files.closeAll());
   }
 
-  async #load(topic: string, queueId: number): Promise<void> {
+  async #loadAll(beforePosition: number): Promise<void> {
+    const { disk, directory, maxOpenFiles = MAX_OPEN_FILES } = this.#options;
+    const lanes = Math.max(PARALLEL, Math.min(PARALLEL_LOADS, maxOpenFiles));
+    const names = new Map<string, string[]>();
+    const topics = await disk.list(directory);
+    await inParallel(
+      topics,
+      async (topic) => {
+        names.set(topic, await disk.list(`${directory}/${topic}`));
+      },
+      lanes,
+    );
+    const found = topics.flatMap((topic) =>
+      (names.get(topic) ?? []).filter((name) => /^\d{1,5}$/.test(name)).map((name) => ({ topic, queueId: Number(name) })),
+    );
+    await inParallel(found, ({ topic, queueId }) => this.#load(topic, queueId, beforePosition), lanes);
+    this.#isUnread = false;
+  }
+
+  async #load(topic: string, queueId: number, beforePosition: number): Promise<void> {
     const directory = this.#directoryOf(topic, queueId);
     try {
-      const files = await QueueFiles.load(this.#options.disk, this.#files, directory, this.#unitsPerFile, queueId);
-      if (files !== null) {
-        const queue = await StoredConsumeQueue.load(this.#owner, topic, queueId, files);
-        this.#queues.set(keyOf(topic, queueId), queue);
+      const loaded = await QueueFiles.load(this.#options.disk, this.#files, directory, this.#unitsPerFile, queueId, beforePosition);
+      if (loaded !== null) {
+        const queue = await StoredConsumeQueue.load(this.#owner, topic, queueId, loaded);
+        this.#add(queue);
         this.#unclaimed.add(queue);
+        if (queue.files.hasSurplus) this.#dirty.add(queue);
         return;
       }
     } catch (error) {
       if (!(error instanceof DamagedQueueError)) throw error;
     }
+    await this.#removeDirectory(directory);
+  }
+
+  async #removeDirectory(directory: string): Promise<void> {
     await this.#files.closeUnder(directory);
     await this.#options.disk.remove(directory);
+  }
+
+  async #removeTopicsExcept(topics: ReadonlySet<string>): Promise<void> {
+    const { disk, directory } = this.#options;
+    for (const name of await disk.list(directory)) if (!topics.has(name)) await this.#removeDirectory(`${directory}/${name}`);
+  }
+
+  #add(queue: StoredConsumeQueue): void {
+    const queues = this.#topics.get(queue.topic) ?? new Map<number, StoredConsumeQueue>();
+    this.#topics.set(queue.topic, queues.set(queue.queueId, queue));
+  }
+
+  /** Work on all queues must select first: awaiting 100,000 calls that need no disk would be one long turn of the event loop. */
+  #queuesWhere(isWanted: (queue: StoredConsumeQueue) => boolean): StoredConsumeQueue[] {
+    const wanted: StoredConsumeQueue[] = [];
+    for (const queues of this.#topics.values()) for (const queue of queues.values()) if (isWanted(queue)) wanted.push(queue);
+    return wanted;
   }
 
   #newFiles(topic: string, topicId: number, queueId: number): QueueFiles {
@@ -204,7 +290,7 @@ export class ConsumeQueues {
 
   #remove(queue: StoredConsumeQueue): void {
     queue.remove();
-    this.#queues.delete(keyOf(queue.topic, queue.queueId));
+    this.#topics.get(queue.topic)?.delete(queue.queueId);
     this.#unclaimed.delete(queue);
     this.#inBackground(() => queue.files.removeAll());
   }
@@ -222,10 +308,8 @@ export class ConsumeQueues {
   }
 }
 
-const keyOf = (topic: string, queueId: number): string => `${topic}/${queueId}`;
-
 /** Runs `work` for all items, a few at a time. After a failure no further item is started; the first failure is thrown at the end. */
-async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>, lanes = PARALLEL): Promise<void> {
   let next = 0;
   const failures: Error[] = [];
   const lane = async (): Promise<void> => {
@@ -234,6 +318,6 @@ async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<voi
       await work(item).catch((error: Error) => failures.push(error));
     }
   };
-  await Promise.all(Array.from({ length: Math.min(PARALLEL, items.length) }, lane));
+  await Promise.all(Array.from({ length: Math.min(lanes, items.length) }, lane));
   if (failures[0] !== undefined) throw failures[0];
 }

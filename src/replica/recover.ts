@@ -112,6 +112,8 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
   let durableEndPosition = stored.durableEndPosition;
   if (halfInstalled) {
     await derived.truncateFrom(0);
+    // Waits for removals in the background: without the note, nothing says that those files belong to another log.
+    await derived.sync();
     durableEndPosition = 0;
     await hardState.save({ ...stored, durableEndPosition, recordsWrites: false });
     await removeInstallNote(disk, `${directory}/raft`);

@@ -38,7 +38,7 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
     sizes?: IndexFileSizes,
     maxOpenQueueFiles?: number,
   ): Promise<DerivedStores> {
-    const queues = await ConsumeQueues.open({
+    const queues = await ConsumeQueues.unread({
       disk,
       directory: `${dataDirectory}/consumequeue`,
       onDamage: (topic, queueId, cause) => onDamage(`consumequeue ${topic}/${queueId}`, cause),
@@ -103,8 +103,9 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
     return startPosition >= position || (this.#indexed.start <= startPosition && this.#indexed.end >= position);
   }
 
-  dropUnclaimed(): Promise<void> {
-    return this.#queues.dropUnclaimed();
+  async dropUnclaimed(): Promise<void> {
+    // The start does not wait for the removal of thousands of directories. The next flush() does, and reports a failure.
+    this.#queues.dropUnclaimed().catch(() => undefined);
   }
 
   async flush(durablePosition: number): Promise<void> {

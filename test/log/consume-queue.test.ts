@@ -81,6 +81,7 @@ async function readAll(queue: ConsumeQueue, fromOffset = 0, step = 7): Promise<E
 
 function setup(more: Partial<ConsumeQueuesOptions> = {}): {
   open: (again?: Partial<ConsumeQueuesOptions>) => Promise<ConsumeQueues>;
+  unread: (again?: Partial<ConsumeQueuesOptions>) => Promise<ConsumeQueues>;
   root: string;
   damage: string[];
 } {
@@ -96,7 +97,12 @@ function setup(more: Partial<ConsumeQueuesOptions> = {}): {
     onDamage: (topic, queueId) => damage.push(`${topic}/${queueId}`),
     ...more,
   };
-  return { open: (again = {}) => ConsumeQueues.open({ ...options, ...again }), root, damage };
+  return {
+    open: (again = {}) => ConsumeQueues.open({ ...options, ...again }),
+    unread: (again = {}) => ConsumeQueues.unread({ ...options, ...again }),
+    root,
+    damage,
+  };
 }
 
 describe('ConsumeQueue', () => {
@@ -123,7 +129,7 @@ describe('ConsumeQueue', () => {
     expect(await queue.readUnits(queue.nextOffset, 1, units)).toBe(0);
   });
 
-  test('crash, cut and replay give the units of a queue that never fell', async () => {
+  test.each(['open', 'unread'] as const)('crash, cut and replay give the units of a queue that never fell (%s)', async (start) => {
     await fc.assert(
       fc.asyncProperty(
         fc.integer({ min: 1, max: 250 }),
@@ -134,7 +140,7 @@ describe('ConsumeQueue', () => {
         }),
         fc.nat(),
         async (entries, queueCount, crashes, seed) => {
-          const { open, damage } = setup();
+          const { open, damage, [start]: openAgain } = setup();
           const log = makeLog(entries, queueCount, seed);
           let applied = 0;
           let store = await open();
@@ -145,7 +151,7 @@ describe('ConsumeQueue', () => {
             await store.flush(endOf(log.slice(0, to)) - 50);
             const flushedTo = Math.max(to - 1, 0);
             const snapshot = Math.floor(cutAt * flushedTo);
-            store = await open();
+            store = await openAgain();
             await store.truncateFrom(snapshot === 0 ? 0 : endOf(log.slice(0, snapshot)));
             for (let queueId = 0; queueId < queueCount; queueId++) {
               const last = log.slice(0, snapshot).findLast((e) => e.queueId === queueId);
@@ -487,5 +493,73 @@ describe('ConsumeQueue', () => {
     await store.sync();
     expect(synced.length).toBe(2);
     await store.close();
+  });
+});
+
+describe('a start', () => {
+  const QUEUES = 5;
+  const log = makeLog(100, QUEUES);
+  const of = (entries: readonly Entry[], queueId: number): Entry[] => entries.filter((e) => e.queueId === queueId);
+
+  /** Files with the units of the whole log, and queues that have not read them yet. `operations` lists their use of the disk. */
+  async function restarted(unitsPerFile = 64) {
+    const { open, unread } = setup({ unitsPerFile, maxOpenFiles: QUEUES });
+    const before = await open();
+    apply(before, log);
+    await before.flush(endOf(log));
+    await before.close();
+    const operations: string[] = [];
+    const store = await unread({ disk: hookedDisk(new NodeDisk(), (operation) => void operations.push(operation)) });
+    operations.length = 0;
+    return { open, store, operations };
+  }
+
+  test('reads each file once, and changes none', async () => {
+    const { store, operations } = await restarted();
+    await store.truncateFrom(endOf(log.slice(0, 50)));
+    expect(operations.filter((operation) => operation === 'file.read').length).toBe(QUEUES);
+    expect(operations.filter((operation) => /truncate|remove|write/.test(operation))).toEqual([]);
+    for (let id = 0; id < QUEUES; id++) expect(await readAll(store.queue(TOPIC, 1, id))).toEqual(of(log.slice(0, 50), id));
+  });
+
+  test('without a snapshot reads no file, and new units replace all old ones', async () => {
+    const { open, store, operations } = await restarted();
+    await store.truncateFrom(0);
+    expect(operations.filter((operation) => /open|read/.test(operation))).toEqual([]);
+    const other = makeLog(20, 2, 99);
+    apply(store, other);
+    await store.flush(endOf(other));
+    const again = await open();
+    for (let id = 0; id < QUEUES; id++) expect(await readAll(again.queue(TOPIC, 1, id))).toEqual(of(other, id));
+  });
+
+  test.each([
+    ['flush', 64],
+    ['flush', 4],
+    ['truncateFrom', 64],
+  ] as const)('leaves no dropped unit on disk after the next %s, with %i units in a file', async (next, unitsPerFile) => {
+    for (const entries of [1, 21, 50]) {
+      const { open, store } = await restarted(unitsPerFile);
+      const kept = log.slice(0, entries);
+      await store.truncateFrom(endOf(kept));
+      await store[next](endOf(log));
+      await store.cutBefore(0);
+      const again = await open();
+      for (let id = 0; id < QUEUES; id++) expect(await readAll(again.queue(TOPIC, 1, id))).toEqual(of(kept, id));
+    }
+  });
+
+  test('finds the end in a file that takes several reads', async () => {
+    const { open, unread } = setup({ unitsPerFile: 10_000 });
+    const long = makeLog(9_000);
+    const before = await open();
+    apply(before, long);
+    await before.flush(endOf(long));
+    for (const entries of [4_094, 4_095, 4_096, 8_191, 9_000]) {
+      const store = await unread();
+      await store.truncateFrom(endOf(long.slice(0, entries)));
+      const { baseOffset, count } = long[entries - 1] as Entry;
+      expect(store.queue(TOPIC, 1, 0).restore(0, baseOffset + count)).toBe(true);
+    }
   });
 });
