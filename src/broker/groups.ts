@@ -1,12 +1,13 @@
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { retryTopicOf } from '../protocol/names.ts';
-import { assign } from './assignment/assign.ts';
-import type { AssignableMember, AssignableQueue, AssignmentPlan } from './assignment/types.ts';
+import { type Assigned, assignTopics, samePlan } from './assignment/assign.ts';
+import { type AssignableMember, type AssignmentPlan, NOBODY } from './assignment/types.ts';
 import type { GatheredCommit, QueueOffset } from './commands/groups.ts';
 import type { CommandOf } from './commands.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { StateLimits } from './limits.ts';
+import { OffsetTable } from './offset-table.ts';
 import { Silences } from './silences.ts';
 import type { TopicState, Topics } from './topics.ts';
 import { queueKey, topicIdOf } from './topics.ts';
@@ -44,7 +45,7 @@ export interface GroupState {
   readonly members: Map<string, MemberState>;
   readonly owned: Map<number, OwnedQueue>;
   /** Next offset to be consumed, by queue. */
-  readonly offsets: Map<number, number>;
+  readonly offsets: OffsetTable;
   /**
    * Queues whose offset was set by an operator and that the group has not begun to consume. Empty below feature level `answering`: there,
    * such an offset counts as consumed.
@@ -63,6 +64,8 @@ export interface OffsetListener {
 }
 
 const OK = 0;
+/** The last assignment of a group is remembered if its queues times its members are at least this many. */
+const MIN_REMEMBERED_PAIRS = 1_024;
 
 /** Plan of a group before its first member, and of joins that specify no other. */
 export const STICKY: AssignmentPlan = { strategy: 'sticky', brokerZones: [], machineRooms: [] };
@@ -78,6 +81,10 @@ export class Groups {
   readonly #brokerName: string;
   readonly silences = new Silences();
   readonly #byName = new Map<string, GroupState>();
+  /** Sorted by name. Sorting 50,000 groups for each snapshot or scrape would be a long turn of the event loop. */
+  #sorted: GroupState[] = [];
+  /** Saves time when a member joins again, or one of many topics changes. Not part of the state: results are the same without it. */
+  readonly #assigned = new WeakMap<GroupState, Assigned>();
   readonly #listener: OffsetListener;
   readonly #featureLevel: () => number;
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
@@ -101,7 +108,28 @@ export class Groups {
 
   /** Sorted by name, so that every replica processes the groups in the same order. */
   all(): GroupState[] {
-    return [...this.#byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return this.#sorted.slice();
+  }
+
+  get size(): number {
+    return this.#byName.size;
+  }
+
+  /** Number of groups whose names come before this one. */
+  #placeOf(name: string): number {
+    let low = 0;
+    let high = this.#sorted.length;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.#sorted[middle] as GroupState).name < name) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  #add(group: GroupState): void {
+    this.#byName.set(group.name, group);
+    this.#sorted.splice(this.#placeOf(group.name), 0, group);
   }
 
   get maxGroups(): number {
@@ -122,7 +150,7 @@ export class Groups {
 
   delete(name: string): void {
     this.#offsetCount -= this.#byName.get(name)?.offsets.size ?? 0;
-    this.#byName.delete(name);
+    if (this.#byName.delete(name)) this.#sorted.splice(this.#placeOf(name), 1);
     this.silences.forget(name);
   }
 
@@ -131,8 +159,17 @@ export class Groups {
     let group = this.#byName.get(name);
     if (group === undefined) {
       if (this.#byName.size >= this.maxGroups) return null;
-      group = { name, epoch: 0, plan: STICKY, members: new Map(), owned: new Map(), offsets: new Map(), preset: new Set(), usedMs: 0 };
-      this.#byName.set(name, group);
+      group = {
+        name,
+        epoch: 0,
+        plan: STICKY,
+        members: new Map(),
+        owned: new Map(),
+        offsets: new OffsetTable(),
+        preset: new Set(),
+        usedMs: 0,
+      };
+      this.#add(group);
     }
     return group;
   }
@@ -289,46 +326,54 @@ export class Groups {
     return group !== undefined && this.#rebalance(group, index);
   }
 
-  dropTopic(topicId: number): void {
-    for (const group of this.#byName.values()) {
-      for (const key of group.offsets.keys()) if (topicIdOf(key) === topicId && group.offsets.delete(key)) this.#offsetCount--;
-      for (const key of group.preset) if (topicIdOf(key) === topicId) group.preset.delete(key);
+  dropTopic(topic: TopicState): void {
+    for (const { offsets, preset } of this.#sorted) {
+      this.#offsetCount -= dropQueues(offsets, topic);
+      dropQueues(preset, topic);
     }
   }
 
   /** Computes the targets from the current members, and gives queues without an owner to their targets. */
   #rebalance(group: GroupState, index: number): boolean {
-    const members = [...group.members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-    const wanted = new Set<number>();
+    /** Number of queues that are to be owned, by topic id. */
+    const wanted = new Map<number, number>();
     let changed = false;
-    const share = (topicName: string, among: readonly MemberState[], plan: AssignmentPlan): void => {
-      const topic = this.#topics.named(topicName);
-      if (topic === undefined) return;
-      // Assigns the queues of all broker groups, but enforces only those of this one. All leaders compute the same assignment, so
-      // members get fair shares of the whole topic without any communication between the groups.
-      const all = queuesOf(topic);
-      const targets = assign(topicName, all, among, plan);
-      for (let at = 0; at < all.length; at++) {
-        const { brokerName, queueId } = all[at] as AssignableQueue;
-        if (brokerName !== this.#brokerName) continue;
-        wanted.add(queueKey(topic.id, queueId));
-        changed = retarget(group, topic.id, queueId, targets[at] as string, index) || changed;
+    // Assigns the queues of all broker groups, but enforces only those of this one. All leaders compute the same assignment, so
+    // members get fair shares of the whole topic without any communication between the groups.
+    for (const { members, topics } of this.#assign(group)) {
+      for (const [name, { placement, owners }] of topics) {
+        const { id } = this.#topics.named(name) as TopicState;
+        let first = 0;
+        for (const { brokerName, queues } of placement) {
+          if (brokerName === this.#brokerName) {
+            wanted.set(id, Math.max(queues, wanted.get(id) ?? 0));
+            changed = retargetAll(group, id, owners.subarray(first, first + queues), members, index) || changed;
+          }
+          first += queues;
+        }
       }
-    };
-    if (group.plan.strategy !== 'broadcasting') {
-      const retryTopic = retryTopicOf(group.name);
-      for (const topicName of members[0]?.topics ?? []) if (topicName !== retryTopic) share(topicName, members, group.plan);
-      // Members do not subscribe to the retry topic, and some strategies leave queues without an owner: so it is always `sticky`.
-      // Members of older releases are left out, because they would take one retried message for its whole batch.
-      share(
-        retryTopic,
-        members.filter(({ retries }) => retries),
-        STICKY,
-      );
     }
-    for (const key of [...group.owned.keys()]) if (!wanted.has(key)) changed = group.owned.delete(key) || changed;
+    changed = dropUnwanted(group, wanted) || changed;
     if (changed) group.epoch = index;
     return changed;
+  }
+
+  /** @returns the assignment of the subscribed topics, then that of the retry topic; none for a broadcasting group */
+  #assign(group: GroupState): Assigned[] {
+    const before = this.#assigned.get(group);
+    this.#assigned.delete(group);
+    if (group.plan.strategy === 'broadcasting') return [];
+    const members = [...group.members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    const retryTopic = retryTopicOf(group.name);
+    const existing = (names: readonly string[]): TopicState[] => names.flatMap((name) => this.#topics.named(name) ?? []);
+    const topics = existing((members[0]?.topics ?? []).filter((name) => name !== retryTopic));
+    const subscribed = assignTopics(topics, members, group.plan, before);
+    if (topics.reduce((sum, { queues }) => sum + queues.length, 0) * members.length >= MIN_REMEMBERED_PAIRS)
+      this.#assigned.set(group, subscribed);
+    // Members do not subscribe to the retry topic, and some strategies leave queues without an owner: so it is always `sticky`.
+    // Members of older releases are left out, because they would take one retried message for its whole batch.
+    const retrying = members.filter(({ retries }) => retries);
+    return [subscribed, assignTopics(existing([retryTopic]), retrying, STICKY)];
   }
 
   /** Whether the group has begun to consume the queue. An offset that an operator set before does not count. */
@@ -338,19 +383,15 @@ export class Groups {
   }
 
   restore(group: GroupState): void {
-    this.#byName.set(group.name, group);
+    this.#add(group);
     this.#offsetCount += group.offsets.size;
   }
 
   clear(): void {
     this.#byName.clear();
+    this.#sorted = [];
     this.#offsetCount = 0;
   }
-}
-
-/** Queues of the topic on all broker groups, sorted by brokerName and queueId. */
-function queuesOf({ placement }: TopicState): AssignableQueue[] {
-  return placement.flatMap(({ brokerName, queues }) => Array.from({ length: queues }, (_, queueId) => ({ brokerName, queueId })));
 }
 
 /** Filter hash of a member that sent none: a client of an older release. */
@@ -384,17 +425,6 @@ function filtersAlike(group: GroupState, command: CommandOf<'groupJoin'> | Comma
   return true;
 }
 
-/** Expects sorted lists: joinCommand() sorts them. */
-function samePlan(a: AssignmentPlan, b: AssignmentPlan): boolean {
-  return (
-    a.strategy === b.strategy &&
-    a.brokerZones.length === b.brokerZones.length &&
-    a.brokerZones.every(([brokerName, zone], i) => brokerName === b.brokerZones[i]?.[0] && zone === b.brokerZones[i]?.[1]) &&
-    a.machineRooms.length === b.machineRooms.length &&
-    a.machineRooms.every((room, i) => room === b.machineRooms[i])
-  );
-}
-
 /**
  * Checks whether the member may consume and commit the queue now. An empty member name may while the group has no members; in a
  * broadcasting group every member may. @returns null if it may
@@ -406,6 +436,33 @@ export function ownership(group: GroupState, member: string, topicId: number, qu
   const queue = group.owned.get(queueKey(topicId, queueId));
   if (queue === undefined || queue.owner !== member) return 'NOT_OWNER';
   return queue.ownerEpoch === epoch ? null : 'FENCED';
+}
+
+/** Removes the keys of a topic's queues. Walks the keys or the queues, whichever are fewer. @returns how many it removed */
+function dropQueues(keys: Map<number, number> | Set<number>, { id, queues }: TopicState): number {
+  const before = keys.size;
+  if (before > queues.length) for (let queueId = 0; queueId < queues.length; queueId++) keys.delete(queueKey(id, queueId));
+  else if (before > 0) for (const key of keys.keys()) if (topicIdOf(key) === id) keys.delete(key);
+  return before - keys.size;
+}
+
+/** @param wanted number of queues by topic id; the group has all of these @returns whether it had others */
+function dropUnwanted({ owned }: GroupState, wanted: ReadonlyMap<number, number>): boolean {
+  let count = 0;
+  for (const queues of wanted.values()) count += queues;
+  if (owned.size === count) return false;
+  for (const [key, { topicId, queueId }] of owned) if (queueId >= (wanted.get(topicId) ?? 0)) owned.delete(key);
+  return true;
+}
+
+/** @param owners for each queue of the topic, the index of its target in `members` */
+function retargetAll(group: GroupState, topicId: number, owners: Int32Array, members: readonly AssignableMember[], index: number): boolean {
+  let changed = false;
+  for (let queueId = 0; queueId < owners.length; queueId++) {
+    const at = owners[queueId] as number;
+    changed = retarget(group, topicId, queueId, at === NOBODY ? '' : (members[at] as AssignableMember).name, index) || changed;
+  }
+  return changed;
 }
 
 function retarget(group: GroupState, topicId: number, queueId: number, target: string, index: number): boolean {
@@ -421,7 +478,7 @@ function retarget(group: GroupState, topicId: number, queueId: number, target: s
     queue.target = target;
     changed = true;
   }
-  if (queue.owner !== '' && !group.members.has(queue.owner)) {
+  if (queue.owner !== '' && queue.owner !== target && !group.members.has(queue.owner)) {
     queue.owner = '';
     changed = true;
   }

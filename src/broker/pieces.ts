@@ -10,6 +10,8 @@ const GAP_BYTES = BATCH_HEADER_BYTES;
 const MIN_SAVING = 2;
 /** Cache size of decompressed bodies: messages of one batch often fail together, and are delivered again together. */
 const MAX_OPENED_BYTES = 8 * 1024 * 1024;
+/** A full cache shrinks to this size at once: V8 finds the first key of a Map only after skipping all that were deleted before it. */
+const SHRUNK_BYTES = (MAX_OPENED_BYTES * 7) / 8;
 
 const ANY: BatchFilter = { tagHashes: [], sql: null };
 
@@ -123,12 +125,16 @@ export class Pieces {
     }
     this.#opened.delete(name);
     this.#opened.set(name, region);
+    if (this.#openedBytes > MAX_OPENED_BYTES) this.#shrink(name);
+    return { bodies: { bytes: region, at: 0 }, openedBytes: isKnown ? 0 : region.length };
+  }
+
+  #shrink(newest: string): void {
     for (const [oldest, { length }] of this.#opened) {
-      if (this.#openedBytes <= MAX_OPENED_BYTES || oldest === name) break;
+      if (this.#openedBytes <= SHRUNK_BYTES || oldest === newest) return;
       this.#opened.delete(oldest);
       this.#openedBytes -= length;
     }
-    return { bodies: { bytes: region, at: 0 }, openedBytes: isKnown ? 0 : region.length };
   }
 }
 

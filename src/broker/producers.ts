@@ -52,6 +52,16 @@ export class ProducerState {
     this.lastTimeMs = logTimeMs;
   }
 
+  /** An equal state that is in no list. */
+  copy(): ProducerState {
+    const copy = new ProducerState(this.queue, this.producerId, this.epoch);
+    copy.nextSequence = this.nextSequence;
+    copy.lastTimeMs = this.lastTimeMs;
+    copy.results.set(this.results);
+    copy.written = this.written;
+    return copy;
+  }
+
   /** Copies the retained results to `at`, oldest first, as rows of four. @returns the index after them */
   copyKept(into: Float64Array, at: number): number {
     let next = at;
@@ -84,6 +94,8 @@ export class Producers {
   #size = 0;
   /** Number of uses so far. Not part of the state. */
   #uses = 0;
+  /** States whose last use has at most this number may belong to a snapshot: see freeze(). */
+  #frozenUses = 0;
   readonly verdict: Verdict = { error: null, duplicate: false, baseOffset: -1, logTimeMs: 0 };
 
   get size(): number {
@@ -142,6 +154,10 @@ export class Producers {
       this.#size++;
     } else {
       this.#unlink(state);
+      if (state.use <= this.#frozenUses) {
+        state = state.copy();
+        queue.producers.set(producerId, state);
+      }
       if (epoch > state.epoch) {
         state.epoch = epoch;
         state.written = 0;
@@ -173,12 +189,19 @@ export class Producers {
     for (const queue of topic.queues) queue.producers.clear();
   }
 
-  /** Sorted by last use, the least recent first. */
-  *[Symbol.iterator](): Generator<ProducerState> {
-    for (let state = this.#oldest; state !== null; state = state.newer) yield state;
+  /**
+   * All states, the least recently used first. Their sequences and results never change afterwards: the next batch of a producer replaces
+   * its state with a copy. So a snapshot can pack them while entries are applied.
+   */
+  freeze(): ProducerState[] {
+    this.#frozenUses = this.#uses;
+    const states = new Array<ProducerState>(this.#size);
+    let at = 0;
+    for (let state = this.#oldest; state !== null; state = state.newer) states[at++] = state;
+    return states;
   }
 
-  /** Adds a state from a snapshot. Called in the order of iteration. */
+  /** Adds a state from a snapshot. Called in the order of freeze(). */
   restore(state: ProducerState): void {
     assert(!state.queue.producers.has(state.producerId), 'a producer state twice in a snapshot');
     state.queue.producers.set(state.producerId, state);

@@ -1,12 +1,11 @@
 import { assert } from '../base/assert.ts';
-import type { AllocateStrategy } from '../protocol/allocate-strategies.ts';
 import type { TopicRecord } from '../routing/records.ts';
-import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
 import { type CommandOf, plainPackr } from './commands.ts';
 import { assertLevelKnown, FEATURE_LEVELS } from './feature-level.ts';
-import { type GroupState, type Groups, NO_FILTER_HASH } from './groups.ts';
+import { copyGroup, type GroupCopy, type PackedGroup, packGroup, unpackGroup } from './group-snapshot.ts';
+import type { Groups } from './groups.ts';
 import { StateLimits } from './limits.ts';
-import { packedList } from './packed-list.ts';
+import { type InPieces, PackedWriter } from './packed-writer.ts';
 import type { Producers } from './producers.ts';
 import { ProducerState } from './producers.ts';
 import type { PackedStart, Segments } from './segments.ts';
@@ -35,7 +34,16 @@ export interface StateTables {
   readonly added: readonly StateTable[];
 }
 
-const byKey = <T>(map: ReadonlyMap<number, T>): [number, T][] => [...map].sort(([a], [b]) => a - b);
+/** The state at one log index, in a form that later entries do not change. */
+interface StateCopy {
+  readonly head: StateHead;
+  readonly nextTopicId: number;
+  readonly topics: readonly PackedTopic[];
+  readonly producers: readonly ProducerState[];
+  readonly groups: readonly GroupCopy[];
+  /** The values after the groups, packed already. */
+  readonly rest: readonly Uint8Array[];
+}
 
 /**
  * Serialises the state in the format of its feature level. Parts that a later level added are omitted, so that replicas of an older
@@ -43,65 +51,103 @@ const byKey = <T>(map: ReadonlyMap<number, T>): [number, T][] => [...map].sort((
  *
  * Equal states give equal bytes, however they came about: tables are sorted by their keys, and lists whose order is part of the state
  * (producers by last use, segments) keep it.
+ *
+ * The call itself copies the state. The pieces pack that copy, so entries may be applied between them.
  */
-export function packState(head: StateHead, tables: StateTables): Uint8Array {
+export function packState(head: StateHead, tables: StateTables): InPieces<Uint8Array> {
   const { topics, producers, groups, segments, settings, added } = tables;
+  const level = head.featureLevel;
   const pack = (value: unknown): Uint8Array => plainPackr.pack(value);
-  return packedList([
-    pack(head.featureLevel),
-    pack([head.featureLevel, head.appliedIndex, head.logTimeMs, head.digest]),
-    pack([topics.nextTopicId, ...topics.all().map((topic) => packTopic(topic, head.featureLevel))]),
-    pack(packProducers(producers)),
-    pack(groups.all().map((group) => packGroup(group, head.featureLevel))),
-    segments.pack(),
-    pack([...settings].sort(([a], [b]) => (a < b ? -1 : 1))),
-    ...(head.featureLevel < FEATURE_LEVELS.cluster ? [] : [pack(topics.allGone().map(packGone)), pack(packMembership(head.membership))]),
-    ...(head.featureLevel < FEATURE_LEVELS.messaging
-      ? []
-      : [pack(packAdded(added.filter(({ level }) => (level ?? 0) <= head.featureLevel)))]),
-  ]);
+  return packCopy({
+    head,
+    nextTopicId: topics.nextTopicId,
+    topics: topics.all().map((topic) => packTopic(topic, level)),
+    producers: producers.freeze(),
+    groups: groups.all().map(copyGroup),
+    rest: [
+      segments.pack(),
+      pack([...settings].sort(([a], [b]) => (a < b ? -1 : 1))),
+      ...(level < FEATURE_LEVELS.cluster ? [] : [pack(topics.allGone().map(packGone)), pack(packMembership(head.membership))]),
+      // The packed form of a table may share lists with the table, so it becomes bytes at once.
+      ...(level < FEATURE_LEVELS.messaging ? [] : [pack(packAdded(added.filter((table) => (table.level ?? 0) <= level)))]),
+    ],
+  });
+}
+
+function* packCopy({ head, nextTopicId, topics, producers, groups, rest }: StateCopy): InPieces<Uint8Array> {
+  const out = new PackedWriter();
+  out.list(5 + rest.length);
+  out.value(head.featureLevel);
+  out.value([head.featureLevel, head.appliedIndex, head.logTimeMs, head.digest]);
+  out.list(1 + topics.length);
+  out.value(nextTopicId);
+  for (const topic of topics) {
+    out.value(topic, 16 + topic[6].length + 8 * (topic[8]?.length ?? 0));
+    if (out.endsPiece()) yield;
+  }
+  yield* packProducers(out, producers);
+  out.list(groups.length);
+  for (const group of groups) yield* packGroup(out, group, head.featureLevel);
+  for (const bytes of rest) yield* out.packed(bytes);
+  return yield* out.finish();
 }
 
 /** Columns before the batch results: topic id, queue id, producer id, epoch, next sequence, last time, number of results. */
 const PRODUCER_COLUMNS = 7;
 const RESULT_COLUMNS = 4;
+/** Number of producers that are written together. */
+const PRODUCERS_AT_ONCE = 1024;
+
+const keptOf = (state: ProducerState): number => Math.min(state.written, StateLimits.keptBatchResults);
 
 /**
- * Producers are the only table that is usually large: 100,000 producers are 4 million numbers. Packing these as a list would block the
- * event loop for most of an election timeout. So each number takes 8 bytes, little-endian like every processor that Node runs on here.
+ * Producers are the only table that is usually large: 100,000 producers are 4 million numbers, and packing these as a list is slow. So each
+ * number takes 8 bytes, little-endian like every processor that Node runs on here.
  */
-function packProducers(producers: Producers): Uint8Array {
-  const numbers = new Float64Array(producers.size * (PRODUCER_COLUMNS + StateLimits.keptBatchResults * RESULT_COLUMNS));
+function* packProducers(out: PackedWriter, states: readonly ProducerState[]): InPieces {
+  let total = 0;
+  for (let from = 0; from < states.length; from += PRODUCERS_AT_ONCE) {
+    for (const state of states.slice(from, from + PRODUCERS_AT_ONCE)) total += PRODUCER_COLUMNS + keptOf(state) * RESULT_COLUMNS;
+    out.count(PRODUCERS_AT_ONCE);
+    if (out.endsPiece()) yield;
+  }
+  out.binary(8 * total);
+  const columns = PRODUCER_COLUMNS + StateLimits.keptBatchResults * RESULT_COLUMNS;
+  const numbers = new Float64Array(Math.min(states.length, PRODUCERS_AT_ONCE) * columns);
+  for (let from = 0; from < states.length; from += PRODUCERS_AT_ONCE) {
+    const count = writeProducers(states.slice(from, from + PRODUCERS_AT_ONCE), numbers);
+    yield* out.packed(new Uint8Array(numbers.buffer, 0, count * 8));
+  }
+}
+
+/** @returns how many numbers it wrote */
+function writeProducers(states: readonly ProducerState[], numbers: Float64Array): number {
   let at = 0;
-  for (const state of producers) {
+  for (const state of states) {
     numbers[at] = state.queue.topic.id;
     numbers[at + 1] = state.queue.queueId;
     numbers[at + 2] = state.producerId;
     numbers[at + 3] = state.epoch;
     numbers[at + 4] = state.nextSequence;
     numbers[at + 5] = state.lastTimeMs;
-    numbers[at + 6] = Math.min(state.written, StateLimits.keptBatchResults);
+    numbers[at + 6] = keptOf(state);
     at = state.copyKept(numbers, at + PRODUCER_COLUMNS);
   }
-  return new Uint8Array(numbers.buffer, 0, at * 8);
+  return at;
 }
 
 function unpackProducers(bytes: Uint8Array, tables: StateTables): void {
   // A Float64Array must begin at a multiple of 8 bytes, and the packed bytes may begin anywhere: copy them.
-  const numbers = new Float64Array(Uint8Array.from(bytes).buffer);
+  const numbers = new Float64Array(new Uint8Array(bytes).buffer);
+  const number = (at: number): number => numbers[at] as number;
   for (let at = 0; at < numbers.length; ) {
-    const [topicId, queueId, producerId, epoch, next, lastTimeMs, kept] = numbers.subarray(
-      at,
-      at + PRODUCER_COLUMNS,
-    ) as unknown as number[];
-    const queue = tables.topics.queue(topicId as number, queueId as number);
+    const queue = tables.topics.queue(number(at), number(at + 1));
     assert(queue !== undefined, 'a producer of a queue that does not exist');
-    const state = new ProducerState(queue as QueueState, producerId as number, epoch as number);
-    at += PRODUCER_COLUMNS;
-    for (const end = at + (kept as number) * RESULT_COLUMNS; at < end; at += RESULT_COLUMNS) {
-      const [first, count, baseOffset, timeMs] = numbers.subarray(at, at + RESULT_COLUMNS) as unknown as number[];
-      state.keep(first as number, count as number, baseOffset as number, timeMs as number);
-    }
+    const state = new ProducerState(queue as QueueState, number(at + 2), number(at + 3));
+    const next = number(at + 4);
+    const lastTimeMs = number(at + 5);
+    const end = at + PRODUCER_COLUMNS + number(at + 6) * RESULT_COLUMNS;
+    for (at += PRODUCER_COLUMNS; at < end; at += RESULT_COLUMNS) state.keep(number(at), number(at + 1), number(at + 2), number(at + 3));
     assert(state.nextSequence === next && state.lastTimeMs === lastTimeMs, 'a producer state that contradicts itself');
     tables.producers.restore(state);
   }
@@ -124,12 +170,18 @@ function unpackAdded(packed: readonly [string, unknown][], tables: readonly Stat
 }
 
 /** At level 1 a topic exists only in its own group, and its incarnation equals its id: both are omitted. */
-function packTopic(topic: TopicState, level: number): unknown[] {
-  const offsets = topic.queues.flatMap((queue) => [queue.nextOffset, queue.logMinOffset, queue.notedOffset]);
-  const first = [topic.id, topic.name, topic.version, topic.perm, topic.messageType, topic.replication, offsets];
-  if (level < FEATURE_LEVELS.cluster) return first;
-  const second = [...first, topic.incarnation, placesOf(topic.placement)];
-  return level < FEATURE_LEVELS.messaging ? second : [...second, topic.internal];
+function packTopic(topic: TopicState, level: number): PackedTopic {
+  const { id, name, version, perm, messageType, replication, queues } = topic;
+  const offsets = new Array<number>(3 * queues.length);
+  for (const { queueId, nextOffset, logMinOffset, notedOffset } of queues) {
+    offsets[3 * queueId] = nextOffset;
+    offsets[3 * queueId + 1] = logMinOffset;
+    offsets[3 * queueId + 2] = notedOffset;
+  }
+  const packed: PackedTopic = [id, name, version, perm, messageType, replication, offsets];
+  if (level >= FEATURE_LEVELS.cluster) packed.push(topic.incarnation, placesOf(topic.placement));
+  if (level >= FEATURE_LEVELS.messaging) packed.push(topic.internal);
+  return packed;
 }
 
 function packGone(record: TopicRecord): PackedGone {
@@ -139,26 +191,6 @@ function packGone(record: TopicRecord): PackedGone {
 
 function unpackGone([name, incarnation, version, places, perm, messageType, replication, deleted]: PackedGone): TopicRecord {
   return recordOfPut({ type: 'topicPut', name, incarnation, version, places, perm, messageType, replication, deleted });
-}
-
-/** Below level 3, members have no zone, queues, retries or filter hash, and groups have no zones or machine rooms: these are omitted. */
-function packGroup(group: GroupState, level: number): unknown[] {
-  const more = level >= FEATURE_LEVELS.messaging;
-  const { strategy, brokerZones, machineRooms } = group.plan;
-  const members = [...group.members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-  return [
-    group.name,
-    group.epoch,
-    strategy,
-    members.map(({ name, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash }) => {
-      const first = [name, address, topics, sessionTimeoutMs, joinIndex];
-      return more ? [...first, zone, queues, retries, filterHash] : first;
-    }),
-    byKey(group.owned).map(([key, queue]) => [key, queue.topicId, queue.queueId, queue.owner, queue.ownerEpoch, queue.target]),
-    byKey(group.offsets),
-    ...(more ? [brokerZones, machineRooms] : []),
-    ...(level >= FEATURE_LEVELS.answering ? [group.usedMs, [...group.preset].sort((a, b) => a - b)] : []),
-  ];
 }
 
 type PackedTopic = [
@@ -174,18 +206,6 @@ type PackedTopic = [
   internal?: boolean,
 ];
 type PackedGone = [string, number, number, CommandOf<'topicPut'>['places'], number, 'normal' | 'fifo', number, boolean];
-type PackedGroup = [
-  string,
-  number,
-  AllocateStrategy,
-  [string, string, string[], number, number, zone?: string, queues?: ConfiguredQueue[], retries?: boolean, filterHash?: number][],
-  [number, number, number, string, number, string][],
-  [number, number][],
-  brokerZones?: AssignmentPlan['brokerZones'],
-  machineRooms?: AssignmentPlan['machineRooms'],
-  usedMs?: number,
-  preset?: number[],
-];
 type PackedState = [
   number,
   [number, number, number, number],
@@ -251,37 +271,4 @@ function unpackTopic([id, name, version, perm, messageType, replication, offsets
     queue.logMinOffset = offsets[3 * queue.queueId + 1] as number;
     queue.notedOffset = offsets[3 * queue.queueId + 2] as number;
   }
-}
-
-function unpackGroup([
-  name,
-  epoch,
-  strategy,
-  members,
-  owned,
-  offsets,
-  brokerZones = [],
-  machineRooms = [],
-  usedMs = 0,
-  preset = [],
-]: PackedGroup): GroupState {
-  return {
-    name,
-    epoch,
-    plan: { strategy, brokerZones, machineRooms },
-    members: new Map(
-      members.map(
-        ([member, address, topics, sessionTimeoutMs, joinIndex, zone = '', queues = [], retries = false, filterHash = NO_FILTER_HASH]) => [
-          member,
-          { name: member, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash },
-        ],
-      ),
-    ),
-    owned: new Map(
-      owned.map(([key, topicId, queueId, owner, ownerEpoch, target]) => [key, { topicId, queueId, owner, ownerEpoch, target }]),
-    ),
-    offsets: new Map(offsets),
-    preset: new Set(preset),
-    usedMs,
-  };
 }

@@ -36,6 +36,7 @@ import { Digest, DigestCheckpoint } from './digest.ts';
 import { FEATURE_LEVELS, FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from './feature-level.ts';
 import { GroupCommands } from './group-commands.ts';
 import { Groups } from './groups.ts';
+import { atOnce, type InPieces } from './packed-writer.ts';
 import { PastTopics } from './past-topics.ts';
 import { PopTable } from './pop/pop-table.ts';
 import type { ApplyListener, MessageIdIndex, QueueStore } from './ports.ts';
@@ -484,7 +485,7 @@ export class BrokerStateMachine implements StateMachine {
 
   #dropTopic(topic: TopicState): void {
     this.producers.dropTopic(topic);
-    this.groups.dropTopic(topic.id);
+    this.groups.dropTopic(topic);
     for (const table of this.#added) table.topicDropped?.(topic);
   }
 
@@ -516,6 +517,10 @@ export class BrokerStateMachine implements StateMachine {
   }
 
   snapshot(): Uint8Array {
+    return atOnce(this.snapshotInPieces());
+  }
+
+  snapshotInPieces(): InPieces<Uint8Array> {
     const head = {
       featureLevel: this.#featureLevel,
       appliedIndex: this.#appliedIndex,
@@ -532,12 +537,7 @@ export class BrokerStateMachine implements StateMachine {
    * @returns false when a ConsumeQueue does not cover the offsets in the state: restore an older snapshot then
    */
   restore(snapshot: Uint8Array): boolean {
-    const before = this.topics.all();
-    this.producers.clear();
-    this.groups.clear();
-    this.topics.clear();
-    for (const table of this.#added) table.clear();
-    this.#settings.clear();
+    const before = this.#clearTables();
     const head = unpackState(snapshot, this.#tables(), this.newestFeatureLevel);
     this.#featureLevel = head.featureLevel;
     this.#appliedIndex = head.appliedIndex;
@@ -555,13 +555,8 @@ export class BrokerStateMachine implements StateMachine {
   }
 
   clear(): void {
-    const before = this.topics.all();
-    this.producers.clear();
-    this.groups.clear();
-    this.topics.clear();
+    const before = this.#clearTables();
     this.segments.clear();
-    for (const table of this.#added) table.clear();
-    this.#settings.clear();
     this.#featureLevel = FIRST_FEATURE_LEVEL;
     this.#appliedIndex = 0;
     this.#logTimeMs = 0;
@@ -571,6 +566,13 @@ export class BrokerStateMachine implements StateMachine {
     this.#membership = null;
     for (const topic of before) this.#queues.removeTopic(topic.name);
     this.#listener?.onRestored();
+  }
+
+  /** @returns the topics that the state had */
+  #clearTables(): TopicState[] {
+    const before = this.topics.all();
+    for (const table of [this.producers, this.groups, this.topics, ...this.#added, this.#settings]) table.clear();
+    return before;
   }
 
   #tables(): Parameters<typeof packState>[1] {

@@ -104,8 +104,8 @@ export class QueueFiles {
   readonly #queueId: number;
   /** First unit of each file, ascending. */
   readonly #starts: number[] = [];
-  /** Written since the last sync(). */
-  readonly #unsynced = new Set<string>();
+  /** Paths written since the last sync(); null: none. */
+  #unsynced: Set<string> | null = null;
   #directoryMade: boolean;
   #namesUnsynced: boolean;
   #hasSurplus = false;
@@ -202,6 +202,7 @@ export class QueueFiles {
       const path = `${this.#directory}/${fileName(start)}`;
       await this.#files.use(path, isNew, async (file) => {
         // Added only after the open: on a full disk the open may fail, and there is no file to sync.
+        this.#unsynced ??= new Set();
         this.#unsynced.add(path);
         if (isNew) await file.write(encodeFileHeader(this.#topicId, this.#queueId, start), 0);
         await file.write(part, (1 + this.end - start) * UNIT);
@@ -217,8 +218,8 @@ export class QueueFiles {
 
   /** Brings everything written to stable storage. */
   async sync(): Promise<void> {
-    for (const path of this.#unsynced) await this.#files.use(path, false, (file) => file.sync());
-    this.#unsynced.clear();
+    for (const path of this.#unsynced ?? []) await this.#files.use(path, false, (file) => file.sync());
+    this.#unsynced = null;
     if (this.#namesUnsynced) await this.#disk.syncDirectory(this.#directory);
     this.#namesUnsynced = false;
   }
@@ -269,7 +270,7 @@ export class QueueFiles {
   /** The caller is about to remove the directory. Another queue may get its name, so this one must not use its paths again. */
   forget(): void {
     this.#starts.length = 0;
-    this.#unsynced.clear();
+    this.#unsynced = null;
     this.#namesUnsynced = false;
     this.#directoryMade = false;
     this.#hasSurplus = false;
@@ -283,7 +284,7 @@ export class QueueFiles {
 
   async #removeFile(start: number): Promise<void> {
     const path = `${this.#directory}/${fileName(start)}`;
-    this.#unsynced.delete(path);
+    this.#unsynced?.delete(path);
     await this.#files.closeUnder(path);
     await this.#disk.remove(path);
   }

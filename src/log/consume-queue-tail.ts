@@ -5,6 +5,7 @@ import { QueueUnit, CONSUME_QUEUE_UNIT_BYTES as UNIT, type UnitBatch } from './c
 
 /** Initial capacity. It is small because there may be 1,000 queues with a few batches each. */
 const FIRST_UNITS = 8;
+const NO_BYTES = new Uint8Array(0);
 
 /** Whether there is a complete and undamaged unit at `at`. */
 export function unitIsValid(bytes: Uint8Array, at: number): boolean {
@@ -38,7 +39,7 @@ export class UnitTail {
   first: number;
   end: number;
   readonly #hotUnits: number;
-  #bytes: Uint8Array = new Uint8Array(0);
+  #bytes: Uint8Array = NO_BYTES;
 
   constructor(hotUnits: number, end: number) {
     this.#hotUnits = hotUnits;

@@ -31,8 +31,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
   #lastPosition = -1;
   /** First offset that the units cover. Only restore() uses it. */
   #firstOffset = 0;
-  /** For readers of old units: the offset that they read next → its unit. */
-  readonly #cursors = new Map<number, number>();
+  /** For readers of old units: the offset that they read next → its unit. Made at the first need: most queues have no such reader. */
+  #cursors: Map<number, number> | null = null;
 
   private constructor(owner: QueueOwner, topic: string, queueId: number, files: QueueFiles) {
     this.#owner = owner;
@@ -68,7 +68,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
     this.files = files;
     this.#tail = new UnitTail(this.#owner.hotUnits, files.end);
     this.#lastPosition = -1;
-    this.#cursors.clear();
+    this.#cursors = null;
   }
 
   get topicId(): number {
@@ -144,7 +144,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
     const end = inTail > this.#tail.first ? inTail : await this.#searchFiles(QueueUnit.position, position);
     this.#tail.truncate(Math.max(Math.min(end, this.#tail.end), this.files.first));
     if (end < this.files.end) await this.files.truncate(end);
-    this.#cursors.clear();
+    this.#cursors = null;
     await this.#readEnds();
   }
 
@@ -154,7 +154,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
       if ((await this.#fieldAt(second, QueueUnit.position)) > position) return;
       await this.files.removeOldestFile();
       this.#firstOffset = await this.#fieldAt(second, QueueUnit.baseOffset);
-      this.#cursors.clear();
+      this.#cursors = null;
     }
   }
 
@@ -204,7 +204,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   async #readCold(fromOffset: number, maxUnits: number, into: UnitBatch): Promise<number> {
     return this.#guard(async () => {
-      const cursor = this.#cursors.get(fromOffset);
+      const cursor = this.#cursors?.get(fromOffset);
       const unit =
         cursor !== undefined && cursor >= this.files.first
           ? cursor
@@ -219,6 +219,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   #remember(fromOffset: number, nextOffset: number, unit: number): void {
+    this.#cursors ??= new Map();
     this.#cursors.delete(fromOffset);
     if (unit >= this.files.end) return;
     this.#cursors.set(nextOffset, unit);

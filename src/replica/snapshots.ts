@@ -109,11 +109,12 @@ export class Snapshots {
 
   #take(index: number, logTimeMs: number, position: number | null): void {
     const { stateMachine } = this.#ports;
-    const state = stateMachine.snapshot();
+    const packing = stateMachine.snapshotInPieces?.() ?? stateMachine.snapshot();
     const stateDigest = stateMachine.digest();
     const start = stateMachine.startPosition();
     this.#pending++;
     this.#run(async () => {
+      const state = packing instanceof Uint8Array ? packing : await this.#pack(packing);
       try {
         if (await this.#save(index, logTimeMs, position, state, stateDigest)) this.#savedStart = Math.max(this.#savedStart, start);
       } catch (error) {
@@ -127,6 +128,15 @@ export class Snapshots {
         this.#pending--;
       }
     });
+  }
+
+  /** Gives the event loop a turn after each piece, so that a large state does not delay heartbeats and requests. */
+  async #pack(pieces: Iterator<void, Uint8Array>): Promise<Uint8Array> {
+    for (;;) {
+      const piece = pieces.next();
+      if (piece.done === true) return piece.value;
+      await new Promise<void>((resolve) => this.#ports.clock.defer(resolve));
+    }
   }
 
   /** Only a few can wait: there is one per segment, and a full disk gets no new segments. */

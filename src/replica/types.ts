@@ -54,6 +54,8 @@ export interface StateMachine {
   startPosition(): number;
   /** Serialised state at the current applied index (msgpack). Deterministic: equal states give equal bytes. */
   snapshot(): Uint8Array;
+  /** The bytes that snapshot() would return now, made in short steps. Entries may be applied between the steps. */
+  snapshotInPieces?(): Iterator<void, Uint8Array>;
   /**
    * Replaces the state. The ConsumeQueues must have been truncated to the snapshot's position before.
    * @returns false when the derived files do not cover what the state retains: restore an older snapshot (at worst the one at

@@ -27,7 +27,7 @@ export function bindBroker(
   const state = () => view.stateMachine;
   gauge('rocketmq_broker_permission', () => permission(view));
   gauge('rocketmq_topic_number', () => state()?.topics.public().length);
-  gauge('rocketmq_consumer_group_number', () => state()?.groups.all().length);
+  gauge('rocketmq_consumer_group_number', () => state()?.groups.size);
   gauge('rocketmq_half_messages', () => state()?.transactions.halves.size);
   counters.transactions.bind(registry);
   gauge('ledgermq_group_mark', () => state()?.setting('groupMark'));

@@ -5,14 +5,26 @@ import { NOBODY } from './types.ts';
  * Every member names the queues that it wants. If two members want the same queue, RocketMQ gives it to both; here, only the one that is
  * first by name gets it. A queue that no member wants is not consumed, which its lag shows.
  */
-export const byConfig: Strategy = (topic, queues, members) => {
-  const wanted = new Map<string, number>();
+export const byConfig: Strategy = (members) => {
+  /** The first member that wants a queue: by topic, broker group and queue id. */
+  const wanted = new Map<string, Map<string, Map<number, number>>>();
   members.forEach((member, at) => {
-    for (const [configuredTopic, brokerName, queueId] of member.queues) {
-      if (configuredTopic !== topic) continue;
-      const key = `${queueId}@${brokerName}`;
-      if (!wanted.has(key)) wanted.set(key, at);
+    for (const [topic, brokerName, queueId] of member.queues) {
+      const byQueue = within(within(wanted, topic), brokerName);
+      if (!byQueue.has(queueId)) byQueue.set(queueId, at);
     }
   });
-  return Int32Array.from(queues, ({ brokerName, queueId }) => wanted.get(`${queueId}@${brokerName}`) ?? NOBODY);
+  return (topic, queues) => {
+    const byBroker = wanted.get(topic);
+    return new Int32Array(queues.map(({ brokerName, queueId }) => byBroker?.get(brokerName)?.get(queueId) ?? NOBODY));
+  };
 };
+
+function within<K, V>(maps: Map<string, Map<K, V>>, name: string): Map<K, V> {
+  let map = maps.get(name);
+  if (map === undefined) {
+    map = new Map();
+    maps.set(name, map);
+  }
+  return map;
+}

@@ -1,6 +1,6 @@
 import { averagely } from './averagely.ts';
-import { assignSticky } from './sticky.ts';
-import type { AssignableQueue, AssignmentPlan, Strategy } from './types.ts';
+import { stickyAmong } from './sticky.ts';
+import type { AssignableQueue, AssignmentPlan, ShareTopic, Strategy } from './types.ts';
 import { NOBODY } from './types.ts';
 
 /** Indexes in `queues`, by the zone of the queue's broker group. Zones are in the order of their first queue. */
@@ -20,15 +20,13 @@ function byZone(queues: readonly AssignableQueue[], { brokerZones }: AssignmentP
  * RocketMQ's ByMachineRoom: assigns the queues of the named rooms to all members, as `averagely` does. Queues of other rooms have no
  * member.
  */
-export const byMachineRoom: Strategy = (topic, queues, members, plan) => {
+export const byMachineRoom: Strategy = (members, plan) => (topic, queues) => {
   const owners = new Int32Array(queues.length).fill(NOBODY);
   const zones = byZone(queues, plan);
   const places = plan.machineRooms.flatMap((room) => zones.get(room) ?? []).sort((a, b) => a - b);
-  const within = averagely(
+  const within = averagely(members, plan)(
     topic,
     places.map((at) => queues[at] as AssignableQueue),
-    members,
-    plan,
   );
   places.forEach((at, i) => {
     owners[at] = within[i] as number;
@@ -41,20 +39,28 @@ export const byMachineRoom: Strategy = (topic, queues, members, plan) => {
  * bounded rendezvous hashing (`sticky`): shares differ by one at most, and a member that joins or leaves moves little more than its own
  * queues.
  */
-export const machineRoomNearby: Strategy = (topic, queues, members, plan) => {
-  const owners = new Int32Array(queues.length).fill(NOBODY);
-  for (const [zone, places] of byZone(queues, plan)) {
+export const machineRoomNearby: Strategy = (members, plan) => {
+  const known = new Map<string, { readonly takers: readonly number[]; readonly share: ShareTopic }>();
+  const takersOf = (zone: string): { readonly takers: readonly number[]; readonly share: ShareTopic } => {
     const near = Array.from(members.keys()).filter((at) => members[at]?.zone === zone);
     const takers = near.length === 0 ? Array.from(members.keys()) : near;
-    const within = assignSticky(
+    const found = { takers, share: stickyAmong(takers.map((at) => members[at]?.name as string)) };
+    known.set(zone, found);
+    return found;
+  };
+  return (topic, queues) => {
+    const owners = new Int32Array(queues.length).fill(NOBODY);
+    for (const [zone, places] of byZone(queues, plan)) {
+      const { takers, share } = known.get(zone) ?? takersOf(zone);
       // The zone is part of the hash. Otherwise the same members would get the larger share of every zone.
-      `${topic}@${zone}`,
-      places.map((at) => queues[at] as AssignableQueue),
-      takers.map((at) => members[at]?.name as string),
-    );
-    places.forEach((at, i) => {
-      owners[at] = takers[within[i] as number] as number;
-    });
-  }
-  return owners;
+      const within = share(
+        `${topic}@${zone}`,
+        places.map((at) => queues[at] as AssignableQueue),
+      );
+      places.forEach((at, i) => {
+        owners[at] = takers[within[i] as number] as number;
+      });
+    }
+    return owners;
+  };
 };

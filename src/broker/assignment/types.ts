@@ -31,15 +31,16 @@ export interface AssignmentPlan {
 export const NOBODY = -1;
 
 /**
- * A strategy is a pure function of data that all broker groups have, and does not depend on earlier assignments. So the leaders of several
- * groups agree without asking each other, and each enforces its own part of the same assignment.
  * @param queues of all broker groups, sorted by brokerName and queueId
- * @param members sorted by name, at least one
  * @returns for each queue the index of its member, or NOBODY
  */
-export type Strategy = (
-  topic: string,
-  queues: readonly AssignableQueue[],
-  members: readonly AssignableMember[],
-  plan: AssignmentPlan,
-) => Int32Array;
+export type ShareTopic = (topic: string, queues: readonly AssignableQueue[]) => Int32Array;
+
+/**
+ * A strategy is a pure function of data that all broker groups have, and does not depend on earlier assignments. So the leaders of several
+ * groups agree without asking each other, and each enforces its own part of the same assignment.
+ *
+ * It prepares what depends only on the members once, because a group may have 1,000 topics.
+ * @param members sorted by name, at least one
+ */
+export type Strategy = (members: readonly AssignableMember[], plan: AssignmentPlan) => ShareTopic;

@@ -2,13 +2,13 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
 import { hashOf } from '../../../src/broker/assignment/hash.ts';
-import { assignSticky } from '../../../src/broker/assignment/sticky.ts';
+import { stickyAmong } from '../../../src/broker/assignment/sticky.ts';
 
 const slice = (brokerName: string, queues: number) => Array.from({ length: queues }, (_, queueId) => ({ brokerName, queueId }));
 const memberNames = fc.uniqueArray(fc.stringMatching(/^[a-z0-9]{1,12}@[0-9]$/), { minLength: 1, maxLength: 12 });
 
 function ownersByName(topic: string, queues: readonly { brokerName: string; queueId: number }[], members: readonly string[]): string[] {
-  return Array.from(assignSticky(topic, queues, members), (at) => members[at] as string);
+  return Array.from(stickyAmong(members)(topic, queues), (at) => members[at] as string);
 }
 
 describe('sticky assignment', () => {
@@ -76,7 +76,7 @@ describe('sticky assignment', () => {
   ] as const;
   const assigned = (queues: number, members: number): Int32Array => {
     const names = ['plumless', 'buckeroo', ...Array.from({ length: members - 2 }, (_, i) => `client-${i}@1`)];
-    return assignSticky('T', [...slice('a', queues), ...slice('a', Math.min(queues, 40)), ...slice('b', 3)], names);
+    return stickyAmong(names)('T', [...slice('a', queues), ...slice('a', Math.min(queues, 40)), ...slice('b', 3)]);
   };
 
   test('the assignment is that of the first release: replicas and leaders of all releases must come to the same', () => {

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { assign } from '../../../src/broker/assignment/assign.ts';
+import { assignTopics } from '../../../src/broker/assignment/assign.ts';
 import type { AssignableMember, AssignableQueue, AssignmentPlan, ConfiguredQueue } from '../../../src/broker/assignment/types.ts';
 import { ALLOCATE_STRATEGIES, type AllocateStrategy } from '../../../src/protocol/allocate-strategies.ts';
 
@@ -17,6 +17,16 @@ const plan = (strategy: AllocateStrategy, more: Partial<AssignmentPlan> = {}): A
   ...more,
 });
 const named = (names: readonly string[]): AssignableMember[] => [...names].sort().map((name) => ({ name, zone: '', queues: [] }));
+
+/** The name of each queue's member; '' = none. */
+function assign(name: string, queues: readonly AssignableQueue[], members: readonly AssignableMember[], of: AssignmentPlan): string[] {
+  const places = [...Map.groupBy(queues, ({ brokerName }) => brokerName)].map(([brokerName, { length }]) => ({
+    brokerName,
+    queues: length,
+  }));
+  const owners = assignTopics([{ name, placement: places }], members, of).topics.get(name)?.owners ?? [];
+  return Array.from(owners, (at) => members[at]?.name ?? '');
+}
 
 const memberNames = fc.uniqueArray(fc.stringMatching(/^[a-z0-9]{1,12}@[0-9]$/), { minLength: 1, maxLength: 12 });
 const placement = fc

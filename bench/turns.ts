@@ -1,0 +1,230 @@
+/**
+ * Measures long turns of the event loop. Builds states as large as the limits allow, in one process and without a disk, and prints for each
+ * kind of work the processor time of its longest piece that cannot be interrupted. That includes collections of garbage in the piece.
+ * The figure is the median of several runs. The kernel may count a thread's time in steps of up to 4 ms.
+ *
+ *   node bench/turns.ts [--only WORD] [--runs 3]
+ */
+import { parseArgs } from 'node:util';
+import { type Command, encodeCommand } from '../src/broker/commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../src/broker/feature-level.ts';
+import { type GroupState, type MemberState, STICKY } from '../src/broker/groups.ts';
+import { StateLimits } from '../src/broker/limits.ts';
+import { OffsetTable } from '../src/broker/offset-table.ts';
+import { BrokerStateMachine } from '../src/broker/state-machine.ts';
+import { type QueueState, queueKey } from '../src/broker/topics.ts';
+import { NodeClock } from '../src/io/node/clock.ts';
+import { NodeRandom } from '../src/io/node/random.ts';
+import { ConsumeQueues } from '../src/log/consume-queues.ts';
+import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
+import { EntryType } from '../src/replica/types.ts';
+import { consumerLags } from '../src/server/consumer-lag.ts';
+import { MemoryIds, MemoryQueues } from '../test/support/fake-stores.ts';
+import { MemoryDisk } from '../test/support/memory-disk.ts';
+import { median } from './medians.ts';
+
+const { values } = parseArgs({ options: { only: { type: 'string', default: '' }, runs: { type: 'string', default: '3' } } });
+const runs = Number(values.runs);
+if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs: ${values.runs} is not a whole number above 0`);
+
+const { maxQueuesPerTopic, maxMembersPerGroup, maxOffsets, maxProducerStates } = StateLimits;
+const NOW_MS = 1_800_000_000_000;
+
+/** Splits the processor time of this thread into pieces. */
+class Stopwatch {
+  readonly piecesMs: number[] = [];
+  #since = process.threadCpuUsage();
+
+  begin(): void {
+    this.#since = process.threadCpuUsage();
+  }
+
+  end(): void {
+    const { user, system } = process.threadCpuUsage(this.#since);
+    this.piecesMs.push((user + system) / 1000);
+    this.begin();
+  }
+}
+
+/** The work to measure. It calls `watch.end()` wherever it gives the event loop a turn. */
+type Work = (watch: Stopwatch, run: number) => unknown;
+
+const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
+
+function apply(state: BrokerStateMachine, command: Command): void {
+  const index = state.appliedIndex + 1;
+  state.apply({
+    index,
+    term: 1,
+    type: EntryType.command,
+    position: 4096 * index,
+    logTimeMs: NOW_MS,
+    topicId: 0,
+    queueId: 0,
+    body: encodeCommand(command),
+  });
+}
+
+const create = (name: string, queues: number): Command => ({
+  type: 'topicCreate',
+  name,
+  queues,
+  perm: 6,
+  messageType: 'normal',
+  replication: 2,
+});
+
+/** A state with the topics t0, t1 …, whose ids begin at 1. */
+function stateWith(topics: number, queues: number): BrokerStateMachine {
+  const state = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() });
+  apply(state, { type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL });
+  for (let i = 0; i < topics; i++) apply(state, create(`t${i}`, queues));
+  return state;
+}
+
+const queuesOf = (state: BrokerStateMachine): QueueState[] => state.topics.all().flatMap(({ queues }) => queues);
+
+function withProducers(state: BrokerStateMachine): BrokerStateMachine {
+  const queues = queuesOf(state);
+  for (let batch = 0; batch < StateLimits.keptBatchResults; batch++) {
+    for (let id = 0; id < maxProducerStates; id++) {
+      state.producers.accept(queues[id % queues.length] as QueueState, 2 ** 40 + id, 0, batch, 1, batch, NOW_MS);
+    }
+  }
+  return state;
+}
+
+/** Offsets are committed in no particular order, as consumers do. */
+function withOffsets(state: BrokerStateMachine, groups: number, each: number): BrokerStateMachine {
+  const queues = queuesOf(state);
+  for (const queue of queues) queue.nextOffset = 2_000_000;
+  for (let group = 0; group < groups; group++) {
+    for (let i = 0; i < each; i++) {
+      const { topic, queueId } = queues[((group + i) * 7_919) % queues.length] as QueueState;
+      state.groups.setOffset(`group-${(group * 7_919) % groups}`, topic.id, queueId, 1_000_000 + i);
+    }
+  }
+  return state;
+}
+
+/** Adds the group `large` with all members but one, and lets one of them join. @returns the join of any member */
+function withMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string) => void {
+  const topics = [...state.topics.names()].sort();
+  const wishes = { address: '10.0.0.1:5000', topics, sessionTimeoutMs: 10_000, zone: '', queues: [], retries: true, filterHash: 0 };
+  const members = times(maxMembersPerGroup - 1, (i): MemberState => ({ name: `member-${i}`, joinIndex: 1, ...wishes }));
+  const plan = { ...STICKY, strategy };
+  const empty: Pick<GroupState, 'owned' | 'offsets' | 'preset'> = { owned: new Map(), offsets: new OffsetTable(), preset: new Set() };
+  state.groups.restore({ name: 'large', epoch: 1, plan, members: new Map(members.map((one) => [one.name, one])), usedMs: 0, ...empty });
+  const join = (member: string): void => apply(state, { type: 'groupJoinBy', group: 'large', member, ...wishes, ...plan });
+  join('member-0');
+  return join;
+}
+
+const snapshotOf =
+  (state: BrokerStateMachine): Work =>
+  (watch) => {
+    const pieces = state.snapshotInPieces();
+    do watch.end();
+    while (pieces.next().done !== true);
+  };
+
+function rebalance(topics: number, queues: number, strategy: AllocateStrategy = 'sticky'): Work {
+  const state = stateWith(topics, queues);
+  const join = withMembers(state, strategy);
+  return (_, run) => (run % 2 === 0 ? join('newcomer') : apply(state, { type: 'groupLeave', group: 'large', member: 'newcomer' }));
+}
+
+function rejoin(topics: number, queues: number): Work {
+  const join = withMembers(stateWith(topics, queues), 'sticky');
+  return (_, run) => join(`member-${run}`);
+}
+
+function lags(state: BrokerStateMachine): Work {
+  return (watch) => {
+    const clock = new NodeClock();
+    const defer = clock.defer.bind(clock);
+    clock.defer = (resume) => {
+      watch.end();
+      defer(() => {
+        watch.begin();
+        resume();
+      });
+    };
+    return consumerLags(state, clock);
+  };
+}
+
+/** Each entry builds its state only when it is measured. */
+const WORKS: Record<string, () => Work> = {
+  'snapshot: 100,000 queues': () => snapshotOf(stateWith(10_000, 10)),
+  'snapshot: 100,000 producers': () => snapshotOf(withProducers(stateWith(100, 10))),
+  'snapshot: 1,000,000 offsets in 100 groups': () => snapshotOf(withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100)),
+  'snapshot: 1,000,000 offsets in 50,000 groups': () => snapshotOf(withOffsets(stateWith(100, 10), 50_000, maxOffsets / 50_000)),
+  'snapshot: 100,000 queues, 100,000 producers, 1,000,000 offsets': () =>
+    snapshotOf(withOffsets(withProducers(stateWith(10_000, 10)), 10, maxOffsets / 10)),
+  'snapshot: 1,000 members with 1,000 topics of 100 queues': () => {
+    const state = stateWith(1_000, 100);
+    withMembers(state, 'averagely');
+    return snapshotOf(state);
+  },
+  'snapshot: 200,000 invisible deliveries of pop consumers': () => {
+    const state = stateWith(100, 1);
+    const checkpoints = times(StateLimits.maxPopCheckpoints / 100, (i) => [i, i, 1, NOW_MS, 1, [0]]);
+    state.pop.unpack(times(100, (i) => ['group', i + 1, 0, checkpoints.length, checkpoints]));
+    return snapshotOf(state);
+  },
+  'snapshot: 1,000,000 messages sent back above the committed offsets': () => {
+    const state = stateWith(125, 1);
+    state.retries.unpack([[['group', ...times(125, (i) => [queueKey(i + 1, 0), ...times(8_000, (offset) => offset)])]], []]);
+    return snapshotOf(state);
+  },
+  'restore: 100,000 queues, 100,000 producers, 1,000,000 offsets': () => {
+    const state = withOffsets(withProducers(stateWith(10_000, 10)), 10, maxOffsets / 10);
+    const bytes = state.snapshot();
+    return () => state.restore(bytes);
+  },
+  'rebalance: 1,000 members, 4,096 queues': () => rebalance(1, 4_096),
+  'rebalance: 1,000 members, 65,535 queues': () => rebalance(1, maxQueuesPerTopic),
+  'rebalance: 1,000 members, 1,000 topics of 100 queues': () => rebalance(1_000, 100),
+  'rebalance: 1,000 members, 1,000 topics of 100 queues, consistentHash': () => rebalance(1_000, 100, 'consistentHash'),
+  'rejoin: one of 1,000 members, 1,000 queues': () => rejoin(1, 1_000),
+  'rejoin: one of 1,000 members, 65,535 queues': () => rejoin(1, maxQueuesPerTopic),
+  'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
+  'lag metrics: 1,000,000 offsets in 50,000 groups': () => lags(withOffsets(stateWith(1, 1_000), 50_000, maxOffsets / 50_000)),
+  'topic: creation with 65,535 queues': () => async (watch) => {
+    const queues = await ConsumeQueues.open({
+      disk: new MemoryDisk({ clock: new NodeClock(), random: new NodeRandom() }),
+      directory: '/queues',
+      onDamage: () => undefined,
+    });
+    const state = new BrokerStateMachine({ brokerName: 'a', queues, ids: new MemoryIds() });
+    watch.begin();
+    apply(state, create('large', maxQueuesPerTopic));
+  },
+  'topic: deletion beside 1,000,000 offsets': () => {
+    const state = withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100);
+    return (_, run) => apply(state, { type: 'topicDelete', name: `t${run}` });
+  },
+};
+
+for (const [name, build] of Object.entries(WORKS)) {
+  if (!name.includes(values.only)) continue;
+  const work = build();
+  const watches: Stopwatch[] = [];
+  for (let run = 0; run < runs; run++) {
+    await new Promise((resolve) => setImmediate(resolve));
+    const watch = new Stopwatch();
+    await work(watch, run);
+    watch.end();
+    watches.push(watch);
+  }
+  const of = (figure: (piecesMs: number[]) => number): number => Math.round(median(watches.map(({ piecesMs }) => figure(piecesMs))));
+  const line = {
+    work: name,
+    longest_ms: of((piecesMs) => Math.max(...piecesMs)),
+    first_ms: of((piecesMs) => piecesMs[0] as number),
+    total_ms: of((piecesMs) => piecesMs.reduce((sum, ms) => sum + ms)),
+    pieces: of(({ length }) => length),
+  };
+  console.log(JSON.stringify(line));
+}

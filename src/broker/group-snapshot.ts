@@ -1,0 +1,146 @@
+import { placeIn, sortedNumbers } from '../base/sorted.ts';
+import type { AllocateStrategy } from '../protocol/allocate-strategies.ts';
+import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
+import { FEATURE_LEVELS } from './feature-level.ts';
+import { type GroupState, type MemberState, NO_FILTER_HASH } from './groups.ts';
+import { type FrozenOffsets, OffsetTable } from './offset-table.ts';
+import type { InPieces, PackedWriter } from './packed-writer.ts';
+
+/** A copy of a consumer group that later entries do not change. Making it is the only part of a snapshot that cannot pause. */
+export interface GroupCopy {
+  readonly name: string;
+  readonly epoch: number;
+  readonly plan: AssignmentPlan;
+  readonly usedMs: number;
+  readonly members: readonly MemberState[];
+  readonly ownedKeys: readonly number[];
+  /** OWNED_COLUMNS values for each key. */
+  readonly owned: readonly (number | string)[];
+  readonly offsets: FrozenOffsets;
+  readonly preset: readonly number[];
+}
+
+/** Topic id, queue id, owner, its epoch, target. */
+const OWNED_COLUMNS = 5;
+const NONE: readonly never[] = [];
+
+export function copyGroup({ name, epoch, plan, usedMs, members, owned, offsets, preset }: GroupState): GroupCopy {
+  return {
+    name,
+    epoch,
+    plan,
+    usedMs,
+    members: members.size === 0 ? NONE : [...members.values()],
+    ownedKeys: owned.size === 0 ? NONE : [...owned.keys()],
+    owned: owned.size === 0 ? NONE : ownedColumns(owned),
+    offsets: offsets.freeze(),
+    preset: preset.size === 0 ? NONE : [...preset],
+  };
+}
+
+function ownedColumns(owned: GroupState['owned']): (number | string)[] {
+  const columns = new Array<number | string>(owned.size * OWNED_COLUMNS);
+  let at = 0;
+  for (const queue of owned.values()) {
+    columns[at++] = queue.topicId;
+    columns[at++] = queue.queueId;
+    columns[at++] = queue.owner;
+    columns[at++] = queue.ownerEpoch;
+    columns[at++] = queue.target;
+  }
+  return columns;
+}
+
+/** Below level 3, members have no zone, queues, retries or filter hash, and groups have no zones or machine rooms: these are omitted. */
+export function* packGroup(out: PackedWriter, group: GroupCopy, level: number): InPieces {
+  const more = level >= FEATURE_LEVELS.messaging;
+  const hasUse = level >= FEATURE_LEVELS.answering;
+  const { plan, members, owned } = group;
+  out.list(6 + (more ? 2 : 0) + (hasUse ? 2 : 0));
+  for (const value of [group.name, group.epoch, plan.strategy]) out.value(value);
+  out.list(members.length);
+  for (const member of members.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
+    const { name, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash } = member;
+    const first = [name, address, topics, sessionTimeoutMs, joinIndex];
+    out.value(more ? [...first, zone, queues, retries, filterHash] : first, 16 + topics.length + 4 * queues.length);
+    if (out.endsPiece()) yield;
+  }
+  yield* packByKey(out, group.ownedKeys, 8, (key, at) => [key, ...owned.slice(at * OWNED_COLUMNS, (at + 1) * OWNED_COLUMNS)]);
+  const { keys, offsets } = OffsetTable.columnsOf(group.offsets);
+  yield* packByKey(out, keys, 3, (key, at) => [key, offsets[at]]);
+  if (more) for (const list of [plan.brokerZones, plan.machineRooms]) out.value(list, 1 + list.length);
+  if (hasUse) {
+    out.value(group.usedMs);
+    yield* packByKey(out, group.preset, 1, (key) => key);
+  }
+  if (out.endsPiece()) yield;
+}
+
+/**
+ * Writes a list with one row for each key, by ascending key.
+ * @param keys without duplicates @param rowOf gets a key and its index in `keys`
+ */
+function* packByKey(out: PackedWriter, keys: readonly number[], rowWork: number, rowOf: (key: number, at: number) => unknown): InPieces {
+  out.list(keys.length);
+  // Sorting bare numbers and then looking each one up can pause, which a sort with a comparison cannot.
+  const sorted = sortedNumbers(keys);
+  const order = sorted === keys ? null : new Array<number>(keys.length);
+  for (let at = 0; order !== null && at < keys.length; at++) {
+    order[placeIn(sorted, keys[at] as number) - 1] = at;
+    out.count(2);
+    if (out.endsPiece()) yield;
+  }
+  for (let i = 0; i < keys.length; i++) {
+    const at = order?.[i] ?? i;
+    out.value(rowOf(keys[at] as number, at), rowWork);
+    if (out.endsPiece()) yield;
+  }
+}
+
+export type PackedGroup = [
+  string,
+  number,
+  AllocateStrategy,
+  [string, string, string[], number, number, zone?: string, queues?: ConfiguredQueue[], retries?: boolean, filterHash?: number][],
+  [number, number, number, string, number, string][],
+  [number, number][],
+  brokerZones?: AssignmentPlan['brokerZones'],
+  machineRooms?: AssignmentPlan['machineRooms'],
+  usedMs?: number,
+  preset?: number[],
+];
+
+export function unpackGroup([
+  name,
+  epoch,
+  strategy,
+  members,
+  owned,
+  offsets,
+  brokerZones = [],
+  machineRooms = [],
+  usedMs = 0,
+  preset = [],
+]: PackedGroup): GroupState {
+  const table = new OffsetTable();
+  for (const [key, offset] of offsets) table.set(key, offset);
+  return {
+    name,
+    epoch,
+    plan: { strategy, brokerZones, machineRooms },
+    members: new Map(
+      members.map(
+        ([member, address, topics, sessionTimeoutMs, joinIndex, zone = '', queues = [], retries = false, filterHash = NO_FILTER_HASH]) => [
+          member,
+          { name: member, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash },
+        ],
+      ),
+    ),
+    owned: new Map(
+      owned.map(([key, topicId, queueId, owner, ownerEpoch, target]) => [key, { topicId, queueId, owner, ownerEpoch, target }]),
+    ),
+    offsets: table,
+    preset: new Set(preset),
+    usedMs,
+  };
+}

@@ -1,0 +1,54 @@
+/** Queue keys and their offsets, in the same order. */
+export interface OffsetColumns {
+  readonly keys: readonly number[];
+  readonly offsets: readonly number[];
+}
+
+/** The offsets that a table had when it was frozen. `columns` is null as long as the table still has exactly these. */
+export interface FrozenOffsets {
+  readonly table: OffsetTable;
+  columns: OffsetColumns | null;
+}
+
+/**
+ * The offsets of one consumer group, by queue key. A snapshot cannot copy a million offsets in one turn of the event loop. So it freezes
+ * each table, and the copy is made when the snapshot gets to the table or before the table's next change, whichever comes first.
+ *
+ * Create it empty: the constructor of Map would call set() before this class has its field.
+ */
+export class OffsetTable extends Map<number, number> {
+  #frozen: FrozenOffsets | null = null;
+
+  freeze(): FrozenOffsets {
+    this.#frozen ??= { table: this, columns: null };
+    return this.#frozen;
+  }
+
+  static columnsOf(frozen: FrozenOffsets): OffsetColumns {
+    if (frozen.columns === null) frozen.table.#copyFrozen();
+    return frozen.columns as OffsetColumns;
+  }
+
+  override set(key: number, offset: number): this {
+    this.#copyFrozen();
+    return super.set(key, offset);
+  }
+
+  override delete(key: number): boolean {
+    if (!this.has(key)) return false;
+    this.#copyFrozen();
+    return super.delete(key);
+  }
+
+  override clear(): void {
+    this.#copyFrozen();
+    super.clear();
+  }
+
+  #copyFrozen(): void {
+    if (this.#frozen === null) return;
+    // V8 spreads the keys or values of a Map several times faster than a loop visits them.
+    this.#frozen.columns = { keys: [...this.keys()], offsets: [...this.values()] };
+    this.#frozen = null;
+  }
+}

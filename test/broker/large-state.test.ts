@@ -1,0 +1,213 @@
+import fc from 'fast-check';
+import { describe, expect, test, vi } from 'vitest';
+import { assignTopics } from '../../src/broker/assignment/assign.ts';
+import type { AssignableMember, AssignableQueue, AssignmentPlan } from '../../src/broker/assignment/types.ts';
+import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
+import { atOnce, PackedWriter } from '../../src/broker/packed-writer.ts';
+import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import { ALLOCATE_STRATEGIES, type AllocateStrategy } from '../../src/protocol/allocate-strategies.ts';
+import { EntryType } from '../../src/replica/types.ts';
+import { consumerLags } from '../../src/server/consumer-lag.ts';
+import { makeBatch } from '../support/fake-broker.ts';
+import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
+import { ManualClock } from '../support/manual-clock.ts';
+import { releasedModule } from '../support/released-module.ts';
+import { RELEASED_LEVEL } from '../upgrade/builds.ts';
+
+type Assign = (topic: string, queues: AssignableQueue[], members: AssignableMember[], plan: AssignmentPlan) => string[];
+
+const released = await releasedModule<{ BrokerStateMachine: typeof BrokerStateMachine }>('broker/state-machine.js');
+const { assign: releasedAssign } = await releasedModule<{ assign: Assign }>('broker/assignment/assign.js');
+
+type Entry = Command | { readonly topicId: number; readonly queueId: number; readonly producerId: number };
+
+/** Today's state machine and that of the first release. Both apply the same entries. */
+class Pair {
+  readonly today = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() });
+  readonly released = new released.BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() });
+
+  constructor(level: number) {
+    if (level > 1) this.apply({ type: 'featureLevelRaise', level });
+  }
+
+  apply(entry: Entry): void {
+    const index = this.today.appliedIndex + 1;
+    const place = { index, term: 1, position: 4096 * index, logTimeMs: 1_700_000_000_000 + index };
+    const content = 'type' in entry ? { type: EntryType.command, topicId: 0, queueId: 0, body: encodeCommand(entry) } : this.#batch(entry);
+    for (const machine of [this.today, this.released]) machine.apply({ ...place, ...content });
+  }
+
+  #batch({ topicId, queueId, producerId }: Exclude<Entry, Command>) {
+    const sequence = this.today.topics.queue(topicId, queueId)?.producers.get(producerId)?.nextSequence ?? 0;
+    return { type: EntryType.batch, topicId, queueId, body: makeBatch({ producerId, sequence }) };
+  }
+}
+
+const create = (name: string, queues: number): Command => ({
+  type: 'topicCreate',
+  name,
+  queues,
+  perm: 6,
+  messageType: 'normal',
+  replication: 2,
+});
+
+function join(member: string, strategy: AllocateStrategy = 'sticky', zone = '', queueId = 0): Command {
+  const wishes = { zone, queues: [['t0', 'a', queueId] as const], retries: queueId > 0, filterHash: 0 };
+  const plan = { strategy, brokerZones: [['a', 'east'] as const], machineRooms: ['east'] };
+  return { type: 'groupJoinBy', group: 'g0', member, address: 'x', topics: ['t0', 't1'], sessionTimeoutMs: 10_000, ...wishes, ...plan };
+}
+
+const small = fc.nat({ max: 2 });
+const topic = small.map((n) => `t${n}`);
+const member = small.map((n) => `m${n}`);
+const group = small.map((n) => `g${n}`);
+const topicId = fc.integer({ min: 1, max: 4 });
+const queues = fc.constantFrom(1, 2, 3, 520, 600);
+const zone = fc.constantFrom('', 'east');
+const strategy = fc.constantFrom(...ALLOCATE_STRATEGIES);
+
+const entryOf = (usual: AllocateStrategy): fc.Arbitrary<Entry> =>
+  fc.oneof(
+    { weight: 6, arbitrary: fc.tuple(member, zone, small).map(([name, at, queueId]) => join(name, usual, at, queueId)) },
+    { weight: 4, arbitrary: fc.record({ topicId, queueId: small, producerId: fc.integer({ min: 1, max: 2 }) }) },
+    fc.tuple(member, strategy).map(([name, other]) => join(name, other)),
+    fc.tuple(topic, queues).map(([name, count]) => create(name, count)),
+    fc.tuple(topic, queues).map(([name, count]): Command => ({ type: 'topicUpdate', name, queues: count, perm: -1, replication: -1 })),
+    topic.map((name): Command => ({ type: 'topicDelete', name })),
+    member.map((name): Command => ({ type: 'groupLeave', group: 'g0', member: name })),
+    fc.constant<Command>({ type: 'retryTopicMake', group: 'g0', dead: false }),
+    { weight: 5, arbitrary: fc.record({ type: fc.constant('groupResetOffset' as const), group, topicId, queueId: small, offset: small }) },
+  );
+
+describe('beside the first release', () => {
+  test('every strategy gives the same owners', () => {
+    // The first two have the same hash, so their scores tie.
+    const names = ['plumless', 'buckeroo', 'ü'.repeat(300), ...Array.from({ length: 150 }, (_, i) => `client-${i}`)];
+    const counts = fc.tuple(fc.nat({ max: 200 }), fc.nat({ max: 20 }));
+    fc.assert(
+      fc.property(strategy, fc.integer({ min: 0, max: names.length }), counts, fc.string(), (chosen, memberCount, [a, b], name) => {
+        const members = names
+          .slice(0, memberCount)
+          .sort()
+          .map((each, i): AssignableMember => ({ name: each, zone: i % 3 === 0 ? 'east' : '', queues: [[name, 'a', i >> 1]] }));
+        const plan: AssignmentPlan = { strategy: chosen, brokerZones: [['a', 'east']], machineRooms: ['east'] };
+        // A broker group that occurs twice gives queues with equal scores.
+        const placement = [
+          { brokerName: 'a', queues: a },
+          { brokerName: 'b', queues: b },
+          { brokerName: 'a', queues: b },
+        ];
+        const all = placement.flatMap(({ brokerName, queues: length }) =>
+          Array.from({ length }, (_, queueId) => ({ brokerName, queueId })),
+        );
+        const owners = assignTopics([{ name, placement }], members, plan).topics.get(name)?.owners ?? [];
+        expect(Array.from(owners, (at) => members[at]?.name ?? '')).toEqual(releasedAssign(name, all, members, plan));
+      }),
+      { numRuns: 400 },
+    );
+  });
+
+  test('the same entries give the same digest and bytes, also when snapshots are packed after later entries', () => {
+    const history = strategy.chain((usual) => fc.array(entryOf(usual), { minLength: 15, maxLength: 40 }));
+    fc.assert(
+      fc.property(history, (entries) => {
+        const pair = new Pair(RELEASED_LEVEL);
+        pair.apply(create('t0', 520));
+        const begun = entries.map((entry) => {
+          pair.apply(entry);
+          expect(pair.today.digest()).toBe(pair.released.digest());
+          return { pieces: pair.today.snapshotInPieces(), expected: pair.released.snapshot() };
+        });
+        for (const { pieces, expected } of begun) expect(Buffer.compare(atOnce(pieces), expected)).toBe(0);
+      }),
+      { numRuns: 60 },
+    );
+  });
+
+  test.each([1, 2, 3, RELEASED_LEVEL])(
+    'a large state of level %i takes many pieces, between which entries change nothing of it',
+    (level) => {
+      const QUEUES = 9_000;
+      const pair = new Pair(level);
+      pair.apply(create('t0', QUEUES));
+      for (const name of ['m1', 'm0']) {
+        pair.apply({ type: 'groupJoin', group: 'g0', member: name, address: 'x', topics: ['t0'], strategy: 'sticky', sessionTimeoutMs: 1 });
+      }
+      const shuffled = Array.from({ length: QUEUES }, (_, i) => [1, (i * 7_919) % QUEUES, 0, 0] as const);
+      pair.apply({
+        type: 'offsetCommit',
+        commits: [
+          ['g2', '', shuffled],
+          ['g1', '', shuffled],
+        ],
+      });
+      for (let queueId = 0; queueId < 1_100; queueId++) pair.apply({ topicId: 1, queueId, producerId: 1 });
+      const expected = pair.released.snapshot();
+      const pieces = pair.today.snapshotInPieces();
+      let count = 0;
+      let piece = pieces.next();
+      for (; piece.done !== true; piece = pieces.next()) {
+        pair.apply({ topicId: 1, queueId: 1_099 - count, producerId: 1 });
+        pair.apply({ type: 'offsetCommit', commits: [['g2', '', [[1, 1_099 - count, 1, 0]]]] });
+        pair.apply({ type: 'groupLeave', group: 'g0', member: 'm0' });
+        count++;
+      }
+      expect(count).toBeGreaterThan(4);
+      expect(Buffer.compare(piece.value, expected)).toBe(0);
+      expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
+    },
+  );
+});
+
+test.each([0, 15, 16, 255, 256, 65_535, 65_536])('a list and a binary of length %i are written as the packer writes them', (length) => {
+  const out = new PackedWriter();
+  const numbers = Array.from({ length }, (_, i) => i);
+  out.list(2);
+  out.list(length);
+  for (const number of numbers) out.value(number);
+  out.binary(length);
+  atOnce(out.packed(Uint8Array.from(numbers)));
+  expect(Buffer.compare(atOnce(out.finish()), plainPackr.pack([numbers, Uint8Array.from(numbers)]))).toBe(0);
+});
+
+test('groups are listed by name, in whichever order they come and go', () => {
+  fc.assert(
+    fc.property(fc.array(fc.tuple(fc.boolean(), fc.constantFrom('a', 'ab', 'B', 'c', '%d'))), (changes) => {
+      const { groups } = new Pair(1).today;
+      for (const [comes, name] of changes) {
+        if (comes) groups.setOffset(name, 1, 0, 0);
+        else groups.delete(name);
+        expect(groups.all()).toEqual([...groups.names()].sort().map((each) => groups.named(each)));
+      }
+    }),
+  );
+});
+
+test('a member that joins again as it was costs no new assignment', () => {
+  const pair = new Pair(RELEASED_LEVEL);
+  pair.apply(create('t0', 600));
+  for (const name of ['m0', 'm1']) pair.apply(join(name));
+  const command = join('m0') as Extract<Command, { type: 'groupJoinBy' }>;
+  const imul = vi.spyOn(Math, 'imul');
+  pair.today.groups.join(command, 10);
+  const again = imul.mock.calls.length;
+  pair.today.groups.join({ ...command, member: 'm2' }, 11);
+  const withNewcomer = imul.mock.calls.length;
+  imul.mockRestore();
+  expect(again).toBe(0);
+  expect(withNewcomer).toBeGreaterThan(600);
+});
+
+test('the lag of one large group is summed over several turns', async () => {
+  const pair = new Pair(RELEASED_LEVEL);
+  pair.apply(create('t0', 5_000));
+  pair.apply(join('m0'));
+  for (const queueId of [0, 2_500, 4_999]) pair.apply({ topicId: 1, queueId, producerId: 1 });
+  const clock = new ManualClock();
+  let nowMs = 0;
+  vi.spyOn(clock, 'monotonicMs').mockImplementation(() => (nowMs += 10));
+  const defer = vi.spyOn(clock, 'defer').mockImplementation((resume) => resume());
+  expect(await consumerLags(pair.today, clock)).toMatchObject([{ group: 'g0', topic: 't0', messages: 3 }]);
+  expect(defer.mock.calls.length).toBeGreaterThan(4);
+});

@@ -1,0 +1,37 @@
+import { expect, test } from 'vitest';
+import { Snapshots, type SnapshotsPorts } from '../../src/replica/snapshots.ts';
+import { ManualClock } from '../support/manual-clock.ts';
+import { during } from './support.ts';
+
+test('a state is packed over several turns, and saved with the digest that it had when it was taken', async () => {
+  const clock = new ManualClock();
+  const events: unknown[] = [];
+  let digest = 1;
+  const { promise: saved, resolve } = Promise.withResolvers<void>();
+  const stateMachine = {
+    startPosition: () => 0,
+    digest: () => digest,
+    *snapshotInPieces() {
+      for (let piece = 0; piece < 2; piece++) {
+        events.push('piece');
+        clock.defer(() => events.push(`entry ${++digest}`));
+        yield;
+      }
+      return Uint8Array.of(7);
+    },
+  };
+  const boundary = { index: 5, term: 1, position: 8192, previousChecksum: 0 };
+  const log = { start: { position: 0 }, durableIndex: 5, durablePosition: 8192, syncedPosition: 8192, boundaryAt: () => boundary };
+  const store = {
+    newest: () => undefined,
+    save: ({ stateDigest }: { stateDigest: number }, state: Uint8Array) => events.push([stateDigest, ...state]),
+    removeBefore: () => resolve(),
+  };
+  const derived = { flush: () => undefined, sync: () => undefined };
+  const ports = { clock, log, store, stateMachine, derived, segmentBytes: 1 << 20, intervalBytes: 1, failed: expect.unreachable };
+  const snapshots = new Snapshots(ports as unknown as SnapshotsPorts);
+  snapshots.advanced(5, 0, 8192);
+  await during(clock, saved);
+  await snapshots.stop();
+  expect(events).toEqual(['piece', 'entry 2', 'piece', 'entry 3', [1, 7]]);
+});
