@@ -24,6 +24,8 @@ interface PeerClock {
   /** Wall clock minus the own monotonic clock: the best value since `sinceMs`, and the best one of the interval before. */
   offsetMs: number;
   formerMs: number;
+  /** The value of the newest message. */
+  latestMs: number;
   sinceMs: number;
   heardAtMs: number;
 }
@@ -57,10 +59,11 @@ export class LogClock {
     const offsetMs = wallMs - now;
     const known = this.#peers.get(peer);
     if (known === undefined || now - known.heardAtMs > PEER_CLOCK_MAX_AGE_MS) {
-      this.#peers.set(peer, { offsetMs, formerMs: offsetMs, sinceMs: now, heardAtMs: now });
+      this.#peers.set(peer, { offsetMs, formerMs: offsetMs, latestMs: offsetMs, sinceMs: now, heardAtMs: now });
       return;
     }
     known.heardAtMs = now;
+    known.latestMs = offsetMs;
     if (now - known.sinceMs < BEST_OF_MS) {
       known.offsetMs = Math.max(known.offsetMs, offsetMs);
       return;
@@ -71,8 +74,8 @@ export class LogClock {
   }
 
   /** Median of this clock and the peers' recently heard ones, ms since 1970. */
-  medianMs(): number {
-    const { lower, upper } = this.#median();
+  medianMs(offset = offsetOf): number {
+    const { lower, upper } = this.#median(offset);
     return Math.floor((lower + upper) / 2);
   }
 
@@ -81,20 +84,25 @@ export class LogClock {
    * one is wrong. A new leader starts with the lower one: delayed messages may then come late, but never early. After that, any
    * log time between the two is right.
    */
-  #median(): { readonly lower: number; readonly upper: number } {
+  #median(offset = offsetOf): { readonly lower: number; readonly upper: number } {
     const now = this.#clock.monotonicMs();
     const walls = [this.#clock.wallMs()];
     for (const peer of this.#peers.values()) {
-      if (now - peer.heardAtMs <= PEER_CLOCK_MAX_AGE_MS) walls.push(offsetOf(peer) + now);
+      if (now - peer.heardAtMs <= PEER_CLOCK_MAX_AGE_MS) walls.push(offset(peer) + now);
     }
     walls.sort((a, b) => a - b);
     const at = (place: number): number => Math.floor(walls[place] as number);
     return { lower: at((walls.length - 1) >> 1), upper: at(walls.length >> 1) };
   }
 
-  /** How far this replica's wall clock is from the median, ms (positive: ahead). */
+  /**
+   * How far this replica's wall clock is from the median, ms (positive: ahead). It is behind only as far as the newest messages confirm:
+   * the best value of a clock that runs slow is seconds old, and so too high.
+   */
   skewMs(): number {
-    return this.#clock.wallMs() - this.medianMs();
+    const wallMs = this.#clock.wallMs();
+    const skewMs = wallMs - this.medianMs();
+    return skewMs >= 0 ? skewMs : Math.min(0, wallMs - this.medianMs(latestOf));
   }
 
   /** How far a peer's wall clock is from the median, ms; null: it was not heard from recently. */
@@ -149,4 +157,5 @@ export class LogClock {
   }
 }
 
+const latestOf = ({ latestMs }: PeerClock): number => latestMs;
 const offsetOf = ({ offsetMs, formerMs }: PeerClock): number => Math.max(offsetMs, formerMs);

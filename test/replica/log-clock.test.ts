@@ -34,6 +34,21 @@ describe('log time', () => {
     expect(log.skewMs()).toBe(3_599_900);
   });
 
+  // Each of them took the other's clock for the median and its own for wrong, and they passed the leadership back and forth for ever.
+  test('of two replicas whose clocks run slow alike, neither finds its own behind; one that is behind by the newest message does', () => {
+    const clock = handClock(10_000_000);
+    const log = new LogClock(clock);
+    for (let i = 0; i < 48; i++) {
+      clock.advance(100);
+      clock.jump(-20);
+      log.heard(2, clock.wallMs());
+      log.heard(3, clock.wallMs() + HOUR_MS);
+    }
+    expect(log.skewMs()).toBe(0);
+    clock.jump(-2_000);
+    expect(log.skewMs()).toBe(-2_000);
+  });
+
   // The mean of both clocks would move log time by half an hour, and deliver all messages due in that time at once.
   test('of two clocks that differ log time goes by the lower one: nothing is early', () => {
     const log = new LogClock(handClock(10_000_000));
