@@ -8,6 +8,8 @@ const PASS_PAUSE_MS = 5_000;
 /** With more unwritten bytes than this, the disk is busy with work that cannot wait. */
 const BUSY_BYTES = 1024 * 1024;
 const BUSY_PAUSE_MS = 50;
+/** Bytes that are verified in one turn of the event loop, unless a single group is larger. */
+const STEP_BYTES = 1024 * 1024;
 /** Bytes that replicas compare with one hash. */
 const SLICE_BYTES = 16 * 1024 * 1024;
 
@@ -92,7 +94,9 @@ export class Scrub {
     }
     const startedMs = clock.monotonicMs();
     this.#buffer ??= log.verifier.allocateRun();
-    const run = await log.verifier.readRun(this.#cursor, lastIndex, this.#buffer);
+    let run = await log.verifier.readRun(this.#cursor, lastIndex, this.#buffer.subarray(0, STEP_BYTES));
+    // The next group is damaged, or larger than a step.
+    if (typeof run === 'string') run = await log.verifier.readRun(this.#cursor, lastIndex, this.#buffer);
     if (this.#stopped) return 0;
     if (typeof run === 'string') {
       // Retention, or a snapshot from the leader, removed these groups during the read.

@@ -10,10 +10,11 @@ const GROUPS = 20;
 const BODY_BYTES = 500_000;
 
 /** @param forkedFrom from this group on, the log is intact but differs from that of the others; 0 = no difference */
-async function replica(forkedFrom = 0) {
+async function replica(forkedFrom = 0, lastBodyBytes = BODY_BYTES) {
   const world = newDisk(5);
   const opened = await openLog(world);
-  for (let i = 1; i <= GROUPS; i++) await appendDurable(opened, forkedFrom > 0 && i >= forkedFrom ? 1000 + i : i, BODY_BYTES);
+  for (let i = 1; i <= GROUPS; i++)
+    await appendDurable(opened, forkedFrom > 0 && i >= forkedFrom ? 1000 + i : i, i === GROUPS ? lastBodyBytes : BODY_BYTES);
   const { log } = opened;
   const view: RepairView = {
     verifier: log.verifier,
@@ -79,6 +80,25 @@ describe('scrub', () => {
     expect(comparer.compared).toBeGreaterThan(0);
     // 10 MB at 1 MiB/s, less the part that the repair itself has read.
     expect(own.clock.monotonicMs() - startedMs).toBeGreaterThan(5_000);
+  });
+
+  test('a step verifies 1 MiB at most, or one larger group', async () => {
+    const [own, peer] = await Promise.all([replica(0, 1_500_000), replica(0, 1_500_000)]);
+    const { scrub, pass, events } = scrubOf(own, peer);
+    const steps: number[] = [];
+    const { verifier } = own.log;
+    const readRun = verifier.readRun.bind(verifier);
+    verifier.readRun = async (...given) => {
+      const run = await readRun(...given);
+      if (typeof run !== 'string') steps.push(run.bytes.length);
+      return run;
+    };
+    scrub.start();
+    await pass;
+    await scrub.stop();
+    expect(events).toEqual([]);
+    expect(steps.at(-1)).toBe(own.log.groupAt(GROUPS)?.sizeBytes);
+    expect(Math.max(...steps.slice(0, -1))).toBeLessThanOrEqual(1024 * 1024);
   });
 
   test('logs that differ although each is whole: the first group that differs is named', async () => {
