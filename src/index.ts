@@ -36,7 +36,7 @@ export {
 export type { DelayedInGroup } from './client/admin/delay-admin.ts';
 export type { FailedGroup, GroupOutcome } from './client/admin/every-group.ts';
 export type { MessageQuery, MessageQueryResult, SearchedGroup, SearchStatus } from './client/admin/message-search.ts';
-export type { GroupDetails, GroupList, TopicList } from './client/admin/partial-lists.ts';
+export type { DelayedList, GroupDetails, GroupList, TopicList, TransactionList } from './client/admin/partial-lists.ts';
 export type { GroupQuota, QuotaLimits, QuotaSubject } from './client/admin/quotas.ts';
 export type { GroupRetention, TopicRetention } from './client/admin/retentions.ts';
 export type { PendingTransaction } from './client/admin/transaction-admin.ts';

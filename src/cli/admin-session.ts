@@ -1,4 +1,5 @@
 import { askAll, type FailedGroup, type GroupAnswer, type GroupPort, groupsOf } from '../client/admin/every-group.ts';
+import { eachGroup } from '../client/admin/partial-lists.ts';
 import { type ReplicaView, replicasOf } from '../client/admin/replicas.ts';
 import { type TopicAdmin, topicsOf } from '../client/admin/topic-admin.ts';
 import { type ClientCore, isRetried, type Reply } from '../client/client-core.ts';
@@ -109,10 +110,9 @@ export class AdminSession {
   async eachGroup<T>(
     work: (port: GroupPort) => Promise<T>,
   ): Promise<{ readonly parts: readonly T[]; readonly failed: readonly FailedGroup[] }> {
-    const { brokerNames, askLeader } = this.groups();
-    const { answers, failed } = await askAll(await brokerNames(), (name) => work({ brokerNames: async () => [name], askLeader }));
-    if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
-    return { parts: answers.map(({ body }) => body), failed };
+    const { parts, failed } = await eachGroup(this.groups(), work);
+    if (parts.length === 0 && failed[0] !== undefined) throw failed[0].error;
+    return { parts, failed };
   }
 
   /** Returns the interface for changes to topics on all broker groups. */

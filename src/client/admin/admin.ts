@@ -32,7 +32,18 @@ import { ADMIN_TIMEOUT_MS, askEveryGroup, type GroupAnswer, type GroupOutcome, t
 import { deleteGroup } from './group-deletion.ts';
 import { mergeGroups } from './group-merge.ts';
 import { findMessage, foundMessage, type MessageQuery, type MessageQueryResult, queryMessages } from './message-search.ts';
-import { type GroupDetails, type GroupList, inspectGroup, listGroups, listTopics, type TopicList } from './partial-lists.ts';
+import {
+  type DelayedList,
+  type GroupDetails,
+  type GroupList,
+  inspectGroup,
+  listDelayed,
+  listGroups,
+  listTopics,
+  listTransactions,
+  type TopicList,
+  type TransactionList,
+} from './partial-lists.ts';
 import { type GroupQuota, type QuotaLimits, type QuotaSubject, quotaOf, quotas, removeQuota, setQuota } from './quotas.ts';
 import { replicasOf } from './replicas.ts';
 import { type GroupRetention, removeRetention, retentions, setRetention, type TopicRetention } from './retentions.ts';
@@ -270,9 +281,18 @@ export class Admin {
   /**
    * Counts the delayed messages in each broker group that are not delivered yet.
    * @param maxBuckets limit of time buckets, earliest first
+   * @throws LedgerError if a broker group does not answer; listDelayed() then returns what the others say
    */
   delayed(maxBuckets = 10): Promise<DelayedInGroup[]> {
     return delayed(this.#groups, maxBuckets, ADMIN_TIMEOUT_MS);
+  }
+
+  /**
+   * Counts delayed messages like delayed(), without the broker groups that don't answer, and names those.
+   * @param timeoutMs how long to wait for a broker group without a leader
+   */
+  async listDelayed(maxBuckets = 10, timeoutMs = ADMIN_TIMEOUT_MS): Promise<DelayedList> {
+    return listDelayed(this.#groups, maxBuckets, TIMEOUT.read(timeoutMs, 'timeoutMs'));
   }
 
   /** All broker groups that one replica knows, and the status of that replica. */
@@ -344,12 +364,28 @@ export class Admin {
     return new Map(await Promise.all(answers));
   }
 
-  /** Open transactions, oldest first. @param options default: all producer groups, up to 1,000 transactions */
+  /**
+   * Open transactions, oldest first.
+   * @param options default: all producer groups, up to 1,000 transactions
+   * @throws LedgerError if a broker group does not answer; listTransactions() then returns what the others say
+   */
   async pendingTransactions(
     options: { readonly producerGroup?: string; readonly max?: number } = {},
   ): Promise<readonly PendingTransaction[]> {
     const { producerGroup = '', max = 1_000 } = PENDING_OPTIONS.read(options);
     return (await pendingTransactions(this.#groups, producerGroup, max, ADMIN_TIMEOUT_MS)).transactions;
+  }
+
+  /**
+   * Lists open transactions like pendingTransactions(), without the broker groups that don't answer, and names those.
+   * @param timeoutMs how long to wait for a broker group without a leader
+   */
+  async listTransactions(
+    options: { readonly producerGroup?: string; readonly max?: number } = {},
+    timeoutMs = ADMIN_TIMEOUT_MS,
+  ): Promise<TransactionList> {
+    const { producerGroup = '', max = 1_000 } = PENDING_OPTIONS.read(options);
+    return listTransactions(this.#groups, producerGroup, max, TIMEOUT.read(timeoutMs, 'timeoutMs'));
   }
 
   /**

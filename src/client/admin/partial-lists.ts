@@ -3,8 +3,10 @@ import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Reply } from '../client-core.ts';
+import { type DelayedInGroup, delayed } from './delay-admin.ts';
 import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
 import { type GroupSummary, mergeGroups } from './group-merge.ts';
+import { type PendingTransaction, pendingTransactions } from './transaction-admin.ts';
 
 /** Topics as the broker groups that answered describe them. */
 export interface TopicList {
@@ -25,6 +27,20 @@ export interface GroupList {
 export interface GroupDetails {
   /** One entry for each broker group that knows the consumer group. */
   readonly parts: readonly (GroupDescription & { readonly brokerName: string })[];
+  readonly failed: readonly FailedGroup[];
+}
+
+/** Delayed messages that are not delivered yet, as far as the broker groups answered. */
+export interface DelayedList {
+  readonly groups: readonly DelayedInGroup[];
+  readonly failed: readonly FailedGroup[];
+}
+
+/** Open transactions, oldest first, as far as the broker groups answered. */
+export interface TransactionList {
+  readonly transactions: readonly PendingTransaction[];
+  /** Open transactions of all producer groups, also those that are not listed. */
+  readonly total: number;
   readonly failed: readonly FailedGroup[];
 }
 
@@ -81,4 +97,26 @@ export async function inspectGroup(port: GroupPort, group: string, timeoutMs: nu
   if (answers.length === 0 && silent.length === 0)
     throw new LedgerError('GROUP_NOT_FOUND', `there is no consumer group ${JSON.stringify(group)}`);
   return { parts: answers.map(({ brokerName, body }) => ({ ...body, brokerName })), failed: silent };
+}
+
+/** Does `work` for each broker group by itself, so that one that fails does not hide the others. */
+export async function eachGroup<T>(
+  port: GroupPort,
+  work: (port: GroupPort) => Promise<T>,
+): Promise<{ readonly parts: readonly T[]; readonly failed: readonly FailedGroup[] }> {
+  const only = (name: string): GroupPort => ({ brokerNames: async () => [name], askLeader: (...request) => port.askLeader(...request) });
+  const { answers, failed } = await askAll(await port.brokerNames(), (name) => work(only(name)));
+  return { parts: answers.map(({ body }) => body), failed };
+}
+
+export async function listDelayed(port: GroupPort, maxBuckets: number, timeoutMs: number): Promise<DelayedList> {
+  const { parts, failed } = await eachGroup(port, (one) => delayed(one, maxBuckets, timeoutMs));
+  return { groups: parts.flat(), failed };
+}
+
+/** @param producerGroup '' = all @param max maximum number for all broker groups together */
+export async function listTransactions(port: GroupPort, producerGroup: string, max: number, timeoutMs: number): Promise<TransactionList> {
+  const { parts, failed } = await eachGroup(port, (one) => pendingTransactions(one, producerGroup, max, timeoutMs));
+  const transactions = parts.flatMap((part) => part.transactions).sort((a, b) => a.storedMs - b.storedMs);
+  return { transactions: transactions.slice(0, max), total: parts.reduce((sum, part) => sum + part.total, 0), failed };
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { inspectGroup, listGroups, listTopics } from '../../../src/client/admin/partial-lists.ts';
+import { inspectGroup, listDelayed, listGroups, listTopics, listTransactions } from '../../../src/client/admin/partial-lists.ts';
 import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
 import type { ClientCore } from '../../../src/client/client-core.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -42,6 +42,10 @@ test('a broker group that is down is named, and the others answer', async () => 
   const details = await inspectGroup(port, 'billing', 1_000);
   expect(details.parts.map(({ brokerName, queues }) => [brokerName, queues.length])).toEqual([['a', 1]]);
   expect(names(details.failed)).toEqual([['b', 'NO_ROUTE']]);
+  const delays = await listDelayed(port, 10, 1_000);
+  expect([delays.groups.map(({ brokerName }) => brokerName), names(delays.failed)]).toEqual([['a'], [['b', 'NO_ROUTE']]]);
+  const open = await listTransactions(port, '', 10, 1_000);
+  expect([open.transactions, open.total, names(open.failed)]).toEqual([[], 0, [['b', 'NO_ROUTE']]]);
 });
 
 test('a broker group that the others have forgotten is named if a topic has queues there', async () => {
