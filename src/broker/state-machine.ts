@@ -176,6 +176,7 @@ export class BrokerStateMachine implements StateMachine {
     });
     this.#addTimers(this.timers);
     this.pop = new PopTable({
+      reasons: this.deadLetterReasons,
       topics: this.topics,
       hasMembers: (group) => (this.groups.named(group)?.members.size ?? 0) > 0,
       committedOffset: (group, topicId, queueId) => this.groups.named(group)?.offsets.get(queueKey(topicId, queueId)),

@@ -67,4 +67,13 @@ export const POP_COMMANDS = {
     queueId: number,
     checkpoint: number,
   }),
+  /** The same, with the reason of the last attempt and the client that reported it. */
+  popBuryFor: command(161, FEATURE_LEVELS.answering, {
+    group: text,
+    topicId: number,
+    queueId: number,
+    checkpoint: number,
+    member: text,
+    reason: text,
+  }),
 };

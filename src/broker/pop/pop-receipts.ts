@@ -100,7 +100,7 @@ export class PopReceipts {
    */
   async #bury(request: RequestBody<'popDeadLetter'>, key: RequestKey | null): Promise<void> {
     const { context, burials, leases, waiters } = this.#parts;
-    const { group, topic, queueId, attempts } = request;
+    const { group, topic, queueId } = request;
     const named = this.#receipts(group, topic, [request]);
     if (typeof named === 'string') throw new LedgerError(named);
     const receipt = named[0] as PopReceipt;
@@ -108,7 +108,7 @@ export class PopReceipts {
     try {
       const queue = context.state.topics.queue(receipt[1], queueId);
       if (queue === undefined) throw new LedgerError('TOPIC_NOT_FOUND');
-      await burials.bury(group, queue, checkpoint, { key }, attempts);
+      await burials.bury(group, queue, checkpoint, { key }, request);
     } finally {
       leases.revived(group, checkpoint);
       // Wakes pops that wait for the next message in order, or for this one if it could not be moved.

@@ -5,6 +5,7 @@ import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
 import type { POP_COMMANDS, PopReceipt } from '../commands/pops.ts';
 import type { CommandOf } from '../commands.ts';
+import type { DeadLetterReasons } from '../dead-letter-reasons.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
 import type { CommandHandler, CommandResult, PlacedRows, StateTable } from '../state-table.ts';
@@ -16,6 +17,7 @@ import { type PackedPopQueue, PopQueue } from './pop-queue.ts';
 /** The parts of the broker state that the table uses. */
 export interface PopState {
   readonly topics: Topics;
+  readonly reasons: DeadLetterReasons;
   /** Whether the group has members, which own its queues. Such a group cannot pop. */
   hasMembers(group: string): boolean;
   committedOffset(group: string, topicId: number, queueId: number): number | undefined;
@@ -86,6 +88,7 @@ export class PopTable implements StateTable, CommandHandler<typeof POP_COMMANDS>
       case 'popForget':
         return this.#forget(command, entry);
       case 'popBury':
+      case 'popBuryFor':
         return this.#bury(command, entry, rows);
     }
   }
@@ -180,7 +183,8 @@ export class PopTable implements StateTable, CommandHandler<typeof POP_COMMANDS>
     return DONE;
   }
 
-  #bury({ group, topicId, queueId, checkpoint: id }: CommandOf<'popBury'>, entry: AppliedEntry, placed: PlacedRows): CommandResult {
+  #bury(command: CommandOf<'popBury'> | CommandOf<'popBuryFor'>, entry: AppliedEntry, placed: PlacedRows): CommandResult {
+    const { group, topicId, queueId, checkpoint: id } = command;
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs) return refused('FENCED');
@@ -189,7 +193,8 @@ export class PopTable implements StateTable, CommandHandler<typeof POP_COMMANDS>
     placed.rows.forEach((row, i) => {
       // Acknowledged after the leader gathered the rows.
       if (checkpoint.isAcked(row.originOffset) && row.originTopicId === topicId) return;
-      this.#state.placeRow({ ...row, topicId: dead.id, queueId: 0 }, placed.rowPosition(i), entry.logTimeMs);
+      const letter = this.#state.placeRow({ ...row, topicId: dead.id, queueId: 0 }, placed.rowPosition(i), entry.logTimeMs);
+      if (command.type === 'popBuryFor' && letter >= 0) this.#state.reasons.note(group, letter, command.member, command.reason);
       buried++;
     });
     this.#remove(queue, checkpoint);

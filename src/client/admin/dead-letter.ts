@@ -22,7 +22,7 @@ export interface DeadLetter extends DeadLetterPlace {
    * each broker group keeps the newest 20,000 reasons.
    */
   readonly reason: string | null;
-  /** The member whose handler failed; null as for `reason`. */
+  /** The member whose handler failed, or the client id of a pop consumer; null as for `reason`. */
   readonly member: string | null;
   /** Time at which the message became a dead letter (log time), ms since 1970. */
   readonly deadTimeMs: number;

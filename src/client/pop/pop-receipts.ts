@@ -68,10 +68,11 @@ export class PopReceipts {
     return { queueId, offset, checkpoint: body.checkpoint };
   }
 
-  /** Makes the message a dead letter of the group. @param attempts see PoppedDelivery @throws LedgerError RECEIPT_EXPIRED */
-  async deadLetter({ queueId, offset, checkpoint }: PopReceiptFields, attempts: number | undefined): Promise<void> {
+  /** Makes the message a dead letter of the group. Parameters as in PoppedDelivery. @throws LedgerError RECEIPT_EXPIRED */
+  async deadLetter({ queueId, offset, checkpoint }: PopReceiptFields, attempts?: number, reason?: string): Promise<void> {
     const place = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset };
-    const request = attempts === undefined ? place : { ...place, attempts };
+    const why = reason !== undefined && { reason, member: this.#core.clientId };
+    const request = { ...place, ...(attempts !== undefined && { attempts }), ...why };
     await this.#core.askLeader(this.#brokerName, Op.popDeadLetter, request);
   }
 

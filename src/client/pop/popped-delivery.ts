@@ -1,4 +1,5 @@
 import type { PopReceiptFields } from '../../protocol/operations/pops.ts';
+import { reasonOf } from '../consuming/send-back.ts';
 import type { PopReceipts } from './pop-receipts.ts';
 
 /** One delivery of a popped message, named by its receipt. */
@@ -53,11 +54,12 @@ export class PoppedDelivery {
   /**
    * Gives the message up: it becomes a dead letter of the group now, without further attempts.
    * @param attempts number that the dead letter shows, for consumers that repeat attempts themselves. Default: that of the deliveries
+   * @param reason an error or a text, which the dead letter shows
    * @throws LedgerError RECEIPT_EXPIRED; UNKNOWN_OPERATION if the broker has an older release
    */
-  async deadLetter(attempts?: number): Promise<void> {
+  async deadLetter(attempts?: number, reason?: unknown): Promise<void> {
     await this.#changing;
-    await this.#receipts.deadLetter(this.#receipt, attempts);
+    await this.#receipts.deadLetter(this.#receipt, attempts, reason === undefined ? undefined : reasonOf(reason));
   }
 
   /**

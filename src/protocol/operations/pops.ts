@@ -2,6 +2,7 @@ import { bool, int, list, map, oneOf, optional, textUpTo, u16, u32, u53, type Va
 import { empty } from './connection.ts';
 import { pulledReference } from './messages.ts';
 import { name, operation } from './operation.ts';
+import { MAX_REASON } from './retries.ts';
 
 /** Maximum number of messages in one pop: a larger batch is delivered in parts. */
 export const MAX_POP_MESSAGES = 1_024;
@@ -122,6 +123,9 @@ export const popDeadLetter = operation(84, {
     topic: name,
     /** Number of attempts, if the consumer repeated some itself. The dead letter has this number if it is above that of the deliveries. */
     attempts: optional(u16),
+    /** Why the last attempt failed, and in which client. Kept from feature level 7 on. */
+    reason: optional(textUpTo(MAX_REASON)),
+    member: optional(name),
   }),
   response: empty,
 });

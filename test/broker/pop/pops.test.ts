@@ -506,6 +506,16 @@ describe('pop', () => {
     expect(broker.machine.pop.isPopping('g')).toBe(false);
   });
 
+  test('a dead letter keeps the reason that its consumer gives', async () => {
+    const broker = start(1);
+    fill(broker, 0, 2);
+    const session = broker.session();
+    const place = { group: 'g', topic: 'T', queueId: 0, checkpoint: (await pop(broker, session)).checkpoint };
+    await answered(broker, session, broker.request(session, Op.popDeadLetter, { ...place, offset: 0 }));
+    await answered(broker, session, broker.request(session, Op.popDeadLetter, { ...place, offset: 1, reason: 'Error: down', member: 'm' }));
+    expect(broker.machine.deadLetterReasons.of('g', 0, 2)).toEqual([{ offset: 1, member: 'm', reason: 'Error: down' }]);
+  });
+
   test('with order, the next message follows when the first one is given up', async () => {
     const broker = start(1);
     fill(broker, 0, 2);
