@@ -356,12 +356,12 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#options.routes.publishTopic(record, logIndex);
   }
 
-  onNoop(_index: number, term: number): void {
+  onNoop(term: number): void {
     if (this.#context.leadership.noopApplied(term)) this.#becameReady = true;
   }
 
   /** Answers commands before it notifies group members: otherwise a joining member would get its assignment twice. */
-  onApplied(_appliedIndex: number): void {
+  onApplied(): void {
     if (this.#becameReady) {
       this.#becameReady = false;
       this.#featureLevel.becameReady();

@@ -179,8 +179,8 @@ export interface ApplyListener {
    * A topic was created or changed, or this group no longer has it: it was deleted, or has no queues here. Its waiters are answered then.
    */
   onTopicChanged(record: TopicRecord, topicId: number, index: number): void;
-  onNoop(index: number, term: number): void;
+  onNoop(term: number): void;
   /** The end of a run of applied entries. */
-  onApplied(appliedIndex: number): void;
+  onApplied(): void;
   onRestored(): void;
 }

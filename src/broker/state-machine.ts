@@ -323,7 +323,7 @@ export class BrokerStateMachine implements StateMachine {
         this.#listener?.onCarried(entry.index, entry.position);
         return;
       case EntryType.noop:
-        this.#listener?.onNoop(entry.index, entry.term);
+        this.#listener?.onNoop(entry.term);
         return;
       case EntryType.membership:
         // The broker does not use the membership. It is saved because a snapshot replaces the log before it, which may hold the newest
@@ -513,8 +513,8 @@ export class BrokerStateMachine implements StateMachine {
     this.#listener?.onCommand(index, error, results, before);
   }
 
-  applied(appliedIndex: number): void {
-    this.#listener?.onApplied(appliedIndex);
+  applied(): void {
+    this.#listener?.onApplied();
   }
 
   snapshot(): Uint8Array {
