@@ -4,7 +4,7 @@ import { quotaOf } from '../../src/client/admin/quotas.ts';
 import {
   FileOffsetStore,
   idempotentInTransaction,
-  type LedgerClient,
+  LedgerClient,
   MemoryMarks,
   PostgresMarks,
   RedisMarks,
@@ -88,4 +88,15 @@ test('an entry of quotas() may be given as limits', () => {
   const quota = quotaOf({ client: 'a' }, { bytesPerSecond: 5 });
   const listed = { ...quota, used: 0, refused: 0, brokerName: 'a' };
   expect(quotaOf({ client: 'a' }, listed)).toEqual(quota);
+});
+
+test('a type in the change of a topic is ignored with a warning', async () => {
+  await using broker = await startTestBroker();
+  const warnings: string[] = [];
+  await using client = new LedgerClient({ endpoints: broker.endpoint, logger: { warn: (text) => warnings.push(text) } });
+  await client.admin().createTopic('t', { queues: 1 });
+  await client.admin().updateTopic('t', { queues: 2 });
+  expect(warnings).toEqual([]);
+  await client.admin().updateTopic('t', odd({ queues: 3, messageType: 'fifo' }));
+  expect(warnings).toEqual(['ledgermq: updateTopic() ignores messageType: topic t keeps the type that it was created with']);
 });

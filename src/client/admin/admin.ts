@@ -116,7 +116,12 @@ export class Admin {
   async updateTopic(topic: string, change: Omit<TopicDefinition, 'messageType'>, brokerNames?: readonly string[]): Promise<TopicRoute[]> {
     text.read(topic, 'topic');
     if (brokerNames !== undefined) NAMES.read(brokerNames, 'brokerNames');
-    const { queues, perm, replication } = TOPIC_DEFINITION.read(change);
+    const { queues, perm, replication, messageType } = TOPIC_DEFINITION.read(change);
+    if (messageType !== undefined)
+      this.#core.warnings.warn(
+        'topic type',
+        () => `updateTopic() ignores messageType: topic ${topic} keeps the type that it was created with`,
+      );
     const wanted = { queues, perm, replication: replication === undefined ? undefined : ReplicationMode[replication] };
     return routesOf(await this.#topics.update(topic, wanted, brokerNames));
   }
