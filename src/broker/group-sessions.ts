@@ -18,7 +18,7 @@ import type { Deadline } from './deadlines.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
 import { GroupStarts } from './group-starts.ts';
-import type { GroupState } from './groups.ts';
+import type { GroupState, OwnedQueue } from './groups.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { AbandonedPops } from './pop/abandoned-pops.ts';
 import type { Session } from './session.ts';
@@ -193,9 +193,10 @@ export class GroupSessions {
     }
     const membership = this.#membership(request.group, request.member, member.joinIndex, member.sessionTimeoutMs);
     this.#heard(membership, session);
-    const assignment = this.#assignment(request.group, request.member);
-    const news = assignment !== null && assignment.epoch !== request.epoch ? assignment : null;
-    membership.toldEpoch = assignment?.epoch ?? 0;
+    const epoch = groups.named(request.group)?.epoch ?? 0;
+    // An assignment costs a pass over all queues of the group, and most heartbeats need none.
+    const news = epoch === request.epoch ? null : this.#assignment(request.group, request.member);
+    membership.toldEpoch = epoch;
     session.respond(Op.groupHeartbeat, requestId, { assignment: news });
   }
 
@@ -279,10 +280,13 @@ export class GroupSessions {
     for (const membership of [...(this.#memberships.get(name)?.values() ?? [])]) {
       if (!group.members.has(membership.member)) this.#forget(membership);
     }
+    // One pass over the queues for all members: 1,000 passes over 65,535 queues would block the event loop for a second.
+    let byOwner: Map<string, OwnedQueue[]> | undefined;
     for (const member of group.members.values()) {
       const membership = this.#membership(name, member.name, member.joinIndex, member.sessionTimeoutMs);
       if (membership.session === null || membership.session.closed || membership.toldEpoch === group.epoch) continue;
-      const assignment = this.#assignment(name, member.name);
+      byOwner ??= Map.groupBy(group.owned.values(), ({ owner }) => owner);
+      const assignment = this.#assignment(name, member.name, byOwner.get(member.name) ?? []);
       if (assignment === null) continue;
       membership.toldEpoch = assignment.epoch;
       membership.session.push(PushKind.assignment, assignment);
@@ -369,10 +373,10 @@ export class GroupSessions {
     if (members?.size === 0) this.#memberships.delete(membership.group);
   }
 
-  #assignment(groupName: string, member: string): Assignment | null {
+  #assignment(groupName: string, member: string, owned?: readonly OwnedQueue[]): Assignment | null {
     const group = this.#context.state.groups.named(groupName);
     if (group?.members.has(member) !== true) return null;
-    const mine = [...group.owned.values()].filter(({ owner }) => owner === member);
+    const mine = owned ?? [...group.owned.values()].filter(({ owner }) => owner === member);
     const topicOf = (topicId: number): string => this.#context.state.topics.withId(topicId)?.name ?? '';
     return {
       group: groupName,
