@@ -1,4 +1,5 @@
 import type { BrokerConfig } from '../config.ts';
+import type { Timer } from '../io/clock.ts';
 import { isOutOfSpace } from '../io/disk.ts';
 import type { Io } from '../io/io.ts';
 import { IdentityLost, LogCorrupt, LogShortened } from '../log/errors.ts';
@@ -11,6 +12,8 @@ import { type GroupMembership, memberOf } from '../replica/membership.ts';
 import { finishSetAside, setAside } from '../replica/set-aside.ts';
 
 const INCARNATION_BYTES = 16;
+/** Pause before voters are noted again that a full disk has refused. */
+const NOTE_AGAIN_MS = 1_000;
 
 /**
  * Whether recovery failed because the directory's contents cannot be trusted or repaired: entries acknowledged here may be lost, or no
@@ -24,9 +27,11 @@ export function isUnreliable(error: unknown): error is IdentityLost | LogCorrupt
 export function refuseShortened(dataDir: string, { recovery, lastIndex }: Pick<Log, 'recovery' | 'lastIndex'>): void {
   if (!recovery.isShortened) return;
   throw new LogShortened(
-    `the log in ${dataDir} ends at entry ${lastIndex}, but ${recovery.voteFloor} entries were stored: the end of its newest file was cut off or overwritten, and no other replica has it. Restore the file, or run 'ledgermq raft recover' to continue without the lost entries.`,
+    `the log in ${dataDir} ends at entry ${lastIndex}, but ${recovery.voteFloor} entries were stored: the end of its newest file was cut off or overwritten, and no other replica is known that has it. Restore the file, or run 'ledgermq raft recover' to continue without the lost entries. If the group does have other replicas, start them and move this directory away instead.`,
   );
 }
+
+type Voters = Required<Pick<Meta, 'others' | 'othersAsOf'>>;
 
 /** The identity of the data directory: reads DIR/meta.json, and writes its changes one after the other. */
 export class DataDirectory {
@@ -35,6 +40,10 @@ export class DataDirectory {
   readonly #event: ReportEvent;
   #meta: Meta | null = null;
   #work: Promise<void> = Promise.resolve();
+  /** The voters that meta.json is to have. */
+  #wanted: Voters | null = null;
+  #noteAgain: Timer | null = null;
+  #isClosed = false;
 
   constructor(config: BrokerConfig, io: Io, event: ReportEvent) {
     this.#config = config;
@@ -96,21 +105,34 @@ export class DataDirectory {
 
   /**
    * Records the other voters in meta.json, so that the next start asks them even if damage hides the membership in the log. On a full disk
-   * the older record stays: a replica that waited for space could not free any. Rejects with any other DiskError.
+   * the older record stays until there is room: a replica that waited for space could not free any. Rejects with any other DiskError.
    */
   noteOthers(membership: GroupMembership, index: number): Promise<void> {
-    const others = votersBesides(membership, this.#config.replicaId);
+    this.#wanted = { others: votersBesides(membership, this.#config.replicaId), othersAsOf: index };
+    return this.#note(this.#wanted, false);
+  }
+
+  #note(voters: Voters, isRepeated: boolean): Promise<void> {
     const noted = this.#work.then(async () => {
-      const { others: before, othersAsOf } = this.meta;
-      if (index === 0 && others.length === 0 && othersAsOf === undefined) return;
-      if (index === othersAsOf && JSON.stringify(before) === JSON.stringify(others)) return;
-      await this.#change({ others, othersAsOf: index }).catch((error: unknown) => {
-        this.#event('other voters not noted', { error: String(error) });
-        if (!isOutOfSpace(error)) throw error;
+      const { others, othersAsOf } = this.meta;
+      if (voters.othersAsOf === 0 && voters.others.length === 0 && othersAsOf === undefined) return;
+      if (voters.othersAsOf === othersAsOf && JSON.stringify(others) === JSON.stringify(voters.others)) return;
+      await this.#change(voters).catch((error: unknown) => {
+        if (!isRepeated) this.#event('other voters not noted', { error: String(error) });
+        if (!isRepeated && !isOutOfSpace(error)) throw error;
+        this.#noteLater();
       });
     });
     this.#work = noted.catch(() => undefined);
     return noted;
+  }
+
+  #noteLater(): void {
+    if (this.#isClosed) return;
+    this.#noteAgain ??= this.#io.clock.setTimer(NOTE_AGAIN_MS, () => {
+      this.#noteAgain = null;
+      void this.#note(this.#wanted as Voters, true);
+    });
   }
 
   /** Sets the directory's contents aside and gives the directory a new incarnation. Rejects like setAside(). */
@@ -126,8 +148,10 @@ export class DataDirectory {
     await copyMeta(disk, this.#config.dataDir, this.#meta);
   }
 
-  /** Resolves when all pending changes are written. */
-  settled(): Promise<void> {
+  /** Resolves when all pending changes are written, except voters that the disk has no room for. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    if (this.#noteAgain !== null) this.#io.clock.clearTimer(this.#noteAgain);
     return this.#work;
   }
 

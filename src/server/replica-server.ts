@@ -284,7 +284,7 @@ export class Server implements ServerView {
     this.#broker?.close();
     await this.#repair?.stop();
     await this.#peers?.links.stop();
-    await this.#directory.settled();
+    await this.#directory.close();
     if (this.#replica !== null) await this.#replica.stop();
     else await this.#recovered?.log.close();
     if (!failed) await this.#flushDerived();
