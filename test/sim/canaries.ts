@@ -49,20 +49,19 @@ export const CANARIES: readonly Canary[] = [
   ...VERDICT_CANARIES,
 ];
 
-/** Runs the canary's seeds until one fails. @returns that failure; null when the bug was not found */
+/** Runs the canary's seeds until one of its checkers fails. @returns that failure, else the first other one; null when no seed failed */
 export async function runCanary(canary: Canary): Promise<SeedFailure | null> {
-  // A scenario that fails by itself would find every bug.
-  await canary.scenario?.(canary.firstSeed);
-  const remove = canary.plant();
-  try {
-    for (let seed = canary.firstSeed; seed < canary.firstSeed + canary.seeds; seed++) {
-      const failure = await runOnce(canary, seed);
-      if (failure !== null) return failure;
-    }
-    return null;
-  } finally {
-    remove();
+  let other: SeedFailure | null = null;
+  for (let seed = canary.firstSeed; seed < canary.firstSeed + canary.seeds; seed++) {
+    // A scenario that fails by itself would find every bug.
+    await canary.scenario?.(seed);
+    const remove = canary.plant();
+    const failure = await runOnce(canary, seed).finally(remove);
+    if (failure !== null && canary.caughtBy.includes(failure.checker)) return failure;
+    // A bug has several effects, and another one may come first in this seed.
+    other ??= failure;
   }
+  return other;
 }
 
 async function runOnce(canary: Canary, seed: number): Promise<SeedFailure | null> {
