@@ -7,6 +7,7 @@ import type {
   Net,
   StreamConnection,
   StreamHandlers,
+  TlsPeer,
 } from '../../src/io/net.ts';
 import { Links } from './net-link.ts';
 import { Pipe } from './net-pipe.ts';
@@ -34,6 +35,8 @@ const SYN_RETRY_US = 1_000_000;
 /** Delay between two attempts to notify a peer that the connection has ended. */
 const SAY_AGAIN_US = 10_000;
 const LATENCY_US = 80;
+const BINDING_BYTES = 32;
+const WITHOUT_CERTIFICATE: TlsPeer = { holds: () => false };
 
 /**
  * The network between simulated processes. Streams and frames behave like TCP: data arrives complete, in order and without duplicates.
@@ -50,6 +53,8 @@ export class SimNet {
   #nextPort = FIRST_FREE_PORT;
   #nextConnection = 1;
   watcher: NetWatcher | null = null;
+  /** Connections look to their owners as they do with TLS. Their bytes stay readable for the checkers. */
+  hasTls = false;
 
   constructor(scheduler: SimScheduler) {
     this.#scheduler = scheduler;
@@ -175,6 +180,8 @@ class Connection {
   #client: End | null = null;
   server: End | null = null;
   listener: PortListener | null = null;
+  /** Bytes that only this connection has; undefined without TLS. */
+  readonly binding: Uint8Array | undefined;
 
   constructor(id: number, net: SimNet, scheduler: SimScheduler, prng: Prng, port: number, frames: boolean) {
     this.id = id;
@@ -183,6 +190,7 @@ class Connection {
     this.#prng = prng;
     this.port = port;
     this.frames = frames;
+    this.binding = net.hasTls ? Buffer.from(String(id).padStart(BINDING_BYTES)) : undefined;
   }
 
   dialled(owner: SimProcess, handlers: Handlers, maxFrameBytes: number): End {
@@ -331,6 +339,14 @@ class End implements StreamConnection, FrameConnection {
     this.#early = [];
     this.#peer?.nudge();
     if (this.#closing) this.drained();
+  }
+
+  get binding(): Uint8Array | undefined {
+    return this.opened ? this.#connection.binding : undefined;
+  }
+
+  get tls(): TlsPeer | undefined {
+    return this.#connection.binding === undefined ? undefined : WITHOUT_CERTIFICATE;
   }
 
   get remoteAddress(): string {

@@ -42,7 +42,7 @@ const MAKERS: Readonly<Record<WorkloadName, MakeWorkload>> = WORKLOADS;
 const NOT_DRAWN: readonly WorkloadName[] = ['users', 'logins', 'repeats', 'punctual'];
 /** Workloads that a seed can draw. Another one changes the runs of all seeds, and planted bugs are found by their seeds (canaries.ts). */
 const DRAWN = (Object.keys(WORKLOADS) as WorkloadName[]).filter((name) => !NOT_DRAWN.includes(name));
-/** Share of the runs in which brokers require logins, besides the drawn workloads. */
+/** Share of the runs in which brokers require logins and connections have TLS, besides the drawn workloads. */
 const LOGINS_SHARE = 0.25;
 
 /** Number of workloads in a run, drawn at random. Each costs about as much time as the rest of the run. */

@@ -1,5 +1,7 @@
 import { Logins } from '../../../src/broker/access/logins.ts';
 import { Users } from '../../../src/broker/users/users.ts';
+import type { StreamConnection } from '../../../src/io/net.ts';
+import { PeerLink } from '../../../src/replica/peer-link.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const USER_CANARIES: readonly Canary[] = [
@@ -43,5 +45,24 @@ export const USER_CANARIES: readonly Canary[] = [
       Object.defineProperty(Logins.prototype, 'areRequired', { ...original, get: () => false });
       return () => Object.defineProperty(Logins.prototype, 'areRequired', original);
     },
+  },
+  {
+    name: 'a replica that dials leaves the TLS connection out of its proofs',
+    breaks: 'with TLS, the proofs of both replicas cover the connection that they are sent on',
+    caughtBy: ['not live'],
+    firstSeed: 1,
+    seeds: 5,
+    workloads: ['logins'],
+    plant: () =>
+      patch(
+        PeerLink.prototype,
+        'attach',
+        (original) =>
+          function (this: PeerLink, connection: StreamConnection) {
+            // Only a connection that is being dialled has no other end yet.
+            if (connection.remoteAddress === '') Object.defineProperty(connection, 'binding', { value: undefined });
+            original.call(this, connection);
+          },
+      ),
   },
 ];
