@@ -78,7 +78,7 @@ input.filter { width: 280px; max-width: 100%; }
 .user bdi { max-width: 160px; overflow: hidden; text-overflow: ellipsis; white-space: nowrap; }
 .login { display: grid; gap: 16px; width: min(400px, 100%); margin: 48px auto; padding: 24px; }
 .login button { justify-content: center; }
-.age { min-width: 108px; text-align: right; color: var(--secondary); white-space: nowrap; }
+.age { min-width: 124px; text-align: right; color: var(--secondary); white-space: nowrap; }
 main { max-width: 1440px; margin: 0 auto; padding: 16px 24px 48px; display: grid; grid-template-columns: minmax(0, 1fr); gap: 16px; }
 main:focus { outline: none; }
 .head { display: flex; flex-wrap: wrap; align-items: center; gap: 8px 16px; min-height: 32px; }

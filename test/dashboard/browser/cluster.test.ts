@@ -101,6 +101,7 @@ describe('a real cluster with faults', PATIENCE, () => {
     expect(await violations(page)).toEqual([]);
     await takePicture(page, 'cluster-dialog-skip-light', false);
     await press('Skip 1 message');
+    await page.getByText('accounting, payments: 1 message skipped.').waitFor();
     await expect.poll(() => troubled.booked, PATIENCE).toEqual(['{"amount":1}', '{"amount":3}']);
   });
 

@@ -12,13 +12,13 @@ export interface ResetPlace {
 }
 
 /** Says what a reset did, and offers the way back. */
-export function resetNotice(place: ResetPlace, result: ResetResult): Notice {
-  return withRestore(place, noticeOf(place, 'moved', result), result.restore);
+export function resetNotice(place: ResetPlace, result: ResetResult, done = `${formatNumberOf(result.moved, 'queue')} moved`): Notice {
+  return withRestore(place, noticeOf(place, done, result), result.restore);
 }
 
-function noticeOf({ group, topic }: ResetPlace, verb: string, { moved, kept, failed }: ResetResult): Notice {
+function noticeOf({ group, topic }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
   const parts = [
-    `${group}, ${topic}: ${formatNumberOf(moved, 'queue')} ${verb}.`,
+    `${group}, ${topic}: ${done}.`,
     kept.length === 0 ? '' : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
     failed.length === 0 ? '' : `No answer from ${failed.map(({ brokerName }) => brokerName).join(', ')}.`,
   ];
@@ -37,7 +37,7 @@ async function restore(place: ResetPlace, queues: readonly QueueMove[]): Promise
   try {
     const result = await act('reset', { group, topic, queues });
     const missing = queues.filter((queue) => result.failed.some(({ brokerName }) => brokerName === queue.brokerName));
-    notify(withRestore(place, noticeOf(place, 'restored', result), missing));
+    notify(withRestore(place, noticeOf(place, `${formatNumberOf(result.moved, 'queue')} restored`, result), missing));
   } catch (error) {
     notify(withRestore(place, { text: `${group}, ${topic}: not restored. ${(error as Error).message}`, severity: 'warning' }, queues));
   }

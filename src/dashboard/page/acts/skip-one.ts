@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { MessagePlace } from '../../act-api.ts';
 import { Dialog, Failed, useAct, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
-import { formatCount } from '../format.ts';
+import { formatCount, formatNumberOf } from '../format.ts';
 import type { Notice } from '../view.ts';
 import { resetNotice } from './restore.ts';
 
@@ -24,7 +24,7 @@ export function SkipOneDialog({ group, message, onClose, refresh, notify }: Skip
   const isNext = move !== undefined && (move.from === null || move.skips === 1);
   const skip = (): void =>
     run('reset', { group, topic, queues: [{ brokerName, queueId, from: move?.from ?? null, to: offset + 1 }] }, (result) => {
-      notify(resetNotice({ group, topic, notify, refresh }, result));
+      notify(resetNotice({ group, topic, notify, refresh }, result, `${formatNumberOf(result.moved, 'message')} skipped`));
       refresh();
       onClose();
     });

@@ -33,7 +33,13 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
     cell: ({ diskUsed }) => h(Share, { value: diskUsed }),
     hasValue: ({ diskUsed }) => diskUsed !== null,
   },
-  { id: 'sends', title: 'Sends in 5 min', isNumber: true, cell: ({ sends }) => formatCount(sends?.count ?? null), hasValue: hasSends },
+  {
+    id: 'sends',
+    title: 'Send requests in 5 min',
+    isNumber: true,
+    cell: ({ sends }) => formatCount(sends?.count ?? null),
+    hasValue: hasSends,
+  },
   { id: 'p99Ms', title: '99% answered in', isNumber: true, cell: ({ sends }) => latencyText(sends), hasValue: hasSends },
   { id: 'refused', title: 'Refused', cell: ({ sends }) => refusedText(sends), hasValue: hasSends },
 ];
@@ -64,7 +70,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
     { class: 'stack' },
     h(Head, { title: 'Overview' }),
     // A green “No problems” above groups that are behind would contradict them.
-    problems.length > 0 ? h(Problems, { problems }) : watched === 0 ? h(Healthy, { checked }) : null,
+    problems.length > 0 ? h(Problems, { problems, watched }) : watched === 0 ? h(Healthy, { checked }) : null,
     toWatch.length === 0
       ? null
       : h(
@@ -103,10 +109,12 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
   );
 }
 
-function Problems({ problems }: { readonly problems: readonly Problem[] }): JSX.Element {
+/** @param watched number of consumer groups that are behind or fail; the next panel has them */
+function Problems({ problems, watched }: { readonly problems: readonly Problem[]; readonly watched: number }): JSX.Element {
+  const more = watched === 0 ? '' : `, and ${formatNumberOf(watched, 'consumer group')} to look at`;
   return h(
     Panel,
-    { title: formatNumberOf(problems.length, 'problem') },
+    { title: `${formatNumberOf(problems.length, 'problem')}${more}` },
     h(
       'ul',
       { class: 'problems' },
