@@ -185,7 +185,7 @@ test('leadership is only transferred to a replica that is not behind now', async
   await sources.lists.replicas.get();
   const peers = [2, 3].map((id) => ({ replicaId: id, matchIndex: id === 2 ? 20_000 : 49_990, silentMs: 3 }));
   cluster.views = [replica('a', 1, { peers } as never), replica('a', 2), replica('a', 3)];
-  await expect(transfer(2)).rejects.toThrow('cannot lead now: 30000 entries behind');
+  await expect(transfer(2)).rejects.toThrow('cannot lead now: 30,000 entries behind');
   await expect(transfer(4)).rejects.toMatchObject({ code: 'CHANGED' });
   await transfer(3);
   expect(cluster.done).toEqual(['transfer a 3']);
