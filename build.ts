@@ -2,12 +2,12 @@
  * Makes `dist/`, what users install: `npm run build`.
  *
  * The libraries that only this project calls are built in, so that an application installs four packages instead of forty,
- * and 4 MB instead of 20. `dependencies` of package.json stay outside: `ws`, because it reads what strangers send and is updated by the
+ * and 5 MB instead of 20. `dependencies` of package.json stay outside: `ws`, because it reads what strangers send and is updated by the
  * user's own npm, and the native `@node-rs/crc32`. A library that the source imports newly is a development dependency, and built in.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve, sep } from 'node:path';
 import { rolldown } from 'rolldown';
 import { bundlePage, type PageBundle } from './src/dashboard/bundle.ts';
 
@@ -25,6 +25,9 @@ const ENTRIES = {
 const TYPED = ['index', 'server', 'testing'];
 /** What a CommonJS program in TypeScript imports. */
 const REQUIRED = ['index', 'testing'];
+/** Users reach the types of these parts only through the inside of a `Server`. Their comments would be 4 % of the installation. */
+const INNER_PARTS = ['broker', 'gateway', 'log', 'raft', 'replica', 'routing'];
+const DOC_COMMENT = /^\t*\/\*\*(?:[^*]|\*(?!\/))*\*\/\n/gm;
 const RELATIVE_IMPORT = /(?:from |import |import\()['"](\.[^'"]*)\.js['"]/g;
 const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { readonly dependencies: Record<string, string> };
 
@@ -84,8 +87,10 @@ function writeTypes(): void {
       // tsc writes the names of the source files, which a compiler without allowImportingTsExtensions refuses.
       .replace(/((?:from |import |import\()['"]\.[^'"]*)\.ts(?=['"])/g, '$1.js')
       // TypeScript has this parameter from 5.7 on.
-      .replace(/\b(\w+Array)<ArrayBuffer(Like)?>/g, '$1');
-    writeFileSync(file, text);
+      .replace(/\b(\w+Array)<ArrayBuffer(Like)?>/g, '$1')
+      .replace(/^( {4})+/gm, (indent) => '\t'.repeat(indent.length / 4));
+    const isInner = INNER_PARTS.some((part) => file.startsWith(join(DIST, part, sep)));
+    writeFileSync(file, isInner ? text.replace(DOC_COMMENT, '') : text);
     for (const [, path] of text.matchAll(RELATIVE_IMPORT)) visit(join(dirname(file), `${path}.d.ts`));
   };
   for (const entry of TYPED) visit(join(DIST, `${entry}.d.ts`));
