@@ -297,7 +297,10 @@ export const volumeLost: Scenario = async (cluster, rendered) => {
   const [block = ''] = runbook('kubernetes-volumes.md', 'Replace a volume');
   const [deletePvc = '', deletePod = '', ...rest] = block.split('\n');
   await kubectl(cluster, deletePvc);
-  await Promise.all([kubectl(cluster, deletePod), kubectl(cluster, `kubectl drain ${node}`)]);
+  // The drain begins once the deletion has: a disruption budget cannot prevent a deletion that comes after an eviction.
+  const deleted = cluster.pod(`${SET}-1`);
+  const drained = until(async () => deleted.isTerminating).then(() => kubectl(cluster, `kubectl drain ${node}`));
+  await Promise.all([kubectl(cluster, deletePod), drained]);
   await kubectl(cluster, rest.join('\n'));
   await votersAre(cluster, [1, 2, 3]);
   const looks = await serving.end();
