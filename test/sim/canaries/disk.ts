@@ -1,5 +1,5 @@
 import { Producers } from '../../../src/broker/producers.ts';
-import { type DiskFile, isOutOfSpace } from '../../../src/io/disk.ts';
+import type { DiskFile } from '../../../src/io/disk.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { HardStateFile, type StoredHardState } from '../../../src/log/hard-state.ts';
 import { LastWriteFile } from '../../../src/log/last-write.ts';
@@ -116,9 +116,8 @@ export const DISK_CANARIES: readonly Canary[] = [
         'append',
         (original) =>
           async function (this: SegmentStore, ...args: never[]) {
-            await (original.apply(this, args) as Promise<void>).catch((error: unknown) => {
-              if (!isOutOfSpace(error)) throw error;
-            });
+            await original.apply(this, args);
+            return true;
           },
       ),
   },
