@@ -576,7 +576,14 @@ describe('CommitLog', () => {
     expect(read.filter((position) => position < 4 * SMALL_SEGMENT_BYTES && position % SMALL_SEGMENT_BYTES !== BLOCK_BYTES)).toEqual([]);
     expect(groups).toEqual([17, 18]);
     expect([1, 7, 8, 17, 18].map((index) => third.log.termAt(index))).toEqual([1, 1, 3, 3, 3]);
+    let largestRead = 0;
+    world.disk.fault = ({ operation, sizeBytes }) => {
+      if (operation === 'read') largestRead = Math.max(largestRead, sizeBytes);
+      return null;
+    };
     expect(await third.log.hashRange(1, 18)).toEqual(hash);
+    // What one read returns is verified in one turn of the event loop.
+    expect(largestRead).toBe(1024 * 1024);
     // The checksums that `verify` compares are the same as on a replica that was never restarted.
     expect(await chainOf(third.log)).toEqual(chain);
     expect((await entriesOf(third.log)).length).toBe(18);
