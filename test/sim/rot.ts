@@ -1,5 +1,5 @@
 import { crc32 } from '../../src/base/crc.ts';
-import { readGroupHeader } from '../../src/log/group-codec.ts';
+import { readGroupHeader, verifyGroup } from '../../src/log/group-codec.ts';
 import { BLOCK_BYTES, Entry, GROUP_HEADER_BYTES } from '../../src/log/layout.ts';
 import { decodeSnapshotHeader, SNAPSHOT_HEADER_BYTES } from '../../src/log/snapshot-format.ts';
 import { EntryType } from '../../src/replica/types.ts';
@@ -130,7 +130,8 @@ export class Rot {
       // The replica may have saved another, intact snapshot under the same name.
       if (!ofLog && isWholeState(disk, path)) return false;
       const now = disk.platter(path, position, original.length);
-      return now === null || !now.readable || Buffer.compare(now.bytes, original) !== 0;
+      if (now === null || !now.readable) return true;
+      return Buffer.compare(now.bytes, original) !== 0 && !(ofLog && isSuperseded(original, now.bytes));
     });
     return this.#damages;
   }
@@ -228,6 +229,23 @@ export class Rot {
   #committedGroups(victim: SimReplica, path: string): Stretch[] {
     return committedGroups(victim.process.disk, path, this.#referee.committedIndex, this.#referee.probe.provenEnd(victim.id));
   }
+}
+
+/**
+ * Whether the groups of `original` are intact in `now` up to one that a leader has replaced by a group of another term. A deposed
+ * leader's entries look committed to the injector once the commit index has passed them, but no repair brings them back.
+ */
+export function isSuperseded(original: Uint8Array, now: Uint8Array): boolean {
+  for (let at = 0; at < original.length; ) {
+    const [before, after] = [readGroupHeader(original, at), readGroupHeader(now, at)];
+    if (typeof before === 'string' || typeof after === 'string' || after.position !== before.position) return false;
+    const end = at + after.sizeBytes;
+    // The replacement may be longer than the damaged part. Its header has a checksum of its own.
+    if (after.term !== before.term) return end > now.length || verifyGroup(now.subarray(at, end)).ok;
+    if (Buffer.compare(original.subarray(at, end), now.subarray(at, end)) !== 0) return false;
+    at = end;
+  }
+  return false;
 }
 
 /** Groups of one segment file up to an index and a position. */
