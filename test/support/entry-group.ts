@@ -10,13 +10,15 @@ interface OneEntry {
   /** Position of the group in the log. */
   readonly position: number;
   readonly previousChecksum: number;
+  /** Default: 1. */
+  readonly term?: number;
 }
 
 /** A write group of one block with one entry, as it lies in a segment. */
 export function entryGroup(one: OneEntry): { readonly bytes: Uint8Array; readonly checksum: number } {
   const { index, position, body, previousChecksum } = one;
   const bytes = new Uint8Array(BLOCK_BYTES);
-  const common = { position, term: 1, logTimeMs: 7 };
+  const common = { position, term: one.term ?? 1, logTimeMs: 7 };
   const entry = { ...one, ...common, position: position + GROUP_HEADER_BYTES, topicId: 1, queueId: 0 };
   const dataBytes = GROUP_HEADER_BYTES + ENTRY_HEADER_BYTES + body.length;
   layEntry(bytes, GROUP_HEADER_BYTES, entry);
