@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
-import { get } from 'node:http';
 import { get as getEncrypted } from 'node:https';
 import { createServer } from 'node:net';
+import { httpModule } from '../io/node/http-module.ts';
 
 /** The port of the dashboard on 127.0.0.1: one below the first port of a local cluster. */
 export const DASHBOARD_PORT = 7459;
@@ -51,7 +51,7 @@ export function httpGet(
     const isEncrypted = url.startsWith('https:');
     // Replicas of a local cluster are known by their ports, and their certificate may be valid for other names.
     const options = { timeout: timeoutMs, agent: false, headers, ...(isEncrypted && { rejectUnauthorized: false }) } as const;
-    const request = (isEncrypted ? getEncrypted : get)(url, options, (response) => {
+    const request = (isEncrypted ? getEncrypted : httpModule().get)(url, options, (response) => {
       let text = '';
       response.setEncoding('utf8');
       response.on('data', (chunk: string) => {

@@ -1,6 +1,7 @@
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { BrowserGuard } from '../gateway/browser-guard.ts';
 import type { Listener } from '../io/net.ts';
+import { httpModule } from '../io/node/http-module.ts';
 import { listenerOf, remoteAddressOf } from '../io/node/sockets.ts';
 import type { Failure } from './api.ts';
 import type { AnswerRequest, PageRequest, PageResponse } from './exchange.ts';
@@ -17,7 +18,7 @@ const REQUEST_TIMEOUT_MS = 30_000;
  */
 export function startDashboardHttp(port: number, answer: AnswerRequest): Promise<Listener> {
   const guard = new BrowserGuard([], REMEDY);
-  const server = createServer({ requestTimeout: REQUEST_TIMEOUT_MS }, (request, response) => {
+  const server = httpModule().createServer({ requestTimeout: REQUEST_TIMEOUT_MS }, (request, response) => {
     const refusal = guard.refusal(request.headers);
     void (refusal === null ? serve(answer, request, response) : send(response, refused(403, 'FORBIDDEN', refusal)));
   });

@@ -1,5 +1,6 @@
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Listener, PortTls } from '../io/net.ts';
+import { httpModule } from '../io/node/http-module.ts';
 import { listenerOf } from '../io/node/sockets.ts';
 import { addTls, TLS_REQUIRED_ANSWER } from '../io/node/tls-port.ts';
 import type { RaftStatus } from '../protocol/operations/replicas.ts';
@@ -77,7 +78,7 @@ export function startAdminHttp(
 ): Promise<Listener> {
   const scrapes = new Set<ServerResponse>();
   const guard = new BrowserGuard(sources.hostNames);
-  const server = createServer(
+  const server = httpModule().createServer(
     {
       maxHeaderSize: MAX_HEADER_BYTES,
       headersTimeout: HEADERS_TIMEOUT_MS,

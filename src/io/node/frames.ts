@@ -1,4 +1,4 @@
-import { createServer, type IncomingMessage, type Server } from 'node:http';
+import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { WebSocket, WebSocketServer } from 'ws';
@@ -8,6 +8,7 @@ import type { FrameConnection, FrameHandlers, Listener, PortTls, SocketBounds, T
 import { Corking } from './corking.ts';
 import { reasonOf } from './dial-reasons.ts';
 import type { DialTls } from './dial-tls.ts';
+import { httpModule } from './http-module.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls, peerOf, TLS_REQUIRED_ANSWER } from './tls-port.ts';
 
@@ -190,7 +191,7 @@ export async function listenFrames(
   const handshakeMs = bounds?.handshakeMs ?? HANDSHAKE_TIMEOUT_MS;
   // By default Node checks for slow clients only every 30 s.
   const timeouts = { requestTimeout: handshakeMs, headersTimeout: handshakeMs, connectionsCheckingInterval: handshakeMs / 10 };
-  const server = createServer(timeouts, (_request, response) => {
+  const server = httpModule().createServer(timeouts, (_request, response) => {
     // Answer to plain HTTP requests, for example from a browser or a probe.
     response.writeHead(426, { 'content-type': 'text/plain', upgrade: 'websocket', connection: 'close' });
     response.end('LedgerMQ native protocol: WebSocket only.\n');
