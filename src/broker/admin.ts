@@ -18,6 +18,7 @@ import { groupLagOf } from './backlog.ts';
 import type { BrokerContext } from './context.ts';
 import { groupDescription, groupLag, topicDescription, topicRoute } from './describe.ts';
 import { beginOffset } from './group-starts.ts';
+import type { GroupState } from './groups.ts';
 import { StateLimits } from './limits.ts';
 import { nameRefusal } from './name-refusal.ts';
 import type { CommandDone, PendingCommands } from './pending-commands.ts';
@@ -25,7 +26,6 @@ import type { AdminHooks, OwnRoutes } from './ports.ts';
 import type { Answer } from './repeats/answer.ts';
 import { requester, type Session } from './session.ts';
 import { changeOfRecord, putFault, putOfRecord, recordFault, recordOfRequest, routeOfRecord } from './topic-records.ts';
-import type { TopicState } from './topics.ts';
 
 export interface AdminOptions {
   readonly clusterId: string;
@@ -44,15 +44,18 @@ const YOUNG = { from: 'young', timeMs: 0 } as const;
 
 /** Queues in one part of the list of topics. Encoding them takes about 3 ms, in which the broker does nothing else. */
 const PART_QUEUES = 2_000;
+/** Adding up the lag of a queue is quicker than encoding it. Encoding a consumer group takes about as long as adding up GROUP_COST. */
+const PART_LAGS = 8_000;
+const GROUP_COST = 8;
 
-/** @returns how many of the topics are in the first part, at least one */
-function partOf(topics: readonly TopicState[]): number {
-  let queues = 0;
-  const end = topics.findIndex((topic) => {
-    queues += topic.queues.length;
-    return queues > PART_QUEUES;
+/** @returns how many of the items are in the first part, at least one */
+function partOf<T>(items: readonly T[], costOf: (item: T) => number, maxCost: number): number {
+  let cost = 0;
+  const end = items.findIndex((item) => {
+    cost += costOf(item);
+    return cost > maxCost;
   });
-  return end < 0 ? topics.length : Math.max(1, end);
+  return end < 0 ? items.length : Math.max(1, end);
 }
 
 /** Handles operators' requests about topics, groups and the cluster. Changes are commands in the log; reads go through ReadIndex. */
@@ -249,7 +252,7 @@ export class Admin {
     const { from, topics: names } = request;
     const wanted = names.length === 0 ? topics.public() : [...new Set(names)].flatMap((name) => topics.named(name) ?? []);
     const seen = wanted.filter(({ name, id }) => id >= (from ?? 0) && this.#context.access.seesTopic(session, name));
-    const end = from === undefined ? seen.length : partOf(seen);
+    const end = from === undefined ? seen.length : partOf(seen, ({ queues }) => queues.length, PART_QUEUES);
     const next = seen[end]?.id;
     const mark = GROUP_MARKS[this.#context.state.setting('groupMark')] ?? 'open';
     session.respond(Op.topicList, requestId, {
@@ -259,16 +262,19 @@ export class Admin {
     });
   }
 
-  groupList(session: Session, requestId: number): void {
+  groupList(session: Session, requestId: number, { from }: RequestBody<'groupList'>): void {
     const { state, access } = this.#context;
-    const seen = state.groups.all().filter(({ name }) => access.seesGroup(session, name));
-    const groups = seen.map((group) => ({
+    const seen = state.groups.all().filter(({ name }) => name >= (from ?? '') && access.seesGroup(session, name));
+    const costOf = ({ offsets, owned }: GroupState): number => GROUP_COST + Math.max(offsets.size, owned.size);
+    const end = from === undefined ? seen.length : partOf(seen, costOf, PART_LAGS);
+    const next = seen[end]?.name;
+    const groups = seen.slice(0, end).map((group) => ({
       group: group.name,
       epoch: group.epoch,
       members: group.members.size,
       lag: groupLag(group, state),
     }));
-    session.respond(Op.groupList, requestId, { groups });
+    session.respond(Op.groupList, requestId, { groups, ...(next === undefined ? {} : { next }) });
   }
 
   groupDescribe(session: Session, requestId: number, name: string): void {

@@ -35,7 +35,7 @@ export function groupLag(group: GroupState, state: BrokerStateMachine): number {
     const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
     if (queue !== undefined) lag += lagOf(queue, committedOffset);
   };
-  // Not sorted, because a list of 10,000 groups computes all these sums in one turn of the event loop.
+  // Not sorted, because a list of groups computes thousands of these sums in one turn of the event loop.
   for (const [key, offset] of group.offsets) add(key, offset);
   for (const key of group.owned.keys()) if (!group.offsets.has(key)) add(key, -1);
   return lag;

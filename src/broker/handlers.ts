@@ -1,7 +1,6 @@
 import { onTopic } from '../protocol/access/actions.ts';
 import { OPERATIONS, Op, type OperationName, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
-import type { Access } from './access/access.ts';
 import type { Admin } from './admin.ts';
 import { readCurrent, refuseWith } from './answers.ts';
 import type { BrokerContext } from './context.ts';
@@ -56,7 +55,7 @@ type Handler<K extends OperationName> = (
 type GatewayOperation = 'hello' | 'authenticate';
 type Handlers = { readonly [K in Exclude<OperationName, GatewayOperation>]: Handler<K> };
 
-function handlersOf(services: Services, access: Access): Handlers {
+function handlersOf(services: Services, { access, metrics }: BrokerContext): Handlers {
   const { admin, commits, delays, featureLevel, groupRemoval, groups, messages, pops } = services;
   const { produce, pulls, quotas, retentions, routes, searches, sendBacks, transactions, users } = services;
   return {
@@ -71,7 +70,7 @@ function handlersOf(services: Services, access: Access): Handlers {
     groupHeartbeat: (session, id, body) => groups.heartbeat(session, id, body),
     groupRelease: (session, id, body, key) => groups.release(session, id, body, key),
     groupLeave: (session, id, body) => groups.leave(session, id, body),
-    groupList: (session, id) => admin.groupList(session, id),
+    groupList: (session, id, body) => admin.groupList(session, id, body),
     groupDescribe: (session, id, { group }) => admin.groupDescribe(session, id, group),
     groupLag: (session, id, body) => admin.groupLag(session, id, body),
     groupResetOffset: (session, id, body, key) => admin.groupResetOffset(session, id, body, key),
@@ -97,7 +96,11 @@ function handlersOf(services: Services, access: Access): Handlers {
       });
     },
     messageQuery: (session, id, body) => searches.query(session, id, body),
-    delayCancel: (session, id, body, key) => answer(session, id, delays.cancel(body, key), () => session.respond(Op.delayCancel, id, {})),
+    delayCancel: (session, id, body, key) =>
+      answer(session, id, delays.cancel(body, key), () => {
+        metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, requestId: id, ...requester(session) });
+        session.respond(Op.delayCancel, id, {});
+      }),
     delayList: (session, id, body) => answer(session, id, delays.list(body), (response) => session.respond(Op.delayList, id, response)),
     transactionEnd: (session, id, body) => transactions.end(session, id, body),
     producerHeartbeat: (session, id, body) => transactions.heartbeat(session, id, body),
@@ -150,7 +153,7 @@ export class Dispatcher {
 
   constructor(context: BrokerContext, services: Services) {
     this.#context = context;
-    const handlers = Object.entries(handlersOf(services, context.access)) as [keyof Handlers, Handler<never>][];
+    const handlers = Object.entries(handlersOf(services, context)) as [keyof Handlers, Handler<never>][];
     this.#routes = new Map(handlers.map(([name, handler]) => [Op[name], { name, operation: OPERATIONS[name], handler }]));
   }
 

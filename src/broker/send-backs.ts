@@ -16,7 +16,7 @@ import { nameRefusal } from './name-refusal.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { Reader } from './reader.ts';
 import type { Answer } from './repeats/answer.ts';
-import type { Session } from './session.ts';
+import { requester, type Session } from './session.ts';
 import type { QueueState, TopicState } from './topics.ts';
 
 /** As in RocketMQ, the first retry is at delay level 3 (10 s), and each further one a level higher. */
@@ -165,6 +165,8 @@ export class SendBacks {
       return;
     }
     const done = (error: ErrorCode | null, errors: readonly number[]): void => {
+      const letters = { group, count: offsets.length, firstOffset: offsets[0] ?? -1 };
+      this.#context.metrics.event('dead letter replay', { ...letters, requestId, ...requester(session), error: error ?? '' });
       if (error !== null) session.refuse(requestId, error);
       else session.respond(Op.deadLetterMark, requestId, { errors });
     };

@@ -124,6 +124,8 @@ export const EVENTS = {
   'topic update': 'info',
   'topic delete': 'info',
   'offset reset': 'info',
+  'dead letter replay': 'info',
+  'delayed message cancel': 'info',
   'group delete': 'info',
   'transaction ended by hand': 'info',
   'transfer asked for': 'info',

@@ -78,6 +78,21 @@ describe('administration', () => {
     expect(parts).toEqual([['A', 'B'], ['C'], ['D'], ['E']]);
   });
 
+  test('a long list of consumer groups comes in parts, each group once; a request without `from` gets all', () => {
+    const broker = BrokerHarness.ready({ T: 1 });
+    const session = broker.session();
+    const names = Array.from({ length: 1_000 }, (_, number) => `g${1_000 + number}`);
+    for (const group of names) broker.ask(session, Op.groupResetOffset, { group, topic: 'T', queueId: 0, offset: 0 });
+    const parts: string[][] = [];
+    for (let from: string | undefined = ''; from !== undefined; ) {
+      const part = broker.ask(session, Op.groupList, { from }) as ResponseBody<'groupList'>;
+      parts.push(part.groups.map(({ group }) => group));
+      from = part.next;
+    }
+    expect([parts.length, parts.flat()]).toEqual([2, names]);
+    expect(broker.ask(session, Op.groupList, {})).toEqual({ groups: expect.objectContaining({ length: 1_000 }) });
+  });
+
   // A version that cannot be raised, or a placement of millions of queues, would stop every replica at apply, permanently.
   test('a record that would break what follows it is refused; one that is in the log already breaks nothing', () => {
     const broker = BrokerHarness.ready({ T: 2 });

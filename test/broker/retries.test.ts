@@ -295,7 +295,9 @@ describe('replayed dead letters', () => {
       errors: [0, ERRORS.MESSAGE_NOT_FOUND.number],
     });
     broker.replica.passTime(5_000);
+    broker.events.length = 0;
     broker.ask(session, Op.deadLetterMark, { group: 'g', offsets: [1] });
+    expect(broker.events).toEqual(['dead letter replay']);
     const marks = [{ offset: 1, replays: 2, lastReplayMs: broker.machine.logTimeMs }];
     expect(broker.ask(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 10 })).toEqual({ marks });
     expect(broker.ask(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 1 })).toEqual({ marks: [] });

@@ -79,11 +79,19 @@ export async function listTopics(port: GroupPort, topics: readonly string[], tim
   return { topics: described, failed: [...failed, ...lost] };
 }
 
+/** Asks for parts of the list, like topicsAt(). */
+async function groupsAt(port: GroupPort, brokerName: string, timeoutMs: number): Promise<GroupSummary[]> {
+  const parts: (readonly GroupSummary[])[] = [];
+  for (let from: string | undefined = ''; from !== undefined; ) {
+    const { body }: Reply<typeof Op.groupList> = await port.askLeader(brokerName, Op.groupList, { from }, timeoutMs);
+    parts.push(body.groups);
+    from = body.next;
+  }
+  return parts.flat();
+}
+
 export async function listGroups(port: GroupPort, timeoutMs: number): Promise<GroupList> {
-  const { answers, failed } = await askAll(
-    await port.brokerNames(),
-    async (brokerName) => (await port.askLeader(brokerName, Op.groupList, {}, timeoutMs)).body.groups,
-  );
+  const { answers, failed } = await askAll(await port.brokerNames(), (brokerName) => groupsAt(port, brokerName, timeoutMs));
   return { groups: mergeGroups(answers.map(({ body }) => body)), failed };
 }
 

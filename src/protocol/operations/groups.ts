@@ -117,8 +117,15 @@ export const groupLeave = operation(17, {
 export const groupList = operation(34, {
   needs: 'login',
   answeredBy: 'currentLeader',
-  request: empty,
-  response: map({ groups: list(map({ group: name, epoch: u53, members: u32, lag: u53 })) }),
+  request: map({
+    /** For all groups in parts: '', then `next` of each response. Older brokers return all groups at once. */
+    from: optional(name),
+  }),
+  response: map({
+    groups: list(map({ group: name, epoch: u53, members: u32, lag: u53 })),
+    /** Where the next part begins. Missing: this was the last one. */
+    next: optional(name),
+  }),
 });
 
 /** Progress of a consumer group in a queue. */

@@ -26,6 +26,7 @@ describe('a delayed message is cancelled', () => {
       timers.send(delay, { idLow: 30, count: 2 });
       timers.send(delay, { idLow: 40, count: 1 });
       for (const low of [21, 30, 31, 40]) expect(await cancel(timers, low)).toEqual({});
+      expect(timers.broker.events.filter((name) => name === 'delayed message cancel')).toHaveLength(4);
       // Safe to repeat.
       expect(await cancel(timers, 21)).toEqual({});
       expect(timers.broker.machine.timers.cancelled.messages).toBe(4);
