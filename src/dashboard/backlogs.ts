@@ -13,6 +13,8 @@ const FRESH_MS = 8_000;
 const FRESH_WITHOUT_LAG_MS = 60_000;
 /** A page waits this long for backlogs that are not known yet. The next refresh shows the others. */
 const PATIENCE_MS = 150;
+/** The backlogs of more groups than this cannot be read in that time, so a page does not wait at all. */
+const MAX_AWAITED_GROUPS = 200;
 
 interface Known {
   readonly backlog: Backlog;
@@ -36,6 +38,7 @@ export class Backlogs {
   readonly #cluster: Cluster;
   readonly #known = new Map<string, Known>();
   #reading: Promise<void> | null = null;
+  #firstReads = 0;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -47,11 +50,18 @@ export class Backlogs {
   }
 
   /** Reads what is out of date, and waits a moment for it. */
-  async refresh(groups: Iterable<GroupSummary>, patienceMs = PATIENCE_MS): Promise<void> {
-    this.#reading ??= this.#readAll([...groups]).finally(() => {
+  async refresh(groups: Iterable<GroupSummary>, patienceMs?: number): Promise<void> {
+    const all = [...groups];
+    this.#reading ??= this.#readAll(all).finally(() => {
       this.#reading = null;
     });
-    await soon(this.#cluster.clock, this.#reading, patienceMs, undefined);
+    const waited = soon(this.#cluster.clock, this.#reading, patienceMs ?? PATIENCE_MS, undefined);
+    if (patienceMs !== undefined || all.length <= MAX_AWAITED_GROUPS) await waited;
+  }
+
+  /** Whether groups are being read whose backlog is not known at all. */
+  get isFilling(): boolean {
+    return this.#firstReads > 0;
   }
 
   /** Reads everything that is out of date, for acts that depend on it. */
@@ -118,7 +128,13 @@ export class Backlogs {
     const work = async (): Promise<void> => {
       for (const { group } of next) await this.fresh(group).catch((error: unknown) => this.#missed(group, error));
     };
-    await Promise.all(Array.from({ length: AT_ONCE }, work));
+    const firstReads = due.filter(({ group }) => !this.#known.has(group)).length;
+    this.#firstReads += firstReads;
+    try {
+      await Promise.all(Array.from({ length: AT_ONCE }, work));
+    } finally {
+      this.#firstReads -= firstReads;
+    }
   }
 
   #readAt(group: string): number {

@@ -33,11 +33,11 @@ export function sourcesOf(cluster: Cluster, viewer = FULL): Sources {
 
 /** The fields of every page. @param dated the lists in the page; none: it was read just now */
 export function answerOf(
-  { cluster, viewer: { user, isReadOnly } }: Sources,
+  { cluster, backlogs: { isFilling }, viewer: { user, isReadOnly } }: Sources,
   dated: readonly Pick<Dated<unknown>, 'atMs'>[],
   ...failed: readonly (readonly SilentGroup[])[]
 ): Answer {
   const nowMs = cluster.clock.wallMs();
   const ageMs = Math.max(0, ...dated.map(({ atMs }) => nowMs - atMs));
-  return { nowMs, ageMs, failed: failedGroups(...failed), allowed: isReadOnly ? [] : ACT_NAMES, user };
+  return { nowMs, ageMs, isFilling, failed: failedGroups(...failed), allowed: isReadOnly ? [] : ACT_NAMES, user };
 }

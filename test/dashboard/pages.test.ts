@@ -151,6 +151,23 @@ test('without problems, the overview says what was checked', async () => {
   expect(checked[0]).toBe('2 broker groups with a leader');
 });
 
+test('with many groups, the overview answers before their backlogs are read, and claims nothing about those', async () => {
+  for (let number = 0; number < 298; number++) await cluster.commit(`g${number}`, 'orders', 'a', 0, 0);
+  const port = cluster.port();
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  const askLeader: typeof port.askLeader = async (...request) => {
+    if (request[1] === Op.groupLag) await released;
+    return port.askLeader(...request);
+  };
+  sources = sourcesOf({ ...port, askLeader });
+  const first = await page<OverviewPage>('overview');
+  expect([first.isFilling, first.checked[2]]).toEqual([true, '0 of 300 consumer groups without messages older than 5 min']);
+  release();
+  await sources.backlogs.complete([...(await sources.lists.groups.get()).value.groups.values()]);
+  const later = await page<OverviewPage>('overview');
+  expect([later.isFilling, later.checked[2]]).toEqual([false, '300 consumer groups without messages older than 5 min']);
+});
+
 test('problems of replicas: one that is down, one that is behind, one with a full disk', async () => {
   const peers = [{ replicaId: 2, matchIndex: 30_000, silentMs: 3 }];
   cluster.views = [

@@ -15,6 +15,9 @@ export interface Feed<N extends PageName> {
   readonly refresh: () => void;
 }
 
+/** Pause between requests while the server is still reading what the page lacks. */
+const FILLING_MS = 1_000;
+
 interface State {
   readonly subject: string;
   readonly answer: Pages[PageName] | null;
@@ -43,7 +46,7 @@ export function useFeed({ page, subject, query, everyMs }: Route, place: Place):
       isAsking = false;
       if (stop.signal.aborted) return;
       setState((before) => ({ ...(before.subject === subject ? before : empty), ...outcome }));
-      timer = setTimeout(() => void ask(), everyMs);
+      timer = setTimeout(() => void ask(), outcome.answer?.isFilling === true ? FILLING_MS : everyMs);
     };
     const onVisible = (): void => void ask();
     document.addEventListener('visibilitychange', onVisible);

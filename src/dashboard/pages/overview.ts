@@ -36,6 +36,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
   const found = [...replicaProblems(replicas, silent, trendOf), ...sendProblems(sends), ...groupProblems(known)];
   const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
+  const read = known.filter(({ lag, oldestMs }) => lag === 0 || oldestMs !== null).length;
   const brokerGroups = summaries(replicas, silent, sends);
   const traffic = plotOf(history, TRAFFIC, topics.value.messagesPerS, answer.nowMs) ?? lists.history.plot(SERIES.stored, TRAFFIC);
   return {
@@ -44,7 +45,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     checked: [
       `${count(brokerGroups.length, 'broker group')} with a leader`,
       `${count(replicas.length, 'replica')}, none behind`,
-      `${count(all.length, 'consumer group')} without messages older than ${LIMITS.oldestMs / 60_000} min`,
+      `${read === all.length ? '' : `${read} of `}${count(all.length, 'consumer group')} without messages older than ${LIMITS.oldestMs / 60_000} min`,
       `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
     ],
     toWatch,

@@ -12,6 +12,7 @@ const MINUTE = 60_000;
 
 const BASE: Answer = {
   nowMs: NOW,
+  isFilling: false,
   ageMs: 400,
   failed: [],
   allowed: [

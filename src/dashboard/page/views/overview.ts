@@ -70,7 +70,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
     { class: 'stack' },
     h(Head, { title: 'Overview' }),
     // A green “No problems” above groups that are behind would contradict them.
-    problems.length > 0 ? h(Problems, { problems, watched }) : watched === 0 ? h(Healthy, { checked }) : null,
+    problems.length > 0 ? h(Problems, { problems, watched }) : watched === 0 ? h(Healthy, { checked, isFilling: answer.isFilling }) : null,
     toWatch.length === 0
       ? null
       : h(
@@ -146,11 +146,15 @@ function ProblemObject({ problem: { link, object } }: { readonly problem: Proble
     : h(Link, { path: [PATHS[link.page], link.name] }, name);
 }
 
-function Healthy({ checked }: { readonly checked: readonly string[] }): JSX.Element {
+function Healthy({ checked, isFilling }: { readonly checked: readonly string[]; readonly isFilling: boolean }): JSX.Element {
   return h(
     'section',
     { class: 'panel healthy', 'aria-label': 'Problems' },
-    h('div', { class: 'title' }, h('h2', null, h(Status, { severity: 'good' }, 'No problems found'))),
+    h(
+      'div',
+      { class: 'title' },
+      h('h2', null, isFilling ? 'Checking the consumer groups…' : h(Status, { severity: 'good' }, 'No problems found')),
+    ),
     h(
       'ul',
       { class: 'secondary' },
