@@ -56,6 +56,9 @@ export interface DiskSpace {
   readonly totalBytes: number;
 }
 
+/** Contents of the files of a directory, by name, sorted. */
+export type SmallFiles = ReadonlyMap<string, Uint8Array>;
+
 /** Access to files. Paths are absolute, or relative to a root of the implementation. */
 export interface Disk {
   open(path: string, options: OpenOptions): Promise<DiskFile>;
@@ -63,6 +66,11 @@ export interface Disk {
   mkdir(path: string): Promise<void>;
   /** Sorted names in a directory; empty when it is missing. */
   list(path: string): Promise<string[]>;
+  /**
+   * A shortcut for a start that reads thousands of directories. It may block the event loop for one access to the disk.
+   * @returns null if the files have more than `maxBytes` together, if a read fails, or if list() and open() would be quicker
+   */
+  readSmallFiles?(directory: string, maxBytes: number): Promise<SmallFiles | null>;
   exists(path: string): Promise<boolean>;
   rename(from: string, to: string): Promise<void>;
   /** Removes a file or a directory with its content. Does nothing if it is missing. */

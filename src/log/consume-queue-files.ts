@@ -15,6 +15,8 @@ const FileHeader = { magic: 0, version: 4, topicId: 8, queueId: 12, firstUnit: 1
 
 /** Units per read when a file is checked. */
 const LOAD_UNITS = 4096;
+/** The files of a queue up to this size are read in one call. */
+const SMALL_QUEUE_BYTES = 64 * 1024;
 
 /** A unit file is damaged. The queue is rebuilt from the CommitLog. */
 export class DamagedQueueError extends Error {
@@ -55,13 +57,26 @@ interface FileScan {
   readonly last: Uint8Array | null;
 }
 
+type Readable = Pick<DiskFile, 'sizeBytes' | 'read'>;
+
+function inMemory(bytes: Uint8Array): Readable {
+  return {
+    sizeBytes: async () => bytes.length,
+    read: async (into, position) => {
+      const part = bytes.subarray(position, position + into.length);
+      into.set(part);
+      return part.length;
+    },
+  };
+}
+
 /**
  * Checks a file's header, and its units up to the first one that is damaged or whose entry is at or after `beforePosition`. A small file
  * takes a single read, because a start may have to check 100,000 of them.
  * @param beforePosition null: reads only the header, and keeps all units
  * @returns null when the header is damaged
  */
-async function scanFile(file: DiskFile, queueId: number, start: number, beforePosition: number | null): Promise<FileScan | null> {
+async function scanFile(file: Readable, queueId: number, start: number, beforePosition: number | null): Promise<FileScan | null> {
   const units = Math.floor((await file.sizeBytes()) / UNIT) - 1;
   if (units < 0) return null;
   const checked = beforePosition === null ? 0 : units;
@@ -156,13 +171,17 @@ export class QueueFiles {
     queueId: number,
     beforePosition: number,
   ): Promise<LoadedFiles | null> {
-    const starts = (await disk.list(directory)).map((name) => (/^\d{20}$/.test(name) ? Number(name) / UNIT : Number.NaN));
+    const small = disk.readSmallFiles === undefined ? null : await disk.readSmallFiles(directory, SMALL_QUEUE_BYTES);
+    const names = small === null ? await disk.list(directory) : [...small.keys()];
+    const starts = names.map((name) => (/^\d{20}$/.test(name) ? Number(name) / UNIT : Number.NaN));
     if (!starts.every((start) => Number.isSafeInteger(start))) return null;
     let newest = null as FileScan | null;
     for (const [i, start] of starts.entries()) {
       const next = starts[i + 1];
-      const path = `${directory}/${fileName(start)}`;
-      const scan = await files.use(path, false, (file) => scanFile(file, queueId, start, next === undefined ? beforePosition : null));
+      const check = (file: Readable): Promise<FileScan | null> =>
+        scanFile(file, queueId, start, next === undefined ? beforePosition : null);
+      const bytes = small?.get(fileName(start));
+      const scan = await (bytes === undefined ? files.use(`${directory}/${fileName(start)}`, false, check) : check(inMemory(bytes)));
       if (scan === null || (newest !== null && newest.topicId !== scan.topicId)) return null;
       if (next !== undefined && next !== start + scan.units) return null;
       newest = scan;

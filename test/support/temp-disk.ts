@@ -28,6 +28,8 @@ export function spoiledDisk(disk: Disk, spoiled: string, position: number): Disk
 export function hookedDisk(disk: Disk, hook: Hook): Disk {
   return new Proxy(disk, {
     get(target, name: keyof Disk) {
+      // The hook must see each read.
+      if (name === 'readSmallFiles') return undefined;
       const method = target[name] as (...parameters: unknown[]) => unknown;
       return (...parameters: unknown[]) => {
         const before = async (): Promise<void> => hook(String(name), String(parameters[0]), parameters);

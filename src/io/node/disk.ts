@@ -2,8 +2,10 @@ import * as fs from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { assert } from '../../base/assert.ts';
 import { alignUp } from '../../base/bytes.ts';
-import { type Disk, DiskError, type DiskFile, type DiskSpace, type OpenOptions } from '../disk.ts';
+import { type Disk, DiskError, type DiskFile, type DiskSpace, type OpenOptions, type SmallFiles } from '../disk.ts';
+import { NodeClock } from './clock.ts';
 import { type DurableMode, type Platform, platformOf } from './platform.ts';
+import { SmallFileReader } from './small-files.ts';
 
 /** Alignment of direct writes. Every file system with direct writes accepts it. */
 const ALIGNMENT_BYTES = 4096;
@@ -166,6 +168,7 @@ export class NodeDisk implements Disk {
   readonly #platform: Platform;
   readonly #syncedParents = new Set<string>();
   readonly #modes = new Map<string, Promise<DurableMode>>();
+  readonly #smallFiles = new SmallFileReader(new NodeClock());
   #probes = 0;
 
   constructor(options: NodeDiskOptions = {}) {
@@ -261,6 +264,10 @@ export class NodeDisk implements Disk {
       if (error instanceof DiskError && error.code === 'ENOENT') return [];
       throw error;
     }
+  }
+
+  readSmallFiles(directory: string, maxBytes: number): Promise<SmallFiles | null> {
+    return this.#smallFiles.read(this.#resolve(directory), maxBytes);
   }
 
   async exists(path: string): Promise<boolean> {
