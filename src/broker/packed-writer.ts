@@ -19,6 +19,16 @@ export function atOnce<T>(work: InPieces<T>): T {
   }
 }
 
+/** A copy of a large table that later entries do not change. Making it is quick; packing it is left to the pieces of the snapshot. */
+export class FrozenTable {
+  readonly write: (out: PackedWriter) => InPieces;
+
+  /** @param write writes the table's packed form as one value */
+  constructor(write: (out: PackedWriter) => InPieces) {
+    this.write = write;
+  }
+}
+
 /**
  * Writes one MessagePack value part by part. The bytes are the same as when it is packed in one call. The writer counts its work, and tells
  * its caller when to pause.

@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.ts';
+import { sortedNumbers } from '../base/sorted.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { dlqTopicOf, retryTopicOf } from '../protocol/names.ts';
@@ -12,6 +13,7 @@ import type { DeliveryRow } from './delivery.ts';
 import type { GroupState, Groups, OffsetListener } from './groups.ts';
 import { ownership } from './groups.ts';
 import { StateLimits } from './limits.ts';
+import { FrozenTable, type InPieces, type PackedWriter } from './packed-writer.ts';
 import type { CommandHandler, CommandResult, PlacedRows, StateTable } from './state-table.ts';
 import type { Topics } from './topics.ts';
 import { queueKey, topicIdOf } from './topics.ts';
@@ -45,11 +47,26 @@ type PackedRetries = readonly [
   marks: readonly (readonly [string, ...(readonly [number, number, number])[]])[],
 ];
 
+type CopiedQueue = [key: number, offsets: number[]];
+
 const OK = 0;
 const NONE: readonly number[] = [];
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: NONE });
 const byText = <T>([a]: readonly [string, T], [b]: readonly [string, T]): number => (a < b ? -1 : 1);
 const byNumber = <T>([a]: readonly [number, T], [b]: readonly [number, T]): number => a - b;
+
+/** Writes a list [group, rows…] for each group. Groups are sorted by name, and rows by their number. */
+function* packByGroup<T>(out: PackedWriter, groups: [string, [number, T][]][], write: (row: [number, T]) => void): InPieces {
+  out.list(groups.length);
+  for (const [group, rows] of groups.sort(byText)) {
+    out.list(1 + rows.length);
+    out.value(group);
+    for (const row of rows.sort(byNumber)) {
+      write(row);
+      if (out.endsPiece()) yield;
+    }
+  }
+}
 
 /**
  * Retries and dead letters in the replicated state.
@@ -218,23 +235,20 @@ export class Retries implements StateTable, CommandHandler<typeof RETRY_COMMANDS
     this.#markCount = 0;
   }
 
-  pack(): PackedRetries {
-    return [
-      [...this.#sentBack]
-        .sort(byText)
-        .map(([group, queues]) => [
-          group,
-          ...[...queues].sort(byNumber).map(([key, offsets]) => [key, ...[...offsets].sort((a, b) => a - b)]),
-        ]),
-      [...this.#marks]
-        .sort(byText)
-        .map(([group, marks]) => [
-          group,
-          ...[...marks]
-            .sort(byNumber)
-            .map(([offset, { replays, lastReplayMs }]): [number, number, number] => [offset, replays, lastReplayMs]),
-        ]),
-    ];
+  pack(): FrozenTable {
+    const sentBack = [...this.#sentBack].map(([group, queues]): [string, CopiedQueue[]] => [
+      group,
+      [...queues].map(([key, offsets]) => [key, [...offsets]]),
+    ]);
+    const marks = [...this.#marks].map(([group, own]): [string, [number, ReplayMark][]] => [group, [...own]]);
+    return new FrozenTable(function* (out) {
+      out.list(2);
+      yield* packByGroup(out, sentBack, ([key, offsets]) => {
+        const row = [key, ...Array.from(sortedNumbers(offsets))];
+        out.value(row, 2 * row.length);
+      });
+      yield* packByGroup(out, marks, ([offset, { replays, lastReplayMs }]) => out.value([offset, replays, lastReplayMs], 4));
+    });
   }
 
   unpack(packed: unknown): void {

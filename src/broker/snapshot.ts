@@ -5,7 +5,7 @@ import { assertLevelKnown, FEATURE_LEVELS } from './feature-level.ts';
 import { copyGroup, type GroupCopy, type PackedGroup, packGroup, unpackGroup } from './group-snapshot.ts';
 import type { Groups } from './groups.ts';
 import { StateLimits } from './limits.ts';
-import { type InPieces, PackedWriter } from './packed-writer.ts';
+import { FrozenTable, type InPieces, PackedWriter } from './packed-writer.ts';
 import type { Producers } from './producers.ts';
 import { ProducerState } from './producers.ts';
 import type { PackedStart, Segments } from './segments.ts';
@@ -43,6 +43,8 @@ interface StateCopy {
   readonly groups: readonly GroupCopy[];
   /** The values after the groups, packed already. */
   readonly rest: readonly Uint8Array[];
+  /** By name; null below level `messaging`. */
+  readonly added: readonly (readonly [string, FrozenTable])[] | null;
 }
 
 /**
@@ -68,15 +70,14 @@ export function packState(head: StateHead, tables: StateTables): InPieces<Uint8A
       segments.pack(),
       pack([...settings].sort(([a], [b]) => (a < b ? -1 : 1))),
       ...(level < FEATURE_LEVELS.cluster ? [] : [pack(topics.allGone().map(packGone)), pack(packMembership(head.membership))]),
-      // The packed form of a table may share lists with the table, so it becomes bytes at once.
-      ...(level < FEATURE_LEVELS.messaging ? [] : [pack(packAdded(added.filter((table) => (table.level ?? 0) <= level)))]),
     ],
+    added: level < FEATURE_LEVELS.messaging ? null : freezeAdded(added.filter((table) => (table.level ?? 0) <= level)),
   });
 }
 
-function* packCopy({ head, nextTopicId, topics, producers, groups, rest }: StateCopy): InPieces<Uint8Array> {
+function* packCopy({ head, nextTopicId, topics, producers, groups, rest, added }: StateCopy): InPieces<Uint8Array> {
   const out = new PackedWriter();
-  out.list(5 + rest.length);
+  out.list(5 + rest.length + (added === null ? 0 : 1));
   out.value(head.featureLevel);
   out.value([head.featureLevel, head.appliedIndex, head.logTimeMs, head.digest]);
   out.list(1 + topics.length);
@@ -89,6 +90,12 @@ function* packCopy({ head, nextTopicId, topics, producers, groups, rest }: State
   out.list(groups.length);
   for (const group of groups) yield* packGroup(out, group, head.featureLevel);
   for (const bytes of rest) yield* out.packed(bytes);
+  if (added !== null) out.list(added.length);
+  for (const [name, table] of added ?? []) {
+    out.list(2);
+    out.value(name);
+    yield* table.write(out);
+  }
   return yield* out.finish();
 }
 
@@ -153,9 +160,16 @@ function unpackProducers(bytes: Uint8Array, tables: StateTables): void {
   }
 }
 
-/** Pairs [name, packed table], sorted by name. */
-function packAdded(tables: readonly StateTable[]): [string, unknown][] {
-  return tables.map((table): [string, unknown] => [table.name, table.pack()]).sort(([a], [b]) => (a < b ? -1 : 1));
+/** Pairs [name, table], sorted by name. */
+function freezeAdded(tables: readonly StateTable[]): [string, FrozenTable][] {
+  return tables.map((table): [string, FrozenTable] => [table.name, freeze(table.pack())]).sort(([a], [b]) => (a < b ? -1 : 1));
+}
+
+function freeze(packed: unknown): FrozenTable {
+  if (packed instanceof FrozenTable) return packed;
+  // The packed form of a table may share lists with the table, so it becomes bytes at once.
+  const bytes = plainPackr.pack(packed);
+  return new FrozenTable((out) => out.packed(bytes));
 }
 
 function unpackAdded(packed: readonly [string, unknown][], tables: readonly StateTable[]): void {

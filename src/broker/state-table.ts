@@ -13,6 +13,7 @@ export interface StateTable {
   /** Feature level that introduced the table; default: `messaging`. */
   readonly level?: number;
   clear(): void;
+  /** @returns the packed form, or a FrozenTable that writes it later */
   pack(): unknown;
   /** Restores an empty table. Topics and groups are restored already. */
   unpack(packed: unknown): void;

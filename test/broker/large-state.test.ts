@@ -158,6 +158,31 @@ describe('beside the first release', () => {
       expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
     },
   );
+
+  test('many invisible and sent-back messages take many pieces, between which acknowledgements change nothing', () => {
+    const pair = new Pair(RELEASED_LEVEL);
+    const numbers = (length: number): number[] => Array.from({ length }, (_, i) => (i * 7_919) % length);
+    const checkpoints = numbers(20_000).map((id) => [id, 40 * id, id % 2 === 0 ? 1 : 40, 2 ** 41, 1, id % 2 === 0 ? [0] : [2 ** 31, 5]]);
+    const sentBack = ['h', 'g'].map((name) => [name, ...numbers(5).map((key) => [key, ...numbers(8_000).map((n) => n * 2 ** 20)])]);
+    const marks = ['h', 'g'].map((name) => [name, ...numbers(100).map((offset) => [offset, 1, 2 ** 41])]);
+    for (const { pop, retries } of [pair.today, pair.released]) {
+      pop.unpack([
+        ['g', 1, 0, 800_000, checkpoints],
+        ['g', 1, 1, 0, []],
+      ]);
+      retries.unpack([sentBack, marks]);
+    }
+    const pieces = pair.today.snapshotInPieces();
+    let count = 0;
+    let piece = pieces.next();
+    for (; piece.done !== true; piece = pieces.next()) {
+      for (const checkpoint of pair.today.pop.all()[0]?.checkpoints.values() ?? []) checkpoint.ack(checkpoint.baseOffset);
+      pair.today.retries.clear();
+      count++;
+    }
+    expect(count).toBeGreaterThan(8);
+    expect(Buffer.compare(piece.value, pair.released.snapshot())).toBe(0);
+  });
 });
 
 test.each([0, 15, 16, 255, 256, 65_535, 65_536])('a list and a binary of length %i are written as the packer writes them', (length) => {

@@ -1,10 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../src/base/bytes.ts';
-import { encodeCommand } from '../../src/broker/commands.ts';
+import { encodeCommand, plainPackr } from '../../src/broker/commands.ts';
 import { DeadLetterReasons } from '../../src/broker/dead-letter-reasons.ts';
 import { FEATURE_LEVELS } from '../../src/broker/feature-level.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
+import { atOnce, PackedWriter } from '../../src/broker/packed-writer.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { queueKey } from '../../src/broker/topics.ts';
 import { ERRORS } from '../../src/protocol/errors.ts';
@@ -81,6 +82,12 @@ function references(broker: BrokerHarness, topic: string): unknown[] {
   });
 }
 
+function packedRetries({ retries }: BrokerStateMachine): unknown {
+  const out = new PackedWriter();
+  atOnce(retries.pack().write(out));
+  return plainPackr.unpack(atOnce(out.finish()));
+}
+
 describe('send-back', () => {
   test('the first retry is at level 3, each further one a level later; the row says which message, how often, and where it was first', async () => {
     const broker = start();
@@ -137,7 +144,7 @@ describe('send-back', () => {
     broker.request(session, Op.offsetCommit, commit);
     broker.clock.advance(200);
     broker.replica.settle();
-    expect(broker.machine.retries.pack()).toEqual([[], []]);
+    expect(packedRetries(broker.machine)).toEqual([[], []]);
     expect(await sendBack(broker, session, { member: 'b@1', epoch: next, queueId: 1, messages: [dead(0), dead(1)] })).toEqual([0, 0]);
     expect(references(broker, DLQ)).toHaveLength(1);
   });
@@ -373,7 +380,7 @@ describe('state', () => {
         expect(replayed.snapshot()).toEqual(broker.machine.snapshot());
         const restored = new BrokerStateMachine({ brokerName: 'broker-a', queues: broker.queues, ids: new MemoryIds() });
         restored.restore(broker.machine.snapshot());
-        expect(restored.retries.pack()).toEqual(broker.machine.retries.pack());
+        expect(packedRetries(restored)).toEqual(packedRetries(broker.machine));
       }),
       { numRuns: 60 },
     );

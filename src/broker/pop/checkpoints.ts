@@ -41,6 +41,16 @@ export class Checkpoint {
     return [...this.#acked];
   }
 
+  /** Number of ackedWords. */
+  get wordCount(): number {
+    return this.#acked.length;
+  }
+
+  /** Appends ackedWords to `words`, without a list of their own. */
+  copyAckedTo(words: number[]): void {
+    for (let at = 0; at < this.#acked.length; at++) words.push(this.#acked[at] as number);
+  }
+
   isAcked(offset: number): boolean {
     const bit = offset - this.baseOffset;
     return ((this.#acked[bit >>> 5] as number) & (1 << (bit & 31))) !== 0;

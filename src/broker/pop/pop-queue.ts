@@ -1,3 +1,4 @@
+import { FrozenTable } from '../packed-writer.ts';
 import { Checkpoint } from './checkpoints.ts';
 
 /** The pop state of one group in one queue. */
@@ -60,12 +61,24 @@ export class PopQueue {
     return next;
   }
 
-  pack(): PackedPopQueue {
-    const checkpoints = [...this.checkpoints.values()].map(
-      ({ id, baseOffset, count, invisibleUntilMs, attempts, ackedWords }) =>
-        [id, baseOffset, count, invisibleUntilMs, attempts, ackedWords] as const,
-    );
-    return [this.group, this.topicId, this.queueId, this.cursor, checkpoints];
+  /** Writes a PackedPopQueue. Acknowledgements are the only part of a checkpoint that changes, so only they are copied. */
+  freeze(): FrozenTable {
+    const head = [this.group, this.topicId, this.queueId, this.cursor];
+    const checkpoints = [...this.checkpoints.values()];
+    const words: number[] = [];
+    for (const checkpoint of checkpoints) checkpoint.copyAckedTo(words);
+    return new FrozenTable(function* (out) {
+      out.list(head.length + 1);
+      for (const value of head) out.value(value);
+      out.list(checkpoints.length);
+      let at = 0;
+      for (const { id, baseOffset, count, invisibleUntilMs, attempts, wordCount } of checkpoints) {
+        const acked = words.slice(at, at + wordCount);
+        at += wordCount;
+        out.value([id, baseOffset, count, invisibleUntilMs, attempts, acked] satisfies PackedCheckpoint, 8 + wordCount);
+        if (out.endsPiece()) yield;
+      }
+    });
   }
 
   static unpack([group, topicId, queueId, cursor, checkpoints]: PackedPopQueue): PopQueue {

@@ -8,6 +8,7 @@ import type { CommandOf } from '../commands.ts';
 import type { DeadLetterReasons } from '../dead-letter-reasons.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
+import { FrozenTable } from '../packed-writer.ts';
 import type { CommandHandler, CommandResult, PlacedRows, StateTable } from '../state-table.ts';
 import type { TopicState, Topics } from '../topics.ts';
 import { queueKey, topicIdOf } from '../topics.ts';
@@ -236,8 +237,15 @@ export class PopTable implements StateTable, CommandHandler<typeof POP_COMMANDS>
     return groups.flatMap(([, queues]) => [...queues].sort(([a], [b]) => a - b).map(([, queue]) => queue));
   }
 
-  pack(): unknown {
-    return this.all().map((queue) => queue.pack());
+  pack(): FrozenTable {
+    const queues = this.all().map((queue) => queue.freeze());
+    return new FrozenTable(function* (out) {
+      out.list(queues.length);
+      for (const queue of queues) {
+        yield* queue.write(out);
+        if (out.endsPiece()) yield;
+      }
+    });
   }
 
   unpack(packed: unknown): void {
