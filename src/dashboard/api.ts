@@ -72,7 +72,7 @@ export interface Rows<T> {
   readonly order: 'asc' | 'desc';
 }
 
-/** rising and falling compare with about a minute ago. */
+/** rising and falling compare with about a minute ago, unless the last seconds show a turn. */
 export type Trend = 'rising' | 'falling' | 'steady';
 
 /** A series for a plot, with one value for each time. null = a gap. */
@@ -116,6 +116,11 @@ export interface Sends {
   readonly refused: readonly { readonly code: string; readonly count: number }[];
 }
 
+export interface DiskSpace {
+  readonly freeBytes: number;
+  readonly totalBytes: number;
+}
+
 export interface BrokerGroupSummary {
   readonly brokerName: string;
   /** Id of the leading replica; null = there is none. */
@@ -124,6 +129,7 @@ export interface BrokerGroupSummary {
   readonly voters: number;
   /** Used part of the fullest replica's disk, 0…1. */
   readonly diskUsed: number | null;
+  readonly diskSpace: DiskSpace | null;
   readonly sends: Sends | null;
 }
 
@@ -394,6 +400,7 @@ export interface ReplicaRow {
   readonly silentMs: number | null;
   /** Used part of its disk, 0…1. */
   readonly diskUsed: number | null;
+  readonly diskSpace: DiskSpace | null;
   /** Bytes that its log grows by in a second, since the last two readings. */
   readonly bytesPerS: number | null;
   /** Whether the free space is below the reserve, so that the broker refuses messages. */

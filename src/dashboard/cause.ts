@@ -40,8 +40,7 @@ export function likelyCause(symptoms: Symptoms): string | null {
 function causeOfLag(symptoms: Symptoms): string | null {
   const { lag, queues, members, trend, retries, idleMs, blocked } = symptoms;
   if (lag === 0) return null;
-  // Pop consumers may be reading, and the brokers do not list them.
-  if (members.length === 0) return 'The group has no members. Pop consumers are not members, and are not shown here.';
+  if (members.length === 0) return withoutMembers(idleMs);
   const waiting = queues.filter((queue) => queue.lag > 0);
   const orphans = waiting.filter(({ owner }) => owner === null);
   if (orphans.length === waiting.length) return 'No member owns the queues that have messages: look at the subscriptions of the members.';
@@ -59,6 +58,12 @@ function causeOfLag(symptoms: Symptoms): string | null {
   if (trend === 'rising') return 'Messages arrive faster than the members process them. All queues are behind.';
   if (trend === 'falling') return 'The group is catching up.';
   return trend === null ? null : 'All queues are behind. The members process messages about as fast as new ones arrive.';
+}
+
+/** The brokers do not list pop consumers. They are unlikely once the offsets stand still. */
+function withoutMembers(idleMs: number): string {
+  if (idleMs < IDLE_MS) return 'No consumer is connected. Start one, unless the group reads with pop: such consumers are not listed.';
+  return `No consumer is connected, and nothing was committed for ${duration(idleMs)}. Start one, or check that it can reach the brokers.`;
 }
 
 /** The blocked queue with the oldest message. null also if several queues have messages and none moves: that is not one message's fault. */
@@ -88,7 +93,7 @@ function mostOf({ lag, queues, members, keys, trend }: Symptoms, isMoving: boole
 function whyHot(keys: KeySample | null, trend: Trend | null): string {
   if (keys !== null && keys.withKey >= keys.messages * HOT_KEY) {
     const share = `${keys.withKey} of its ${keys.messages} newest messages have the ordering key ${JSON.stringify(keys.key)}`;
-    return ` ${share}. More members do not help: the producer needs a key with more values.`;
+    return ` ${share}. More members do not help: the producer needs a key with more values, such as the id of an order instead of its country.`;
   }
   if (trend === 'falling') return ' The group is catching up.';
   return keys === null ? ' Perhaps most messages have the same ordering key.' : ' No single ordering key fills it now.';

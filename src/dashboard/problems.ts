@@ -114,8 +114,8 @@ export function groupProblems(
   const lagging = late.slice(0, MAX_LISTED).map(({ group, members, oldestMs }): Found => {
     const about = { object: group, link: { page: 'group', name: group }, severity: 'warning', forMs: oldestMs ?? 0 } as const;
     if (members === 0) {
-      const remedy = 'Start a consumer of this group, unless it has pop consumers: they are not members, and are not shown.';
-      return { ...about, kind: 'noMembers', title: 'No members', remedy };
+      const remedy = 'Start a consumer of this group, unless it reads with pop: such consumers are not listed.';
+      return { ...about, kind: 'noMembers', title: 'No consumer', remedy };
     }
     return {
       ...about,

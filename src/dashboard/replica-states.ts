@@ -33,7 +33,8 @@ function stateOf({ brokerName, replicaId, endpoint, status }: ReplicaView, leade
   const silentMs = isLeader ? 0 : peer === undefined || peer.silentMs < 0 ? null : peer.silentMs;
   const diskFull = status?.belowReserve === true;
   const space = status?.disk;
-  const disk = { diskUsed: space === undefined || space.totalBytes === 0 ? null : 1 - space.freeBytes / space.totalBytes, diskFull };
+  const diskSpace = space === undefined || space.totalBytes === 0 ? null : { freeBytes: space.freeBytes, totalBytes: space.totalBytes };
+  const disk = { diskUsed: diskSpace === null ? null : 1 - diskSpace.freeBytes / diskSpace.totalBytes, diskSpace, diskFull };
   const isVoter = status?.voters?.includes(replicaId) ?? true;
   const role = status === null ? 'down' : isLeader ? 'leader' : roleOf(status.role, isVoter);
   const fault = leader === null && role !== 'down' ? 'no leader' : faultOf(role, disk, behind, silentMs);

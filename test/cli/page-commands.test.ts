@@ -25,7 +25,7 @@ test('command line: cluster check shows the sends of each broker group', async (
 });
 
 test('command line: group explain says why a group is behind', async () => {
-  expect((await run('group explain billing')).stdout).toMatch(/^lag +2.*likely cause +The group has no members/s);
+  expect((await run('group explain billing')).stdout).toMatch(/^lag +2.*likely cause +No consumer is connected/s);
   expect(await run('group explain other')).toMatchObject({ exit: 1, stderr: expect.stringContaining('no consumer group "other"') });
 });
 

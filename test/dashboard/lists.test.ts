@@ -6,7 +6,7 @@ import type { ClientCore } from '../../src/client/client-core.ts';
 import { Cached } from '../../src/dashboard/cached.ts';
 import { likelyCause, type Symptoms } from '../../src/dashboard/cause.ts';
 import { clusterOf, impatient } from '../../src/dashboard/cluster.ts';
-import { History } from '../../src/dashboard/history.ts';
+import { History, trendIn } from '../../src/dashboard/history.ts';
 import { LIMITS } from '../../src/dashboard/limits.ts';
 import { rowsOf } from '../../src/dashboard/rows.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
@@ -151,6 +151,18 @@ test('a trend compares with a minute ago; a pause is a gap', () => {
   expect(history.plot('lag', 'Lag')?.series[0]?.values).toEqual([1_000, 1_000, 1_000, 1_000, 1_000, 1_200, null, 5]);
 });
 
+test.each([
+  ['begins to catch up', [1_000, 2_000, 3_000, 4_000, 5_000], 4_900, 'falling'],
+  ['is back where it was', [1_000, 2_000, 3_000, 2_500, 2_000], 1_000, 'falling'],
+  ['stops growing', [1_000, 2_000, 3_000, 4_000, 5_000], 5_000, 'steady'],
+  ['falls behind again', [5_000, 4_000, 3_000, 2_000, 1_000], 1_200, 'rising'],
+  ['grows slowly', [100, 104, 108, 112, 116], 120, 'rising'],
+  ['wavers', [5_000, 5_100, 4_950, 5_050, 5_100], 4_980, 'steady'],
+  ['begins to catch up after a gap', [1_000, 2_000, 3_000, 4_000, null], 3_500, 'falling'],
+])('the trend of a group that %s', (_, values, now, expected) => {
+  expect(trendIn([0, 15_000, 30_000, 45_000, 60_000], values, now, 75_000)).toBe(expected);
+});
+
 describe('the likely cause of a lag', () => {
   const queue = (queueId: number, lag: number, owner: string | null) => {
     const place = { topic: 'orders', brokerName: 'a', queueId, owner, address: null };
@@ -180,7 +192,8 @@ describe('the likely cause of a lag', () => {
   const two = [member('web-1', 900), member('web-2', 100)];
 
   test.each([
-    ['no members', cause([500, 500], [], []), 'The group has no members. Pop consumers are not members'],
+    ['no members', cause([500, 500], [], []), 'No consumer is connected. Start one, unless the group reads with pop'],
+    ['no members and no commits', cause([500, 500], [], [], { idleMs: 45_000 }), 'nothing was committed for 45 s. Start one, or check'],
     ['no owner', cause([500, 500], [null, null], two), 'No member owns the queues'],
     ['one queue', cause([12_150, 250], ['web-1', 'web-2'], two), 'One queue holds 97% of the lag: orders a/0. Its owner is web-1.'],
     ['one member', cause([450, 450, 100], ['web-1', 'web-1', 'web-2'], two), 'One member holds 90% of the lag: web-1 at 10.0.0.7.'],

@@ -145,6 +145,20 @@ test('a replica that went down keeps its address', async () => {
   expect((await page<BrokersPage>('brokers')).rows[0]).toMatchObject({ role: 'down', address: 'a-3:7460' });
 });
 
+test('the overview has the sizes of the fullest disk', async () => {
+  const disk = { freeBytes: 50, totalBytes: 200 };
+  cluster.views = [
+    replica('a', 1, { disk: { freeBytes: 40, totalBytes: 80 } }),
+    replica('a', 2, { disk }),
+    replica('a', 3),
+    replica('b', 1),
+  ];
+  expect((await page<OverviewPage>('overview')).brokerGroups).toMatchObject([
+    { diskUsed: 0.75, diskSpace: disk },
+    { diskUsed: null, diskSpace: null },
+  ]);
+});
+
 test('without problems, the overview says what was checked', async () => {
   const { problems, checked } = await page<OverviewPage>('overview');
   expect(problems).toEqual([]);

@@ -9,7 +9,7 @@ import { type Feed, useFeed } from './feed.ts';
 import { formatDuration } from './format.ts';
 import { LoginForm } from './login.ts';
 import { goTo, usePlace } from './navigation.ts';
-import { NAVIGATION, type Route, routeOf } from './routes.ts';
+import { NAVIGATION, type Route, routeOf, sectionOf } from './routes.ts';
 import { type Settings, TimeFormat, useSettings } from './settings.ts';
 import type { Notice } from './view.ts';
 import { SearchForm } from './views/messages.ts';
@@ -111,11 +111,7 @@ function Header({ place, settings, changeSettings, feed }: HeaderProps): JSX.Ele
       'nav',
       { 'aria-label': 'Pages' },
       NAVIGATION.map(([title, path]) =>
-        h(
-          'a',
-          { key: title, href: `#/${path.join('/')}`, 'aria-current': (place.path[0] ?? '') === (path[0] ?? '') ? 'page' : undefined },
-          title,
-        ),
+        h('a', { key: title, href: `#/${path.join('/')}`, 'aria-current': sectionOf(place) === path[0] ? 'page' : undefined }, title),
       ),
     ),
     h(

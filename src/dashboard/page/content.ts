@@ -1,16 +1,18 @@
 import { h, type JSX } from 'preact';
+import { useMemo, useState } from 'preact/hooks';
 import type { MessageContent } from '../api.ts';
 import { Name, Panel } from './elements.ts';
 import { visibleLines } from './format.ts';
+import { indentJson } from './indent-json.ts';
 
-/** Body and properties of a message. A body is never parsed: it stays as it was sent, numbers of 64 bits included. */
+/** Body and properties of a message. JSON is indented for reading; a switch shows the text as it was sent. */
 export function Content({ content }: { readonly content: MessageContent }): JSX.Element {
   const { properties } = content;
   const names = Object.keys(properties);
   return h(
     'div',
     { class: 'stack' },
-    h(Panel, { title: 'Body' }, h(Body, { content })),
+    h(BodyPanel, { content }),
     names.length === 0
       ? null
       : h(
@@ -25,6 +27,19 @@ export function Content({ content }: { readonly content: MessageContent }): JSX.
             ]),
           ),
         ),
+  );
+}
+
+function BodyPanel({ content }: { readonly content: MessageContent }): JSX.Element {
+  const { text, cut, fault } = content;
+  const [isExact, setIsExact] = useState(false);
+  const indented = useMemo(() => (text === null || cut || fault !== null ? null : indentJson(text)), [text, cut, fault]);
+  if (indented === null || indented === text) return h(Panel, { title: 'Body' }, h(Body, { content }));
+  const box = h('input', { type: 'checkbox', checked: isExact, onChange: () => setIsExact(!isExact) });
+  return h(
+    Panel,
+    { title: 'Body', tools: h('label', { class: 'check' }, box, 'Exactly as sent') },
+    h(Body, { content: isExact ? content : { ...content, text: indented } }),
   );
 }
 

@@ -1,8 +1,8 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Answer } from '../api.ts';
+import type { Answer, DiskSpace } from '../api.ts';
 import { addressOf, type Query } from './address.ts';
-import { formatPercent, formatTime, visibleText } from './format.ts';
+import { formatBytes, formatPercent, formatTime, visibleText } from './format.ts';
 import { useTimeFormat } from './settings.ts';
 
 /** Names up to this length stay in one line. */
@@ -49,7 +49,14 @@ export function Status({ severity, children }: { readonly severity: Severity; re
 const ALMOST_FULL = 0.85;
 const FULL = 0.9;
 
-export function Share({ value }: { readonly value: number | null }): JSX.Element {
+/** How full a disk is, and its sizes. */
+export function Disk({
+  diskUsed: value,
+  diskSpace,
+}: {
+  readonly diskUsed: number | null;
+  readonly diskSpace: DiskSpace | null;
+}): JSX.Element {
   if (value === null) return h('span', null, formatPercent(value));
   const severity = value >= FULL ? ' bad' : value >= ALMOST_FULL ? ' warning' : '';
   return h(
@@ -57,6 +64,7 @@ export function Share({ value }: { readonly value: number | null }): JSX.Element
     { class: 'share' },
     h('span', { class: `meter${severity}`, 'aria-hidden': true }, h('i', { style: { width: `${Math.min(1, value) * 100}%` } })),
     h('span', { class: 'percent' }, formatPercent(value)),
+    diskSpace === null ? null : h('small', null, `${formatBytes(diskSpace.freeBytes)} free of ${formatBytes(diskSpace.totalBytes)}`),
   );
 }
 

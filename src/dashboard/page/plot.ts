@@ -2,6 +2,7 @@ import { h, type JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import type { Plot as PlotData } from '../api.ts';
+import { axisValues } from './axis.ts';
 import { formatTime } from './format.ts';
 import { useTimeFormat } from './settings.ts';
 
@@ -13,18 +14,18 @@ const AXIS_PX = 64;
 /** Rows of the table beside a plot. */
 const TABLE_ROWS = 60;
 
-/** Distances between two labels of the vertical axis: whole numbers, since smaller ones would have equal labels. */
-const STEPS = Array.from({ length: 15 }, (_, power) => [1, 2, 5].map((digit) => digit * 10 ** power)).flat();
-
 interface PlotProps {
   readonly title: string;
   readonly plot: PlotData | null;
   readonly format: (value: number | null) => string;
 }
 
-/** Lines over time, with a legend that names the newest values, and the same figures as a table. */
+/** Lines over time, with a legend that names the newest values or those under the pointer, and the same figures as a table. */
 export function Plot({ title, plot, format }: PlotProps): JSX.Element | null {
+  const [pointed, setPointed] = useState<number | null>(null);
+  const { isUtc, nowMs } = useTimeFormat();
   if (plot === null || plot.timesMs.length < 2) return null;
+  const when = pointed === null ? '' : ` at ${formatTime(plot.timesMs[pointed], isUtc, nowMs)}`;
   return h(
     'section',
     { class: 'panel plot', 'aria-label': title },
@@ -37,16 +38,23 @@ export function Plot({ title, plot, format }: PlotProps): JSX.Element | null {
           'span',
           { key: label },
           h('span', { class: 'key', style: { background: `var(--plot-${at + 1})` } }),
-          `${label}: ${format(values.at(-1) ?? null)}`,
+          `${label}${when}: ${format(values.at(pointed ?? -1) ?? null)}`,
         ),
       ),
     ),
-    h(Canvas, { plot, format }),
+    h(Canvas, { plot, format, onPoint: setPointed }),
     h(Figures, { title, plot, format }),
   );
 }
 
-function Canvas({ plot, format }: Omit<PlotProps, 'title'> & { readonly plot: PlotData }): JSX.Element {
+interface CanvasProps {
+  readonly plot: PlotData;
+  readonly format: PlotProps['format'];
+  /** Gets the index of the time under the pointer; null when the pointer leaves. */
+  readonly onPoint: (at: number | null) => void;
+}
+
+function Canvas({ plot, format, onPoint }: CanvasProps): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const drawn = useRef<uPlot | null>(null);
   const { isUtc } = useTimeFormat();
@@ -54,7 +62,7 @@ function Canvas({ plot, format }: Omit<PlotProps, 'title'> & { readonly plot: Pl
   const labels = plot.series.map(({ label }) => label).join('\n');
   useEffect(() => {
     const element = place.current as HTMLDivElement;
-    const made = new uPlot(optionsOf(plot, format, isUtc, element), dataOf(plot), element);
+    const made = new uPlot(optionsOf({ plot, format, onPoint }, isUtc, element), dataOf(plot), element);
     drawn.current = made;
     const resized = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT_PX }));
     resized.observe(element);
@@ -71,7 +79,7 @@ function dataOf({ timesMs, series }: PlotData): uPlot.AlignedData {
   return [timesMs.map((ms) => ms / 1000), ...series.map(({ values }) => [...values])];
 }
 
-function optionsOf(plot: PlotData, format: PlotProps['format'], isUtc: boolean, element: HTMLElement): uPlot.Options {
+function optionsOf({ plot, format, onPoint }: CanvasProps, isUtc: boolean, element: HTMLElement): uPlot.Options {
   const line = colourOf(element, '--line');
   const axis = {
     stroke: colourOf(element, '--secondary'),
@@ -84,17 +92,24 @@ function optionsOf(plot: PlotData, format: PlotProps['format'], isUtc: boolean, 
     height: HEIGHT_PX,
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
-    scales: { y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.1 : 1] } },
+    hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx ?? null)] },
+    scales: { y: { range: (_plot, _min, max) => [0, Math.max(...axisValues(max))] } },
     tzDate: (seconds) => (isUtc ? uPlot.tzDate(new Date(seconds * 1000), 'Etc/UTC') : new Date(seconds * 1000)),
     axes: [
       { ...axis, size: TIMES_PX, space: 80, values: (_plot, times) => labelsOf(times, isUtc) },
-      { ...axis, size: AXIS_PX, space: 32, incrs: STEPS, values: (_plot, values) => values.map((value) => format(value)) },
+      {
+        ...axis,
+        size: AXIS_PX,
+        splits: (_plot, _axis, _min, max) => axisValues(max),
+        values: (_plot, values) => values.map((value) => format(value)),
+      },
     ],
     series: [
       {},
       ...plot.series.map(({ label }, at) => ({
         label,
         stroke: colourOf(element, `--plot-${at + 1}`),
+        fill: plot.series.length === 1 ? colourOf(element, '--plot-area') : 'transparent',
         width: 2,
         points: { show: false },
       })),

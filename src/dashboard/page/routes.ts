@@ -43,6 +43,11 @@ export const NAVIGATION = [
   ['Brokers', ['brokers']],
 ] as const;
 
+/** The first part of the path of the link in the header under which a page belongs. */
+export function sectionOf({ path: [first] }: Place): string | undefined {
+  return first === 'message' ? 'messages' : first;
+}
+
 /** The route of an address; null if there is no such page. */
 export function routeOf(place: Place): Route | null {
   const found = pageOf(place);

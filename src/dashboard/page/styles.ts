@@ -18,6 +18,7 @@ const COLOURS = `
   --plot-2: light-dark(#d06a00, #f5a04c);
   --plot-3: light-dark(#0f2d52, #dce6f2);
   --plot-4: light-dark(#1e9484, #3fa894);
+  --plot-area: light-dark(#1f5fbf14, #5a9bf51f);
   --mono: ui-monospace, SFMono-Regular, Menlo, Consolas, "DejaVu Sans Mono", monospace;
 }
 :root[data-theme="light"] { color-scheme: light; }
@@ -113,6 +114,7 @@ th:first-child, td:first-child { padding-left: 16px; }
 th:last-child, td:last-child { padding-right: 16px; }
 .panel > .scroll:first-child thead :is(th, td), .panel > div:first-child > .scroll:first-child thead :is(th, td) { border-top: 0; }
 thead th { color: var(--secondary); font-size: 13px; font-weight: 600; vertical-align: bottom; white-space: nowrap; }
+thead .wraps { display: inline-block; white-space: normal; text-align: right; }
 tbody th { font-weight: 400; }
 caption { text-align: left; }
 td.number, th.number { text-align: right; white-space: nowrap; }
@@ -125,6 +127,7 @@ tbody tr.selected { background: var(--selected); }
 .more { display: flex; flex-wrap: wrap; align-items: center; gap: 8px 16px; padding: 8px 16px; border-top: 1px solid var(--line); color: var(--secondary); }
 .status { display: inline-flex; align-items: baseline; gap: 6px; white-space: nowrap; }
 .meter { display: inline-block; width: 64px; height: 6px; margin-right: 8px; border-radius: 3px; background: var(--line); vertical-align: middle; overflow: hidden; }
+.share small { display: block; font-size: 13px; color: var(--secondary); }
 .percent { display: inline-block; min-width: 5ch; }
 .meter > i { display: block; height: 100%; background: var(--accent); }
 .meter.warning > i { background: var(--warning); }
@@ -142,6 +145,7 @@ const PARTS = `
 .healthy ul { display: flex; flex-wrap: wrap; gap: 4px 24px; padding: 0 16px 12px; }
 .reason { display: -webkit-box; -webkit-box-orient: vertical; -webkit-line-clamp: 2; overflow: hidden; min-width: 200px; }
 td button.small { margin: -2px 0; }
+.state { display: flex; flex-wrap: wrap; gap: 4px 16px; }
 td.select { width: 32px; }
 td.select input { display: block; margin: 2px 0; }
 .tiles { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: 16px; }
@@ -150,6 +154,7 @@ td.select input { display: block; margin: 2px 0; }
 .tile dd { font-size: 20px; line-height: 28px; font-weight: 600; }
 .tile dd a { text-decoration: underline 1px; text-underline-offset: 4px; }
 .tile dd small { font-size: 13px; font-weight: 400; color: var(--secondary); }
+.beside { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 440px), 1fr)); align-items: start; gap: 16px; }
 .plots { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 400px), 1fr)); gap: 16px; }
 .plot { padding: 12px 16px; min-width: 0; }
 .plot .legend { display: flex; flex-wrap: wrap; gap: 4px 16px; color: var(--secondary); font-size: 13px; }

@@ -62,9 +62,9 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
 }
 
 /** null: not known of any replica */
-function fullest(replicas: readonly ReplicaRow[]): number | null {
-  const known = replicas.flatMap(({ diskUsed }) => (diskUsed === null ? [] : [diskUsed]));
-  return known.length === 0 ? null : Math.max(...known);
+function fullest(replicas: readonly ReplicaRow[]): Pick<ReplicaRow, 'diskUsed' | 'diskSpace'> {
+  const [first] = replicas.toSorted((a, b) => (b.diskUsed ?? -1) - (a.diskUsed ?? -1));
+  return { diskUsed: first?.diskUsed ?? null, diskSpace: first?.diskSpace ?? null };
 }
 
 /** The groups with the oldest messages, and why they are behind. */
@@ -92,7 +92,7 @@ function summaries(replicas: readonly ReplicaRow[], silent: readonly string[], s
       leader,
       votersUp: voters.filter(({ role }) => role !== 'down').length,
       voters: voters.length,
-      diskUsed: fullest(voters),
+      ...fullest(voters),
       sends: sends.get(brokerName) ?? null,
     };
   });

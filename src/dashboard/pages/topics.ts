@@ -8,7 +8,7 @@ import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, type Sources } from '../sources.ts';
 
 const MAX_READERS = 200;
-const TRAFFIC = 'messages per second';
+const TRAFFIC = 'stored per second';
 const REPLICATIONS = ['topicMinimum', 'leader', 'quorum', 'all'] as const;
 const READ = 4;
 const WRITE = 2;

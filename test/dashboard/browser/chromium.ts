@@ -27,6 +27,14 @@ export async function violations(page: Page): Promise<unknown> {
   return page.evaluate(VIOLATIONS);
 }
 
+/** Saves a dark and a light picture, and leaves the page light. */
+export async function takePictures(page: Page, name: string, fullPage = true): Promise<void> {
+  for (const colorScheme of ['dark', 'light'] as const) {
+    await page.emulateMedia({ colorScheme });
+    await takePicture(page, `${name}-${colorScheme}`, fullPage);
+  }
+}
+
 /** Saves a picture to be looked at, if LEDGERMQ_PICTURES names a folder. */
 export async function takePicture(page: Page, name: string, fullPage = true): Promise<void> {
   const folder = process.env['LEDGERMQ_PICTURES'];

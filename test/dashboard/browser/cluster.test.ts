@@ -4,7 +4,7 @@ import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { cli } from '../../cli/run.ts';
 import { OneBroker } from '../../server/one-broker.ts';
-import { launchChromium, takePicture, troubleOf, violations } from './chromium.ts';
+import { launchChromium, takePictures, troubleOf, violations } from './chromium.ts';
 import { POISON, startTroubledCluster, type TroubledCluster } from './troubled-cluster.ts';
 
 /** A queue counts as blocked after half a minute. */
@@ -46,7 +46,7 @@ describe('a real cluster with faults', PATIENCE, () => {
   test('the overview names each fault and its cause', async () => {
     await shown('Replica down');
     await shown('New dead letters');
-    await shown('The group has no members');
+    await shown('No consumer is connected');
     await shown('50 of its 50 newest messages have the ordering key "northpost"');
     await shown('The message at offset 1 blocks the queue payments');
   });
@@ -58,10 +58,11 @@ describe('a real cluster with faults', PATIENCE, () => {
       groups: ['groups', 'billing'],
       'group-blocked': ['groups/accounting', 'Skip this message…'],
       'group-hot': ['groups/tracking', 'northpost'],
-      'group-stopped': ['groups/invoices', 'The group has no members'],
+      'group-stopped': ['groups/invoices', 'No consumer is connected'],
       topics: ['topics', 'signups'],
       topic: ['topics/shipments', 'tracking'],
       messages: ['messages?topic=payments', 'next in its queue'],
+      'dead-letter-groups': ['dead-letters', 'mailer'],
       'dead-letters': ['dead-letters/mailer', 'no address in <img'],
       'dead-letter': ['dead-letters/mailer/a/0', 'Edit and replay…'],
       brokers: ['brokers', 'does not answer'],
@@ -72,10 +73,7 @@ describe('a real cluster with faults', PATIENCE, () => {
       await shown(content);
       expect(await page.locator('main img').count()).toBe(0);
       expect({ name, trouble, violations: await violations(page) }).toEqual({ name, trouble: [], violations: [] });
-      for (const colorScheme of ['dark', 'light'] as const) {
-        await page.emulateMedia({ colorScheme });
-        await takePicture(page, `cluster-${name}-${colorScheme}`);
-      }
+      await takePictures(page, `cluster-${name}`);
     }
   });
 
@@ -92,14 +90,15 @@ describe('a real cluster with faults', PATIENCE, () => {
   test('the message that blocks a queue is shown, downloaded and skipped, and no other one', async () => {
     await follow('accounting');
     await follow('Show the message');
+    await shown('"amount": "12,50 EUR"');
+    await takePictures(page, 'cluster-message');
+    await page.getByLabel('Exactly as sent').check();
     await shown(POISON);
-    await takePicture(page, 'cluster-message-light');
     expect(await downloaded('Download')).toBe(POISON);
-    await page.goBack();
     await press('Skip this message…');
     await page.getByRole('button', { name: 'Skip 1 message', disabled: false }).waitFor();
     expect(await violations(page)).toEqual([]);
-    await takePicture(page, 'cluster-dialog-skip-light', false);
+    await takePictures(page, 'cluster-dialog-skip', false);
     await press('Skip 1 message');
     await page.getByText('accounting, payments: 1 message skipped.').waitFor();
     await expect.poll(() => troubled.booked, PATIENCE).toEqual(['{"amount":1}', '{"amount":3}']);

@@ -5,6 +5,7 @@ import { launchChromium, takePicture, troubleOf, violations } from './chromium.t
 
 /** Run in the page. */
 const OVERHANG = 'document.documentElement.scrollWidth - window.innerWidth';
+const WIDE_TABLES = '[...document.querySelectorAll(".scroll")].filter((each) => each.scrollWidth > each.clientWidth).length';
 
 /** The address of each page, and a figure or name that only its answer has. */
 const PAGES = {
@@ -14,7 +15,7 @@ const PAGES = {
   topics: ['topics', '5,310,022'],
   topic: ['topics/orders', '12,902'],
   messages: ['messages?topic=orders&key=o-4711', '40 messages before it'],
-  message: ['message?id=0A1B2C3D4E5F60718293A4B5C6D7E8F9', '"id":9007199254740993,"html":"<b>bold</b>"'],
+  message: ['message?id=0A1B2C3D4E5F60718293A4B5C6D7E8F9', '"id": 9007199254740993, "html": "<b>bold</b>"'],
   'dead-letters': ['dead-letters/billing', "(reading 'price')"],
   'dead-letter': ['dead-letters/billing/a/101', 'at priceOf (billing.js:12:7)'],
   brokers: ['brokers', '18,220 entries behind'],
@@ -60,6 +61,7 @@ test.each([
     await page.goto(`${host.url}#/${address}`);
     await page.locator('main').getByText(content).first().waitFor();
     expect({ name, trouble, overhang: await page.evaluate<number>(OVERHANG) }).toEqual({ name, trouble: [], overhang: 0 });
+    if (width === 1_280) expect({ name, wideTables: await page.evaluate<number>(WIDE_TABLES) }).toEqual({ name, wideTables: 0 });
     expect(await page.locator('main :is(img, b)').count()).toBe(0);
     expect({ name, violations: await violations(page) }).toEqual({ name, violations: [] });
     await takePicture(page, `${name}-${width}-${colorScheme}`);

@@ -41,6 +41,25 @@ async function refresh(): Promise<void> {
   await (await answered).finished();
 }
 
+test('a JSON body is indented for reading, but not in the editor or on request', async () => {
+  await open('dead-letters/billing/a/101');
+  const body = page.getByRole('group', { name: 'Body' });
+  expect(await body.textContent()).toContain('{\n  "id": 9007199254740993,\n');
+  await page.getByRole('button', { name: 'Edit and replay…' }).click();
+  expect(await page.getByRole('dialog').getByLabel('Body').inputValue()).toBe(BODY);
+  await page.keyboard.press('Escape');
+  await page.getByLabel('Exactly as sent').check();
+  await expect.poll(() => body.textContent()).toBe(BODY);
+});
+
+test('a plot names the value under the pointer', async () => {
+  await open('groups/billing');
+  await page.locator('.u-over').hover();
+  await page.getByText(/^lag at .*\d: 3,\d{3}$/).waitFor();
+  await page.getByRole('heading', { level: 1 }).hover();
+  await page.getByText('lag: 12,300').waitFor();
+});
+
 describe('refresh', () => {
   test('keeps focus, text, filter, selection and scroll position, and shows new figures', async () => {
     await page.clock.install();
@@ -244,6 +263,17 @@ describe('acts', () => {
       },
       { act: 'reset', group: 'billing', topic: 'orders', queues: [{ brokerName: 'a', queueId: 3, from: 13_022, to: 812 }] },
     ]);
+  });
+
+  test('the page of a message skips it, only for a group whose next message it is', async () => {
+    const move = { brokerName: 'a', queueId: 3, from: 812, to: 813 };
+    host.actAnswers.previewReset = { ...ACT_ANSWERS.previewReset, queues: [{ ...move, repeats: 0, skips: 1 }] };
+    await open('message?topic=orders&brokerName=a&queueId=3&offset=812');
+    expect(await page.locator('nav [aria-current]').textContent()).toBe('Messages');
+    await page.getByRole('button', { name: 'Skip this message…' }).click();
+    await page.getByRole('button', { name: 'Skip 1 message' }).click();
+    await page.getByRole('button', { name: 'Restore the previous offsets' }).waitFor();
+    expect(host.acts.at(-1)).toEqual({ act: 'reset', group: 'audit', topic: 'orders', queues: [move] });
   });
 
   test('a blocking message is not skipped once the group has passed it', async () => {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { withLineEndsOf } from '../../../src/dashboard/page/acts/line-ends.ts';
 import { addressOf, parsePlace } from '../../../src/dashboard/page/address.ts';
+import { axisValues } from '../../../src/dashboard/page/axis.ts';
 import {
   formatBytes,
   formatCount,
@@ -11,6 +12,7 @@ import {
   visibleLines,
   visibleText,
 } from '../../../src/dashboard/page/format.ts';
+import { indentJson } from '../../../src/dashboard/page/indent-json.ts';
 import { readTime, writeTime } from '../../../src/dashboard/page/time-field.ts';
 
 const NOON = Date.UTC(2026, 11, 24, 12);
@@ -73,6 +75,37 @@ test.each([
 ])('an edited text keeps its line ends: %s', (_, original, edited, expected) => {
   expect(withLineEndsOf(original, edited)).toBe(expected);
   expect(withLineEndsOf(original, original)).toBe(original);
+});
+
+describe('indented JSON', () => {
+  test('has the usual layout', () => {
+    const value = { a: [1, { b: null }, [], {}], 'c, "d": [\\': ' { } ', e: true };
+    for (const space of [0, '\t']) expect(indentJson(JSON.stringify(value, null, space))).toBe(JSON.stringify(value, null, 2));
+    expect(indentJson('[ \n ]')).toBe('[]');
+  });
+
+  test('keeps numbers, escapes and repeated names', () => {
+    expect(indentJson('{"n":9007199254740993,"n":1.10E+400,"2":"\\u00e9"}')).toBe(
+      '{\n  "n": 9007199254740993,\n  "n": 1.10E+400,\n  "2": "\\u00e9"\n}',
+    );
+  });
+
+  test('is not made from other text, or from endless nesting', () => {
+    for (const text of ['', 'a, b', '{"a":1', '{"a":1 2}', '['.repeat(1_000) + ']'.repeat(1_000)]) expect(indentJson(text)).toBeNull();
+  });
+});
+
+test.each([
+  [null, [0, 1]],
+  [0.3, [0, 1]],
+  [4, [0, 1, 2, 3, 4]],
+  [139, [0, 50, 100, 150]],
+  [900, [0, 500, 1_000]],
+  [12_400, [0, 5_000, 10_000, 15_000]],
+])('the labels of an axis reach %s', (max, expected) => {
+  expect(axisValues(max)).toEqual(expected);
+  // The plot asks again with the end of its scale.
+  expect(axisValues(Math.max(...expected))).toEqual(expected);
 });
 
 describe('addresses', () => {

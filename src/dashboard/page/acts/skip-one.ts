@@ -1,9 +1,10 @@
 import { h, type JSX } from 'preact';
 import type { MessagePlace } from '../../act-api.ts';
+import type { Answer } from '../../api.ts';
 import { Dialog, Failed, useAct, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
-import { formatCount, formatNumberOf } from '../format.ts';
-import type { Notice } from '../view.ts';
+import { formatCount, formatNumberOf, shellWord } from '../format.ts';
+import { ActButton, type Notice } from '../view.ts';
 import { resetNotice } from './restore.ts';
 
 interface SkipOneProps {
@@ -14,8 +15,26 @@ interface SkipOneProps {
   readonly notify: (notice: Notice) => void;
 }
 
+interface SkipOneButtonProps extends Omit<SkipOneProps, 'onClose'> {
+  readonly answer: Answer;
+  readonly isSmall: boolean;
+}
+
+export function SkipOneButton({ answer, isSmall, ...props }: SkipOneButtonProps): JSX.Element {
+  const { topic, brokerName, queueId, offset } = props.message;
+  const queue = `--topic ${shellWord(topic)} --broker-group ${shellWord(brokerName)} --queue ${queueId}`;
+  return h(ActButton, {
+    label: 'Skip this message…',
+    act: 'reset',
+    answer,
+    isSmall,
+    command: `ledgermq group reset-offset ${shellWord(props.group)} ${queue} --offset ${offset + 1} --dry-run`,
+    dialog: (onClose) => h(SkipOneDialog, { ...props, onClose }),
+  });
+}
+
 /** Moves a group past the message that holds up a queue, if that is still its next one. */
-export function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProps): JSX.Element {
+function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProps): JSX.Element {
   const { topic, brokerName, queueId, offset } = message;
   const preview = usePreview('previewReset', { group, topic, to: { offset: offset + 1 }, queue: { brokerName, queueId } });
   const { isRunning, error, run } = useAct();

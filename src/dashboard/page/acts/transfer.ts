@@ -19,6 +19,7 @@ export function TransferDialog({
   notify,
 }: TransferProps): JSX.Element {
   const { isRunning, error, run } = useAct();
+  const name = h(Name, { text: `${brokerName}-${replicaId}` });
   const transfer = (): void =>
     run('transferLeadership', { brokerName, replicaId }, ({ message }) => {
       notify({ text: message, severity: 'good' });
@@ -28,7 +29,7 @@ export function TransferDialog({
   return h(
     Dialog,
     {
-      title: ['Make replica ', String(replicaId), ' the leader of ', h(Name, { text: brokerName })],
+      title: ['Make ', name, ' the leader of ', h(Name, { text: brokerName })],
       onClose,
       buttons: h('button', { type: 'button', class: 'danger', disabled: isRunning, onClick: transfer }, 'Transfer leadership'),
     },
@@ -36,7 +37,7 @@ export function TransferDialog({
       'p',
       null,
       'Replica ',
-      String(replicaId),
+      name,
       address === '' ? '' : [' at ', h(Name, { text: address })],
       behind === null ? '' : ` is ${formatNumberOf(behind, 'log entry', 'log entries')} behind.`,
       ' Clients wait for a moment while it takes over; no message is lost.',

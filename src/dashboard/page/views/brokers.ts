@@ -1,14 +1,13 @@
 import { h, type JSX } from 'preact';
 import type { ReplicaRow } from '../../api.ts';
 import { TransferDialog } from '../acts/transfer.ts';
-import { Empty, Head, Name, Share, Status } from '../elements.ts';
+import { Disk, Empty, Head, Name, Status } from '../elements.ts';
 import { formatBytes, formatCount, formatDuration, shellWord, UNKNOWN } from '../format.ts';
 import { type Column, Filter, List } from '../list.ts';
 import { ActButton, type ViewProps } from '../view.ts';
 
 const COLUMNS: readonly Column<ReplicaRow>[] = [
-  { id: 'brokerName', title: 'Group', cell: ({ brokerName }) => h(Name, { text: brokerName }) },
-  { id: 'replicaId', title: 'Replica', cell: ({ brokerName, replicaId }) => h(Name, { text: `${brokerName}-${replicaId}` }) },
+  { id: 'brokerName', title: 'Replica', cell: ({ brokerName, replicaId }) => h(Name, { text: `${brokerName}-${replicaId}` }) },
   { id: 'role', title: 'Role', cell: ({ role }) => (role === 'leader' ? h('strong', null, role) : role) },
   {
     id: 'healthy',
@@ -16,7 +15,7 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
     cell: ({ healthy, fault, role, diskFull }) =>
       h(Status, { severity: healthy ? 'good' : role === 'down' || diskFull ? 'bad' : 'warning' }, fault ?? 'healthy'),
   },
-  { id: 'behind', title: 'Behind', isNumber: true, cell: ({ behind }) => formatCount(behind) },
+  { id: 'behind', title: h('span', { class: 'wraps' }, 'Entries behind'), isNumber: true, cell: ({ behind }) => formatCount(behind) },
   {
     id: 'silentMs',
     title: 'Last contact',
@@ -27,11 +26,16 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
     id: 'diskUsed',
     title: 'Disk',
     isNumber: true,
-    cell: ({ diskUsed }) => h(Share, { value: diskUsed }),
+    cell: (row) => h(Disk, row),
     hasValue: ({ diskUsed }) => diskUsed !== null,
   },
   { id: 'bytesPerS', title: 'Written/s', isNumber: true, cell: ({ bytesPerS }) => formatBytes(bytesPerS) },
-  { id: 'featureLevel', title: 'Feature level', isNumber: true, cell: ({ featureLevel }) => formatCount(featureLevel) },
+  {
+    id: 'featureLevel',
+    title: h('span', { class: 'wraps' }, 'Feature level'),
+    isNumber: true,
+    cell: ({ featureLevel }) => formatCount(featureLevel),
+  },
   { id: 'address', title: 'Address', cell: ({ address }) => (address === '' ? UNKNOWN : h(Name, { text: address })) },
 ];
 

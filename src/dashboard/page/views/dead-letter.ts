@@ -59,10 +59,14 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
         : h(Preformatted, { title: 'Last error', text: reason }),
     ),
     h(
-      'dl',
-      { class: 'panel pad facts' },
-      facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
+      'div',
+      { class: 'beside' },
+      h(
+        'dl',
+        { class: 'panel pad facts' },
+        facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
+      ),
+      h(Content, { content }),
     ),
-    h(Content, { content }),
   );
 }

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { MessagePlace } from '../../act-api.ts';
 import type { GroupMember, GroupPage, GroupQueueRow } from '../../api.ts';
 import { ResetDialog } from '../acts/reset.ts';
-import { SkipOneDialog } from '../acts/skip-one.ts';
+import { SkipOneButton } from '../acts/skip-one.ts';
 import { addressOf } from '../address.ts';
 import { Empty, Head, Link, Name, NameLink, Panel, Status, Tiles } from '../elements.ts';
 import { formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../format.ts';
@@ -100,9 +100,8 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
       { title: 'Members' },
       members.length === 0
         ? h(Empty, {
-            title: 'The group has no members',
-            // The likely cause above says the same about pop consumers.
-            text: `Are its consumers running, and can they reach the brokers?${lag > 0 ? '' : ' Pop consumers are not members, and are not shown here.'}`,
+            title: 'No consumer is connected',
+            text: 'Are the consumers running, and can they reach the brokers? Consumers that read with pop are not listed.',
           })
         : h(
             'div',
@@ -134,20 +133,11 @@ function OldestLink({ topic, brokerName, queueId, end, lag, oldestMs }: GroupQue
 
 /** What can be done about the message that blocks a queue. */
 function Unblock({ answer, message, refresh, notify }: ViewProps<'group'> & { readonly message: MessagePlace }): JSX.Element {
-  const { group } = answer;
-  const { topic, brokerName, queueId, offset } = message;
-  const queue = `--topic ${shellWord(topic)} --broker-group ${shellWord(brokerName)} --queue ${queueId}`;
   return h(
     'div',
     { class: 'acts' },
     h('a', { class: 'button', href: addressOf(['message'], { ...message }) }, 'Show the message'),
-    h(ActButton, {
-      label: 'Skip this message…',
-      act: 'reset',
-      answer,
-      command: `ledgermq group reset-offset ${shellWord(group)} ${queue} --offset ${offset + 1} --dry-run`,
-      dialog: (onClose) => h(SkipOneDialog, { group, message, onClose, refresh, notify }),
-    }),
+    h(SkipOneButton, { answer, group: answer.group, message, refresh, notify, isSmall: false }),
   );
 }
 

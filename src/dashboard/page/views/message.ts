@@ -2,6 +2,7 @@ import { h, type JSX } from 'preact';
 import type { ConsumedBy } from '../../api.ts';
 import { CancelDialog } from '../acts/cancel.ts';
 import { DownloadButton } from '../acts/download.ts';
+import { SkipOneButton } from '../acts/skip-one.ts';
 import { Content } from '../content.ts';
 import { Empty, Head, Name, NameLink, Time } from '../elements.ts';
 import { formatBytes, formatCount, shellWord } from '../format.ts';
@@ -10,12 +11,7 @@ import { useTimeFormat } from '../settings.ts';
 import { ActButton, type ViewProps } from '../view.ts';
 import { stateText } from './messages.ts';
 
-const CONSUMERS: readonly Column<ConsumedBy>[] = [
-  { id: 'group', title: 'Consumer group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
-  { id: 'state', title: 'State', cell: (consumer) => stateText(consumer) },
-];
-
-export function MessageView({ answer, place, notify }: ViewProps<'message'>): JSX.Element {
+export function MessageView({ answer, place, refresh, notify }: ViewProps<'message'>): JSX.Element {
   const { message, knowsGroups, bornMs, content } = answer;
   const { msgId, topic, brokerName, queueId, offset, storedMs, tag, keys, orderingKey, size, dueMs, consumers } = message;
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
@@ -32,6 +28,15 @@ export function MessageView({ answer, place, notify }: ViewProps<'message'>): JS
     ['Tag', h(Name, { text: tag ?? '–' })],
     ['Size', formatBytes(size)],
   ];
+  const skipFor = (group: string): JSX.Element => h(SkipOneButton, { answer, group, message, refresh, notify, isSmall: true });
+  const columns: readonly Column<ConsumedBy>[] = [
+    { id: 'group', title: 'Consumer group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
+    { id: 'state', title: 'State', cell: (row) => h('div', { class: 'state' }, stateText(row), isNext(row) ? skipFor(row.group) : null) },
+  ];
+  const readers =
+    consumers.length === 0
+      ? h(Empty, { title: knowsGroups ? 'No consumer group reads this topic' : 'The groups that read this topic are not known yet' })
+      : h(Table<ConsumedBy>, { caption: 'Consumer groups', columns, rows: consumers, keyOf: ({ group }) => group });
   return h(
     'div',
     { class: 'stack' },
@@ -50,19 +55,20 @@ export function MessageView({ answer, place, notify }: ViewProps<'message'>): JS
           }),
     ),
     h(
-      'dl',
-      { class: 'panel pad facts' },
-      facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
+      'div',
+      { class: 'beside' },
+      h(
+        'dl',
+        { class: 'panel pad facts' },
+        facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
+      ),
+      h(Content, { content }),
     ),
-    dueMs !== null
-      ? null
-      : h(
-          'div',
-          { class: 'panel' },
-          consumers.length === 0
-            ? h(Empty, { title: knowsGroups ? 'No consumer group reads this topic' : 'The groups that read this topic are not known yet' })
-            : h(Table<ConsumedBy>, { caption: 'Consumer groups', columns: CONSUMERS, rows: consumers, keyOf: ({ group }) => group }),
-        ),
-    h(Content, { content }),
+    dueMs === null ? h('div', { class: 'panel' }, readers) : null,
   );
+}
+
+/** Only the next message of a queue can be skipped by itself. */
+function isNext({ state, before }: ConsumedBy): boolean {
+  return state === 'waiting' && before === 0;
 }

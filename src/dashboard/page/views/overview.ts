@@ -1,6 +1,6 @@
 import { h, type JSX } from 'preact';
 import type { BrokerGroupSummary, GroupToWatch, Problem, Sends } from '../../api.ts';
-import { Head, Link, Name, Panel, Share, Status, Tiles } from '../elements.ts';
+import { Disk, Head, Link, Name, Panel, Status, Tiles } from '../elements.ts';
 import { formatCount, formatDuration, formatNumberOf, formatRate, UNKNOWN } from '../format.ts';
 import { type Column, Table } from '../list.ts';
 import { Plot } from '../plot.ts';
@@ -16,7 +16,8 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
   {
     id: 'leader',
     title: 'Leader',
-    cell: ({ leader }) => (leader === null ? h(Status, { severity: 'bad' }, 'none') : `replica\u00a0${leader}`),
+    cell: ({ brokerName, leader }) =>
+      leader === null ? h(Status, { severity: 'bad' }, 'none') : h(Name, { text: `${brokerName}-${leader}` }),
   },
   {
     id: 'voters',
@@ -30,7 +31,7 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
     id: 'diskUsed',
     title: 'Fullest disk',
     isNumber: true,
-    cell: ({ diskUsed }) => h(Share, { value: diskUsed }),
+    cell: (row) => h(Disk, row),
     hasValue: ({ diskUsed }) => diskUsed !== null,
   },
   {
