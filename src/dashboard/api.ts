@@ -37,7 +37,7 @@ export interface Answer {
   readonly nowMs: number;
   /** Age of the oldest data in this answer. */
   readonly ageMs: number;
-  /** The backlogs of some consumer groups are still being read for the first time. Ask again soon. */
+  /** The backlogs of some consumer groups are not known yet, and are being read. Ask again soon. */
   readonly isFilling: boolean;
   readonly failed: readonly FailedGroup[];
   /** Acts that this viewer may use. Without the permission for an act, the page shows the command to copy. */

@@ -9,6 +9,8 @@ const AT_ONCE = 8;
 /** With more consumer groups, those with the smallest lag have no ages, and topics don't name them. */
 const MAX_GROUPS = 2_000;
 const FRESH_MS = 8_000;
+/** The age in a backlog that was read longer ago than this is not shown: no page was open meanwhile. */
+const STALE_MS = 30_000;
 /** Without lag there is no age, and the topics that a group reads seldom change. */
 const FRESH_WITHOUT_LAG_MS = 60_000;
 /** A page waits this long for backlogs that are not known yet. The next refresh shows the others. */
@@ -49,6 +51,11 @@ export class Backlogs {
     return this.#known.get(group)?.backlog ?? null;
   }
 
+  /** Age of the oldest message of a group that has messages; null = not known yet */
+  oldestMs(group: string): number | null {
+    return this.#isStale(group) ? null : (this.of(group)?.ageMs ?? null);
+  }
+
   /** Reads what is out of date, and waits a moment for it. */
   async refresh(groups: Iterable<GroupSummary>, patienceMs?: number): Promise<void> {
     const all = [...groups];
@@ -59,7 +66,7 @@ export class Backlogs {
     if (patienceMs !== undefined || all.length <= MAX_AWAITED_GROUPS) await waited;
   }
 
-  /** Whether groups are being read whose backlog is not known at all. */
+  /** Whether groups are being read whose backlog is not known, or only from long ago. */
   get isFilling(): boolean {
     return this.#firstReads > 0;
   }
@@ -128,13 +135,17 @@ export class Backlogs {
     const work = async (): Promise<void> => {
       for (const { group } of next) await this.fresh(group).catch((error: unknown) => this.#missed(group, error));
     };
-    const firstReads = due.filter(({ group }) => !this.#known.has(group)).length;
+    const firstReads = due.filter(({ group, lag }) => (lag > 0 ? this.#isStale(group) : !this.#known.has(group))).length;
     this.#firstReads += firstReads;
     try {
       await Promise.all(Array.from({ length: AT_ONCE }, work));
     } finally {
       this.#firstReads -= firstReads;
     }
+  }
+
+  #isStale(group: string): boolean {
+    return this.#cluster.clock.monotonicMs() - this.#readAt(group) > STALE_MS;
   }
 
   #readAt(group: string): number {

@@ -60,10 +60,11 @@ function causeOfLag(symptoms: Symptoms): string | null {
   return trend === null ? null : 'All queues are behind. The members process messages about as fast as new ones arrive.';
 }
 
-/** The brokers do not list pop consumers. They are unlikely once the offsets stand still. */
+/** The brokers do not list pop consumers. Their offsets stand still as long as the oldest message is not acknowledged. */
 function withoutMembers(idleMs: number): string {
   if (idleMs < IDLE_MS) return 'No consumer is connected. Start one, unless the group reads with pop: such consumers are not listed.';
-  return `No consumer is connected, and nothing was committed for ${duration(idleMs)}. Start one, or check that it can reach the brokers.`;
+  const pop = 'If the group reads with pop, its consumers are not listed, and one message may just take long.';
+  return `No consumer is connected, and nothing was committed for ${duration(idleMs)}. Start one. ${pop}`;
 }
 
 /** The blocked queue with the oldest message. null also if several queues have messages and none moves: that is not one message's fault. */

@@ -12,9 +12,8 @@ const TREND_MIN_MS = 20_000;
 /** A change counts from this part of the value on, and from this many messages. */
 const TREND_PART = 0.05;
 const TREND_LEAST = 10;
-/** A turn shows against the newest value of at least this age. That time is shorter, so a smaller change counts. */
+/** A turn shows against the newest value of at least this age. */
 const TURN_MS = 10_000;
-const TURN_PART = 0.01;
 
 interface Series {
   readonly timesMs: number[];
@@ -82,16 +81,16 @@ export function trendIn(timesMs: readonly number[], values: readonly (number | n
   const at = timesMs.findIndex((timeMs, index) => nowMs - timeMs <= TREND_MS && values[index] !== null);
   const before = values[at] ?? null;
   if (before === null || nowMs - (timesMs[at] as number) < TREND_MIN_MS) return null;
-  const overall = directionOf(before, value, TREND_PART);
+  const overall = directionOf(before, value);
   const recent = values.findLast((each, index) => each !== null && nowMs - (timesMs[index] as number) >= TURN_MS) ?? before;
-  const lately = directionOf(recent, value, overall === 'steady' ? TREND_PART : TURN_PART);
+  const lately = directionOf(recent, value);
   if (lately !== 'steady') return lately;
   // A slow change only shows over the longer time. It counts while it continues.
   return Math.sign(value - recent) === Math.sign(value - before) ? overall : 'steady';
 }
 
-function directionOf(before: number, value: number, part: number): Trend {
+function directionOf(before: number, value: number): Trend {
   const change = value - before;
-  if (Math.abs(change) < Math.max(TREND_LEAST, before * part)) return 'steady';
+  if (Math.abs(change) < Math.max(TREND_LEAST, before * TREND_PART)) return 'steady';
   return change > 0 ? 'rising' : 'falling';
 }

@@ -58,6 +58,12 @@ describe('reset', () => {
     ]);
   });
 
+  test('a queue without an offset in the preview is not moved back when the group has begun since', async () => {
+    await cluster.commit('billing', 'orders', 'a', 0, 30);
+    const result = await reset([{ brokerName: 'a', queueId: 0, from: null, to: 1 }]);
+    expect([result.moved, result.kept.length, (await committed('a'))[0]]).toEqual([0, 1, [0, 30]]);
+  });
+
   test('queues that are there already count as moved', async () => {
     await cluster.commit('billing', 'orders', 'a', 0, 20);
     expect(await reset([{ brokerName: 'a', queueId: 0, from: 10, to: 20 }])).toEqual({ moved: 1, restore: [], kept: [], failed: [] });

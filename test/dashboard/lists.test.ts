@@ -152,7 +152,8 @@ test('a trend compares with a minute ago; a pause is a gap', () => {
 });
 
 test.each([
-  ['begins to catch up', [1_000, 2_000, 3_000, 4_000, 5_000], 4_900, 'falling'],
+  ['begins to catch up', [1_000, 2_000, 3_000, 4_000, 5_000], 4_700, 'falling'],
+  ['dips between two bursts', [1_000, 2_000, 3_000, 4_000, 5_000], 4_940, 'steady'],
   ['is back where it was', [1_000, 2_000, 3_000, 2_500, 2_000], 1_000, 'falling'],
   ['stops growing', [1_000, 2_000, 3_000, 4_000, 5_000], 5_000, 'steady'],
   ['falls behind again', [5_000, 4_000, 3_000, 2_000, 1_000], 1_200, 'rising'],
@@ -193,7 +194,11 @@ describe('the likely cause of a lag', () => {
 
   test.each([
     ['no members', cause([500, 500], [], []), 'No consumer is connected. Start one, unless the group reads with pop'],
-    ['no members and no commits', cause([500, 500], [], [], { idleMs: 45_000 }), 'nothing was committed for 45 s. Start one, or check'],
+    [
+      'no members and no commits',
+      cause([500, 500], [], [], { idleMs: 45_000 }),
+      'nothing was committed for 45 s. Start one. If the group reads with pop',
+    ],
     ['no owner', cause([500, 500], [null, null], two), 'No member owns the queues'],
     ['one queue', cause([12_150, 250], ['web-1', 'web-2'], two), 'One queue holds 97% of the lag: orders a/0. Its owner is web-1.'],
     ['one member', cause([450, 450, 100], ['web-1', 'web-1', 'web-2'], two), 'One member holds 90% of the lag: web-1 at 10.0.0.7.'],

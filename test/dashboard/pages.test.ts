@@ -168,18 +168,23 @@ test('without problems, the overview says what was checked', async () => {
 test('with many groups, the overview answers before their backlogs are read, and claims nothing about those', async () => {
   for (let number = 0; number < 298; number++) await cluster.commit(`g${number}`, 'orders', 'a', 0, 0);
   const port = cluster.port();
-  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  let gate = Promise.withResolvers<void>();
   const askLeader: typeof port.askLeader = async (...request) => {
-    if (request[1] === Op.groupLag) await released;
+    if (request[1] === Op.groupLag) await gate.promise;
     return port.askLeader(...request);
   };
   sources = sourcesOf({ ...port, askLeader });
   const first = await page<OverviewPage>('overview');
   expect([first.isFilling, first.checked[2]]).toEqual([true, '0 of 300 consumer groups without messages older than 5 min']);
-  release();
+  gate.resolve();
   await sources.backlogs.complete([...(await sources.lists.groups.get()).value.groups.values()]);
   const later = await page<OverviewPage>('overview');
   expect([later.isFilling, later.checked[2]]).toEqual([false, '300 consumer groups without messages older than 5 min']);
+  // What was read before a pause says nothing about now.
+  gate = Promise.withResolvers();
+  cluster.clock.advance(1_800_000);
+  const afterPause = await page<OverviewPage>('overview');
+  expect([afterPause.isFilling, afterPause.checked[2]]).toEqual([true, first.checked[2]]);
 });
 
 test('problems of replicas: one that is down, one that is behind, one with a full disk', async () => {

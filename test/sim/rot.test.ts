@@ -18,6 +18,11 @@ test('lost entries that a leader has replaced need no repair', () => {
   expect(isSuperseded(log(1, 1, 1), log(1, 2, 2).fill(0, 2 * BLOCK_BYTES))).toBe(true);
 });
 
+test('a replacement that is longer than the damaged part is judged by its header', () => {
+  expect(isSuperseded(log(1).subarray(0, 512), log(2).subarray(0, 512))).toBe(true);
+  expect(isSuperseded(log(1).subarray(0, 512), flipped(log(2), 20).subarray(0, 512))).toBe(false);
+});
+
 test.each([
   ['a flipped bit', flipped(log(1, 1, 1), BLOCK_BYTES + 200)],
   ['an end that is still lost', log(1, 1, 1).fill(0, BLOCK_BYTES)],

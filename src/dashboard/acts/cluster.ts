@@ -16,7 +16,7 @@ export async function transferLeadership({ cluster, lists }: Sources, request: A
   const { brokerName, replicaId } = request;
   const replicas = replicaStates((await lists.replicas.fresh()).value);
   const replica = replicas.find((each) => each.brokerName === brokerName && each.replicaId === replicaId);
-  const name = `Replica ${replicaId} of broker group ${brokerName}`;
+  const name = `Replica ${brokerName}-${replicaId}`;
   if (replica === undefined) throw changed(`${name} does not exist.`);
   if (replica.role === 'leader') return { message: `${name} is the leader already.` };
   if (!replica.canLead)

@@ -12,6 +12,7 @@ import type { Sources } from '../sources.ts';
 const MOVES_AT_ONCE = 32;
 /** The previous offset of a queue in which the group had never committed. */
 const NONE = -1;
+const PASSED = 'The group has passed this offset since the preview.';
 
 export async function previewReset({ cluster, lists }: Sources, request: Acts['previewReset']['request']): Promise<ResetPreview> {
   const { group, topic, to, queue = {} } = request;
@@ -84,10 +85,12 @@ export async function reset({ cluster, lists }: Sources, { group, topic, queues 
 
 /** @returns why the queue must stay where it is; null if it can move */
 function reasonToKeep({ from, to }: QueueMove, committed: number | null): string | null {
-  if (from === null || committed === null || committed === from) return null;
+  if (committed === null || committed === from) return null;
+  // The preview had no offset to compare with, so it said nothing of repeats.
+  if (from === null) return committed > to ? PASSED : null;
   if (committed < from) return 'Its offset was moved back since the preview.';
   // The group went on. A move back still repeats what the preview said, and a little more.
-  return to > from && committed > to ? 'The group has passed this offset since the preview.' : null;
+  return to > from && committed > to ? PASSED : null;
 }
 
 async function committedIn(cluster: Cluster, brokerName: string, group: string, topic: string): Promise<ReadonlyMap<number, number>> {

@@ -20,6 +20,9 @@ interface PlotProps {
   readonly format: (value: number | null) => string;
 }
 
+/** Possible distances of the labels of the time axis. With less than a second, two would be the same. */
+const TIME_STEPS_S = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 21_600, 86_400];
+
 /** Lines over time, with a legend that names the newest values or those under the pointer, and the same figures as a table. */
 export function Plot({ title, plot, format }: PlotProps): JSX.Element | null {
   const [pointed, setPointed] = useState<number | null>(null);
@@ -96,7 +99,7 @@ function optionsOf({ plot, format, onPoint }: CanvasProps, isUtc: boolean, eleme
     scales: { y: { range: (_plot, _min, max) => [0, Math.max(...axisValues(max))] } },
     tzDate: (seconds) => (isUtc ? uPlot.tzDate(new Date(seconds * 1000), 'Etc/UTC') : new Date(seconds * 1000)),
     axes: [
-      { ...axis, size: TIMES_PX, space: 80, values: (_plot, times) => labelsOf(times, isUtc) },
+      { ...axis, size: TIMES_PX, space: 80, incrs: TIME_STEPS_S, values: (_plot, times) => labelsOf(times, isUtc) },
       {
         ...axis,
         size: AXIS_PX,

@@ -22,7 +22,7 @@ export async function groupsPage(sources: Sources, query: Query): Promise<Groups
 export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>): GroupRow[] {
   const isComplete = value.failed.length === 0;
   return [...value.groups.values()].map(({ group, lag, members, deadLetters }) => {
-    const oldestMs = lag === 0 ? 0 : (sources.backlogs.of(group)?.ageMs ?? null);
+    const oldestMs = lag === 0 ? 0 : sources.backlogs.oldestMs(group);
     return { group, lag, oldestMs, trend: trendOf(sources, group, lag, isComplete, atMs), members, deadLetters };
   });
 }

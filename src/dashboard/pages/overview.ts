@@ -29,14 +29,14 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const silent = failedGroups(topics.value.failed, groups.value.failed).map(({ brokerName }) => brokerName);
   const known = all.map((group) => ({
     ...group,
-    oldestMs: backlogs.of(group.group)?.ageMs ?? null,
+    oldestMs: group.lag === 0 ? 0 : backlogs.oldestMs(group.group),
     newDeadLetters: deaths.get(group.group) ?? 0,
   }));
   const answer = answerOf(sources, [topics, groups, views], topics.value.failed, groups.value.failed);
   const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
   const found = [...replicaProblems(replicas, silent, trendOf), ...sendProblems(sends), ...groupProblems(known)];
   const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
-  const read = known.filter(({ lag, oldestMs }) => lag === 0 || oldestMs !== null).length;
+  const read = known.filter(({ oldestMs }) => oldestMs !== null).length;
   const brokerGroups = summaries(replicas, silent, sends);
   const traffic = plotOf(history, TRAFFIC, topics.value.messagesPerS, answer.nowMs) ?? lists.history.plot(SERIES.stored, TRAFFIC);
   return {

@@ -276,6 +276,13 @@ describe('acts', () => {
     expect(host.acts.at(-1)).toEqual({ act: 'reset', group: 'audit', topic: 'orders', queues: [move] });
   });
 
+  test('before a message is skipped for a group without members, the dialog warns of what pop consumers would get again', async () => {
+    host.actAnswers.previewReset = { ...ACT_ANSWERS.previewReset, members: 0 };
+    await open('message?topic=orders&brokerName=a&queueId=3&offset=812');
+    await page.getByRole('button', { name: 'Skip this message…' }).click();
+    await page.getByText('also those that it has acknowledged').waitFor();
+  });
+
   test('a blocking message is not skipped once the group has passed it', async () => {
     const queues = [{ brokerName: 'a', queueId: 3, from: 900, to: 813, repeats: 87, skips: 0 }];
     host.actAnswers.previewReset = { ...ACT_ANSWERS.previewReset, queues };

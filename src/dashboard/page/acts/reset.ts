@@ -10,6 +10,7 @@ import { useTimeFormat } from '../settings.ts';
 import { readTime } from '../time-field.ts';
 import type { Notice } from '../view.ts';
 import { resetNotice } from './restore.ts';
+import { POP_WARNING } from './skip-one.ts';
 
 type Request = Acts['previewReset']['request'];
 type Queue = Pick<QueueMovePreview, 'brokerName' | 'queueId'>;
@@ -157,7 +158,7 @@ function Effect({ group, plan }: { readonly group: string; readonly plan: ResetP
       h('strong', null, h(Name, { text: group }), ` ${effect}.`),
       members > 0
         ? ` Its ${members === 1 ? 'member continues' : `${formatCount(members)} members continue`} at the new place.`
-        : ' It has no members now.',
+        : ` It has no members now. ${POP_WARNING}`,
     ),
     failed.length === 0
       ? null

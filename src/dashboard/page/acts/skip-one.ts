@@ -7,6 +7,10 @@ import { formatCount, formatNumberOf, shellWord } from '../format.ts';
 import { ActButton, type Notice } from '../view.ts';
 import { resetNotice } from './restore.ts';
 
+/** The brokers cannot say whether a group without members has pop consumers or none. */
+export const POP_WARNING =
+  'If this group reads with pop, it gets all messages after the new offset again, also those that it has acknowledged.';
+
 interface SkipOneProps {
   readonly group: string;
   readonly message: MessagePlace;
@@ -65,6 +69,7 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
       null,
       'The group continues with the next one. The message stays in its topic, and does not become a dead letter. Other groups still get it.',
     ),
+    preview.answer?.members === 0 ? h('p', { class: 'warning' }, POP_WARNING) : null,
     preview.answer === null || isNext
       ? null
       : h('p', { class: 'warning' }, move === undefined ? `${brokerName} does not answer.` : 'The group is no longer at this message.'),
