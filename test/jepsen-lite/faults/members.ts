@@ -3,7 +3,8 @@ import { MEMBERS, SPARE } from '../cluster/chaos-cluster.ts';
 import type { ChaosReplica } from '../cluster/replica.ts';
 import { first, type StartFault } from './fault.ts';
 
-const CHANGE_TIMEOUT_MS = 60_000;
+/** In a long run, a replica that is added copies half a gigabyte. Beside the load, on a busy machine, that takes more than a minute. */
+const CHANGE_TIMEOUT_MS = 300_000;
 const EVERYBODY = [...MEMBERS, SPARE];
 
 /** Adds and removes the spare replica. In half of the cases an empty replica replaces a member with the same id in between. */
