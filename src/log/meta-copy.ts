@@ -4,14 +4,22 @@ import { LogRefused } from './errors.ts';
 import { META_COPY_NAME, type Meta, type MetaIdentity, NOT_DATA, parseMeta, readText, replaceMeta, writeText } from './meta.ts';
 
 const IDENTITY = ['clusterId', 'brokerName', 'replicaId'] as const;
+/** The copy is padded to this size, so that a full disk has room for its next version. */
+const COPY_BYTES = 4096;
+
+interface Copy {
+  readonly meta: Meta;
+  /** The copy has newer voters than the meta.json with this `othersAsOf`. null: it is not ahead of meta.json. */
+  readonly aheadOf: number | null;
+}
 
 /** Restores meta.json from its copy when it is missing, cannot be read, or names another replica. @returns whether it did */
 export async function mendMeta(disk: Disk, directory: string, identity: MetaIdentity): Promise<boolean> {
   const names = await disk.list(directory);
   // A directory without data was emptied, so meta.json is not restored there.
   if (!names.includes(META_COPY_NAME) || names.every((name) => name === 'meta.json' || NOT_DATA.has(name))) return false;
-  const copy = await orDamaged(() => readCopy(disk, directory));
-  if (copy === null || !isOf(copy, identity)) return false;
+  const copy = (await orDamaged(() => readCopy(disk, directory)))?.meta;
+  if (copy === undefined || !isOf(copy, identity)) return false;
   const meta = names.includes('meta.json')
     ? await orDamaged(async () => parseMeta(await readText(disk, `${directory}/meta.json`), directory))
     : null;
@@ -25,12 +33,46 @@ export async function mendMeta(disk: Disk, directory: string, identity: MetaIden
  * Rejects with a DiskError.
  */
 export async function copyMeta(disk: Disk, directory: string, meta: Meta): Promise<void> {
-  const text = JSON.stringify(meta);
   try {
-    await writeText(disk, directory, META_COPY_NAME, `${crc32(Buffer.from(text))}\n${text}`);
+    await writeText(disk, directory, META_COPY_NAME, encodeCopy(meta).toString());
   } catch (error) {
     if (!isOutOfSpace(error)) throw error;
   }
+}
+
+/**
+ * Keeps voters for which a full disk has refused a new meta.json, by overwriting the copy. That takes no space, except on file systems that
+ * copy on write. A torn write spoils only the copy. Rejects with a DiskError other than a full disk.
+ * @param aheadOf `othersAsOf` in meta.json; 0 if it has none @returns whether they were kept
+ */
+export async function copyAhead(disk: Disk, directory: string, meta: Meta, aheadOf: number): Promise<boolean> {
+  if (!(await disk.list(directory)).includes(META_COPY_NAME)) return false;
+  const file = await disk.open(`${directory}/${META_COPY_NAME}`, { access: 'readwrite' });
+  try {
+    await file.write(encodeCopy({ ...meta, aheadOf }), 0);
+    await file.sync();
+    return true;
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+    return false;
+  } finally {
+    await file.close();
+  }
+}
+
+/** @param meta the contents of meta.json @returns them with the voters of copyAhead(); null if the copy has no newer ones */
+export async function loadAhead(disk: Disk, directory: string, meta: Meta): Promise<Meta | null> {
+  if (!(await disk.list(directory)).includes(META_COPY_NAME)) return null;
+  const copy = await orDamaged(() => readCopy(disk, directory));
+  if (copy?.aheadOf !== (meta.othersAsOf ?? 0) || copy.meta.incarnation !== meta.incarnation) return null;
+  const { others = [], othersAsOf = 0 } = copy.meta;
+  return { ...meta, others, othersAsOf };
+}
+
+function encodeCopy(contents: Meta & { readonly aheadOf?: number }): Buffer {
+  const text = JSON.stringify(contents);
+  const lines = Buffer.from(`${crc32(Buffer.from(text))}\n${text}\n`);
+  return Buffer.concat([lines, Buffer.alloc(Math.max(0, COPY_BYTES - lines.length), ' ')]);
 }
 
 const isOf = (meta: Meta, identity: MetaIdentity): boolean => IDENTITY.every((field) => meta[field] === identity[field]);
@@ -42,13 +84,15 @@ function isOfSameLife(meta: Meta, copy: Meta): boolean {
   return meta.incarnation === copy.incarnation && isFormedAlike;
 }
 
-async function readCopy(disk: Disk, directory: string): Promise<Meta | null> {
+async function readCopy(disk: Disk, directory: string): Promise<Copy | null> {
   const [checksum, text = ''] = (await readText(disk, `${directory}/${META_COPY_NAME}`)).split('\n');
-  return checksum === String(crc32(Buffer.from(text))) ? parseMeta(text, directory) : null;
+  if (checksum !== String(crc32(Buffer.from(text)))) return null;
+  const { aheadOf = null, ...meta }: Meta & { readonly aheadOf?: number } = parseMeta(text, directory);
+  return { meta, aheadOf };
 }
 
 /** @returns null when the file cannot be read or is damaged */
-async function orDamaged(read: () => Promise<Meta | null>): Promise<Meta | null> {
+async function orDamaged<T>(read: () => Promise<T | null>): Promise<T | null> {
   try {
     return await read();
   } catch (error) {

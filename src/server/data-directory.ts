@@ -4,7 +4,7 @@ import { isOutOfSpace } from '../io/disk.ts';
 import type { Io } from '../io/io.ts';
 import { IdentityLost, LogCorrupt, LogShortened } from '../log/errors.ts';
 import { createMeta, loadMeta, type Meta, type MetaPeer, replaceMeta } from '../log/meta.ts';
-import { copyMeta, mendMeta } from '../log/meta-copy.ts';
+import { copyAhead, copyMeta, loadAhead, mendMeta } from '../log/meta-copy.ts';
 import type { Log } from '../log/types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import { LogDiverged } from '../raft/follower.ts';
@@ -39,6 +39,8 @@ export class DataDirectory {
   readonly #io: Io;
   readonly #event: ReportEvent;
   #meta: Meta | null = null;
+  /** `othersAsOf` in meta.json while a full disk keeps newer voters out of it; null: meta.json is up to date. */
+  #behindAt: number | null = null;
   #work: Promise<void> = Promise.resolve();
   /** The voters that meta.json is to have. */
   #wanted: Voters | null = null;
@@ -68,7 +70,10 @@ export class DataDirectory {
     const known = await loadMeta(disk, dataDir, identity);
     if (known === null) this.#meta = await createMeta(disk, dataDir, identity, this.#newIncarnation());
     else this.#meta = await finishSetAside(disk, dataDir, known);
-    await copyMeta(disk, dataDir, this.meta);
+    const ahead = await loadAhead(disk, dataDir, this.meta);
+    this.#behindAt = ahead === null ? null : this.newestMembershipIndex;
+    if (ahead === null) await copyMeta(disk, dataDir, this.meta);
+    else this.#meta = ahead;
   }
 
   /** Whether this incarnation has stored entries or formed the group, so that its term and vote must exist. */
@@ -105,7 +110,7 @@ export class DataDirectory {
 
   /**
    * Records the other voters in meta.json, so that the next start asks them even if damage hides the membership in the log. On a full disk
-   * the older record stays until there is room: a replica that waited for space could not free any. Rejects with any other DiskError.
+   * they go to its copy until there is room: a replica that waited for space could not free any. Rejects with any other DiskError.
    */
   noteOthers(membership: GroupMembership, index: number): Promise<void> {
     this.#wanted = { others: votersBesides(membership, this.#config.replicaId), othersAsOf: index };
@@ -116,15 +121,26 @@ export class DataDirectory {
     const noted = this.#work.then(async () => {
       const { others, othersAsOf } = this.meta;
       if (voters.othersAsOf === 0 && voters.others.length === 0 && othersAsOf === undefined) return;
-      if (voters.othersAsOf === othersAsOf && JSON.stringify(others) === JSON.stringify(voters.others)) return;
-      await this.#change(voters).catch((error: unknown) => {
-        if (!isRepeated) this.#event('other voters not noted', { error: String(error) });
+      const isKnown = voters.othersAsOf === othersAsOf && JSON.stringify(others) === JSON.stringify(voters.others);
+      if (isKnown && this.#behindAt === null) return;
+      await this.#change(voters).catch(async (error: unknown) => {
+        const isKept = isKnown || (!isRepeated && isOutOfSpace(error) && (await this.#keepInCopy(voters)));
+        if (!isRepeated && !isKept) this.#event('other voters not noted', { error: String(error) });
         if (!isRepeated && !isOutOfSpace(error)) throw error;
         this.#noteLater();
       });
     });
     this.#work = noted.catch(() => undefined);
     return noted;
+  }
+
+  async #keepInCopy(voters: Voters): Promise<boolean> {
+    const behindAt = this.#behindAt ?? this.newestMembershipIndex;
+    const meta = { ...this.meta, ...voters };
+    if (!(await copyAhead(this.#io.disk, this.#config.dataDir, meta, behindAt))) return false;
+    this.#meta = meta;
+    this.#behindAt = behindAt;
+    return true;
   }
 
   #noteLater(): void {
@@ -145,6 +161,7 @@ export class DataDirectory {
   async #change(news: Partial<Meta>): Promise<void> {
     const { disk } = this.#io;
     this.#meta = await replaceMeta(disk, this.#config.dataDir, { ...this.meta, ...news });
+    this.#behindAt = null;
     await copyMeta(disk, this.#config.dataDir, this.#meta);
   }
 

@@ -33,10 +33,11 @@ export function groupsOf(group: Group, id: number): FoundGroup[] {
 }
 
 /** A broker group that started with one replica and got two more. */
-export async function grown(seed: number): Promise<Group> {
+export async function grown(seed: number, beforeGrowing = (_group: Group): void => {}): Promise<Group> {
   const group = new Group(seed);
   group.start(1, [1]);
   await group.run(3000);
+  beforeGrowing(group);
   for (const id of [2, 3]) {
     group.start(id, [1, id]);
     await group.run(1000);

@@ -41,8 +41,6 @@ export class SimDisk {
   readonly #inFlight = new Set<InFlight>();
   readonly #directories = new Set<string>(['/']);
   readonly faults: DiskFaults = { latencyMs: 0.3, frozenUntilUs: 0, errorRate: 0, full: false };
-  /** The disk was full at some time when a file was to be created. */
-  hasRefusedFile = false;
   readonly capacityBytes: number;
   watcher: DiskWatcher | null = null;
   /** Memory lent to the process that has the disk mounted. */
@@ -285,7 +283,6 @@ class MountedDisk implements Disk {
         if (inode === undefined) {
           if (options.create !== true) throw new DiskError('ENOENT', 'open', path);
           if (!this.#disk.directories.has(parentOf(name))) throw new DiskError('ENOENT', 'open', path);
-          this.#disk.hasRefusedFile ||= this.#disk.faults.full;
           if (this.#disk.faults.full) throw new DiskError('ENOSPC', 'open', path);
           inode = new Inode();
           this.#disk.names.create(name, inode);

@@ -1,8 +1,7 @@
 import { crc32 } from '../../src/base/crc.ts';
 import { readGroupHeader, verifyGroup } from '../../src/log/group-codec.ts';
-import { BLOCK_BYTES, Entry, GROUP_HEADER_BYTES } from '../../src/log/layout.ts';
+import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../src/log/layout.ts';
 import { decodeSnapshotHeader, SNAPSHOT_HEADER_BYTES } from '../../src/log/snapshot-format.ts';
-import { EntryType } from '../../src/replica/types.ts';
 import type { SimReplica } from './broker-group.ts';
 import { DerivedRot } from './derived-rot.ts';
 import type { SimDisk } from './disk.ts';
@@ -97,7 +96,7 @@ export class Rot {
     const first = groups[last - lost] as Stretch;
     const end = (groups[last] as Stretch).position + (groups[last] as Stretch).sizeBytes;
     const stretch = { path, position: first.position, sizeBytes: end - first.position };
-    if (!this.#isElsewhere(victim, stretch) || hidesVoters(disk, path, first.position)) return null;
+    if (!this.#isElsewhere(victim, stretch)) return null;
     const original = (disk.platter(path, stretch.position, stretch.sizeBytes) as { bytes: Uint8Array }).bytes;
     if (kind === 'zeroed') disk.damage(path, first.position, (bytes) => bytes.fill(0), disk.visibleSize(path) - first.position);
     else if (kind === 'one block') disk.damage(path, first.position, (bytes) => bytes.fill(0), BLOCK_BYTES);
@@ -259,21 +258,6 @@ function committedGroups(disk: SimDisk, path: string, lastIndex: number, endPosi
     at += header.sizeBytes;
   }
   return groups;
-}
-
-/**
- * Whether the log from `position` on has a membership that a full disk kept out of meta.json. A replica that loses it knows those voters
- * from nowhere (docs/limits.md).
- */
-function hidesVoters(disk: SimDisk, path: string, position: number): boolean {
-  if (!disk.hasRefusedFile) return false;
-  const noted = /"othersAsOf": (\d+)/.exec(Buffer.from(disk.visibleBytes(META) ?? []).toString());
-  return committedGroups(disk, path, Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER).some((group) => {
-    const bytes = disk.peek(path, group.position, BLOCK_BYTES);
-    const header = readGroupHeader(bytes);
-    if (group.position < position || typeof header === 'string') return false;
-    return bytes[GROUP_HEADER_BYTES + Entry.type] === EntryType.membership && header.firstIndex > Number(noted?.[1] ?? 0);
-  });
 }
 
 /** Whether a segment has groups. A spare segment has none: the one before it is still being written. */

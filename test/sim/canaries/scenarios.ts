@@ -39,9 +39,12 @@ async function diverged(seed: number): Promise<void> {
 }
 
 /** A group of one has grown to three. The log of its first replica is cut before the first membership, and that replica starts alone. */
-async function membershipCutOff(seed: number): Promise<void> {
-  const group = await grown(seed);
+async function membershipCutOff(seed: number, growsOnFullDisk = false): Promise<void> {
+  const group = await grown(seed, (alone) => {
+    alone.disk(1).faults.full = growsOnFullDisk;
+  });
   for (const id of ALL) group.kill(id);
+  group.disk(1).faults.full = false;
   const first = groupsOf(group, 1).find(({ isMembership }) => isMembership) as FoundGroup;
   group.disk(1).shorten(first.path, first.at);
   group.start(1, [1]);
@@ -129,8 +132,26 @@ export const SCENARIO_CANARIES: readonly Canary[] = [
     caughtBy: ['wrong membership', 'not live'],
     firstSeed: 1,
     seeds: 1,
-    scenario: membershipCutOff,
+    scenario: (seed) => membershipCutOff(seed),
     plant: () => patch(DataDirectory.prototype, 'noteOthers', () => () => Promise.resolve()),
+  },
+  {
+    name: 'voters are noted only when the disk has room',
+    breaks: 'a replica knows the voters that were added while its disk was full, also without its log',
+    caughtBy: ['wrong membership', 'not live'],
+    firstSeed: 1,
+    seeds: 1,
+    scenario: (seed) => membershipCutOff(seed, true),
+    plant: () =>
+      patch(
+        DataDirectory.prototype,
+        'noteOthers',
+        (original) =>
+          function (this: DataDirectory, ...args: Parameters<DataDirectory['noteOthers']>) {
+            // In the scenario, only the disk of replica 1 is full, and it is from the first added replica on.
+            return this.meta.replicaId === 1 && args[0].members.length > 1 ? Promise.resolve() : original.apply(this, args);
+          },
+      ),
   },
   {
     name: 'a write is reported although a truncation came before its report',
