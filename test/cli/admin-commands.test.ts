@@ -233,6 +233,12 @@ describe('administration', () => {
     expect(ran.stderr).toContain('no topic "ordres"');
   });
 
+  test('a reset in a broker group without the topic names that group', async () => {
+    const reset = ['group', 'reset-offset', 'billing', '--topic', 'orders', '--broker-group', 'a', '--to', 'first'];
+    const ran = await ask(({ op }) => (op === Op.topicList ? { topics: [] } : undefined), reset);
+    expect(ran.stderr).toContain('no topic "orders" in broker group "a"');
+  });
+
   test('a queue that is not there is said at once: exit code 1', async () => {
     const ran = await ask(answering(Op.messageGet, 'QUEUE_NOT_FOUND'), [
       'message',

@@ -113,9 +113,9 @@ export async function resetOffsets(
   const placed = await queuesOf(port, topic, scope, timeoutMs);
   const chosen = placed.queues.length;
   if (chosen === 0 && placed.failed.length === 0) {
-    throw placed.found
-      ? new LedgerError('QUEUE_NOT_FOUND', `${topic} has no queue with this number in this broker group`)
-      : topicNotFound(topic);
+    if (placed.found) throw new LedgerError('QUEUE_NOT_FOUND', `${topic} has no queue with this number in this broker group`);
+    if (scope.brokerName === undefined) throw topicNotFound(topic);
+    throw new LedgerError('TOPIC_NOT_FOUND', `no topic ${JSON.stringify(topic)} in broker group ${JSON.stringify(scope.brokerName)}`);
   }
   if (typeof to === 'object' && 'offset' in to && chosen > 1)
     throw new LedgerError('BAD_REQUEST', 'an offset belongs to one queue: also give its broker group and number');

@@ -222,7 +222,7 @@ async function reset(
   const storedBefore = ledger.stored.reduce((end, offset) => Math.max(end, offset + 1), 0);
   const to = drawTarget(prng, ledger, storedBefore);
   const committed = before?.queues.find(({ topic, queueId }) => topic === TOPIC && queueId === queue.queueId)?.committedOffset ?? -1;
-  const { heard } = ledger;
+  const { heard, reset: former } = ledger;
   const at = referee.begins(queue);
   try {
     const outcome = await client.admin().resetOffsets(GROUP, TOPIC, to, queue);
@@ -238,6 +238,8 @@ async function reset(
     referee.ends(queue, { at, offset, epoch, epochBefore: before?.epoch ?? -1, isBack: told });
   } catch (error) {
     if (!(error instanceof LedgerError)) throw error;
+    // A topic has no queues in a broker group that was unknown at its creation.
+    if (error.code === 'TOPIC_NOT_FOUND' && ledger.handled.size === 0 && former !== null) referee.ends(queue, former);
   }
 }
 
