@@ -56,6 +56,11 @@ export const ANSWER_GRACE_MS = 3_000;
 const LOGIN_TIMEOUT_MS = 3_000;
 /** Requests encode their deadline in 32 bits. */
 const MAX_DEADLINE_MS = 0xffff_ffff;
+/**
+ * Fewer buffered bytes are no backlog, but the writes of one callback, such as a ping. The operating system takes those also when the
+ * broker's machine is gone.
+ */
+const MIN_BACKLOG_BYTES = 16 * 1024;
 const NO_BYTES = new Uint8Array(0);
 
 /**
@@ -359,8 +364,8 @@ export class Link {
     const { keepAliveMs } = this.#options;
     this.#keepAliveTimer = clock.setTimer(keepAliveMs, () => {
       if (this.#connection !== connection) return;
-      // Bytes are leaving the socket, so the broker is alive. It cannot answer before it has received the whole frame.
-      if (connection.bufferedBytes < bufferedBytes) this.#heardAt = clock.monotonicMs();
+      // A backlog is shrinking, so the broker is alive. It cannot answer before it has received the whole frame.
+      if (bufferedBytes >= MIN_BACKLOG_BYTES && connection.bufferedBytes < bufferedBytes) this.#heardAt = clock.monotonicMs();
       const silentMs = clock.monotonicMs() - this.#heardAt;
       // A broker answers a failed login only after a while.
       const isLoggingIn = this.#hello === null && (this.#options.login ?? null) !== null;

@@ -1,0 +1,86 @@
+import { afterEach, describe, expect, test } from 'vitest';
+import { type ClientIo, Link } from '../../src/client/link.ts';
+import type { FrameConnection, FrameHandlers, Net } from '../../src/io/net.ts';
+import { nodeIo } from '../../src/io/node/io.ts';
+import { decodeRequest, encodeResponse } from '../../src/protocol/frame.ts';
+import { Op } from '../../src/protocol/operations.ts';
+import { ScriptedGroup, SeededRandom } from '../support/scripted-broker.ts';
+
+const GREETING = {
+  version: 1,
+  clusterId: 'c',
+  brokerName: 'a',
+  replicaId: 1,
+  maxFrameBytes: 1e7,
+  maxBatchBytes: 1e6,
+  sendWindowBytes: 1e7,
+};
+const KEEP_ALIVE_MS = 100;
+
+const closers: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const close of closers.splice(0).reverse()) await close();
+});
+
+function linkTo(endpoint: string, io: ClientIo, onLost: (link: Link) => void): Link {
+  const hello = { clientId: 'test', namespace: '', zone: '', agent: 'test' };
+  const reconnect = { baseMs: 10, factor: 2, capMs: 100, jitter: false };
+  const options = { hello, reconnect, requestTimeoutMs: 3_000, keepAliveMs: KEEP_ALIVE_MS, maxFrameBytes: 1e7, maxPendingRequests: 100 };
+  const link = new Link(endpoint, io, options, { onReady: () => {}, onLost, onPush: () => {} });
+  closers.push(() => link.close());
+  link.connect();
+  return link;
+}
+
+/** A broker whose machine is gone right after the hello: the client's socket still takes bytes, and nothing comes back. */
+const answerOnlyHello: FrameHandlers['onFrame'] = (connection, frame) => {
+  const request = decodeRequest(frame);
+  if (!('error' in request) && request.op === Op.hello) connection.send(encodeResponse(Op.hello, request.requestId, GREETING));
+};
+
+describe('a connection to a broker that says nothing', () => {
+  test('is closed, although a real socket takes each ping', async () => {
+    const io = nodeIo();
+    const listener = await io.net.listenFrames('127.0.0.1', 0, 1e7, () => ({ onFrame: answerOnlyHello, onClose: () => {} }));
+    closers.push(() => listener.close());
+    const trouble = await new Promise((resolve) => linkTo(`ws://127.0.0.1:${listener.port}`, io, (link) => resolve(link.trouble)));
+    expect(trouble).toMatch(/nothing was heard from it/);
+  });
+
+  /** @param buffered what the socket has not taken yet, at each check @returns the checks that the connection has survived */
+  async function survived(buffered: (check: number) => number, checks: number): Promise<number> {
+    const { clock } = new ScriptedGroup();
+    let check = 0;
+    let isLost = false;
+    const dialFrames = (_url: string, _maxBytes: number, handlers: FrameHandlers) => {
+      const connection: FrameConnection = {
+        remoteAddress: 'a:1',
+        pause: () => {},
+        resume: () => {},
+        get bufferedBytes() {
+          return buffered(check);
+        },
+        send: (frame) => answerOnlyHello({ ...connection, send: (answer) => handlers.onFrame(connection, answer) }, frame),
+        close: () => {},
+        destroy: () => {},
+      };
+      clock.setTimer(0, () => handlers.onOpen?.(connection));
+      return connection;
+    };
+    linkTo('ws://a:1', { clock, random: new SeededRandom(), net: { dialFrames } as Net }, () => (isLost = true));
+    while (check < checks && !isLost) {
+      check++;
+      await clock.run(KEEP_ALIVE_MS);
+    }
+    return check;
+  }
+
+  test('is closed, although small requests wait for a moment before the socket takes them', async () => {
+    expect(await survived((check) => (check % 2 === 0 ? 300 : 0), 20)).toBeLessThan(4);
+  });
+
+  test('stays open while a slow line takes a backlog, and no longer', async () => {
+    expect(await survived((check) => 1e6 - 1e4 * check, 20)).toBe(20);
+    expect(await survived((check) => 1e6 - 1e4 * Math.min(check, 5), 20)).toBe(7);
+  });
+});
