@@ -87,8 +87,8 @@ function isOfSameLife(meta: Meta, copy: Meta): boolean {
 async function readCopy(disk: Disk, directory: string): Promise<Copy | null> {
   const [checksum, text = ''] = (await readText(disk, `${directory}/${META_COPY_NAME}`)).split('\n');
   if (checksum !== String(crc32(Buffer.from(text)))) return null;
-  const { aheadOf = null, ...meta }: Meta & { readonly aheadOf?: number } = parseMeta(text, directory);
-  return { meta, aheadOf };
+  const { aheadOf, ...meta }: Meta & { readonly aheadOf?: number } = parseMeta(text, directory);
+  return { meta, aheadOf: aheadOf ?? null };
 }
 
 /** @returns null when the file cannot be read or is damaged */

@@ -235,7 +235,7 @@ describe('administration', () => {
 
   test('a reset in a broker group without the topic names that group', async () => {
     const reset = ['group', 'reset-offset', 'billing', '--topic', 'orders', '--broker-group', 'a', '--to', 'first'];
-    const ran = await ask(({ op }) => (op === Op.topicList ? { topics: [] } : undefined), reset);
+    const ran = await ask(answering(Op.topicList, { topics: [] }), reset);
     expect(ran.stderr).toContain('no topic "orders" in broker group "a"');
   });
 

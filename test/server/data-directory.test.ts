@@ -10,14 +10,16 @@ const CONFIG = { dataDir: '/data', clusterId: 'c', brokerName: 'a', replicaId: 1
 const groupOf = (...voters: number[]) =>
   ({ voters, members: voters.map((replicaId) => ({ replicaId, host: 'h', port: replicaId })) }) as unknown as GroupMembership;
 
-const noted = async (io) => (await loadMeta(io.disk, CONFIG.dataDir, CONFIG))?.othersAsOf;
+type Machine = ReturnType<typeof newDisk>;
+
+const noted = async (io: Machine) => (await loadMeta(io.disk, CONFIG.dataDir, CONFIG))?.othersAsOf;
 const votersOf = ({ newestMembershipIndex, meta }: DataDirectory) => [
   newestMembershipIndex,
   meta.others?.map(({ replicaId }) => replicaId),
 ];
 
-async function started(io): Promise<DataDirectory> {
-  const directory = new DataDirectory(CONFIG, io as Io, () => undefined);
+async function started(io: Machine): Promise<DataDirectory> {
+  const directory = new DataDirectory(CONFIG, io as unknown as Io, () => undefined);
   await directory.identify();
   return directory;
 }
