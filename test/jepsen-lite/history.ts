@@ -19,6 +19,14 @@ export interface HistoryLine {
   readonly error?: string;
 }
 
+/** Process ids reserved for one lane: it needs another one after each operation with an unknown outcome. */
+export const PROCESSES_PER_LANE = 10_000;
+/** Lanes reserved for one worker. */
+export const MAX_LANES = 1_000;
+
+/** Number of the worker that a process belongs to. */
+export const workerOf = (process: number): number => Math.floor(process / (MAX_LANES * PROCESSES_PER_LANE));
+
 /** Value of a line that the nemesis wrote. */
 export interface NemesisValue {
   readonly phase: 'begin' | 'end' | 'note';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { LedgerClient } from '../../src/index.ts';
 import { Prng } from '../sim/prng.ts';
-import { HistoryWriter } from './history.ts';
+import { HistoryWriter, MAX_LANES } from './history.ts';
 import { DelayWorkload } from './workloads/delay.ts';
 import { FifoWorkload } from './workloads/fifo.ts';
 import { type Counts, Lane } from './workloads/lane.ts';
@@ -34,8 +34,7 @@ const WORKLOADS: Readonly<Record<string, new (stage: Stage) => Workload>> = {
 /** Drains have their own deadlines. This one stops a drain that hangs nevertheless. */
 const FINISH_TIMEOUT_MS = 600_000;
 const PROGRESS_MS = 1_000;
-/** Bounds on lanes per worker and workers per workload, so that each process id of the history belongs to one lane. */
-const MAX_LANES = 1_000;
+/** Bound on the workers of a workload, so that each process id of the history belongs to one lane. */
 const MAX_WORKERS = 100;
 
 const { values } = parseArgs({

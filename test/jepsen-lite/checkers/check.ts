@@ -13,6 +13,7 @@ import { ReceivedChecker } from './received.ts';
 import { ReorderedChecker } from './reordered.ts';
 import { SeenLog } from './seen-log.ts';
 import { SkippedChecker } from './skipped.ts';
+import { StalledChecker } from './stalled.ts';
 import { TopicMetadataChecker } from './topic-metadata.ts';
 import { Windows } from './windows.ts';
 
@@ -82,6 +83,7 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
     new LockHoldersChecker(),
     new HalfMessageChecker(),
     new EarlyChecker(),
+    new StalledChecker(),
     metadata,
   ];
   const operations = feed(lines, [log, deliveries, windows, ...checkers], (line) => windows.nemesis(line));

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LedgerError } from '../../../src/index.ts';
-import type { HistoryWriter } from '../history.ts';
+import { type HistoryWriter, PROCESSES_PER_LANE } from '../history.ts';
 
 /** Result of an operation. */
 export interface Outcome {
@@ -15,9 +15,6 @@ export interface Counts {
   fail: number;
   info: number;
 }
-
-/** Process ids reserved for one lane: it needs another one after each operation with an unknown outcome. */
-const PROCESSES_PER_LANE = 10_000;
 
 /**
  * Executes one operation at a time, as a process of the history. After an operation with an unknown outcome the lane continues under
