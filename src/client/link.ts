@@ -56,10 +56,7 @@ export const ANSWER_GRACE_MS = 3_000;
 const LOGIN_TIMEOUT_MS = 3_000;
 /** Requests encode their deadline in 32 bits. */
 const MAX_DEADLINE_MS = 0xffff_ffff;
-/**
- * Fewer buffered bytes are no backlog, but the writes of one callback, such as a ping. The operating system takes those also when the
- * broker's machine is gone.
- */
+/** Fewer buffered bytes may be only a corked ping, which the kernel accepts even when the broker is unreachable. */
 const MIN_BACKLOG_BYTES = 16 * 1024;
 const NO_BYTES = new Uint8Array(0);
 
@@ -357,25 +354,40 @@ export class Link {
     for (const callback of [...this.#waiting]) callback();
   }
 
-  /** Pings a silent connection and drops it if it stays silent: a broker that is frozen or cut off does not reset it. */
-  #armKeepAlive(connection: FrameConnection): void {
+  /**
+   * Pings a silent connection and drops it if it stays silent: a broker that is frozen or cut off does not reset it.
+   * @param hasPinged the previous check has sent a ping
+   */
+  #armKeepAlive(connection: FrameConnection, hasPinged = false): void {
     const { clock } = this.#io;
-    const { bufferedBytes } = connection;
     const { keepAliveMs } = this.#options;
+    const { bufferedBytes, receivedBytes = 0 } = connection;
+    const heardAt = this.#heardAt;
     this.#keepAliveTimer = clock.setTimer(keepAliveMs, () => {
       if (this.#connection !== connection) return;
-      // A backlog is shrinking, so the broker is alive. It cannot answer before it has received the whole frame.
-      if (bufferedBytes >= MIN_BACKLOG_BYTES && connection.bufferedBytes < bufferedBytes) this.#heardAt = clock.monotonicMs();
+      // On a slow line, the answer to a ping waits behind a large frame in either direction.
+      const isSending = bufferedBytes >= MIN_BACKLOG_BYTES && connection.bufferedBytes < bufferedBytes;
+      const isReceiving = this.#heardAt === heardAt && (connection.receivedBytes ?? 0) > receivedBytes;
+      if (isSending || isReceiving) this.#heardAt = clock.monotonicMs();
       const silentMs = clock.monotonicMs() - this.#heardAt;
       // A broker answers a failed login only after a while.
       const isLoggingIn = this.#hello === null && (this.#options.login ?? null) !== null;
-      if (silentMs >= Math.max(2 * keepAliveMs, isLoggingIn ? LOGIN_TIMEOUT_MS : 0)) {
-        connection.destroy();
-        if (this.#connection === connection) this.#lost(`nothing was heard from it for ${Math.round(silentMs)} ms`);
-        return;
-      }
-      if (silentMs >= keepAliveMs / 2 && this.#hello !== null) this.#sendRequest(Op.ping, {}, 2 * keepAliveMs, () => {});
-      this.#armKeepAlive(connection);
+      // If the broker owes no answer, a long silence means that this program has blocked its event loop.
+      const isOwed = this.#hello === null || (hasPinged && this.#heardAt === heardAt);
+      if (isOwed && silentMs >= Math.max(2 * keepAliveMs, isLoggingIn ? LOGIN_TIMEOUT_MS : 0)) this.#dropUnlessHeard(connection, silentMs);
+      const pings = silentMs >= keepAliveMs / 2 && this.#hello !== null;
+      if (pings) this.#sendRequest(Op.ping, {}, 2 * keepAliveMs, () => {});
+      this.#armKeepAlive(connection, pings);
+    });
+  }
+
+  /** Timers run before sockets are read, so an answer may be waiting. */
+  #dropUnlessHeard(connection: FrameConnection, silentMs: number): void {
+    const heardAt = this.#heardAt;
+    this.#io.clock.defer(() => {
+      if (this.#connection !== connection || this.#heardAt !== heardAt) return;
+      connection.destroy();
+      if (this.#connection === connection) this.#lost(`nothing was heard from it for ${Math.round(silentMs)} ms`);
     });
   }
 

@@ -37,6 +37,8 @@ export interface FrameConnection {
   /** Missing: the connection is not encrypted. */
   readonly tls?: TlsPeer | undefined;
   readonly bufferedBytes: number;
+  /** Grows while bytes arrive, also within a frame. Missing: this network delivers only whole frames. */
+  readonly receivedBytes?: number;
   /** Queues one frame. `frame` must not change until `onFlushed`. */
   send(frame: Uint8Array, onFlushed?: () => void): void;
   /** Stops reading until resume(), for backpressure. */

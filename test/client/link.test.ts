@@ -1,9 +1,11 @@
-import { afterEach, describe, expect, test } from 'vitest';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { afterEach, describe, expect, test, vi } from 'vitest';
 import { type ClientIo, Link } from '../../src/client/link.ts';
 import type { FrameConnection, FrameHandlers, Net } from '../../src/io/net.ts';
 import { nodeIo } from '../../src/io/node/io.ts';
-import { decodeRequest, encodeResponse } from '../../src/protocol/frame.ts';
+import { decodeRequest, encodeRefusal, encodeResponse } from '../../src/protocol/frame.ts';
 import { Op } from '../../src/protocol/operations.ts';
+import { FakeClock } from '../support/fake-clock.ts';
 import { ScriptedGroup, SeededRandom } from '../support/scripted-broker.ts';
 
 const GREETING = {
@@ -16,6 +18,9 @@ const GREETING = {
   sendWindowBytes: 1e7,
 };
 const KEEP_ALIVE_MS = 100;
+
+/** Resolves after a whole turn of the event loop, in which sockets on loopback read what was written before. */
+const readSockets = () => new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
 
 const closers: (() => unknown)[] = [];
 afterEach(async () => {
@@ -37,6 +42,64 @@ const answerOnlyHello: FrameHandlers['onFrame'] = (connection, frame) => {
   const request = decodeRequest(frame);
   if (!('error' in request) && request.op === Op.hello) connection.send(encodeResponse(Op.hello, request.requestId, GREETING));
 };
+
+describe('a connection to a healthy broker stays open', () => {
+  /** @param detail of each refusal, which is the answer to every request but the hello @returns the port */
+  async function refusingBroker(detail: string): Promise<number> {
+    const onFrame: FrameHandlers['onFrame'] = (connection, frame) => {
+      const request = decodeRequest(frame);
+      if ('error' in request || request.op === Op.hello) answerOnlyHello(connection, frame);
+      else connection.send(encodeRefusal(request.requestId, 'BUSY', request.op === Op.ping ? '' : detail));
+    };
+    const listener = await nodeIo().net.listenFrames('127.0.0.1', 0, 1e7, () => ({ onFrame, onClose: () => {} }));
+    closers.push(() => listener.close());
+    return listener.port;
+  }
+
+  /** A link with real sockets, whose time passes only when the test says so. */
+  async function connected(port: number) {
+    const clock = new FakeClock();
+    const link = linkTo(`ws://127.0.0.1:${port}`, { ...nodeIo(), clock }, () => {});
+    await new Promise((resolve) => link.whenReady(1, resolve));
+    const ask = () => new Promise((resolve) => link.request(Op.route, { topics: [] }, 1e6, (error) => resolve(error?.code)));
+    return { clock, ask };
+  }
+
+  test('while one large answer trickles in', async () => {
+    const port = await refusingBroker('x'.repeat(200));
+    const held = Promise.withResolvers<{ bytes: Buffer; pass(bytes: Buffer): Promise<unknown> }>();
+    let isHolding = false;
+    const proxy = createServer((client) => {
+      const broker = connect(port, '127.0.0.1');
+      closers.push(() => [client.destroy(), broker.destroy()]);
+      client.setNoDelay(true).pipe(broker);
+      const pass = (bytes: Buffer) => new Promise((resolve) => client.write(bytes, resolve));
+      broker.on('data', (bytes: Buffer) => (isHolding ? held.resolve({ bytes, pass }) : pass(bytes)));
+    });
+    closers.push(() => proxy.close());
+    await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+    const { clock, ask } = await connected((proxy.address() as AddressInfo).port);
+    isHolding = true;
+    const answer = ask();
+    const { bytes, pass } = await held.promise;
+    for (let at = 0; at < 10; at++) {
+      await pass(bytes.subarray(at, at + 1));
+      await readSockets();
+      clock.advance(KEEP_ALIVE_MS);
+    }
+    await pass(bytes.subarray(10));
+    expect(await answer).toBe('BUSY');
+  });
+
+  test('when the program has blocked its event loop for long', async () => {
+    const { clock, ask } = await connected(await refusingBroker(''));
+    const answer = ask();
+    const monotonicMs = clock.monotonicMs.bind(clock);
+    vi.spyOn(clock, 'monotonicMs').mockImplementation(() => monotonicMs() + 10 * KEEP_ALIVE_MS);
+    clock.advance(KEEP_ALIVE_MS);
+    expect(await answer).toBe('BUSY');
+  });
+});
 
 describe('a connection to a broker that says nothing', () => {
   test('is closed, although a real socket takes each ping', async () => {

@@ -57,6 +57,10 @@ class NodeFrames implements FrameConnection {
     return this.#ws.bufferedAmount;
   }
 
+  get receivedBytes(): number {
+    return this.#socket?.bytesRead ?? 0;
+  }
+
   send(frame: Uint8Array, onFlushed?: () => void): void {
     if (this.#ws.readyState !== WebSocket.OPEN) return;
     if (this.#socket !== null) this.#corking.cork(this.#socket);
