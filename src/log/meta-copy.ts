@@ -7,6 +7,8 @@ const IDENTITY = ['clusterId', 'brokerName', 'replicaId'] as const;
 /** The copy is padded to this size, so that a full disk has room for its next version. */
 const COPY_BYTES = 4096;
 
+type CopyText = Meta & { readonly aheadOf?: number };
+
 interface Copy {
   readonly meta: Meta;
   /** The copy has newer voters than the meta.json with this `othersAsOf`. null: it is not ahead of meta.json. */
@@ -29,27 +31,35 @@ export async function mendMeta(disk: Disk, directory: string, identity: MetaIden
 }
 
 /**
- * Writes DIR/meta.copy after each change of meta.json: a line with a CRC-32, then the same text. A full disk keeps the older copy.
- * Rejects with a DiskError.
+ * Writes DIR/meta.copy after each change of meta.json: a line with a CRC-32, then the same text. If the disk is full, it overwrites the
+ * older copy. Rejects with a DiskError.
  */
 export async function copyMeta(disk: Disk, directory: string, meta: Meta): Promise<void> {
   try {
     await writeText(disk, directory, META_COPY_NAME, encodeCopy(meta).toString());
   } catch (error) {
     if (!isOutOfSpace(error)) throw error;
+    await overwriteCopy(disk, directory, meta);
   }
 }
 
 /**
- * Keeps voters for which a full disk has refused a new meta.json, by overwriting the copy. That takes no space, except on file systems that
- * copy on write. A torn write spoils only the copy. Rejects with a DiskError other than a full disk.
+ * Keeps voters for which a full disk has refused a new meta.json. Rejects with a DiskError other than a full disk.
  * @param aheadOf `othersAsOf` in meta.json; 0 if it has none @returns whether they were kept
  */
-export async function copyAhead(disk: Disk, directory: string, meta: Meta, aheadOf: number): Promise<boolean> {
+export function copyAhead(disk: Disk, directory: string, meta: Meta, aheadOf: number): Promise<boolean> {
+  return overwriteCopy(disk, directory, { ...meta, aheadOf });
+}
+
+/**
+ * Takes no space, except on file systems that copy on write. A torn write destroys the copy, and the next start has only meta.json.
+ * @returns false if there is no copy or no space
+ */
+async function overwriteCopy(disk: Disk, directory: string, contents: CopyText): Promise<boolean> {
   if (!(await disk.list(directory)).includes(META_COPY_NAME)) return false;
   const file = await disk.open(`${directory}/${META_COPY_NAME}`, { access: 'readwrite' });
   try {
-    await file.write(encodeCopy({ ...meta, aheadOf }), 0);
+    await file.write(encodeCopy(contents), 0);
     await file.sync();
     return true;
   } catch (error) {
@@ -69,7 +79,7 @@ export async function loadAhead(disk: Disk, directory: string, meta: Meta): Prom
   return { ...meta, others, othersAsOf };
 }
 
-function encodeCopy(contents: Meta & { readonly aheadOf?: number }): Buffer {
+function encodeCopy(contents: CopyText): Buffer {
   const text = JSON.stringify(contents);
   const lines = Buffer.from(`${crc32(Buffer.from(text))}\n${text}\n`);
   return Buffer.concat([lines, Buffer.alloc(Math.max(0, COPY_BYTES - lines.length), ' ')]);
@@ -87,7 +97,7 @@ function isOfSameLife(meta: Meta, copy: Meta): boolean {
 async function readCopy(disk: Disk, directory: string): Promise<Copy | null> {
   const [checksum, text = ''] = (await readText(disk, `${directory}/${META_COPY_NAME}`)).split('\n');
   if (checksum !== String(crc32(Buffer.from(text)))) return null;
-  const { aheadOf, ...meta }: Meta & { readonly aheadOf?: number } = parseMeta(text, directory);
+  const { aheadOf, ...meta }: CopyText = parseMeta(text, directory);
   return { meta, aheadOf: aheadOf ?? null };
 }
 

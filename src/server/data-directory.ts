@@ -72,8 +72,10 @@ export class DataDirectory {
     else this.#meta = await finishSetAside(disk, dataDir, known);
     const ahead = await loadAhead(disk, dataDir, this.meta);
     this.#behindAt = ahead === null ? null : this.newestMembershipIndex;
-    if (ahead === null) await copyMeta(disk, dataDir, this.meta);
-    else this.#meta = ahead;
+    this.#meta = ahead ?? this.meta;
+    // A copy that is ahead is written again, too: its writer may have been killed before the sync.
+    if (this.#behindAt === null) await copyMeta(disk, dataDir, this.meta);
+    else await copyAhead(disk, dataDir, this.meta, this.#behindAt);
   }
 
   /** Whether this incarnation has stored entries or formed the group, so that its term and vote must exist. */

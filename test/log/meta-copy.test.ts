@@ -1,6 +1,7 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { DiskError, type OpenOptions } from '../../src/io/disk.ts';
 import { createMeta, loadMeta, replaceMeta } from '../../src/log/meta.ts';
 import { copyMeta, mendMeta } from '../../src/log/meta-copy.ts';
 import { tempDisk } from '../support/temp-disk.ts';
@@ -19,6 +20,21 @@ async function directoryWithCopy() {
 }
 
 describe('a damaged meta.json', () => {
+  test('gets the newest voters, although the disk had no room for another copy', async () => {
+    const { disk, directory, meta, path } = await directoryWithCopy();
+    const newest = await replaceMeta(disk, directory, { ...meta, others: [], othersAsOf: 9 });
+    const full = Object.assign(Object.create(null), {
+      list: disk.list.bind(disk),
+      remove: disk.remove.bind(disk),
+      open: (name: string, options: OpenOptions) =>
+        options.create ? Promise.reject(new DiskError('ENOSPC', 'open', name)) : disk.open(name, options),
+    });
+    await copyMeta(full, directory, newest);
+    writeFileSync(path, '');
+    await mendMeta(disk, directory, identity);
+    expect(await loadMeta(disk, directory, identity)).toEqual(newest);
+  });
+
   test.each([
     ['cut short', (text: string) => text.slice(0, 40)],
     ['emptied', () => ''],
