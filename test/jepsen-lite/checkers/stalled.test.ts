@@ -5,14 +5,15 @@ import { MAX_STALL_S, StalledChecker } from './stalled.ts';
 
 const SECONDS = 4 * MAX_STALL_S;
 
-/** Two workers send once a second. @param succeeds by worker and second */
-function anomalies(succeeds: (worker: number, second: number) => boolean): string[] {
+/** Two workers send once a second. @param succeeds by worker and second; null: the send never ends */
+function anomalies(succeeds: (worker: number, second: number) => boolean | null): string[] {
   const lines: HistoryLine[] = [];
   for (let second = 0; second < SECONDS; second++) {
     for (const worker of [0, 1]) {
       const line = { time: second * 1e9, process: worker * MAX_LANES * PROCESSES_PER_LANE + second, f: 'send', value: {} };
       lines.push({ ...line, index: lines.length, type: 'invoke' });
-      lines.push({ ...line, index: lines.length, type: succeeds(worker, second) ? 'ok' : 'info' });
+      const isOk = succeeds(worker, second);
+      if (isOk !== null) lines.push({ ...line, index: lines.length, type: isOk ? 'ok' : 'info' });
     }
   }
   const checker = new StalledChecker();
@@ -24,6 +25,10 @@ test('a client that fails for long while another succeeds is reported once', () 
   expect(anomalies((worker, second) => worker === 0 || second < 10)).toEqual([
     `send of worker 1 has not succeeded for ${MAX_STALL_S + 1} s in which other clients have`,
   ]);
+});
+
+test('so is a client whose sends never end', () => {
+  expect(anomalies((worker) => worker === 0 || null)).toHaveLength(1);
 });
 
 test('a long time in which nobody succeeds is no stall, and neither are many short ones', () => {

@@ -15,7 +15,7 @@ interface Wait {
   isReported: boolean;
 }
 
-/** No client stays without a successful write for long while others have them. Only seconds in which the group served someone count. */
+/** Reports a client without a successful write for MAX_STALL_S. Only seconds in which another write succeeded count. */
 export class StalledChecker implements Checker {
   readonly name = 'stalled client';
   readonly #findings = new Findings(this.name);
@@ -30,12 +30,12 @@ export class StalledChecker implements Checker {
     if (!this.#waits.has(client)) this.#waits.set(client, { since: line, servedS: this.#servedS, isReported: false });
   }
 
-  operation({ f, type, completed }: Operation): void {
-    if (!WRITES.has(f) || completed === null) return;
-    const client = clientOf(completed);
+  operation({ f, type, invoked, completed }: Operation): void {
+    if (!WRITES.has(f)) return;
+    const client = clientOf(invoked);
     const wait = this.#waits.get(client);
-    if (wait !== undefined) this.#judge(client, wait, completed);
-    if (type !== 'ok') return;
+    if (wait !== undefined) this.#judge(client, wait, completed ?? invoked);
+    if (type !== 'ok' || completed === null) return;
     this.#waits.delete(client);
     const second = Math.floor(completed.time / NS_PER_S);
     if (second > this.#lastServedSecond) this.#servedS++;
