@@ -1,5 +1,5 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
-import { useEffect, useId, useRef, useState } from 'preact/hooks';
+import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ActName, Acts } from '../act-api.ts';
 import type { Failure } from '../api.ts';
 import { act, RequestError } from './connection.ts';
@@ -19,17 +19,21 @@ export function Dialog({ title, onClose, children, buttons, cancel = 'Cancel' }:
   const place = useRef<HTMLDialogElement>(null);
   const first = useRef<HTMLButtonElement>(null);
   const id = useId();
-  useEffect(() => {
+  // useEffect would run after the next paint, and keys pressed before then would miss the dialog or its opener.
+  useLayoutEffect(() => {
     const before = document.activeElement;
-    place.current?.showModal();
+    const dialog = place.current;
+    dialog?.showModal();
     first.current?.focus();
     return () => {
+      // Nothing outside an open dialog can take the focus.
+      dialog?.close();
       if (before instanceof HTMLElement) before.focus();
     };
   }, []);
   return h(
     'dialog',
-    { ref: place, 'aria-labelledby': id, onClose },
+    { ref: place, 'aria-labelledby': id, onClose: () => place.current?.isConnected && onClose() },
     h(
       'div',
       { class: 'inside' },
