@@ -44,7 +44,7 @@ const YOUNG = { from: 'young', timeMs: 0 } as const;
 
 /** Queues in one part of the list of topics. Encoding them takes about 3 ms, in which the broker does nothing else. */
 const PART_QUEUES = 2_000;
-/** Adding up the lag of a queue is quicker than encoding it. Encoding a consumer group takes about as long as adding up GROUP_COST. */
+/** Cost limit of one part of a list, in queues whose lag is added up. Encoding a consumer group costs as much as GROUP_COST queues. */
 const PART_LAGS = 8_000;
 const GROUP_COST = 8;
 

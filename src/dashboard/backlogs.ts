@@ -15,7 +15,7 @@ const STALE_MS = 30_000;
 const FRESH_WITHOUT_LAG_MS = 60_000;
 /** A page waits this long for backlogs that are not known yet. The next refresh shows the others. */
 const PATIENCE_MS = 150;
-/** The backlogs of more groups than this cannot be read in that time, so a page does not wait at all. */
+/** The backlogs of more groups than this cannot be read within PATIENCE_MS, so a page does not wait at all. */
 const MAX_AWAITED_GROUPS = 200;
 
 interface Known {

@@ -12,7 +12,7 @@ const TREND_MIN_MS = 20_000;
 /** A change counts from this part of the value on, and from this many messages. */
 const TREND_PART = 0.05;
 const TREND_LEAST = 10;
-/** A turn shows against the newest value of at least this age. */
+/** A reversal is detected by comparison with the newest sample of at least this age. */
 const TURN_MS = 10_000;
 
 interface Series {

@@ -5,8 +5,25 @@ import { Name, Panel } from './elements.ts';
 import { visibleLines } from './format.ts';
 import { indentJson } from './indent-json.ts';
 
+/** Titles and values that describe a message. */
+export type Facts = readonly (readonly [title: string, value: JSX.Element | string])[];
+
+/** The facts about a message beside its content. */
+export function FactsAndContent({ facts, content }: { readonly facts: Facts; readonly content: MessageContent }): JSX.Element {
+  return h(
+    'div',
+    { class: 'beside' },
+    h(
+      'dl',
+      { class: 'panel pad facts' },
+      facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
+    ),
+    h(Content, { content }),
+  );
+}
+
 /** Body and properties of a message. JSON is indented for reading; a switch shows the text as it was sent. */
-export function Content({ content }: { readonly content: MessageContent }): JSX.Element {
+function Content({ content }: { readonly content: MessageContent }): JSX.Element {
   const { properties } = content;
   const names = Object.keys(properties);
   return h(

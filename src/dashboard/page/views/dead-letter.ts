@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { EditDialog, type Fields } from '../acts/edit.ts';
 import { ReplayDialog } from '../acts/replay.ts';
-import { Content, Preformatted } from '../content.ts';
+import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
 import { Head, Name, NameLink, Panel, Time } from '../elements.ts';
 import { formatBytes, formatCount, shellWord } from '../format.ts';
 import { useTimeFormat } from '../settings.ts';
@@ -13,7 +13,7 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
   const [draft, setDraft] = useState<Fields | null>(null);
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
   const command = `ledgermq dlq replay ${shellWord(group)} ${letter.msgId}`;
-  const facts: readonly (readonly [string, JSX.Element | string])[] = [
+  const facts: Facts = [
     ['Id', h('span', { class: 'mono' }, letter.msgId)],
     ['Topic', letter.topic === null ? 'deleted' : h(NameLink, { page: 'topics', name: letter.topic })],
     ['Queue, offset', h(Name, { text: `${origin.brokerName}/${origin.queueId}, ${formatCount(origin.offset)}` })],
@@ -58,15 +58,6 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
         ? h('p', { class: 'pad secondary' }, 'The consumer did not report why it failed.')
         : h(Preformatted, { title: 'Last error', text: reason }),
     ),
-    h(
-      'div',
-      { class: 'beside' },
-      h(
-        'dl',
-        { class: 'panel pad facts' },
-        facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
-      ),
-      h(Content, { content }),
-    ),
+    h(FactsAndContent, { facts, content }),
   );
 }

@@ -3,7 +3,7 @@ import type { ConsumedBy } from '../../api.ts';
 import { CancelDialog } from '../acts/cancel.ts';
 import { DownloadButton } from '../acts/download.ts';
 import { SkipOneButton } from '../acts/skip-one.ts';
-import { Content } from '../content.ts';
+import { type Facts, FactsAndContent } from '../content.ts';
 import { Empty, Head, Name, NameLink, Time } from '../elements.ts';
 import { formatBytes, formatCount, shellWord } from '../format.ts';
 import { type Column, Table } from '../list.ts';
@@ -15,7 +15,7 @@ export function MessageView({ answer, place, refresh, notify }: ViewProps<'messa
   const { message, knowsGroups, bornMs, content } = answer;
   const { msgId, topic, brokerName, queueId, offset, storedMs, tag, keys, orderingKey, size, dueMs, consumers } = message;
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
-  const facts: readonly (readonly [string, JSX.Element | string])[] = [
+  const facts: Facts = [
     ['Id', h('span', { class: 'mono' }, msgId)],
     ['Topic', h(NameLink, { page: 'topics', name: topic })],
     dueMs === null
@@ -54,16 +54,7 @@ export function MessageView({ answer, place, refresh, notify }: ViewProps<'messa
             dialog: (onClose) => h(CancelDialog, { message, onClose, notify }),
           }),
     ),
-    h(
-      'div',
-      { class: 'beside' },
-      h(
-        'dl',
-        { class: 'panel pad facts' },
-        facts.map(([title, value]) => [h('dt', { key: `${title} title` }, title), h('dd', { key: title }, value)]),
-      ),
-      h(Content, { content }),
-    ),
+    h(FactsAndContent, { facts, content }),
     dueMs === null ? h('div', { class: 'panel' }, readers) : null,
   );
 }
