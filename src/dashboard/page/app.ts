@@ -11,7 +11,7 @@ import { LoginForm } from './login.ts';
 import { goTo, usePlace } from './navigation.ts';
 import { NAVIGATION, type Route, routeOf, sectionOf } from './routes.ts';
 import { type Settings, TimeFormat, useSettings } from './settings.ts';
-import type { Notice } from './view.ts';
+import type { NextStep, Notice } from './view.ts';
 import { SearchForm } from './views/messages.ts';
 
 const SECOND_MS = 1_000;
@@ -42,6 +42,8 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
   const { subject } = route;
   const feed = useFeed(route, place);
   const [notices, setNotices] = useState<readonly Notice[]>([]);
+  const [step, setStep] = useState<NextStep | null>(null);
+  const [told, setTold] = useState(0);
   const content = useRef<HTMLElement>(null);
   const shown = useRef(subject);
   useEffect(() => {
@@ -55,10 +57,21 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
     content.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [subject, route.title]);
+  // The button that began an act is often gone after it, and the next Tab belongs to the way back.
+  useEffect(() => content.current?.querySelector<HTMLElement>('.notices > :last-child')?.focus(), [told]);
   const { answer, error, refresh } = feed;
-  const notify = (notice: Notice): void =>
+  const notify = (notice: Notice): void => {
     setNotices((last) => [...last.filter(({ next }) => next !== undefined), notice].slice(-MAX_NOTICES));
-  const close = (notice: Notice) => (): void => setNotices((last) => last.filter((each) => each !== notice));
+    setTold((count) => count + 1);
+  };
+  const close = (notice: Notice) => (): void => {
+    setNotices((last) => last.filter((each) => each !== notice));
+    content.current?.focus({ preventScroll: true });
+  };
+  const endStep = (): void => {
+    setNotices((last) => last.filter(({ next }) => next !== step));
+    setStep(null);
+  };
   const isSearch = route.page === 'messages';
   return h(
     TimeFormat.Provider,
@@ -70,8 +83,9 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
       h(
         'div',
         { role: 'status', class: 'notices' },
-        notices.map((notice) => h(NoticeStrip, { notice, onClose: close(notice) })),
+        notices.map((notice) => h(NoticeStrip, { notice, onNext: setStep, onClose: close(notice) })),
       ),
+      step?.dialog(() => setStep(null), endStep),
       error === null || error.code === 'READ_ONLY' ? null : h(ErrorReport, { error, isStale: answer !== null, onRetry: refresh }),
       answer === null || answer.failed.length === 0 ? null : h(MissingGroups, { failed: answer.failed }),
       // It is there before the answer, and stays: a search that the server refuses can be corrected, and typed text is not lost.
@@ -172,20 +186,18 @@ function User({ name }: { readonly name: string }): JSX.Element {
 
 function NoticeStrip({
   notice: { text, severity, next },
+  onNext,
   onClose,
 }: {
   readonly notice: Notice;
+  readonly onNext: (next: NextStep) => void;
   readonly onClose: () => void;
 }): JSX.Element {
-  const run = (): void => {
-    onClose();
-    next?.run();
-  };
   return h(
     'div',
-    { class: `strip ${severity}` },
+    { class: `strip ${severity}`, tabIndex: -1 },
     h('span', null, h(Name, { text })),
-    next === undefined ? null : h('button', { type: 'button', class: 'small', onClick: run }, next.label),
+    next === undefined ? null : h('button', { type: 'button', class: 'small', onClick: () => onNext(next) }, next.label),
     h('button', { type: 'button', class: 'small', onClick: onClose }, 'Close'),
   );
 }

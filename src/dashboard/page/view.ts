@@ -12,7 +12,13 @@ export interface Notice {
   /** The act leads to another page, and the notice goes there, too. */
   readonly isForNextPage?: boolean;
   /** Such as the way back. It stays until the notice is closed. */
-  readonly next?: { readonly label: string; readonly run: () => void };
+  readonly next?: NextStep;
+}
+
+export interface NextStep {
+  readonly label: string;
+  /** @param onDone closes the dialog and the notice */
+  readonly dialog: (onClose: () => void, onDone: () => void) => JSX.Element;
 }
 
 export interface ViewProps<N extends PageName> {

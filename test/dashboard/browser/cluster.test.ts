@@ -100,7 +100,7 @@ describe('a real cluster with faults', PATIENCE, () => {
     expect(await violations(page)).toEqual([]);
     await takePictures(page, 'cluster-dialog-skip', false);
     await press('Skip 1 message');
-    await page.getByText('accounting, payments: 1 message skipped.').waitFor();
+    await page.getByText('accounting, payments: 1 message skipped at offset').waitFor();
     await expect.poll(() => troubled.booked, PATIENCE).toEqual(['{"amount":1}', '{"amount":3}']);
   });
 
@@ -114,7 +114,11 @@ describe('a real cluster with faults', PATIENCE, () => {
       await expect.poll(lag, PATIENCE).toBe(0);
     };
     await skip();
-    await press('Restore the previous offsets');
+    await press('Restore the previous offsets…');
+    await page.getByText('will get 900 messages again').waitFor();
+    expect(await violations(page)).toEqual([]);
+    await takePictures(page, 'cluster-dialog-restore', false);
+    await press('Restore 1 queue');
     await expect.poll(lag, PATIENCE).toBe(900);
     await skip();
     await press('Reset offsets…');

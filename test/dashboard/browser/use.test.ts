@@ -194,8 +194,9 @@ describe('logins', () => {
     await page.getByRole('button', { name: 'Log in' }).click();
     await page.getByText('ann', { exact: true }).waitFor();
     expect(host.logins).toEqual([{ user: 'ann', password: 'secret' }]);
-    await page.getByRole('button', { name: 'Log out' }).click();
-    await expect.poll(() => host.logins).toEqual([{ user: 'ann', password: 'secret' }, {}]);
+    // Chromium can hang when a page is closed in the middle of its reload.
+    await Promise.all([page.waitForEvent('load'), page.getByRole('button', { name: 'Log out' }).click()]);
+    expect(host.logins).toEqual([{ user: 'ann', password: 'secret' }, {}]);
   });
 
   test('a port with a token asks for it', async () => {
@@ -244,11 +245,17 @@ describe('acts', () => {
     expect(await page.evaluate('document.activeElement.textContent')).toBe(button);
   });
 
-  test('skip moves the offsets that were shown, and Restore sends the previous ones', async () => {
+  test('skip moves the offsets that were shown, and Restore shows what the previous ones repeat by now', async () => {
     await open('groups/billing');
     await page.getByRole('button', { name: 'Skip all messages…' }).click();
     await page.getByRole('button', { name: 'Skip 12,400 messages' }).click();
-    await page.getByRole('button', { name: 'Restore the previous offsets' }).click();
+    await expect.poll(() => page.evaluate('document.activeElement.className')).toBe('strip good');
+    const queues = [{ brokerName: 'a', queueId: 3, from: 13_100, to: 13_200, repeats: 0, skips: 100 }];
+    host.actAnswers.previewReset = { ...ACT_ANSWERS.previewReset, queues };
+    await page.keyboard.press('Tab');
+    await page.keyboard.press('Enter');
+    await page.getByText('will get 12,288 messages again').waitFor();
+    await page.getByRole('button', { name: 'Restore 1 queue' }).click();
     await page.getByText('2 queues restored').waitFor();
     expect(host.acts).toEqual([
       { act: 'previewReset', group: 'billing', topic: 'orders', to: 'last' },
@@ -261,7 +268,8 @@ describe('acts', () => {
           { brokerName: 'a', queueId: 1, from: 12_830, to: 13_020 },
         ],
       },
-      { act: 'reset', group: 'billing', topic: 'orders', queues: [{ brokerName: 'a', queueId: 3, from: 13_022, to: 812 }] },
+      { act: 'previewReset', group: 'billing', topic: 'orders', to: 'last' },
+      { act: 'reset', group: 'billing', topic: 'orders', queues: [{ brokerName: 'a', queueId: 3, from: 13_100, to: 812 }] },
     ]);
   });
 
@@ -335,12 +343,15 @@ describe('acts', () => {
       kept: [],
       failed: [{ brokerName: 'a', code: 'NO_ROUTE', message: 'a has no leader' }],
     };
+    const confirm = page.getByRole('button', { name: 'Restore 1 queue' });
     await restore.click();
+    await confirm.click();
     await page.getByText('0 queues restored. No answer from a.').waitFor();
     host.actAnswers.reset = ACT_ANSWERS.reset;
     await restore.click();
+    await confirm.click();
     await page.getByText('2 queues restored').waitFor();
-    expect(host.acts.at(-1)).toEqual(host.acts.at(-2));
+    expect(host.acts.at(-1)).toEqual(host.acts.at(-3));
     expect(await restore.count()).toBe(0);
   });
 

@@ -30,6 +30,11 @@ export function EditDialog({ page, draft, onDraft, onClose, refresh, notify }: E
     setTyped(next);
     onDraft(next);
   };
+  const undo = (event: Event): void => {
+    // This button goes away.
+    (event.currentTarget as HTMLElement).closest('dialog')?.querySelector<HTMLElement>('textarea, input')?.focus();
+    change(null);
+  };
   const [isReady, setIsReady] = useState(false);
   const [refused, setRefused] = useState<RefusedLetter | null>(null);
   // An edited beginning would replace the complete body.
@@ -53,7 +58,7 @@ export function EditDialog({ page, draft, onDraft, onClose, refresh, notify }: E
       onClose,
       cancel: 'Close',
       buttons: [
-        typed === null ? null : h('button', { key: 'undo', type: 'button', onClick: () => change(null) }, 'Undo all changes'),
+        typed === null ? null : h('button', { key: 'undo', type: 'button', onClick: undo }, 'Undo all changes'),
         h(
           'button',
           { key: 'next', type: 'button', class: 'main', disabled: now.topic.trim() === '', onClick: () => setIsReady(true) },

@@ -32,6 +32,7 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
   const chosen = isList(letters) ? letters.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays })) : null;
   const [typed, setTyped] = useState('');
   const changes = correction?.changes;
+  const edited = Object.keys(changes ?? {});
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
   const { answer: plan, error: failure } = usePreview('previewReplay', {
     group,
@@ -66,6 +67,7 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
         ? h('p', { class: 'secondary' }, 'Looking up who reads the topics …')
         : null
       : h(Receivers, { plan }),
+    edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
     plan !== null && plan.count > MANY
       ? h(
           'label',

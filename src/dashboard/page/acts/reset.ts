@@ -4,13 +4,12 @@ import type { Acts, QueueMovePreview, ResetPreview } from '../../act-api.ts';
 import type { GroupPage } from '../../api.ts';
 import { Dialog, Failed, useAct, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
-import { formatCount, formatNumberOf } from '../format.ts';
-import { type Column, Table } from '../list.ts';
+import { formatNumberOf } from '../format.ts';
 import { useTimeFormat } from '../settings.ts';
 import { readTime } from '../time-field.ts';
 import type { Notice } from '../view.ts';
+import { Effect, keyOf } from './reset-effect.ts';
 import { resetNotice } from './restore.ts';
-import { POP_WARNING } from './skip-one.ts';
 
 type Request = Acts['previewReset']['request'];
 type Queue = Pick<QueueMovePreview, 'brokerName' | 'queueId'>;
@@ -24,14 +23,6 @@ interface ResetProps {
   readonly refresh: () => void;
   readonly notify: (notice: Notice) => void;
 }
-
-const COLUMNS: readonly Column<QueueMovePreview>[] = [
-  { id: 'queue', title: 'Queue', cell: ({ brokerName, queueId }) => h(Name, { text: `${brokerName}/${queueId}` }) },
-  { id: 'from', title: 'Committed', isNumber: true, cell: ({ from }) => formatCount(from) },
-  { id: 'to', title: 'New place', isNumber: true, cell: ({ to }) => formatCount(to) },
-  { id: 'repeats', title: 'Repeated', isNumber: true, cell: ({ repeats }) => formatCount(repeats) },
-  { id: 'skips', title: 'Skipped', isNumber: true, cell: ({ skips }) => formatCount(skips) },
-];
 
 /** Moves the committed offsets of a group after showing, for each queue, how many messages are repeated or skipped. */
 export function ResetDialog({ page, isSkip, onClose, refresh, notify }: ResetProps): JSX.Element {
@@ -142,31 +133,6 @@ export function ResetDialog({ page, isSkip, onClose, refresh, notify }: ResetPro
   );
 }
 
-function Effect({ group, plan }: { readonly group: string; readonly plan: ResetPreview }): JSX.Element {
-  const { queues, repeats, skips, members, failed } = plan;
-  const parts = [
-    skips > 0 ? `will never get ${formatNumberOf(skips, 'message')}` : '',
-    repeats > 0 ? `will get ${formatNumberOf(repeats, 'message')} again` : '',
-  ].filter((part) => part !== '');
-  const effect = parts.length === 0 ? 'will neither skip nor repeat a message' : parts.join(' and ');
-  return h(
-    'div',
-    { class: 'stack' },
-    h(
-      'p',
-      null,
-      h('strong', null, h(Name, { text: group }), ` ${effect}.`),
-      members > 0
-        ? ` Its ${members === 1 ? 'member continues' : `${formatCount(members)} members continue`} at the new place.`
-        : ` It has no members now. ${POP_WARNING}`,
-    ),
-    failed.length === 0
-      ? null
-      : h('p', { class: 'warning' }, `Without ${failed.map(({ brokerName }) => brokerName).join(', ')}, which did not answer.`),
-    h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
-  );
-}
-
 function verbOf(plan: ResetPreview | null, isSkip: boolean): string {
   if (plan === null) return isSkip ? 'Skip' : 'Reset';
   return isSkip ? `Skip ${formatNumberOf(plan.skips, 'message')}` : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
@@ -194,8 +160,4 @@ function Choice({ value, values, onChange }: ChoiceProps): JSX.Element {
 
 function textIn(event: Event): string {
   return (event.currentTarget as HTMLInputElement | HTMLSelectElement).value;
-}
-
-function keyOf({ brokerName, queueId }: { readonly brokerName: string; readonly queueId: number }): string {
-  return `${brokerName}/${queueId}`;
 }

@@ -5,11 +5,8 @@ import { Dialog, Failed, useAct, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { formatCount, formatNumberOf, shellWord } from '../format.ts';
 import { ActButton, type Notice } from '../view.ts';
+import { POP_WARNING } from './reset-effect.ts';
 import { resetNotice } from './restore.ts';
-
-/** The brokers cannot say whether a group without members has pop consumers or none. */
-export const POP_WARNING =
-  'If this group reads with pop, it gets all messages after the new offset again, also those that it has acknowledged.';
 
 interface SkipOneProps {
   readonly group: string;
@@ -47,7 +44,8 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
   const isNext = move !== undefined && (move.from === null || move.skips === 1);
   const skip = (): void =>
     run('reset', { group, topic, queues: [{ brokerName, queueId, from: move?.from ?? null, to: offset + 1 }] }, (result) => {
-      notify(resetNotice({ group, topic, notify, refresh }, result, `${formatNumberOf(result.moved, 'message')} skipped`));
+      const done = `${formatNumberOf(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
+      notify(resetNotice({ group, topic, notify, refresh }, result, done));
       refresh();
       onClose();
     });

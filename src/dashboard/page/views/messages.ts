@@ -162,10 +162,10 @@ function Nothing({
       'p',
       { class: 'secondary' },
       query['key'] !== undefined
-        ? 'A key must be complete, with the same upper and lower case. To find a message by its id, leave the topic empty.'
+        ? 'A key must be complete, with the same upper and lower case. A delayed message that still waits is found only by its id. To search by id, leave the topic empty.'
         : query['topic'] !== undefined
           ? 'The topic has no messages in this time.'
-          : 'Retention may have deleted it. To find messages by key, enter their topic as well.',
+          : 'Retention may have deleted it, or it was delayed and cancelled. To find messages by key, enter their topic as well.',
     ),
   );
 }
