@@ -99,6 +99,7 @@ export class Replica implements ReplicaApi {
       segmentBytes: ports.segmentBytes,
       intervalBytes: ports.snapshotIntervalBytes,
       appliedPosition: () => this.#applier.endPosition,
+      restsAt: (index) => index === this.#applier.appliedIndex && index === raft.commitIndex,
       headCut: (start) => raft.cutHead(start.index, start.term, start.position),
       onEvent: ports.onEvent,
       failed: (error) => this.fail(error),
@@ -132,7 +133,7 @@ export class Replica implements ReplicaApi {
           ports.stateMachine.onSegmentStart(basePosition);
           this.#snapshots.segmentStarts(appliedIndex, logTimeMs, basePosition);
         },
-        advanced: (appliedIndex) => this.#advanced(appliedIndex),
+        advanced: (appliedIndex) => this.#advanced(appliedIndex, this.#applier.logTimeMs),
         failed: (error) => this.fail(error),
       },
       ports.applied.index,
@@ -587,10 +588,9 @@ export class Replica implements ReplicaApi {
     if (typeof index === 'number') this.#proposer.flush();
   }
 
-  #advanced(appliedIndex: number): void {
+  #advanced(appliedIndex: number, logTimeMs: number): void {
     this.#barriers.applied(appliedIndex);
-    if (appliedIndex === this.#ports.raft.commitIndex)
-      this.#snapshots.advanced(appliedIndex, this.#applier.logTimeMs, this.#applier.endPosition);
+    if (appliedIndex === this.#ports.raft.commitIndex) this.#snapshots.advanced(appliedIndex, logTimeMs, this.#applier.endPosition);
   }
 
   #checkInSync(): void {

@@ -24,6 +24,8 @@ export interface SnapshotsPorts {
   readonly intervalBytes: number;
   /** Position behind the last applied entry. */
   appliedPosition(): number;
+  /** Whether `index` is both the last applied and the last committed entry. */
+  restsAt(index: number): boolean;
   /** The start of the log was cut on disk. */
   headCut(start: LogBoundary): void;
   readonly onEvent: ReportEvent;
@@ -53,6 +55,8 @@ export class Snapshots {
   #noSpace = false;
   /** No new snapshot before this time, because the last one found no space. */
   #notBeforeMs = 0;
+  /** The last advanced() that left the log's new start unsaved. isOld: a flush has seen it. */
+  #unsaved: { readonly index: number; readonly logTimeMs: number; readonly position: number; isOld: boolean } | null = null;
 
   constructor(ports: SnapshotsPorts) {
     this.#ports = ports;
@@ -66,6 +70,7 @@ export class Snapshots {
   advanced(appliedIndex: number, logTimeMs: number, position: number): void {
     const start = this.#ports.stateMachine.startPosition();
     const due = position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart;
+    this.#unsaved = start > this.#savedStart ? { index: appliedIndex, logTimeMs, position, isOld: false } : null;
     if (due && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs) this.#take(appliedIndex, logTimeMs, null);
     if (start > this.#cutAsked) {
       this.#cutAsked = start;
@@ -89,6 +94,7 @@ export class Snapshots {
     this.#givesWay = true;
     const done = this.#work.then(() => {
       this.#givesWay = false;
+      this.#unsaved = null;
       return this.#stopped ? undefined : work();
     });
     this.#work = done.catch(() => undefined);
@@ -97,6 +103,7 @@ export class Snapshots {
 
   /** A snapshot from the leader has replaced state and log. */
   restart(position: number): void {
+    this.#unsaved = null;
     this.#lastPosition = position;
     this.#cutAsked = position;
     this.#savedStart = this.#ports.stateMachine.startPosition();
@@ -212,6 +219,15 @@ export class Snapshots {
     // Retries a cut whose head snapshot did not exist yet.
     const start = stateMachine.startPosition();
     if (start > log.start.position) await this.#cut(start);
+    this.#saveStartWhenIdle();
+  }
+
+  /** The snapshot for a cut may have found the disk full, or another one under way. An idle group has no next entry to try again at. */
+  #saveStartWhenIdle(): void {
+    const unsaved = this.#unsaved;
+    if (unsaved === null || this.#ports.stateMachine.startPosition() <= this.#savedStart) return;
+    if (unsaved.isOld && this.#ports.restsAt(unsaved.index)) this.advanced(unsaved.index, unsaved.logTimeMs, unsaved.position);
+    else unsaved.isOld = true;
   }
 
   #run(work: () => Promise<void>): void {

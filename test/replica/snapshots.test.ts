@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { DiskError } from '../../src/io/disk.ts';
 import { Snapshots, type SnapshotsPorts } from '../../src/replica/snapshots.ts';
 import { ManualClock } from '../support/manual-clock.ts';
 import { during } from './support.ts';
@@ -34,4 +35,45 @@ test('a state is packed over several turns, and saved with the digest that it ha
   await during(clock, saved);
   await snapshots.stop();
   expect(events).toEqual(['piece', 'entry 2', 'piece', 'entry 3', [1, 7]]);
+});
+
+test('a cut whose snapshot found the disk full is made when there is room, although no entry follows', async () => {
+  const clock = new ManualClock();
+  const START = 1 << 20;
+  let isFull = true;
+  let stateStart = 0;
+  const log = {
+    start: { index: 0, position: 4096 },
+    durableIndex: 9,
+    durablePosition: 2 * START,
+    syncedPosition: 2 * START,
+    poisoned: null,
+    boundaryAt: async (index: number) => ({ index, term: 1, position: START + 8192, previousChecksum: 0 }),
+    cutTo: async () => (log.start = { index: 8, position: START + 4096 }),
+  };
+  const save = async () => {
+    if (isFull) throw new DiskError('ENOSPC', 'write', 'snapshot');
+  };
+  const nothing = async () => undefined;
+  const snapshots = new Snapshots({
+    clock,
+    log,
+    store: { newest: () => undefined, list: () => [{ position: START + 4096 }], save, removeBefore: nothing },
+    stateMachine: { startPosition: () => stateStart, snapshot: () => new Uint8Array(1), digest: () => 1 },
+    derived: { flush: nothing, sync: nothing, cutBefore: nothing },
+    segmentBytes: START,
+    intervalBytes: 100 * START,
+    appliedPosition: () => START + 8192,
+    restsAt: (index: number) => index === 9,
+    headCut: () => undefined,
+    onEvent: () => undefined,
+  } as unknown as SnapshotsPorts);
+  stateStart = START;
+  snapshots.advanced(9, 0, START + 8192);
+  await clock.run(12_000);
+  expect(log.start.index).toBe(0);
+  isFull = false;
+  await clock.run(12_000);
+  expect(log.start.index).toBe(8);
+  await snapshots.stop();
 });
