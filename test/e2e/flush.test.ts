@@ -3,11 +3,23 @@ import { describe, expect, test } from 'vitest';
 import type { MessageQueue } from '../../src/index.ts';
 import { dense, drain, TestCluster, texts } from './test-cluster.ts';
 
+/** The flags of a descriptor of the CommitLog; 0 for any other, and for one that the running replica has closed meanwhile. */
+function logFlagsOf(pid: number, fd: string): number {
+  const isLog = (): boolean => readlinkSync(`/proc/${pid}/fd/${fd}`).includes('/commitlog/');
+  try {
+    if (!isLog()) return 0;
+    const flags = /flags:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/fdinfo/${fd}`, 'utf8'))?.[1] ?? '0';
+    // Another file may have got the number in between.
+    return isLog() ? Number.parseInt(flags, 8) : 0;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0;
+    throw error;
+  }
+}
+
 /** Whether a replica's writes to the CommitLog return only when they are on stable storage (O_DSYNC). */
 function writesAreDurable(pid: number): boolean {
-  const files = readdirSync(`/proc/${pid}/fd`).filter((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`).includes('/commitlog/'));
-  const flags = files.map((fd) => Number.parseInt(/flags:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/fdinfo/${fd}`, 'utf8'))?.[1] ?? '0', 8));
-  return flags.some((flag) => (flag & constants.O_DSYNC) !== 0);
+  return readdirSync(`/proc/${pid}/fd`).some((fd) => (logFlagsOf(pid, fd) & constants.O_DSYNC) !== 0);
 }
 
 describe('flush modes', () => {
