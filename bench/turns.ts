@@ -6,9 +6,10 @@
  *   node bench/turns.ts [--only WORD] [--runs 3]
  */
 import { parseArgs } from 'node:util';
-import { type Command, encodeCommand } from '../src/broker/commands.ts';
+import { STICKY } from '../src/broker/assignment/types.ts';
+import { type Command, encodeCommand, plainPackr } from '../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../src/broker/feature-level.ts';
-import { type GroupState, type MemberState, STICKY } from '../src/broker/groups.ts';
+import type { GroupState, MemberState } from '../src/broker/groups.ts';
 import { StateLimits } from '../src/broker/limits.ts';
 import { OffsetTable } from '../src/broker/offset-table.ts';
 import { BrokerStateMachine } from '../src/broker/state-machine.ts';
@@ -17,8 +18,10 @@ import { NodeClock } from '../src/io/node/clock.ts';
 import { NodeRandom } from '../src/io/node/random.ts';
 import { ConsumeQueues } from '../src/log/consume-queues.ts';
 import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
+import { Op } from '../src/protocol/operations.ts';
 import { EntryType } from '../src/replica/types.ts';
 import { consumerLags } from '../src/server/consumer-lag.ts';
+import { BrokerHarness } from '../test/support/fake-broker.ts';
 import { MemoryIds, MemoryQueues } from '../test/support/fake-stores.ts';
 import { MemoryDisk } from '../test/support/memory-disk.ts';
 import { median } from './medians.ts';
@@ -51,9 +54,10 @@ type Work = (watch: Stopwatch, run: number) => unknown;
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 
-function apply(state: BrokerStateMachine, command: Command): void {
+/** Applies the command as a replica does: first the pieces of its preparation. */
+function apply(state: BrokerStateMachine, command: Command, watch?: Stopwatch): void {
   const index = state.appliedIndex + 1;
-  state.apply({
+  const entry = {
     index,
     term: 1,
     type: EntryType.command,
@@ -62,7 +66,12 @@ function apply(state: BrokerStateMachine, command: Command): void {
     topicId: 0,
     queueId: 0,
     body: encodeCommand(command),
-  });
+  };
+  for (let pieces = state.prepare(entry); pieces !== null; pieces = state.prepare(entry)) {
+    do watch?.end();
+    while (pieces.next().done !== true);
+  }
+  state.apply(entry);
 }
 
 const create = (name: string, queues: number): Command => ({
@@ -108,14 +117,15 @@ function withOffsets(state: BrokerStateMachine, groups: number, each: number): B
 }
 
 /** Adds the group `large` with all members but one, and lets one of them join. @returns the join of any member */
-function withMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string) => void {
+function withMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string, watch?: Stopwatch) => void {
   const topics = [...state.topics.names()].sort();
   const wishes = { address: '10.0.0.1:5000', topics, sessionTimeoutMs: 10_000, zone: '', queues: [], retries: true, filterHash: 0 };
   const members = times(maxMembersPerGroup - 1, (i): MemberState => ({ name: `member-${i}`, joinIndex: 1, ...wishes }));
   const plan = { ...STICKY, strategy };
   const empty: Pick<GroupState, 'owned' | 'offsets' | 'preset'> = { owned: new Map(), offsets: new OffsetTable(), preset: new Set() };
   state.groups.restore({ name: 'large', epoch: 1, plan, members: new Map(members.map((one) => [one.name, one])), usedMs: 0, ...empty });
-  const join = (member: string): void => apply(state, { type: 'groupJoinBy', group: 'large', member, ...wishes, ...plan });
+  const join = (member: string, watch?: Stopwatch): void =>
+    apply(state, { type: 'groupJoinBy', group: 'large', member, ...wishes, ...plan }, watch);
   join('member-0');
   return join;
 }
@@ -131,13 +141,48 @@ const snapshotOf =
 function rebalance(topics: number, queues: number, strategy: AllocateStrategy = 'sticky'): Work {
   const state = stateWith(topics, queues);
   const join = withMembers(state, strategy);
-  return (_, run) => (run % 2 === 0 ? join('newcomer') : apply(state, { type: 'groupLeave', group: 'large', member: 'newcomer' }));
+  return (watch, run) =>
+    run % 2 === 0 ? join('newcomer', watch) : apply(state, { type: 'groupLeave', group: 'large', member: 'newcomer' }, watch);
 }
 
 function rejoin(topics: number, queues: number): Work {
   const join = withMembers(stateWith(topics, queues), 'sticky');
-  return (_, run) => join(`member-${run}`);
+  return (watch, run) => join(`member-${run}`, watch);
 }
+
+/** The leader follows a change of the group `large`: it tells 1,000 members their queues, and starts the timeouts of revocations. */
+function telling(topics: number, queues: number): Work {
+  const leader = BrokerHarness.ready(Object.fromEntries(times(topics, (i) => [`t${i}`, queues])));
+  const join = withMembers(leader.machine, 'averagely');
+  for (const member of leader.machine.groups.named('large')?.members.keys() ?? []) {
+    const session = leader.session();
+    leader.request(session, Op.groupHeartbeat, { group: 'large', member, epoch: leader.machine.groups.named('large')?.epoch ?? 0 });
+    session.push = (_kind, body) => void plainPackr.pack(body);
+  }
+  return (watch, run) => {
+    if (run % 2 === 0) join('a-newcomer');
+    else apply(leader.machine, { type: 'groupLeave', group: 'large', member: 'a-newcomer' });
+    const deferred: (() => void)[] = [];
+    leader.clock.defer = (resume) => void deferred.push(resume);
+    watch.begin();
+    leader.machine.applied();
+    for (const resume of deferred) {
+      watch.end();
+      resume();
+    }
+  };
+}
+
+/** A snapshot of a state in which `fill` has made one table large. */
+function snapshotWith(fill: (state: BrokerStateMachine) => void): Work {
+  const state = stateWith(125, 1);
+  fill(state);
+  return snapshotOf(state);
+}
+
+const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
+/** Positions in no particular order. */
+const scattered = (count: number): number[] => times(count, (i) => 4_096 * (1 + ((i * 7_919) % count)));
 
 function lags(state: BrokerStateMachine): Work {
   return (watch) => {
@@ -167,17 +212,39 @@ const WORKS: Record<string, () => Work> = {
     withMembers(state, 'averagely');
     return snapshotOf(state);
   },
-  'snapshot: 200,000 invisible deliveries of pop consumers': () => {
-    const state = stateWith(100, 1);
-    const checkpoints = times(StateLimits.maxPopCheckpoints / 100, (i) => [i, i, 1, NOW_MS, 1, [0]]);
-    state.pop.unpack(times(100, (i) => ['group', i + 1, 0, checkpoints.length, checkpoints]));
-    return snapshotOf(state);
-  },
-  'snapshot: 1,000,000 messages sent back above the committed offsets': () => {
-    const state = stateWith(125, 1);
-    state.retries.unpack([[['group', ...times(125, (i) => [queueKey(i + 1, 0), ...times(8_000, (offset) => offset)])]], []]);
-    return snapshotOf(state);
-  },
+  'snapshot: 200,000 invisible deliveries of pop consumers': () =>
+    snapshotWith(({ pop }) => {
+      const checkpoints = times(StateLimits.maxPopCheckpoints / 100, (i) => [i, i, 1, NOW_MS, 1, [0]]);
+      pop.unpack(times(100, (i) => ['group', i + 1, 0, checkpoints.length, checkpoints]));
+    }),
+  'snapshot: 100,000 popped queues': () =>
+    snapshotWith(({ pop }) => pop.unpack(times(StateLimits.maxPopQueues, (i) => [`group-${i % 10}`, 1 + (i % 7), i >> 1, 0, []]))),
+  'snapshot: 1,000,000 messages sent back above the committed offsets': () =>
+    snapshotWith(({ retries }) =>
+      retries.unpack([[['group', ...times(125, (i) => [queueKey(i + 1, 0), ...times(8_000, (offset) => offset)])]], []]),
+    ),
+  'snapshot: 1,000,000 replayed dead letters': () =>
+    snapshotWith(({ retries }) =>
+      retries.unpack([[], times(10, (i) => [`group-${i}`, ...scattered(StateLimits.maxReplayMarks / 10).map((at) => [at, 1, NOW_MS])])]),
+    ),
+  'snapshot: 500,000 carried batches': () =>
+    snapshotWith(({ carried }) =>
+      carried.unpack([bytesOf(scattered(StateLimits.maxCarried).map((at) => [at, 2 ** 40 + at, NOW_MS])), [], [], bytesOf([])]),
+    ),
+  'snapshot: 262,144 kept batches': () =>
+    snapshotWith(({ kept }) =>
+      kept.unpack([[queueKey(1, 0), bytesOf(times(StateLimits.maxKeptUnits, (i) => [i, 1, 4_096 * i, 4_096 * i, 100, 0, NOW_MS]))]]),
+    ),
+  'snapshot: 100,000 cancelled messages': () =>
+    snapshotWith(({ timers }) => timers.cancelled.unpack(scattered(StateLimits.maxCancelledMessages).map((at) => [at, [0]]))),
+  'snapshot: answers of 65,536 clients': () =>
+    snapshotWith(({ answers }) => answers.unpack(times(StateLimits.maxAnsweredClients, (i) => [i, 0, 0, NOW_MS, [[1, i, [], [], null]]]))),
+  'snapshot: 100,000 open and 100,000 ended transactions': () =>
+    snapshotWith(({ transactions }) => {
+      const halves = times(StateLimits.maxHalfMessages, (i) => [4_096 * i, 4_096 * i, 100, 1, 0, 0, 0, NOW_MS, 0, NOW_MS]);
+      const ended = times(StateLimits.maxEndedTransactions, (i) => [i, 1, NOW_MS, i, 0]);
+      transactions.unpack([[bytesOf(halves), ['group'], 'a'.repeat(32 * halves.length)], bytesOf(ended)]);
+    }),
   'restore: 100,000 queues, 100,000 producers, 1,000,000 offsets': () => {
     const state = withOffsets(withProducers(stateWith(10_000, 10)), 10, maxOffsets / 10);
     const bytes = state.snapshot();
@@ -189,6 +256,12 @@ const WORKS: Record<string, () => Work> = {
   'rebalance: 1,000 members, 1,000 topics of 100 queues, consistentHash': () => rebalance(1_000, 100, 'consistentHash'),
   'rejoin: one of 1,000 members, 1,000 queues': () => rejoin(1, 1_000),
   'rejoin: one of 1,000 members, 65,535 queues': () => rejoin(1, maxQueuesPerTopic),
+  'rebalance: the first member of 1,000 topics of 100 queues': () => {
+    const state = stateWith(1_000, 100);
+    const member = { member: 'first', address: '', topics: [...state.topics.names()].sort(), sessionTimeoutMs: 10_000 };
+    return (watch, run) => apply(state, { type: 'groupJoin', group: `group-${run}`, strategy: 'sticky', ...member }, watch);
+  },
+  'leader: tells 1,000 members of 1,000 topics of 100 queues': () => telling(1_000, 100),
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
   'lag metrics: 1,000,000 offsets in 50,000 groups': () => lags(withOffsets(stateWith(1, 1_000), 50_000, maxOffsets / 50_000)),
   'topic: creation with 65,535 queues': () => async (watch) => {
@@ -199,7 +272,13 @@ const WORKS: Record<string, () => Work> = {
     });
     const state = new BrokerStateMachine({ brokerName: 'a', queues, ids: new MemoryIds() });
     watch.begin();
-    apply(state, create('large', maxQueuesPerTopic));
+    apply(state, create('large', maxQueuesPerTopic), watch);
+  },
+  'topic: a change with 10,000 subscribed groups': () => {
+    const state = stateWith(1, 8);
+    const member = { member: 'only', address: '', topics: ['t0'], sessionTimeoutMs: 10_000 };
+    for (let i = 0; i < 10_000; i++) apply(state, { type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member });
+    return (watch, run) => apply(state, { type: 'topicUpdate', name: 't0', queues: 9 + run, perm: -1, replication: -1 }, watch);
   },
   'topic: deletion beside 1,000,000 offsets': () => {
     const state = withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100);

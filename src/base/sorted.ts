@@ -1,3 +1,5 @@
+import type { Effort, InPieces } from './in-pieces.ts';
+
 /** Binary search. @param ascending sorted numbers @returns how many of them are at most `value` */
 export function placeIn(ascending: ArrayLike<number>, value: number): number {
   let low = 0;
@@ -21,4 +23,33 @@ export function sortedNumbers(numbers: readonly number[]): ArrayLike<number> {
     if ((numbers[i] as number) < (numbers[i - 1] as number)) return new Float64Array(numbers).sort();
   }
   return numbers;
+}
+
+/** Runs of this many numbers are sorted at once, in about a millisecond. */
+const RUN_LENGTH = 8_192;
+
+/** Sorts runs, and then merges them in pairs. */
+export function* sortedInPieces(numbers: Iterable<number>, effort: Effort): InPieces<Float64Array> {
+  let from = new Float64Array(yield* effort.map(numbers, 0.03, (number) => number));
+  for (let at = 0; at < from.length; at += RUN_LENGTH) {
+    const run = from.subarray(at, at + RUN_LENGTH).sort();
+    if (effort.spend(0.1 * run.length)) yield;
+  }
+  for (let width = RUN_LENGTH; width < from.length; width *= 2) {
+    const to = new Float64Array(from.length);
+    for (let at = 0; at < from.length; at += 2 * width) {
+      const both = to.subarray(at, at + 2 * width);
+      merge(from.subarray(at, at + width), from.subarray(at + width, at + 2 * width), both);
+      if (effort.spend(0.01 * both.length)) yield;
+    }
+    from = to;
+  }
+  return from;
+}
+
+function merge(some: Float64Array, others: Float64Array, into: Float64Array): void {
+  for (let a = 0, b = 0; a + b < into.length; ) {
+    const takesOther = a === some.length || (b < others.length && (others[b] as number) < (some[a] as number));
+    into[a + b] = (takesOther ? others[b++] : some[a++]) as number;
+  }
 }

@@ -270,6 +270,7 @@ export class Broker implements RequestHandler, ApplyListener {
   close(): void {
     this.#routes.close();
     this.#reconciler?.close();
+    this.#groups.leadershipLost();
     this.#context.deadlines.clear();
   }
 

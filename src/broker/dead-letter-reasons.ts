@@ -1,8 +1,10 @@
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import { dlqTopicOf } from '../protocol/names.ts';
 import { MAX_LIST } from '../protocol/schema.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { StateLimits } from './limits.ts';
-import type { StateTable } from './state-table.ts';
+import { FrozenTable } from './packed-writer.ts';
+import type { LargeStateTable } from './state-table.ts';
 
 type PackedReason = readonly [group: string, offset: number, member: string, reason: string];
 
@@ -10,7 +12,7 @@ type PackedReason = readonly [group: string, offset: number, member: string, rea
  * Why messages became dead letters: the error of the last attempt, and the member that reported it. Stored by the letter's offset in
  * `%DLQ%group`, oldest first. At the maximum, the oldest reason is dropped, but its letter stays.
  */
-export class DeadLetterReasons implements StateTable {
+export class DeadLetterReasons implements LargeStateTable {
   readonly name = 'deadLetterReasons';
   readonly level = FEATURE_LEVELS.answering;
   readonly #reasons = new Map<string, PackedReason>();
@@ -41,8 +43,9 @@ export class DeadLetterReasons implements StateTable {
     this.#reasons.clear();
   }
 
-  pack(): unknown {
-    return [...this.#reasons.values()];
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const rows = yield* effort.map(this.#reasons.values(), 0.03, (row) => row);
+    return FrozenTable.ofRows(rows, ([, , , reason]) => 16 + reason.length / 32);
   }
 
   unpack(packed: unknown): void {

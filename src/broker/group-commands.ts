@@ -1,3 +1,4 @@
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { dlqTopicOf, retryTopicOf } from '../protocol/names.ts';
@@ -78,6 +79,24 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         return this.#delete(command, logTimeMs);
       case 'groupsExpire':
         return this.#expire(command, logTimeMs);
+    }
+  }
+
+  prepare(command: CommandsIn<typeof GROUP_COMMANDS>, effort: Effort): InPieces | null {
+    const { groups, pop } = this.#ports;
+    switch (command.type) {
+      case 'groupJoin':
+      case 'groupJoinBy':
+        return pop.isPopping(command.group) ? null : groups.prepareJoin(command, effort);
+      case 'groupLeave':
+        return groups.prepareWithout(command.group, command.member, effort);
+      case 'groupExpire':
+      case 'groupSilence': {
+        const isCurrent = groups.named(command.group)?.members.get(command.member)?.joinIndex === command.joinIndex;
+        return isCurrent ? groups.prepareWithout(command.group, command.member, effort) : null;
+      }
+      default:
+        return null;
     }
   }
 

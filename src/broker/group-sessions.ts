@@ -1,3 +1,4 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { errorCodeOf } from '../protocol/errors.ts';
 import { noTopicText } from '../protocol/names.ts';
@@ -17,6 +18,7 @@ import type { BrokerContext } from './context.ts';
 import type { Deadline } from './deadlines.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
+import { GroupRevocations, RETRY_MS } from './group-revocations.ts';
 import { GroupStarts } from './group-starts.ts';
 import type { GroupState, OwnedQueue } from './groups.ts';
 import type { PendingCommands } from './pending-commands.ts';
@@ -26,9 +28,6 @@ import { queueKey } from './topics.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;
-
-/** Delay before a rejected expiry or revocation is proposed again. */
-const RETRY_MS = 1_000;
 
 /** The session of one group member, as this leader tracks it. */
 class Membership implements Deadline {
@@ -57,29 +56,6 @@ class Membership implements Deadline {
   }
 }
 
-/** A queue that its owner was asked to release. */
-class Revocation implements Deadline {
-  readonly group: string;
-  readonly topicId: number;
-  readonly queueId: number;
-  readonly epoch: number;
-  readonly #expire: (revocation: Revocation) => void;
-  dueMs = 0;
-  slot = -1;
-
-  constructor(group: string, topicId: number, queueId: number, epoch: number, expire: (revocation: Revocation) => void) {
-    this.group = group;
-    this.topicId = topicId;
-    this.queueId = queueId;
-    this.epoch = epoch;
-    this.#expire = expire;
-  }
-
-  due(): void {
-    this.#expire(this);
-  }
-}
-
 /**
  * Sessions of consumer group members, in the leader's memory. The log records the members; this class tracks their heartbeats, and
  * proposes to remove members that stopped sending them. A new leader grants every member one full session timeout.
@@ -92,13 +68,16 @@ export class GroupSessions {
   readonly #memberships = new Map<string, Map<string, Membership>>();
   /** Finds the members of a closed connection without a search through all members. */
   readonly #bySession = new Map<Session, Set<Membership>>();
-  readonly #revocations = new Map<string, Map<number, Revocation>>();
+  readonly #revocations: GroupRevocations;
   readonly #changed = new Set<string>();
+  /** The rest of #followChanged(), which a later turn continues. */
+  #following: InPieces | null = null;
 
   constructor(context: BrokerContext, commands: PendingCommands, abandonedPops: AbandonedPops) {
     this.#context = context;
     this.#commands = commands;
     this.#abandonedPops = abandonedPops;
+    this.#revocations = new GroupRevocations(context, commands);
     this.#starts = new GroupStarts(context, commands);
   }
 
@@ -252,73 +231,67 @@ export class GroupSessions {
   }
 
   runApplied(): void {
-    if (this.#changed.size === 0) return;
-    const changed = [...this.#changed];
-    this.#changed.clear();
-    if (!this.#context.leadership.ready) return;
-    for (const name of changed) this.#follow(name);
+    if (this.#changed.size === 0 || this.#following !== null) return;
+    if (!this.#context.leadership.ready) {
+      this.#changed.clear();
+      return;
+    }
+    this.#following = this.#followChanged(new Effort());
+    this.#continue(this.#following);
   }
 
-  /** Starts full timeouts for the sessions of all members and for all pending revocations. */
+  /** The next runApplied() starts full timeouts for the sessions of all members and for all pending revocations. */
   becameReady(): void {
-    for (const group of this.#context.state.groups.all()) this.#follow(group.name);
+    this.#changed.clear();
+    for (const { name, members } of this.#context.state.groups.all()) if (members.size > 0) this.#changed.add(name);
   }
 
+  /** Also when the broker closes. */
   leadershipLost(): void {
     for (const members of this.#memberships.values()) for (const membership of members.values()) this.#context.deadlines.remove(membership);
-    for (const queues of this.#revocations.values()) for (const revocation of queues.values()) this.#context.deadlines.remove(revocation);
     this.#memberships.clear();
     this.#bySession.clear();
     this.#revocations.clear();
     this.#changed.clear();
+    this.#following = null;
   }
 
-  /** Updates the sessions and revocations of a group from the replicated state, and pushes changed assignments to its members. */
-  #follow(name: string): void {
-    const group = this.#context.state.groups.named(name);
-    if (group === undefined) return;
-    for (const membership of [...(this.#memberships.get(name)?.values() ?? [])]) {
-      if (!group.members.has(membership.member)) this.#forget(membership);
-    }
-    // One pass over the queues for all members: 1,000 passes over 65,535 queues would block the event loop for a second.
-    let byOwner: Map<string, OwnedQueue[]> | undefined;
-    for (const member of group.members.values()) {
-      const membership = this.#membership(name, member.name, member.joinIndex, member.sessionTimeoutMs);
-      if (membership.session === null || membership.session.closed || membership.toldEpoch === group.epoch) continue;
-      byOwner ??= Map.groupBy(group.owned.values(), ({ owner }) => owner);
-      const assignment = this.#assignment(name, member.name, byOwner.get(member.name) ?? []);
-      if (assignment === null) continue;
-      membership.toldEpoch = assignment.epoch;
-      membership.session.push(PushKind.assignment, assignment);
-    }
-    this.#followRevocations(group);
+  #continue(work: InPieces): void {
+    if (this.#following !== work) return;
+    if (work.next().done !== true) this.#context.clock.defer(() => this.#continue(work));
+    else if (this.#following === work) this.#following = null;
   }
 
-  #followRevocations(group: GroupState): void {
-    const known = this.#revocations.get(group.name) ?? new Map<number, Revocation>();
-    for (const { topicId, queueId, owner, ownerEpoch, target } of group.owned.values()) {
-      const key = queueKey(topicId, queueId);
-      const old = known.get(key);
-      const revoking = owner !== target;
-      if (old !== undefined && (!revoking || old.epoch !== ownerEpoch)) {
-        this.#context.deadlines.remove(old);
-        known.delete(key);
+  /** Updates sessions and revocations from the replicated state. A group that changes between the pieces has its turn again. */
+  *#followChanged(effort: Effort): InPieces {
+    for (const name of this.#changed) {
+      this.#changed.delete(name);
+      const group = this.#context.state.groups.named(name);
+      for (const membership of [...(this.#memberships.get(name)?.values() ?? [])]) {
+        if (group?.members.has(membership.member) !== true) this.#forget(membership);
       }
-      if (!revoking || old?.epoch === ownerEpoch) continue;
-      const revocation = new Revocation(group.name, topicId, queueId, ownerEpoch, (late) => this.#revokeTimedOut(late));
-      known.set(key, revocation);
-      this.#context.deadlines.set(revocation, this.#context.limits.revokeTimeoutMs);
+      if (group === undefined) continue;
+      yield* this.#tellMembers(group, effort);
+      yield* this.#revocations.follow(group, effort);
     }
-    if (known.size === 0) this.#revocations.delete(group.name);
-    else this.#revocations.set(group.name, known);
   }
 
-  #revokeTimedOut({ group, topicId, queueId, epoch }: Revocation): void {
-    const key = queueKey(topicId, queueId);
-    this.#commands.propose({ type: 'groupRevokeTimeout', group, topicId, queueId, epoch }, (error) => {
-      const late = this.#revocations.get(group)?.get(key);
-      if (error !== null && late !== undefined && late.epoch === epoch) this.#context.deadlines.set(late, RETRY_MS);
-    });
+  /** Starts the timeouts of members that have none, and pushes changed assignments. */
+  *#tellMembers(group: GroupState, effort: Effort): InPieces {
+    // One pass over the queues for all members: 1,000 passes over 65,535 queues would take a second.
+    let owned: { readonly epoch: number; readonly byOwner: Map<string, OwnedQueue[]> } | undefined;
+    for (const member of group.members.values()) {
+      const membership = this.#membership(group.name, member.name, member.joinIndex, member.sessionTimeoutMs);
+      let queues = 0;
+      if (membership.session?.closed === false && membership.toldEpoch !== group.epoch) {
+        if (owned?.epoch !== group.epoch) owned = { epoch: group.epoch, byOwner: Map.groupBy(group.owned.values(), ({ owner }) => owner) };
+        const assignment = this.#assignment(group.name, member.name, owned.byOwner.get(member.name) ?? []) as Assignment;
+        membership.toldEpoch = assignment.epoch;
+        membership.session.push(PushKind.assignment, assignment);
+        queues = assignment.queues.length;
+      }
+      if (effort.spend(5 + 0.5 * queues)) yield;
+    }
   }
 
   #expired(membership: Membership): void {

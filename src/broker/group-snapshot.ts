@@ -1,12 +1,13 @@
+import type { InPieces } from '../base/in-pieces.ts';
 import { placeIn, sortedNumbers } from '../base/sorted.ts';
 import type { AllocateStrategy } from '../protocol/allocate-strategies.ts';
 import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { type GroupState, type MemberState, NO_FILTER_HASH } from './groups.ts';
 import { type FrozenOffsets, OffsetTable } from './offset-table.ts';
-import type { InPieces, PackedWriter } from './packed-writer.ts';
+import type { PackedWriter } from './packed-writer.ts';
 
-/** A copy of a consumer group that later entries do not change. Making it is the only part of a snapshot that cannot pause. */
+/** A copy of a consumer group that later entries do not change. */
 export interface GroupCopy {
   readonly name: string;
   readonly epoch: number;

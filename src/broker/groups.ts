@@ -1,8 +1,9 @@
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
-import { retryTopicOf } from '../protocol/names.ts';
-import { type Assigned, assignTopics, samePlan } from './assignment/assign.ts';
-import { type AssignableMember, type AssignmentPlan, NOBODY } from './assignment/types.ts';
+import { type AssignableTopic, samePlan } from './assignment/assign.ts';
+import { Assignments, type FindTopic } from './assignment/assignments.ts';
+import { type AssignableMember, type AssignmentPlan, NOBODY, STICKY } from './assignment/types.ts';
 import type { GatheredCommit, QueueOffset } from './commands/groups.ts';
 import type { CommandOf } from './commands.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
@@ -63,12 +64,9 @@ export interface OffsetListener {
   reset(group: GroupState, key: number): void;
 }
 
-const OK = 0;
-/** The last assignment of a group is remembered if its queues times its members are at least this many. */
-const MIN_REMEMBERED_PAIRS = 1_024;
+type Join = CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>;
 
-/** Plan of a group before its first member, and of joins that specify no other. */
-export const STICKY: AssignmentPlan = { strategy: 'sticky', brokerZones: [], machineRooms: [] };
+const OK = 0;
 
 /**
  * Consumer groups: members, owners and offsets, all in the log.
@@ -83,8 +81,8 @@ export class Groups {
   readonly #byName = new Map<string, GroupState>();
   /** Sorted by name. Sorting 50,000 groups for each snapshot or scrape would be a long turn of the event loop. */
   #sorted: GroupState[] = [];
-  /** Saves time when a member joins again, or one of many topics changes. Not part of the state: results are the same without it. */
-  readonly #assigned = new WeakMap<GroupState, Assigned>();
+  readonly #assignments = new Assignments();
+  readonly #findTopic: FindTopic = (name) => this.#topics.named(name);
   readonly #listener: OffsetListener;
   readonly #featureLevel: () => number;
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
@@ -152,6 +150,7 @@ export class Groups {
     this.#offsetCount -= this.#byName.get(name)?.offsets.size ?? 0;
     if (this.#byName.delete(name)) this.#sorted.splice(this.#placeOf(name), 1);
     this.silences.forget(name);
+    this.#assignments.forget(name);
   }
 
   /** Gets or creates the group; null if it is missing and the maximum number of groups is reached. */
@@ -174,23 +173,49 @@ export class Groups {
     return group;
   }
 
-  join(command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>, index: number): ErrorCode | null {
+  join(command: Join, index: number): ErrorCode | null {
+    const refusal = this.#refusalOf(command);
+    if (refusal !== null) return refusal;
+    const group = this.#demand(command.group);
+    if (group === null) return 'TOO_MANY';
+    group.members.set(command.member, memberOf(command, index));
+    group.plan = planOf(command);
+    this.#rebalance(group, index);
+    return null;
+  }
+
+  #refusalOf(command: Join): ErrorCode | null {
     // One missing topic must not keep members from their other topics. Its queues are assigned when it is created.
     if (command.topics.every((topic) => this.#topics.named(topic) === undefined)) return 'TOPIC_NOT_FOUND';
     const known = this.#byName.get(command.group);
-    const member = known?.members.get(command.member);
-    const plan = planOf(command);
-    if (known !== undefined && !(agrees(known, command, plan) && filtersAlike(known, command))) return 'GROUP_MODE_CONFLICT';
-    if (member === undefined && known !== undefined && known.members.size >= StateLimits.maxMembersPerGroup) return 'TOO_MANY';
-    const group = this.#demand(command.group);
-    if (group === null) return 'TOO_MANY';
-    const { address, topics, sessionTimeoutMs } = command;
-    const { zone, queues, retries, filterHash } = command.type === 'groupJoin' ? NO_WISHES : command;
-    const wishes = { zone, queues, retries, filterHash };
-    group.members.set(command.member, { name: command.member, address, topics, sessionTimeoutMs, joinIndex: index, ...wishes });
-    group.plan = plan;
-    this.#rebalance(group, index);
-    return null;
+    if (known === undefined) return this.#byName.size >= this.maxGroups ? 'TOO_MANY' : null;
+    if (!(agrees(known, command, planOf(command)) && filtersAlike(known, command))) return 'GROUP_MODE_CONFLICT';
+    return !known.members.has(command.member) && known.members.size >= StateLimits.maxMembersPerGroup ? 'TOO_MANY' : null;
+  }
+
+  /** Computes the assignment that join() will need. Like the other preparations, it changes no state. */
+  *prepareJoin(command: Join, effort: Effort): InPieces {
+    if (this.#refusalOf(command) !== null) return;
+    const members = new Map(this.#byName.get(command.group)?.members).set(command.member, memberOf(command, 0));
+    yield* this.#assignments.prepare({ name: command.group, plan: planOf(command), members }, this.#findTopic, effort);
+  }
+
+  /** Computes the assignment that the group has without this member, or with all if it has no such member. */
+  *prepareWithout(name: string, member: string, effort: Effort): InPieces {
+    const group = this.#byName.get(name);
+    if (group === undefined) return;
+    const members = new Map(group.members);
+    members.delete(member);
+    yield* this.#assignments.prepare({ name, plan: group.plan, members }, this.#findTopic, effort);
+  }
+
+  /** Computes the assignments that topicChanged() will need. @param after the topic as the change leaves it; undefined: it is gone */
+  *prepareTopic(topic: string, after: AssignableTopic | undefined, effort: Effort): InPieces {
+    const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
+    for (const group of this.#byName.values()) {
+      if (subscribes(group, topic)) yield* this.#assignments.prepare(group, find, effort);
+      if (effort.spend(0.1)) yield;
+    }
   }
 
   /** @param joinIndex of the session that ended; 0 = any session (leave). @returns whether anything changed */
@@ -313,9 +338,7 @@ export class Groups {
   topicChanged(topic: string, index: number): string[] {
     const changed: string[] = [];
     for (const group of this.#byName.values()) {
-      const first = group.members.values().next();
-      if (first.done === true || !first.value.topics.includes(topic)) continue;
-      if (this.#rebalance(group, index)) changed.push(group.name);
+      if (subscribes(group, topic) && this.#rebalance(group, index)) changed.push(group.name);
     }
     return changed.sort((a, b) => (a < b ? -1 : 1));
   }
@@ -340,7 +363,7 @@ export class Groups {
     let changed = false;
     // Assigns the queues of all broker groups, but enforces only those of this one. All leaders compute the same assignment, so
     // members get fair shares of the whole topic without any communication between the groups.
-    for (const { members, topics } of this.#assign(group)) {
+    for (const { members, topics } of this.#assignments.of(group, this.#findTopic)) {
       for (const [name, { placement, owners }] of topics) {
         const { id } = this.#topics.named(name) as TopicState;
         let first = 0;
@@ -358,24 +381,6 @@ export class Groups {
     return changed;
   }
 
-  /** @returns the assignment of the subscribed topics, then that of the retry topic; none for a broadcasting group */
-  #assign(group: GroupState): Assigned[] {
-    const before = this.#assigned.get(group);
-    this.#assigned.delete(group);
-    if (group.plan.strategy === 'broadcasting') return [];
-    const members = [...group.members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-    const retryTopic = retryTopicOf(group.name);
-    const existing = (names: readonly string[]): TopicState[] => names.flatMap((name) => this.#topics.named(name) ?? []);
-    const topics = existing((members[0]?.topics ?? []).filter((name) => name !== retryTopic));
-    const subscribed = assignTopics(topics, members, group.plan, before);
-    if (topics.reduce((sum, { queues }) => sum + queues.length, 0) * members.length >= MIN_REMEMBERED_PAIRS)
-      this.#assigned.set(group, subscribed);
-    // Members do not subscribe to the retry topic, and some strategies leave queues without an owner: so it is always `sticky`.
-    // Members of older releases are left out, because they would take one retried message for its whole batch.
-    const retrying = members.filter(({ retries }) => retries);
-    return [subscribed, assignTopics(existing([retryTopic]), retrying, STICKY)];
-  }
-
   /** Whether the group has begun to consume the queue. An offset that an operator set before does not count. */
   hasBegun(groupName: string, key: number): boolean {
     const group = this.#byName.get(groupName);
@@ -390,6 +395,7 @@ export class Groups {
   clear(): void {
     this.#byName.clear();
     this.#sorted = [];
+    this.#assignments.clear();
     this.#offsetCount = 0;
   }
 }
@@ -398,14 +404,22 @@ export class Groups {
 export const NO_FILTER_HASH = -1;
 const NO_WISHES = { zone: '', queues: [], retries: false, filterHash: NO_FILTER_HASH } as const;
 
-function planOf(command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>): AssignmentPlan {
+function memberOf(command: Join, joinIndex: number): MemberState {
+  const { member: name, address, topics, sessionTimeoutMs } = command;
+  const { zone, queues, retries, filterHash } = command.type === 'groupJoin' ? NO_WISHES : command;
+  return { name, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash };
+}
+
+const subscribes = ({ members }: GroupState, topic: string): boolean => members.values().next().value?.topics.includes(topic) === true;
+
+function planOf(command: Join): AssignmentPlan {
   if (command.type === 'groupJoin') return STICKY;
   const { strategy, brokerZones, machineRooms } = command;
   return { strategy, brokerZones, machineRooms };
 }
 
 /** Whether the join has the same topics and plan as the other members. A member that is alone may change both. */
-function agrees(group: GroupState, { member, topics }: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>, plan: AssignmentPlan): boolean {
+function agrees(group: GroupState, { member, topics }: Join, plan: AssignmentPlan): boolean {
   for (const other of group.members.values()) {
     if (other.name === member) continue;
     return samePlan(group.plan, plan) && other.topics.length === topics.length && other.topics.every((topic, i) => topic === topics[i]);
@@ -417,7 +431,7 @@ function agrees(group: GroupState, { member, topics }: CommandOf<'groupJoin'> | 
  * Whether the join has the same filters as the other members. Queues move between members, and a message that one member filters out
  * counts as consumed by the group. Members without a filter hash are accepted.
  */
-function filtersAlike(group: GroupState, command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>): boolean {
+function filtersAlike(group: GroupState, command: Join): boolean {
   if (command.type === 'groupJoin' || command.filterHash === NO_FILTER_HASH) return true;
   for (const { name, filterHash } of group.members.values()) {
     if (name !== command.member && filterHash !== NO_FILTER_HASH && filterHash !== command.filterHash) return false;

@@ -1,8 +1,6 @@
+import type { InPieces } from '../base/in-pieces.ts';
 import { plainPackr } from './commands.ts';
 import { listHead } from './packed-list.ts';
-
-/** Work that pauses at each yield, so that its caller can give the event loop a turn. */
-export type InPieces<T = void> = Generator<void, T, void>;
 
 /** Work of one piece, in values packed: two or three milliseconds. */
 const PIECE_WORK = 32_768;
@@ -11,14 +9,6 @@ const BYTES_PER_WORK = 64;
 const FIRST_CHUNK_BYTES = 1024;
 const MAX_CHUNK_BYTES = 1024 * 1024;
 
-/** Does all pieces of the work at once. */
-export function atOnce<T>(work: InPieces<T>): T {
-  for (;;) {
-    const step = work.next();
-    if (step.done === true) return step.value;
-  }
-}
-
 /** A copy of a large table that later entries do not change. Making it is quick; packing it is left to the pieces of the snapshot. */
 export class FrozenTable {
   readonly write: (out: PackedWriter) => InPieces;
@@ -26,6 +16,41 @@ export class FrozenTable {
   /** @param write writes the table's packed form as one value */
   constructor(write: (out: PackedWriter) => InPieces) {
     this.write = write;
+  }
+
+  /** A small value. It is packed at once, so it may change afterwards. */
+  static of(value: unknown): FrozenTable {
+    const bytes = plainPackr.pack(value);
+    return new FrozenTable((out) => out.packed(bytes));
+  }
+
+  /** The bytes of numbers that do not change any more. */
+  static ofBytes({ buffer, byteOffset, byteLength }: Float64Array | Uint8Array): FrozenTable {
+    return new FrozenTable((out) => {
+      out.binary(byteLength);
+      return out.packed(new Uint8Array(buffer, byteOffset, byteLength));
+    });
+  }
+
+  /** A list of values that do not change any more. @param workOf about the number of values within a row */
+  static ofRows<T>(rows: readonly T[], workOf: (row: T) => number): FrozenTable {
+    return new FrozenTable(function* (out) {
+      out.list(rows.length);
+      for (const row of rows) {
+        out.value(row, workOf(row));
+        if (out.endsPiece()) yield;
+      }
+    });
+  }
+
+  static ofList(items: readonly FrozenTable[]): FrozenTable {
+    return new FrozenTable(function* (out) {
+      out.list(items.length);
+      for (const item of items) {
+        yield* item.write(out);
+        if (out.endsPiece()) yield;
+      }
+    });
   }
 }
 

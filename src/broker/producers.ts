@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { StateLimits } from './limits.ts';
 
@@ -193,11 +194,14 @@ export class Producers {
    * All states, the least recently used first. Their sequences and results never change afterwards: the next batch of a producer replaces
    * its state with a copy. So a snapshot can pack them while entries are applied.
    */
-  freeze(): ProducerState[] {
+  *freeze(effort: Effort): InPieces<ProducerState[]> {
     this.#frozenUses = this.#uses;
     const states = new Array<ProducerState>(this.#size);
     let at = 0;
-    for (let state = this.#oldest; state !== null; state = state.newer) states[at++] = state;
+    for (let state = this.#oldest; state !== null; state = state.newer) {
+      states[at++] = state;
+      if (effort.spend(0.1)) yield;
+    }
     return states;
   }
 

@@ -1,5 +1,6 @@
 import { assert } from '../base/assert.ts';
-import { sortedNumbers } from '../base/sorted.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
+import { sortedInPieces, sortedNumbers } from '../base/sorted.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { dlqTopicOf, retryTopicOf } from '../protocol/names.ts';
@@ -13,8 +14,8 @@ import type { DeliveryRow } from './delivery.ts';
 import type { GroupState, Groups, OffsetListener } from './groups.ts';
 import { ownership } from './groups.ts';
 import { StateLimits } from './limits.ts';
-import { FrozenTable, type InPieces, type PackedWriter } from './packed-writer.ts';
-import type { CommandHandler, CommandResult, PlacedRows, StateTable } from './state-table.ts';
+import { FrozenTable } from './packed-writer.ts';
+import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
 import type { Topics } from './topics.ts';
 import { queueKey, topicIdOf } from './topics.ts';
 
@@ -47,25 +48,42 @@ type PackedRetries = readonly [
   marks: readonly (readonly [string, ...(readonly [number, number, number])[]])[],
 ];
 
-type CopiedQueue = [key: number, offsets: number[]];
-
 const OK = 0;
 const NONE: readonly number[] = [];
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: NONE });
-const byText = <T>([a]: readonly [string, T], [b]: readonly [string, T]): number => (a < b ? -1 : 1);
-const byNumber = <T>([a]: readonly [number, T], [b]: readonly [number, T]): number => a - b;
 
-/** Writes a list [group, rows…] for each group. Groups are sorted by name, and rows by their number. */
-function* packByGroup<T>(out: PackedWriter, groups: [string, [number, T][]][], write: (row: [number, T]) => void): InPieces {
-  out.list(groups.length);
-  for (const [group, rows] of groups.sort(byText)) {
-    out.list(1 + rows.length);
-    out.value(group);
-    for (const row of rows.sort(byNumber)) {
-      write(row);
-      if (out.endsPiece()) yield;
+/**
+ * Copies a list [group, rows…] for each group. Groups are sorted by name, and rows by their number.
+ * @param copyOf the numbers of a row after its key @param finish slow work on them, which can wait until they are written
+ */
+function* copyByGroup<T>(
+  groups: ReadonlyMap<string, ReadonlyMap<number, T>>,
+  effort: Effort,
+  copyOf: (value: T) => number[],
+  finish: (numbers: number[]) => ArrayLike<number> = (numbers) => numbers,
+): InPieces<FrozenTable> {
+  const lists: FrozenTable[] = [];
+  for (const group of [...groups.keys()].sort()) {
+    const own = groups.get(group) as ReadonlyMap<number, T>;
+    const keys = yield* sortedInPieces(own.keys(), effort);
+    const rows: number[][] = [];
+    for (const key of keys) {
+      const row = copyOf(own.get(key) as T);
+      rows.push(row);
+      if (effort.spend(0.3 + 0.005 * row.length)) yield;
     }
+    lists.push(
+      new FrozenTable(function* (out) {
+        out.list(1 + rows.length);
+        out.value(group);
+        for (const [at, row] of rows.entries()) {
+          out.value([keys[at], ...Array.from(finish(row))], 4 + 2 * row.length);
+          if (out.endsPiece()) yield;
+        }
+      }),
+    );
   }
+  return FrozenTable.ofList(lists);
 }
 
 /**
@@ -78,7 +96,7 @@ function* packByGroup<T>(out: PackedWriter, groups: [string, [number, T][]][], w
  * The table records which offsets above the committed one were sent back. This prevents a second copy when a send-back is repeated
  * because its answer was lost, or when the queue's next owner gets the message again before the offset is committed.
  */
-export class Retries implements StateTable, CommandHandler<typeof RETRY_COMMANDS>, OffsetListener {
+export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COMMANDS>, OffsetListener {
   readonly name = 'retries';
   readonly #ports: RetryPorts;
   /** By group, then by queue key: offsets at or above the committed one. */
@@ -120,6 +138,10 @@ export class Retries implements StateTable, CommandHandler<typeof RETRY_COMMANDS
       case 'deadLetterMark':
         return this.#note(command, entry.logTimeMs);
     }
+  }
+
+  prepare(command: CommandsIn<typeof RETRY_COMMANDS>, effort: Effort): InPieces | null {
+    return command.type === 'retryTopicMake' && !command.dead ? this.#ports.groups().prepareWithout(command.group, '', effort) : null;
   }
 
   /** A group has at most two internal topics, of one queue each, so the number of groups bounds theirs. */
@@ -235,20 +257,10 @@ export class Retries implements StateTable, CommandHandler<typeof RETRY_COMMANDS
     this.#markCount = 0;
   }
 
-  pack(): FrozenTable {
-    const sentBack = [...this.#sentBack].map(([group, queues]): [string, CopiedQueue[]] => [
-      group,
-      [...queues].map(([key, offsets]) => [key, [...offsets]]),
-    ]);
-    const marks = [...this.#marks].map(([group, own]): [string, [number, ReplayMark][]] => [group, [...own]]);
-    return new FrozenTable(function* (out) {
-      out.list(2);
-      yield* packByGroup(out, sentBack, ([key, offsets]) => {
-        const row = [key, ...Array.from(sortedNumbers(offsets))];
-        out.value(row, 2 * row.length);
-      });
-      yield* packByGroup(out, marks, ([offset, { replays, lastReplayMs }]) => out.value([offset, replays, lastReplayMs], 4));
-    });
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const sentBack = yield* copyByGroup(this.#sentBack, effort, (offsets) => [...offsets], sortedNumbers);
+    const marks = yield* copyByGroup(this.#marks, effort, ({ replays, lastReplayMs }) => [replays, lastReplayMs]);
+    return FrozenTable.ofList([sentBack, marks]);
   }
 
   unpack(packed: unknown): void {

@@ -1,15 +1,16 @@
 import { assert } from '../base/assert.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { TopicRecord } from '../routing/records.ts';
 import { type CommandOf, plainPackr } from './commands.ts';
 import { assertLevelKnown, FEATURE_LEVELS } from './feature-level.ts';
 import { copyGroup, type GroupCopy, type PackedGroup, packGroup, unpackGroup } from './group-snapshot.ts';
 import type { Groups } from './groups.ts';
 import { StateLimits } from './limits.ts';
-import { FrozenTable, type InPieces, PackedWriter } from './packed-writer.ts';
+import { FrozenTable, PackedWriter } from './packed-writer.ts';
 import type { Producers } from './producers.ts';
 import { ProducerState } from './producers.ts';
 import type { PackedStart, Segments } from './segments.ts';
-import type { StateTable } from './state-table.ts';
+import type { AnyStateTable, StateTable } from './state-table.ts';
 import { placesFrom, placesOf, putOfRecord, recordOfPut } from './topic-records.ts';
 import type { QueueState, TopicState, Topics } from './topics.ts';
 
@@ -31,11 +32,11 @@ export interface StateTables {
   readonly segments: Segments;
   readonly settings: Map<string, number>;
   /** Tables that level `messaging` and later levels added. */
-  readonly added: readonly StateTable[];
+  readonly added: readonly AnyStateTable[];
 }
 
 /** The state at one log index, in a form that later entries do not change. */
-interface StateCopy {
+export interface StateCopy {
   readonly head: StateHead;
   readonly nextTopicId: number;
   readonly topics: readonly PackedTopic[];
@@ -47,35 +48,45 @@ interface StateCopy {
   readonly added: readonly (readonly [string, FrozenTable])[] | null;
 }
 
-/**
- * Serialises the state in the format of its feature level. Parts that a later level added are omitted, so that replicas of an older
- * release can read the result.
- *
- * Equal states give equal bytes, however they came about: tables are sorted by their keys, and lists whose order is part of the state
- * (producers by last use, segments) keep it.
- *
- * The call itself copies the state. The pieces pack that copy, so entries may be applied between them.
- */
-export function packState(head: StateHead, tables: StateTables): InPieces<Uint8Array> {
+/** The state must not change between the pieces. */
+export function* copyState(head: StateHead, tables: StateTables, effort: Effort): InPieces<StateCopy> {
   const { topics, producers, groups, segments, settings, added } = tables;
   const level = head.featureLevel;
   const pack = (value: unknown): Uint8Array => plainPackr.pack(value);
-  return packCopy({
+  return {
     head,
     nextTopicId: topics.nextTopicId,
-    topics: topics.all().map((topic) => packTopic(topic, level)),
-    producers: producers.freeze(),
-    groups: groups.all().map(copyGroup),
+    topics: yield* effort.map(
+      topics.all(),
+      ({ queues }) => 1 + 0.1 * queues.length,
+      (topic) => packTopic(topic, level),
+    ),
+    producers: yield* producers.freeze(effort),
+    groups: yield* effort.map(groups.all(), ({ members, owned }) => 0.5 + 0.1 * (members.size + owned.size), copyGroup),
     rest: [
       segments.pack(),
       pack([...settings].sort(([a], [b]) => (a < b ? -1 : 1))),
       ...(level < FEATURE_LEVELS.cluster ? [] : [pack(topics.allGone().map(packGone)), pack(packMembership(head.membership))]),
     ],
-    added: level < FEATURE_LEVELS.messaging ? null : freezeAdded(added.filter((table) => (table.level ?? 0) <= level)),
-  });
+    added:
+      level < FEATURE_LEVELS.messaging
+        ? null
+        : yield* freezeAdded(
+            added.filter((table) => (table.level ?? 0) <= level),
+            effort,
+          ),
+  };
 }
 
-function* packCopy({ head, nextTopicId, topics, producers, groups, rest, added }: StateCopy): InPieces<Uint8Array> {
+/**
+ * Serialises the state in the format of its feature level. Parts that a later level added are omitted, so that replicas of an older
+ * release can read the result.
+ *
+ * Equal states give equal bytes, however they came about: tables are sorted by their keys, and lists whose order is part of the state
+ * (producers by last use, segments) keep it. Once the copy is made, entries may be applied between the pieces.
+ */
+export function* packState(copy: InPieces<StateCopy>): InPieces<Uint8Array> {
+  const { head, nextTopicId, topics, producers, groups, rest, added } = yield* copy;
   const out = new PackedWriter();
   out.list(5 + rest.length + (added === null ? 0 : 1));
   out.value(head.featureLevel);
@@ -161,18 +172,20 @@ function unpackProducers(bytes: Uint8Array, tables: StateTables): void {
 }
 
 /** Pairs [name, table], sorted by name. */
-function freezeAdded(tables: readonly StateTable[]): [string, FrozenTable][] {
-  return tables.map((table): [string, FrozenTable] => [table.name, freeze(table.pack())]).sort(([a], [b]) => (a < b ? -1 : 1));
+function* freezeAdded(tables: readonly AnyStateTable[], effort: Effort): InPieces<[string, FrozenTable][]> {
+  const frozen: [string, FrozenTable][] = [];
+  for (const table of tables) frozen.push([table.name, 'freeze' in table ? yield* table.freeze(effort) : yield* packNow(table, effort)]);
+  return frozen.sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-function freeze(packed: unknown): FrozenTable {
-  if (packed instanceof FrozenTable) return packed;
-  // The packed form of a table may share lists with the table, so it becomes bytes at once.
-  const bytes = plainPackr.pack(packed);
+/** The packed form of a table may share lists with the table, so it becomes bytes at once. */
+function* packNow(table: StateTable, effort: Effort): InPieces<FrozenTable> {
+  const bytes = plainPackr.pack(table.pack());
+  if (effort.spend(0.01 * bytes.length)) yield;
   return new FrozenTable((out) => out.packed(bytes));
 }
 
-function unpackAdded(packed: readonly [string, unknown][], tables: readonly StateTable[]): void {
+function unpackAdded(packed: readonly [string, unknown][], tables: readonly AnyStateTable[]): void {
   const byName = new Map(packed);
   for (const table of tables) {
     const own = byName.get(table.name);

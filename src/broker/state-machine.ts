@@ -1,5 +1,6 @@
 import { assert } from '../base/assert.ts';
 import { crc32 } from '../base/crc.ts';
+import { atOnce, type InPieces } from '../base/in-pieces.ts';
 import { ENTRY_HEADER_BYTES } from '../log/layout.ts';
 import { batchKeyHashes } from '../protocol/batch-keys.ts';
 import { ERRORS, type ErrorCode } from '../protocol/errors.ts';
@@ -20,7 +21,7 @@ import type { AppliedEntry, ReplicaRole, StateMachine } from '../replica/types.t
 import { EntryType } from '../replica/types.ts';
 import type { TopicRecord } from '../routing/records.ts';
 import { DELAY_COMMANDS } from './commands/delay.ts';
-import { GROUP_COMMANDS } from './commands/groups.ts';
+import { GROUP_COMMANDS, OFFSET_COMMANDS } from './commands/groups.ts';
 import { POP_COMMANDS } from './commands/pops.ts';
 import { QUOTA_COMMANDS } from './commands/quotas.ts';
 import { CARRY_COMMANDS, CUT_COMMANDS, KEEP_COMMANDS, RETENTION_COMMANDS } from './commands/retention.ts';
@@ -36,10 +37,11 @@ import { Digest, DigestCheckpoint } from './digest.ts';
 import { FEATURE_LEVELS, FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from './feature-level.ts';
 import { GroupCommands } from './group-commands.ts';
 import { Groups } from './groups.ts';
-import { atOnce, type InPieces } from './packed-writer.ts';
+import { offsetCommands } from './offset-commands.ts';
 import { PastTopics } from './past-topics.ts';
 import { PopTable } from './pop/pop-table.ts';
 import type { ApplyListener, MessageIdIndex, QueueStore } from './ports.ts';
+import { Preparation } from './preparation.ts';
 import { Producers } from './producers.ts';
 import { Quotas } from './quotas/quotas.ts';
 import type { Answer } from './repeats/answer.ts';
@@ -52,8 +54,8 @@ import { LongerRetentions } from './retention/longer-retentions.ts';
 import { Retries } from './retries.ts';
 import { Segments } from './segments.ts';
 import { isSetting, SETTINGS, type SettingName } from './settings.ts';
-import { packState, unpackState } from './snapshot.ts';
-import type { CommandHandler, DeferredBatches, PlacedRows, StateTable } from './state-table.ts';
+import { copyState, packState, type StateTables, unpackState } from './snapshot.ts';
+import type { AnyStateTable, CommandHandler, DeferredBatches, PlacedRows } from './state-table.ts';
 import { TopicCommands } from './topic-commands.ts';
 import type { QueueState, TopicState } from './topics.ts';
 import { queueKey, Topics } from './topics.ts';
@@ -80,6 +82,8 @@ export interface StateMachineOptions {
   readonly ids: MessageIdIndex;
   /** Newest feature level that this replica can apply; default: the newest of this release. */
   readonly newestFeatureLevel?: number;
+  /** Length of the pieces of long work; see Effort. */
+  readonly pieceUs?: number;
 }
 
 /**
@@ -110,7 +114,7 @@ export class BrokerStateMachine implements StateMachine {
   readonly #digest = new Digest();
   readonly #checkpoint = new DigestCheckpoint();
   /** State tables of the features. Each is saved under its own name. */
-  readonly #added: StateTable[] = [];
+  readonly #added: AnyStateTable[] = [];
   readonly #handlers = new Map<string, CommandHandler<never>>();
   /** Features that hold stored batches back until they may be placed in their queue, by BatchFlag. */
   readonly #deferred = new Map<number, DeferredBatches>();
@@ -120,6 +124,7 @@ export class BrokerStateMachine implements StateMachine {
   readonly carried: Carried;
   readonly kept: KeptMessages;
   readonly #cuts: LogCuts;
+  readonly #preparation: Preparation;
   /** The request being applied, when it has a key by which a repeated attempt is recognised. */
   #once: Once | null = null;
   /** Key hashes of the current batch. The list is reused for every batch. */
@@ -140,9 +145,9 @@ export class BrokerStateMachine implements StateMachine {
     this.#queues = options.queues;
     this.#ids = options.ids;
     this.newestFeatureLevel = options.newestFeatureLevel ?? NEWEST_FEATURE_LEVEL;
+    this.#preparation = new Preparation(this.#handlers, this.newestFeatureLevel, options.pieceUs);
     this.topics = new Topics(options.queues, options.brokerName, (record) => this.pastTopics.has(record));
-    this.#added.push(this.pastTopics, this.answers);
-    this.#added.push(this.deadLetterReasons);
+    this.#added.push(this.pastTopics, this.answers, this.deadLetterReasons);
     this.retries = new Retries({
       reasons: this.deadLetterReasons,
       topics: this.topics,
@@ -206,12 +211,15 @@ export class BrokerStateMachine implements StateMachine {
         if (this.#featureLevel >= this.pastTopics.level) this.pastTopics.remember(record);
       },
       changed: (record, topicId, index) => this.#topicChanged(record, topicId, index),
+      prepare: (name, after, effort) => this.groups.prepareTopic(name, after, effort),
     });
     this.#handle(TOPIC_COMMANDS, topicCommands);
   }
 
   #makeGroupCommands(): GroupCommands {
     const { topics, groups, pop, retries } = this;
+    const groupChanged = (group: string): void => this.#listener?.onGroupChanged(group);
+    this.#handle(OFFSET_COMMANDS, offsetCommands(groups, groupChanged));
     const commands = new GroupCommands({
       topics,
       groups,
@@ -224,7 +232,7 @@ export class BrokerStateMachine implements StateMachine {
         this.#dropTopic(topic);
         topics.delete(topic);
       },
-      groupChanged: (group) => this.#listener?.onGroupChanged(group),
+      groupChanged,
     });
     this.#handle(GROUP_COMMANDS, commands);
     return commands;
@@ -237,7 +245,7 @@ export class BrokerStateMachine implements StateMachine {
   }
 
   /** Adds a table of the state, and the handler of its feature's commands. */
-  #add<S extends object>(table: StateTable, commands: S, handler: CommandHandler<S>): void {
+  #add<S extends object>(table: AnyStateTable, commands: S, handler: CommandHandler<S>): void {
     this.#added.push(table);
     this.#handle(commands, handler);
   }
@@ -288,13 +296,19 @@ export class BrokerStateMachine implements StateMachine {
   }
 
   onSegmentStart(basePosition: number): void {
+    this.#preparation.finishCopy();
     // The note is not in the digest. A snapshot at a segment's start already has the note, but a replica that replayed the log to the
     // same index does not have it yet, and both states are equal. If notes differ, the truncation that uses them has another result,
     // which is in the digest.
     this.segments.note(basePosition, this.#logTimeMs);
   }
 
+  prepare(entry: AppliedEntry): InPieces | null {
+    return this.#preparation.before(entry);
+  }
+
   apply(entry: AppliedEntry): void {
+    this.#preparation.finishCopy();
     assert(this.#appliedIndex === 0 || entry.index === this.#appliedIndex + 1, `entry ${entry.index} after ${this.#appliedIndex}`);
     assert(entry.logTimeMs >= this.#logTimeMs, 'log time never goes back');
     this.#checkpoint.entering(entry.index - 1, this.#digest.value, this.#logTimeMs, entry.logTimeMs);
@@ -310,7 +324,7 @@ export class BrokerStateMachine implements StateMachine {
         this.#applyBatch(entry);
         return;
       case EntryType.command:
-        this.#applyCommand(decodeCommand(entry.body, this.newestFeatureLevel), entry, NO_ROWS);
+        this.#applyCommand(this.#preparation.commandOf(entry), entry, NO_ROWS);
         return;
       case EntryType.delivery: {
         const delivery = new Delivery(entry.body, entry.position);
@@ -384,7 +398,7 @@ export class BrokerStateMachine implements StateMachine {
     if (queue === undefined) return NO_OFFSET;
     const baseOffset = queue.nextOffset;
     queue.nextOffset += row.count;
-    queue.index.append(baseOffset, position, logTimeMs, ROW_BYTES, row.count, row.tagBloom);
+    queue.openIndex().append(baseOffset, position, logTimeMs, ROW_BYTES, row.count, row.tagBloom);
     this.held.hold(position, row.position);
     this.carried.refer(row.position, row.sizeBytes);
     this.#ids.putRow(row.position, position, logTimeMs);
@@ -398,7 +412,7 @@ export class BrokerStateMachine implements StateMachine {
     const { body, position, logTimeMs } = entry;
     const baseOffset = queue.nextOffset;
     queue.nextOffset += count;
-    queue.index.append(baseOffset, position, logTimeMs, ENTRY_HEADER_BYTES + body.length, count, tagBloom(body, 0));
+    queue.openIndex().append(baseOffset, position, logTimeMs, ENTRY_HEADER_BYTES + body.length, count, tagBloom(body, 0));
     this.indexBatch(entry);
     this.#batchDone(entry, 0, baseOffset, logTimeMs);
   }
@@ -457,19 +471,6 @@ export class BrokerStateMachine implements StateMachine {
 
   #applyPlain(command: PlainCommand, index: number): void {
     switch (command.type) {
-      case 'offsetCommit':
-        this.#commandDone(
-          index,
-          0,
-          command.commits.flatMap((commit) => this.groups.commit(commit)),
-        );
-        break;
-      case 'groupRelease': {
-        const results = this.groups.release(command.group, command.member, command.queues, index);
-        this.#commandDone(index, 0, results);
-        if (results.includes(0)) this.#listener?.onGroupChanged(command.group);
-        break;
-      }
       case 'setSetting':
         this.#applySetting(command.name, command.value, index);
         break;
@@ -529,7 +530,7 @@ export class BrokerStateMachine implements StateMachine {
       digest: this.#digest.value,
       membership: this.#membership,
     };
-    return packState(head, this.#tables());
+    return packState(this.#preparation.copy((effort) => copyState(head, this.#tables(), effort)));
   }
 
   /**
@@ -548,7 +549,7 @@ export class BrokerStateMachine implements StateMachine {
     this.#membership = head.membership;
     let covered = true;
     for (const topic of this.topics.all()) {
-      for (const queue of topic.queues) covered = queue.index.restore(queue.logMinOffset, queue.nextOffset) && covered;
+      for (const queue of topic.queues) covered = queue.openIndex().restore(queue.logMinOffset, queue.nextOffset) && covered;
     }
     for (const topic of before) if (this.topics.named(topic.name) === undefined) this.#queues.removeTopic(topic.name);
     this.#listener?.onRestored();
@@ -571,20 +572,15 @@ export class BrokerStateMachine implements StateMachine {
 
   /** @returns the topics that the state had */
   #clearTables(): TopicState[] {
+    this.#preparation.reset();
     const before = this.topics.all();
     for (const table of [this.producers, this.groups, this.topics, ...this.#added, this.#settings]) table.clear();
     return before;
   }
 
-  #tables(): Parameters<typeof packState>[1] {
-    return {
-      topics: this.topics,
-      producers: this.producers,
-      groups: this.groups,
-      segments: this.segments,
-      settings: this.#settings,
-      added: this.#added,
-    };
+  #tables(): StateTables {
+    const { topics, producers, groups, segments } = this;
+    return { topics, producers, groups, segments, settings: this.#settings, added: this.#added };
   }
 
   membership(): { readonly index: number; readonly body: Uint8Array } | null {

@@ -1,6 +1,8 @@
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { AppliedEntry } from '../replica/types.ts';
 import type { CommandsIn } from './commands/command.ts';
 import type { DeliveryRow } from './delivery.ts';
+import type { FrozenTable } from './packed-writer.ts';
 import type { QueueState, TopicState } from './topics.ts';
 
 /**
@@ -13,13 +15,21 @@ export interface StateTable {
   /** Feature level that introduced the table; default: `messaging`. */
   readonly level?: number;
   clear(): void;
-  /** @returns the packed form, or a FrozenTable that writes it later */
+  /** @returns the packed form */
   pack(): unknown;
   /** Restores an empty table. Topics and groups are restored already. */
   unpack(packed: unknown): void;
   /** Called before a topic is removed with all its queues. */
   topicDropped?(topic: TopicState): void;
 }
+
+/** A table that can be too large to be packed in one turn of the event loop. */
+export interface LargeStateTable extends Omit<StateTable, 'pack'> {
+  /** No entry is applied between the pieces, so they should only copy, and leave the packing to the result. */
+  freeze(effort: Effort): InPieces<FrozenTable>;
+}
+
+export type AnyStateTable = StateTable | LargeStateTable;
 
 /**
  * `error` is a number from protocol/errors.ts, 0 = success. Error and results are in the digest, and are returned to the proposer of the
@@ -35,6 +45,8 @@ export interface CommandResult {
  */
 export interface CommandHandler<S> {
   handle(command: CommandsIn<S>, entry: AppliedEntry, rows: PlacedRows): CommandResult;
+  /** Long work that makes handle() quick. It must not change the state, and handle() must have the same result without it. */
+  prepare?(command: CommandsIn<S>, effort: Effort): InPieces | null;
 }
 
 /** The rows of a delivery entry, which the handler of its command places in queues. */

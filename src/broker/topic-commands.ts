@@ -1,9 +1,12 @@
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import { ERRORS, type ErrorCode } from '../protocol/errors.ts';
 import type { AppliedEntry } from '../replica/types.ts';
 import type { TopicRecord } from '../routing/records.ts';
+import type { AssignableTopic } from './assignment/assign.ts';
 import type { CommandsIn } from './commands/command.ts';
 import type { TOPIC_COMMANDS } from './commands/topics.ts';
 import type { CommandOf } from './commands.ts';
+import { StateLimits } from './limits.ts';
 import type { CommandHandler, CommandResult } from './state-table.ts';
 import { recordFault, recordOfPut, versionAfter } from './topic-records.ts';
 import { recordOf, type TopicState, type Topics } from './topics.ts';
@@ -17,6 +20,8 @@ export interface TopicPorts {
   forgotten(record: TopicRecord): void;
   /** @param topicId the topic's id in this group; 0: it is not here */
   changed(record: TopicRecord, topicId: number, index: number): void;
+  /** Does the long work of changed() ahead. @param after undefined: the topic will not be here */
+  prepare(name: string, after: AssignableTopic | undefined, effort: Effort): InPieces;
 }
 
 const resultOf = (code: ErrorCode | null): CommandResult => ({ error: code === null ? 0 : ERRORS[code].number, results: [] });
@@ -44,6 +49,32 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
         if (forgotten !== null) this.#ports.forgotten(forgotten);
         return { error: 0, results: [Number(forgotten !== null)] };
       }
+    }
+  }
+
+  prepare(command: CommandsIn<typeof TOPIC_COMMANDS>, effort: Effort): InPieces | null {
+    const { topics } = this.#ports;
+    const { name } = command;
+    switch (command.type) {
+      case 'topicCreate':
+      case 'topicUpdate': {
+        const before = topics.named(name);
+        if ((before === undefined) !== (command.type === 'topicCreate') || command.queues > StateLimits.maxQueuesPerTopic) return null;
+        const queues = Math.max(command.queues, before?.queues.length ?? 0);
+        const placement = before === undefined ? topics.ownPlacement(queues) : topics.placementWith(before, queues);
+        return this.#ports.prepare(name, { name, placement }, effort);
+      }
+      case 'topicDelete':
+        return this.#ports.prepare(name, undefined, effort);
+      case 'topicPut':
+      case 'topicChange': {
+        const record = recordOfPut(command);
+        const verdict = recordFault(record) ?? topics.verdict(record, command.type === 'topicChange');
+        if (verdict === 'make' || verdict === 'change') return this.#ports.prepare(name, record, effort);
+        return verdict === 'drop' ? this.#ports.prepare(name, undefined, effort) : null;
+      }
+      case 'topicForget':
+        return null;
     }
   }
 

@@ -11,6 +11,17 @@ import type { ProducerState } from './producers.ts';
 import type { KeptQueue } from './retention/kept-queue.ts';
 import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
 
+type QueueIndex = Pick<ConsumeQueue, 'readUnits' | 'offsetAtTime'>;
+
+/** The index of a queue that has never had a message. */
+const NO_UNITS: QueueIndex = {
+  readUnits: (_fromOffset, _maxUnits, into) => {
+    into.length = 0;
+    return 0;
+  },
+  offsetAtTime: () => 0,
+};
+
 /** The replicated state of one queue. Offsets are assigned here; the ConsumeQueue only records where the bytes are. */
 export class QueueState {
   readonly topic: TopicState;
@@ -25,12 +36,24 @@ export class QueueState {
   notedOffset = 0;
   /** By producer id. The map's order is not part of the state: nothing may depend on it. */
   readonly producers = new Map<number, ProducerState>();
-  readonly index: ConsumeQueue;
+  readonly #store: QueueStore;
+  #index: ConsumeQueue | null = null;
 
-  constructor(topic: TopicState, queueId: number, index: ConsumeQueue) {
+  constructor(topic: TopicState, queueId: number, store: QueueStore) {
     this.topic = topic;
     this.queueId = queueId;
-    this.index = index;
+    this.#store = store;
+  }
+
+  /** The index, for readers. They never open it: they may hold a queue whose topic was deleted, and whose name another topic has now. */
+  get index(): QueueIndex {
+    return this.#index ?? NO_UNITS;
+  }
+
+  /** The index, for apply and restore. It is opened at the first need, which makes a topic with many queues quick to create. */
+  openIndex(): ConsumeQueue {
+    this.#index ??= this.#store.queue(this.topic.name, this.topic.id, this.queueId);
+    return this.#index;
   }
 
   /** First retained offset. */
@@ -41,7 +64,7 @@ export class QueueState {
   /** The log was truncated: it now begins at this offset. */
   logBegins(offset: number): void {
     this.logMinOffset = offset;
-    this.index.minOffset = offset;
+    this.openIndex().minOffset = offset;
   }
 
   /** Like ConsumeQueue.readUnits(), but includes the messages in `kept`. */
@@ -292,10 +315,9 @@ export class Topics {
     if (queues < topic.queues.length || queues > StateLimits.maxQueuesPerTopic) return 'BAD_REQUEST';
     if (this.queueCount + queues - topic.queues.length > StateLimits.maxQueues) return 'TOO_MANY';
     this.grow(topic, queues);
-    const placement = topic.placement.map((place) => (place.brokerName === this.#brokerName ? { ...place, queues } : place));
     this.#set(topic, {
       ...recordOf(topic),
-      placement,
+      placement: this.placementWith(topic, queues),
       perm: command.perm === -1 ? topic.perm : command.perm,
       replication: command.replication === -1 ? topic.replication : command.replication,
       version: Math.max(index, versionAfter(recordOf(topic))),
@@ -323,7 +345,7 @@ export class Topics {
   grow(topic: TopicState, queues: number): void {
     while (topic.queues.length < queues) {
       const queueId = topic.queues.length;
-      topic.queues.push(new QueueState(topic, queueId, this.#store.queue(topic.name, topic.id, queueId)));
+      topic.queues.push(new QueueState(topic, queueId, this.#store));
       this.queueCount++;
     }
   }
@@ -331,6 +353,11 @@ export class Topics {
   /** The placement of a topic that only this group has. */
   ownPlacement(queues: number): Place[] {
     return [{ brokerName: this.#brokerName, queues }];
+  }
+
+  /** The topic's placement with this number of queues in this group. */
+  placementWith({ placement }: TopicState, queues: number): Place[] {
+    return placement.map((place) => (place.brokerName === this.#brokerName ? { ...place, queues } : place));
   }
 
   clear(): void {

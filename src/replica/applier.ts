@@ -47,6 +47,10 @@ export class Applier {
   /** The current read of the files. Results of earlier reads are dropped; see pause(). */
   #cold: object | null = null;
   #stopped = false;
+  /** Work of the state machine that the next entry waits for. */
+  #preparing: Iterator<void, void> | null = null;
+  /** Copies of the entries that a read of the files brought and its turn had no time for; the next one is last. */
+  #left: EntryView[] = [];
 
   /** @param position position of the entry after `appliedIndex` */
   constructor(ports: ApplierPorts, appliedIndex: number, position: number) {
@@ -56,9 +60,7 @@ export class Applier {
     this.#commitIndex = appliedIndex;
     this.#segment = segmentBefore(position, ports.segmentBytes);
     this.#visit = (entry) => {
-      if (this.#turnIsOver) return;
-      this.#apply(entry);
-      if (entry.type !== EntryType.batch) this.#turnIsOver = ports.clock.monotonicMs() > this.#turnEndMs;
+      this.#offer(entry);
     };
   }
 
@@ -99,6 +101,8 @@ export class Applier {
     this.#paused = true;
     this.#busy = false;
     this.#cold = null;
+    this.#preparing = null;
+    this.#left = [];
   }
 
   stop(): void {
@@ -107,12 +111,12 @@ export class Applier {
 
   #run(): void {
     const { clock, log } = this.#ports;
-    this.#turnEndMs = clock.monotonicMs() + MAX_APPLY_MS_PER_TURN;
-    this.#turnIsOver = false;
+    this.#beginTurn();
     const before = this.#appliedIndex;
     let cold = false;
     this.#running = true;
-    while (this.#appliedIndex < this.#commitIndex && !this.#stopped) {
+    this.#catchUp();
+    while (this.#appliedIndex < this.#commitIndex && !this.#stopped && !this.#turnIsOver) {
       const to = Math.min(this.#commitIndex, this.#appliedIndex + ENTRIES_PER_SLICE);
       const visited = log.visitHot(this.#appliedIndex + 1, to, this.#visit);
       // Check this first: entries left for the next turn are still in memory, and may not be in the files yet.
@@ -131,6 +135,18 @@ export class Applier {
     else clock.defer(() => this.#resume());
   }
 
+  #beginTurn(): void {
+    this.#turnEndMs = this.#ports.clock.monotonicMs() + MAX_APPLY_MS_PER_TURN;
+    this.#turnIsOver = false;
+  }
+
+  /** Continues what the last turn left unfinished. */
+  #catchUp(): void {
+    if (this.#preparing?.next().done === true) this.#preparing = null;
+    else if (this.#preparing !== null) this.#turnIsOver = true;
+    while (this.#left.length > 0 && this.#offer(this.#left.at(-1) as EntryView)) this.#left.pop();
+  }
+
   async #runCold(): Promise<void> {
     const read = {};
     this.#cold = read;
@@ -140,12 +156,16 @@ export class Applier {
       const { log } = this.#ports;
       // Committed entries may be ahead of the own disk: in memory, but not yet whole in the files.
       const to = Math.min(this.#commitIndex, Math.max(log.durableIndex, before + 1));
+      const left: EntryView[] = [];
       await log.visitCold(before + 1, to, (entry) => {
-        if (counts()) this.#apply(entry);
+        if (!counts()) return;
+        if (entry.index === before + 1) this.#beginTurn();
+        if (!this.#offer(entry)) left.push({ ...entry, body: new Uint8Array(entry.body) });
       });
       if (!counts()) return;
-      assert(this.#appliedIndex > before, `no committed entry at ${before + 1}`);
-      this.#announce();
+      assert(this.#appliedIndex > before || left.length > 0, `no committed entry at ${before + 1}`);
+      this.#left = left.reverse();
+      if (this.#appliedIndex > before) this.#announce();
       this.#ports.clock.defer(() => this.#resume());
     } catch (error) {
       if (counts()) this.#ports.failed(error);
@@ -162,18 +182,30 @@ export class Applier {
     this.#ports.advanced(this.#appliedIndex);
   }
 
-  #apply(entry: EntryView): void {
-    if (this.#stopped) return;
+  /** @returns whether the entry was applied. If not, the turn is over, and it must be offered again */
+  #offer(entry: EntryView): boolean {
+    if (this.#turnIsOver || this.#stopped) return false;
     assert(entry.index === this.#appliedIndex + 1, `apply out of order: ${entry.index} after ${this.#appliedIndex}`);
+    if (!this.#isPrepared(entry)) return false;
     const segment = Math.floor(entry.position / this.#ports.segmentBytes);
     if (segment !== this.#segment) {
       this.#ports.segmentStarts(this.#appliedIndex, this.#logTimeMs, segment * this.#ports.segmentBytes);
       this.#segment = segment;
+      // A snapshot has begun to copy the state.
+      if (!this.#isPrepared(entry)) return false;
     }
     this.#ports.stateMachine.apply(entry as AppliedEntry);
     this.#appliedIndex = entry.index;
     this.#logTimeMs = entry.logTimeMs;
     this.#endPosition = entry.position + ENTRY_HEADER_BYTES + entry.body.length;
+    if (entry.type !== EntryType.batch) this.#turnIsOver = this.#ports.clock.monotonicMs() > this.#turnEndMs;
+    return true;
+  }
+
+  #isPrepared(entry: EntryView): boolean {
+    this.#preparing = this.#ports.stateMachine.prepare?.(entry as AppliedEntry) ?? null;
+    this.#turnIsOver = this.#preparing !== null;
+    return !this.#turnIsOver;
   }
 }
 

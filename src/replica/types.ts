@@ -37,6 +37,11 @@ export interface AppliedEntry {
 
 /** The deterministic state machine that a replica drives (src/broker/). */
 export interface StateMachine {
+  /**
+   * Does a piece of the long work that apply() would otherwise do at once. It does not change the state.
+   * @returns the other pieces, after which it is called again; null when the entry can be applied
+   */
+  prepare?(entry: AppliedEntry): Iterator<void, void> | null;
   /** The only place where replicated state changes. Depends on nothing but the entry and the state. */
   apply(entry: AppliedEntry): void;
   /** Ends a run of apply() calls: wakes waiters and sends acknowledgements. Reads up to `appliedIndex` may be served. */

@@ -3,6 +3,7 @@ import type { Once } from '../../src/broker/commands.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
 import { AnswerTable, FORGOTTEN } from '../../src/broker/repeats/answer-table.ts';
 import type { Topics } from '../../src/broker/topics.ts';
+import { packedForm } from '../support/packed-form.ts';
 
 const NO_TOPICS = {} as Topics;
 
@@ -50,8 +51,8 @@ test('a client that never says that it is done loses its own oldest answers, and
   expect(ask(table, once(2, 1))).toBe(FORGOTTEN);
   expect(table.find(once(2, 300))).not.toBeNull();
   const copy = new AnswerTable();
-  copy.unpack(structuredClone(table.pack()));
+  copy.unpack(packedForm(table));
   expect(copy.size).toBe(table.size);
-  expect(copy.pack()).toEqual(table.pack());
+  expect(packedForm(copy)).toEqual(packedForm(table));
   expect(ask(copy, once(2, 1))).toBe(FORGOTTEN);
 });

@@ -1,14 +1,20 @@
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
+import { atOnce } from '../../src/base/in-pieces.ts';
 import { assignTopics } from '../../src/broker/assignment/assign.ts';
 import type { AssignableMember, AssignableQueue, AssignmentPlan } from '../../src/broker/assignment/types.ts';
 import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
-import { atOnce, PackedWriter } from '../../src/broker/packed-writer.ts';
+import type { GroupState } from '../../src/broker/groups.ts';
+import { PackedWriter } from '../../src/broker/packed-writer.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import type { QueueState } from '../../src/broker/topics.ts';
+import { UnitBatch } from '../../src/log/consume-queue-types.ts';
 import { ALLOCATE_STRATEGIES, type AllocateStrategy } from '../../src/protocol/allocate-strategies.ts';
+import type { Assignment } from '../../src/protocol/operations/groups.ts';
+import { Op } from '../../src/protocol/operations.ts';
 import { EntryType } from '../../src/replica/types.ts';
 import { consumerLags } from '../../src/server/consumer-lag.ts';
-import { makeBatch } from '../support/fake-broker.ts';
+import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
 import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
 import { ManualClock } from '../support/manual-clock.ts';
 import { releasedModule } from '../support/released-module.ts';
@@ -23,18 +29,25 @@ type Entry = Command | { readonly topicId: number; readonly queueId: number; rea
 
 /** Today's state machine and that of the first release. Both apply the same entries. */
 class Pair {
-  readonly today = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() });
+  readonly today: BrokerStateMachine;
   readonly released = new released.BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() });
 
-  constructor(level: number) {
+  constructor(level: number, pieceUs = 2_000) {
+    this.today = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds(), pieceUs });
     if (level > 1) this.apply({ type: 'featureLevelRaise', level });
   }
 
-  apply(entry: Entry): void {
+  /** @param pause if given, today's machine prepares the entry, and calls this between the pieces */
+  apply(entry: Entry, pause?: () => void): void {
     const index = this.today.appliedIndex + 1;
     const place = { index, term: 1, position: 4096 * index, logTimeMs: 1_700_000_000_000 + index };
     const content = 'type' in entry ? { type: EntryType.command, topicId: 0, queueId: 0, body: encodeCommand(entry) } : this.#batch(entry);
-    for (const machine of [this.today, this.released]) machine.apply({ ...place, ...content });
+    const whole = { ...place, ...content };
+    for (let pieces = pause && this.today.prepare(whole); pieces; pieces = this.today.prepare(whole)) {
+      do pause?.();
+      while (pieces.next().done !== true);
+    }
+    for (const machine of [this.today, this.released]) machine.apply(whole);
   }
 
   #batch({ topicId, queueId, producerId }: Exclude<Entry, Command>) {
@@ -109,13 +122,13 @@ describe('beside the first release', () => {
   });
 
   test('the same entries give the same digest and bytes, also when snapshots are packed after later entries', () => {
-    const history = strategy.chain((usual) => fc.array(entryOf(usual), { minLength: 15, maxLength: 40 }));
+    const history = strategy.chain((usual) => fc.array(fc.tuple(entryOf(usual), fc.boolean()), { minLength: 15, maxLength: 40 }));
     fc.assert(
-      fc.property(history, (entries) => {
-        const pair = new Pair(RELEASED_LEVEL);
+      fc.property(history, fc.constantFrom(1, 50, 2_000), (entries, pieceUs) => {
+        const pair = new Pair(RELEASED_LEVEL, pieceUs);
         pair.apply(create('t0', 520));
-        const begun = entries.map((entry) => {
-          pair.apply(entry);
+        const begun = entries.map(([entry, isPrepared]) => {
+          pair.apply(entry, isPrepared ? () => undefined : undefined);
           expect(pair.today.digest()).toBe(pair.released.digest());
           return { pieces: pair.today.snapshotInPieces(), expected: pair.released.snapshot() };
         });
@@ -172,7 +185,10 @@ describe('beside the first release', () => {
       ]);
       retries.unpack([sentBack, marks]);
     }
+    const expected = pair.released.snapshot();
     const pieces = pair.today.snapshotInPieces();
+    // An entry ends the copy. The changes below stand for further entries.
+    pair.apply(create('t0', 1));
     let count = 0;
     let piece = pieces.next();
     for (; piece.done !== true; piece = pieces.next()) {
@@ -181,7 +197,75 @@ describe('beside the first release', () => {
       count++;
     }
     expect(count).toBeGreaterThan(8);
-    expect(Buffer.compare(piece.value, pair.released.snapshot())).toBe(0);
+    expect(Buffer.compare(piece.value, expected)).toBe(0);
+  });
+
+  test('large tables of retention, timers and transactions are copied in pieces, to the same bytes', () => {
+    const pair = new Pair(RELEASED_LEVEL);
+    pair.apply(create('t0', 2));
+    const positions = Array.from({ length: 20_000 }, (_, i) => 2 ** 33 + ((i * 7_919) % 20_000));
+    const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
+    for (const { carried, kept, timers, transactions } of [pair.today, pair.released]) {
+      carried.unpack([bytesOf(positions.map((at) => [at, 2 * at, 5])), [4_096], [8_192, 1], bytesOf([positions])]);
+      kept.unpack([1, 0].map((queueId) => [65_536 + queueId, bytesOf(positions.map((at, i) => [i, 1, at, at, 100, 0, 5]))]));
+      timers.cancelled.unpack(positions.map((at) => [at, [0, 3]]));
+      const halves = bytesOf(positions.map((at) => [at, at, 100, 1, 0, 0, at % 2, 5, 0, 6]));
+      transactions.unpack([[halves, ['p', 'q'], 'a'.repeat(32 * positions.length)], bytesOf(positions.map((at) => [at, 1, 5, 0, 0]))]);
+    }
+    const expected = pair.released.snapshot();
+    const pieces = pair.today.snapshotInPieces();
+    let pauses = 0;
+    pair.apply({ type: 'topicDelete', name: 't0' }, () => pauses++);
+    expect(pauses).toBeGreaterThan(10);
+    expect(Buffer.compare(atOnce(pieces), expected)).toBe(0);
+  });
+});
+
+describe('preparing an entry', () => {
+  const put = { name: 't0', incarnation: 1, version: 100, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+  const changes: [string, Command][] = [
+    ['a join', join('m9')],
+    ['the first join', { ...join('m9'), group: 'another' } as Command],
+    ['a leave', { type: 'groupLeave', group: 'g0', member: 'm0' }],
+    ['an expiry', { type: 'groupExpire', group: 'g0', member: 'm0', joinIndex: 3 }],
+    ['a new topic', create('t1', 5_000)],
+    ['more queues', { type: 'topicUpdate', name: 't0', queues: 6_000, perm: -1, replication: -1 }],
+    [
+      'queues in another broker group',
+      {
+        type: 'topicPut',
+        ...put,
+        places: [
+          ['a', 5_000, -1],
+          ['b', 9, -1],
+        ],
+      },
+    ],
+  ];
+
+  test.each(changes)('%s: the pieces change nothing, and leave no assignment to compute', (_, command) => {
+    const pair = new Pair(RELEASED_LEVEL, 300);
+    pair.apply(create('t0', 5_000));
+    for (const name of ['m0', 'm1']) pair.apply(join(name));
+    const before = pair.released.snapshot();
+    const imul = vi.spyOn(Math, 'imul');
+    const apply = pair.today.apply.bind(pair.today);
+    let hashings = -1;
+    pair.today.apply = (entry) => {
+      imul.mockClear();
+      apply(entry);
+      hashings = imul.mock.calls.length;
+      imul.mockRestore();
+    };
+    let pauses = 0;
+    pair.apply(command, () => {
+      pauses++;
+      expect(Buffer.compare(pair.today.snapshot(), before)).toBe(0);
+    });
+    expect(pauses).toBeGreaterThan(2);
+    // The digest takes a few.
+    expect(hashings).toBeLessThan(50);
+    expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
   });
 });
 
@@ -194,6 +278,67 @@ test.each([0, 15, 16, 255, 256, 65_535, 65_536])('a list and a binary of length 
   out.binary(length);
   atOnce(out.packed(Uint8Array.from(numbers)));
   expect(Buffer.compare(atOnce(out.finish()), plainPackr.pack([numbers, Uint8Array.from(numbers)]))).toBe(0);
+});
+
+test('a queue gets its index with its first message, and a reader of a deleted queue leaves that of its successor alone', () => {
+  const broker = BrokerHarness.ready({ T: 1_000 });
+  const session = broker.session();
+  const deleted = broker.machine.topics.queue(1, 0) as QueueState;
+  expect(broker.queues.open.size).toBe(0);
+  for (const command of [{ type: 'topicDelete', name: 'T' } as const, create('T', 2)])
+    broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand(command));
+  broker.replica.settle();
+  expect(broker.sent(session, 'T', 0, makeBatch())).toEqual([0, 0]);
+  expect([deleted.readUnits(0, 1, new UnitBatch(1)), deleted.offsetAtTime(0)]).toEqual([0, 0]);
+  expect([...broker.queues.open.values()]).toMatchObject([{ topicId: 2, nextOffset: 1 }]);
+});
+
+describe('the leader of a large group', () => {
+  function largeGroup() {
+    const broker = BrokerHarness.ready({ T: 20_000 });
+    const sessions = Array.from({ length: 8 }, () => broker.session());
+    const enter = (member: string, session = broker.session()) =>
+      broker.ask(session, Op.groupJoin, { group: 'g', member, topics: ['T'], strategy: 'averagely', sessionTimeoutMs: 60_000 });
+    broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: RELEASED_LEVEL }));
+    broker.replica.settle();
+    sessions.forEach((session, i) => {
+      enter(`m${i}`, session);
+    });
+    broker.clock.runDeferred();
+    // As if all had released their queues.
+    for (const queue of broker.machine.groups.named('g')?.owned.values() ?? []) queue.owner = queue.target;
+    for (const session of sessions) session.pushes.length = 0;
+    return { broker, sessions, enter };
+  }
+
+  test('tells its members over several turns, and each gets the last change whole', () => {
+    const { broker, sessions, enter } = largeGroup();
+    enter('a');
+    const told = sessions.filter(({ pushes }) => pushes.length > 0).length;
+    expect([told > 0, told < sessions.length]).toEqual([true, true]);
+    broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'm7' });
+    broker.clock.runDeferred();
+    const group = broker.machine.groups.named('g') as GroupState;
+    sessions.slice(0, 7).forEach(({ pushes }, i) => {
+      const { epoch, queues: own } = pushes.at(-1) as Assignment;
+      expect(epoch).toBe(group.epoch);
+      expect(own.map(({ queueId }) => queueId)).toEqual(
+        [...group.owned.values()].filter(({ owner }) => owner === `m${i}`).map(({ queueId }) => queueId),
+      );
+    });
+  });
+
+  test('stops telling when it no longer leads', () => {
+    const { broker, sessions, enter } = largeGroup();
+    enter('a');
+    broker.replica.follow(5);
+    const before = sessions.map(({ pushes }) => pushes.length);
+    const proposed = vi.spyOn(broker.replica, 'propose');
+    broker.clock.advance(120_000);
+    expect(sessions.map(({ pushes }) => pushes.length)).toEqual(before);
+    expect(broker.events).not.toContain('group member expired');
+    expect(proposed).not.toHaveBeenCalled();
+  });
 });
 
 test('groups are listed by name, in whichever order they come and go', () => {

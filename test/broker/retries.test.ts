@@ -1,11 +1,10 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../src/base/bytes.ts';
-import { encodeCommand, plainPackr } from '../../src/broker/commands.ts';
+import { encodeCommand } from '../../src/broker/commands.ts';
 import { DeadLetterReasons } from '../../src/broker/dead-letter-reasons.ts';
 import { FEATURE_LEVELS } from '../../src/broker/feature-level.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
-import { atOnce, PackedWriter } from '../../src/broker/packed-writer.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { queueKey } from '../../src/broker/topics.ts';
 import { ERRORS } from '../../src/protocol/errors.ts';
@@ -17,6 +16,7 @@ import { EntryType } from '../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
 import type { FakeSession } from '../support/fake-session.ts';
 import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
+import { packedForm } from '../support/packed-form.ts';
 
 const RETRY = '%RETRY%g';
 const DLQ = '%DLQ%g';
@@ -82,11 +82,7 @@ function references(broker: BrokerHarness, topic: string): unknown[] {
   });
 }
 
-function packedRetries({ retries }: BrokerStateMachine): unknown {
-  const out = new PackedWriter();
-  atOnce(retries.pack().write(out));
-  return plainPackr.unpack(atOnce(out.finish()));
-}
+const packedRetries = ({ retries }: BrokerStateMachine): unknown => packedForm(retries);
 
 describe('send-back', () => {
   test('the first retry is at level 3, each further one a level later; the row says which message, how often, and where it was first', async () => {
@@ -403,7 +399,7 @@ describe('why a dead letter died', () => {
     expect(reasonsOf(broker)).toEqual([{ offset: 1, member: 'a@1', reason }]);
     const { deadLetterReasons } = broker.machine;
     const restored = new DeadLetterReasons();
-    restored.unpack(deadLetterReasons.pack());
+    restored.unpack(packedForm(deadLetterReasons));
     expect(restored.of('g', 0, 9)).toEqual(deadLetterReasons.of('g', 0, 9));
     restored.topicDropped({ name: DLQ });
     expect(restored.of('g', 0, 9)).toEqual([]);

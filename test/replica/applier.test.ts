@@ -4,7 +4,9 @@ import { Applier } from '../../src/replica/applier.ts';
 import type { StateMachine } from '../../src/replica/types.ts';
 import { ManualClock } from '../support/manual-clock.ts';
 
-function rig(options: { durableIndex?: number; hotFrom?: number; hotTo?: number } = {}) {
+function rig(
+  options: { durableIndex?: number; hotFrom?: number; hotTo?: number; prepare?: StateMachine['prepare']; segmentStarts?: () => void } = {},
+) {
   const clock = new ManualClock();
   const state = {
     durableIndex: options.durableIndex ?? 100,
@@ -22,8 +24,11 @@ function rig(options: { durableIndex?: number; hotFrom?: number; hotTo?: number 
     return end;
   };
   const visitRange = (from: number, to: number, visit: (entry: EntryView) => void): void => {
+    // Like the log, it lends the same memory for each entry.
+    const view = { body: new Uint8Array(36) } as EntryView;
     for (let index = from; index <= to; index++) {
-      visit({ index, position: 4096 + index * 100, logTimeMs: index, body: new Uint8Array(36) } as EntryView);
+      view.body.fill(index);
+      visit(Object.assign(view, { index, position: 4096 + index * 100, logTimeMs: index }));
     }
   };
   const log = {
@@ -55,14 +60,15 @@ function rig(options: { durableIndex?: number; hotFrom?: number; hotTo?: number 
       clock,
       log,
       stateMachine: {
-        apply: (entry: { index: number }) => applied.push(entry.index),
+        prepare: options.prepare,
+        apply: ({ index, body }: EntryView) => applied.push(body[0] === index % 256 ? index : -1),
         applied: (index: number) => {
           announced.push(index);
           onApplied(index);
         },
       } as unknown as StateMachine,
-      segmentBytes: 1024 * 1024,
-      segmentStarts: () => undefined,
+      segmentBytes: options.segmentStarts === undefined ? 1024 * 1024 : 4096 + 250,
+      segmentStarts: options.segmentStarts ?? (() => undefined),
       advanced: () => undefined,
       failed: (error) => failures.push(error),
     },
@@ -99,6 +105,73 @@ describe('applier', () => {
     expect(applied).toEqual(upTo(20));
     expect(announced.length).toBeGreaterThan(5);
     expect(coldReads).toEqual([[16, 20]]);
+  });
+
+  test('slow entries from the files give way, too, and are read once', async () => {
+    const { clock, applier, applied, announced, coldReads } = rig({ hotFrom: 21 });
+    const { monotonicMs } = clock;
+    clock.monotonicMs = () => monotonicMs.call(clock) + applied.length * 5;
+    applier.commit(22);
+    await clock.run(10);
+    expect(applied).toEqual(upTo(22));
+    expect(announced.length).toBeGreaterThan(8);
+    expect(coldReads).toEqual([[1, 22]]);
+  });
+
+  /** Work of three pieces that is due before the entry with this index. `turns` has the turn of each piece. */
+  function longWork(index: number) {
+    const state = { turn: 0, turns: [] as number[], isDue: true };
+    const pieces = (function* () {
+      for (let i = 0; i < 3; i++) yield void state.turns.push(state.turn);
+    })();
+    const prepare = (entry: { index: number }) => (state.isDue && entry.index === index && pieces.next().done !== true ? pieces : null);
+    const countTurns = (clock: ManualClock): void => {
+      const defer = clock.defer.bind(clock);
+      clock.defer = (resume) =>
+        defer(() => {
+          state.turn++;
+          resume();
+        });
+    };
+    return { state, prepare, countTurns };
+  }
+
+  test.each([1, 1000])('an entry waits for its preparation, of which each turn does one piece (in memory from %i on)', async (hotFrom) => {
+    const { state, prepare, countTurns } = longWork(3);
+    const { clock, applier, applied, announced, coldReads } = rig({ hotFrom, prepare });
+    countTurns(clock);
+    applier.commit(5);
+    await clock.run(10);
+    expect(state.turns).toEqual([0, 1, 2]);
+    expect([applied, announced]).toEqual([upTo(5), [2, 5]]);
+    expect(coldReads).toHaveLength(hotFrom === 1 ? 0 : 1);
+  });
+
+  test('the first entry of a segment waits for the copy that its snapshot makes', async () => {
+    const { state, prepare, countTurns } = longWork(3);
+    state.isDue = false;
+    let starts = 0;
+    const segmentStarts = (): void => {
+      state.isDue = ++starts > 0;
+    };
+    const { clock, applier, applied } = rig({ prepare, segmentStarts });
+    countTurns(clock);
+    applier.commit(5);
+    expect(applied).toEqual([1, 2]);
+    await clock.run(10);
+    expect([applied, state.turns, starts]).toEqual([upTo(5), [0, 1, 2], 1]);
+  });
+
+  test('a state from the leader ends a preparation, and drops the entries that waited for it', async () => {
+    const { state, prepare } = longWork(3);
+    const { clock, applier, applied, listen, failures } = rig({ hotFrom: 9, prepare });
+    listen((index) => index === 2 && applier.pause());
+    applier.commit(5);
+    await clock.run(10);
+    applier.restart(50, 8192);
+    applier.commit(51);
+    await clock.run(10);
+    expect([applied, state.turns.length, failures]).toEqual([[1, 2, 51], 1, []]);
   });
 
   test('what is committed ahead of the own disk is never read from the file', async () => {

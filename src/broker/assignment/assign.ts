@@ -1,3 +1,4 @@
+import { atOnce, Effort, type InPieces } from '../../base/in-pieces.ts';
 import type { AllocateStrategy } from '../../protocol/allocate-strategies.ts';
 import { averagely, averagelyByCircle } from './averagely.ts';
 import { byConfig } from './by-config.ts';
@@ -5,9 +6,9 @@ import { byMachineRoom, machineRoomNearby } from './by-zone.ts';
 import { consistentHash } from './consistent-hash.ts';
 import { stickyAmong } from './sticky.ts';
 import type { AssignableMember, AssignableQueue, AssignmentPlan, ShareTopic, Strategy } from './types.ts';
-import { NOBODY } from './types.ts';
+import { NOBODY, ownersOf } from './types.ts';
 
-const toNobody: ShareTopic = (_topic, queues) => new Int32Array(queues.length).fill(NOBODY);
+const toNobody: ShareTopic = (_topic, queues, effort) => ownersOf(queues.length, effort, 0.02, () => NOBODY);
 
 const STRATEGIES: { readonly [S in AllocateStrategy]: Strategy } = {
   sticky: (members) => stickyAmong(members.map(({ name }) => name)),
@@ -29,16 +30,21 @@ interface QueueCount {
 /** A topic with its queues on all broker groups. */
 export interface AssignableTopic {
   readonly name: string;
-  /** Sorted by brokerName. The list is replaced when the topic changes, never modified. */
+  /** Sorted by brokerName. Never modified. */
   readonly placement: readonly QueueCount[];
+}
+
+interface AssignedTopic {
+  readonly placement: readonly QueueCount[];
+  /** For each queue in the order of the placement, the index of its member or NOBODY. */
+  readonly owners: Int32Array;
 }
 
 /** The result of assignTopics(), with the arguments that it depends on. */
 export interface Assigned {
   readonly members: readonly AssignableMember[];
   readonly plan: AssignmentPlan;
-  /** `owners` has, for each queue in the order of the placement, the index of its member or NOBODY. */
-  readonly topics: ReadonlyMap<string, { readonly placement: readonly QueueCount[]; readonly owners: Int32Array }>;
+  readonly topics: ReadonlyMap<string, AssignedTopic>;
 }
 
 /**
@@ -52,21 +58,43 @@ export function assignTopics(
   plan: AssignmentPlan,
   before?: Assigned,
 ): Assigned {
-  const known = before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members) ? before.topics : undefined;
-  let share: ShareTopic | undefined;
-  const assigned = topics.map(({ name, placement }) => {
-    const old = known?.get(name);
-    if (old?.placement === placement) return [name, old] as const;
-    share ??= members.length === 0 ? toNobody : STRATEGIES[plan.strategy](members, plan);
-    return [name, { placement, owners: share(name, queuesOf(placement)) }] as const;
-  });
-  return { members, plan, topics: new Map(assigned) };
+  return atOnce(assignInPieces(new Effort(), topics, members, plan, before));
 }
 
-function queuesOf(placement: readonly QueueCount[]): AssignableQueue[] {
+export function* assignInPieces(
+  effort: Effort,
+  topics: readonly AssignableTopic[],
+  members: readonly AssignableMember[],
+  plan: AssignmentPlan,
+  before?: Assigned,
+): InPieces<Assigned> {
+  const known = before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members) ? before.topics : undefined;
+  let share: ShareTopic | undefined;
+  const assigned = new Map<string, AssignedTopic>();
+  for (const { name, placement } of topics) {
+    const old = known?.get(name);
+    if (old !== undefined && sameQueues(old.placement, placement)) assigned.set(name, old);
+    else {
+      share ??= members.length === 0 ? toNobody : STRATEGIES[plan.strategy](members, plan);
+      assigned.set(name, { placement, owners: yield* share(name, yield* queuesOf(placement, effort), effort) });
+    }
+  }
+  return { members, plan, topics: assigned };
+}
+
+function* queuesOf(placement: readonly QueueCount[], effort: Effort): InPieces<AssignableQueue[]> {
   const all: AssignableQueue[] = [];
-  for (const { brokerName, queues } of placement) for (let queueId = 0; queueId < queues; queueId++) all.push({ brokerName, queueId });
+  for (const { brokerName, queues } of placement) {
+    for (let queueId = 0; queueId < queues; queueId++) all.push({ brokerName, queueId });
+    if (effort.spend(0.05 * queues)) yield;
+  }
   return all;
+}
+
+function sameQueues(a: readonly QueueCount[], b: readonly QueueCount[]): boolean {
+  return (
+    a === b || (a.length === b.length && a.every(({ brokerName, queues }, i) => brokerName === b[i]?.brokerName && queues === b[i].queues))
+  );
 }
 
 function sameMembers(some: readonly AssignableMember[], others: readonly AssignableMember[]): boolean {
@@ -75,9 +103,9 @@ function sameMembers(some: readonly AssignableMember[], others: readonly Assigna
 
 function sameMember(a: AssignableMember, b: AssignableMember): boolean {
   if (a === b) return true;
-  const sameQueues =
+  const sameWishes =
     a.queues.length === b.queues.length && a.queues.every((queue, i) => queue.every((part, j) => part === b.queues[i]?.[j]));
-  return a.name === b.name && a.zone === b.zone && sameQueues;
+  return a.name === b.name && a.zone === b.zone && sameWishes;
 }
 
 /** Expects sorted lists: joinCommand() sorts them. */

@@ -1,5 +1,5 @@
-import type { Strategy } from './types.ts';
-import { NOBODY } from './types.ts';
+import type { AssignableQueue, Strategy } from './types.ts';
+import { NOBODY, ownersOf } from './types.ts';
 
 /**
  * Every member names the queues that it wants. If two members want the same queue, RocketMQ gives it to both; here, only the one that is
@@ -14,9 +14,12 @@ export const byConfig: Strategy = (members) => {
       if (!byQueue.has(queueId)) byQueue.set(queueId, at);
     }
   });
-  return (topic, queues) => {
+  return (topic, queues, effort) => {
     const byBroker = wanted.get(topic);
-    return new Int32Array(queues.map(({ brokerName, queueId }) => byBroker?.get(brokerName)?.get(queueId) ?? NOBODY));
+    return ownersOf(queues.length, effort, 0.05, (at) => {
+      const { brokerName, queueId } = queues[at] as AssignableQueue;
+      return byBroker?.get(brokerName)?.get(queueId) ?? NOBODY;
+    });
   };
 };
 

@@ -1,3 +1,4 @@
+import type { InPieces } from '../../base/in-pieces.ts';
 import { averagely } from './averagely.ts';
 import { stickyAmong } from './sticky.ts';
 import type { AssignableQueue, AssignmentPlan, ShareTopic, Strategy } from './types.ts';
@@ -20,19 +21,21 @@ function byZone(queues: readonly AssignableQueue[], { brokerZones }: AssignmentP
  * RocketMQ's ByMachineRoom: assigns the queues of the named rooms to all members, as `averagely` does. Queues of other rooms have no
  * member.
  */
-export const byMachineRoom: Strategy = (members, plan) => (topic, queues) => {
-  const owners = new Int32Array(queues.length).fill(NOBODY);
-  const zones = byZone(queues, plan);
-  const places = plan.machineRooms.flatMap((room) => zones.get(room) ?? []).sort((a, b) => a - b);
-  const within = averagely(members, plan)(
-    topic,
-    places.map((at) => queues[at] as AssignableQueue),
-  );
-  places.forEach((at, i) => {
-    owners[at] = within[i] as number;
-  });
-  return owners;
-};
+export const byMachineRoom: Strategy = (members, plan) =>
+  function* (topic, queues, effort): InPieces<Int32Array> {
+    const owners = new Int32Array(queues.length).fill(NOBODY);
+    const zones = byZone(queues, plan);
+    const places = plan.machineRooms.flatMap((room) => zones.get(room) ?? []).sort((a, b) => a - b);
+    const within = yield* averagely(members, plan)(
+      topic,
+      places.map((at) => queues[at] as AssignableQueue),
+      effort,
+    );
+    places.forEach((at, i) => {
+      owners[at] = within[i] as number;
+    });
+    return owners;
+  };
 
 /**
  * RocketMQ's MachineRoomNearby: the queues of a zone go to the members of that zone, or to all members if it has none. They are assigned by
@@ -48,14 +51,15 @@ export const machineRoomNearby: Strategy = (members, plan) => {
     known.set(zone, found);
     return found;
   };
-  return (topic, queues) => {
+  return function* (topic, queues, effort): InPieces<Int32Array> {
     const owners = new Int32Array(queues.length).fill(NOBODY);
     for (const [zone, places] of byZone(queues, plan)) {
       const { takers, share } = known.get(zone) ?? takersOf(zone);
       // The zone is part of the hash. Otherwise the same members would get the larger share of every zone.
-      const within = share(
+      const within = yield* share(
         `${topic}@${zone}`,
         places.map((at) => queues[at] as AssignableQueue),
+        effort,
       );
       places.forEach((at, i) => {
         owners[at] = takers[within[i] as number] as number;

@@ -1,6 +1,6 @@
 import { placeIn } from '../../base/sorted.ts';
 import { hashOf, queueHashesOf } from './hash.ts';
-import type { AssignableMember, Strategy } from './types.ts';
+import { type AssignableMember, ownersOf, type Strategy } from './types.ts';
 
 /** Number of places that a member has on the ring, as in RocketMQ. */
 const VIRTUAL_NODES = 10;
@@ -25,5 +25,8 @@ export const consistentHash: Strategy = (members) => {
   const ring = ringOf(members);
   const owners = new Int32Array(ring.map((place) => place % MEMBERS));
   const ownerOf = (hash: number): number => owners[placeIn(ring, hash * MEMBERS - 1) % ring.length] as number;
-  return (topic, queues) => new Int32Array(queueHashesOf(hashOf(topic), queues).map(ownerOf));
+  return (topic, queues, effort) => {
+    const hashes = queueHashesOf(hashOf(topic), queues);
+    return ownersOf(queues.length, effort, 0.3, (at) => ownerOf(hashes[at] as number));
+  };
 };

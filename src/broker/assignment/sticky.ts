@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { finish, hashOf, queueHashesOf } from './hash.ts';
 import type { ShareTopic } from './types.ts';
 
@@ -22,13 +23,13 @@ const fold = (value: number): number => value ^ (value >>> 16);
  * a change of members moves only the queues that it displaces. Quotas differ by one at most. The same hash decides for
  * each topic which members get the larger ones, so that no member has them all.
  *
- * Cost: little more than one pass over the members for each queue. Runs at apply; docs/limits.md has the times.
+ * Cost: little more than one pass over the members for each queue. Entries wait for it; docs/limits.md has the times.
  * @param members any order, no duplicates, at least one
  */
 export function stickyAmong(members: readonly string[]): ShareTopic {
   const names = members.map((name, at) => ({ name, at })).sort((a, b) => (a.name < b.name ? -1 : 1));
   const memberHashes = new Int32Array(names.map(({ name }) => hashOf(name)));
-  return (topic, queues) => {
+  return function* (topic, queues, effort): InPieces<Int32Array> {
     const topicHash = hashOf(topic);
     const { takers, quotas } = quotasOf(topicHash, queues.length, memberHashes);
     const wishes = new Wishes(
@@ -36,7 +37,8 @@ export function stickyAmong(members: readonly string[]): ShareTopic {
       takers.map((member) => memberHashes[member] as number),
     );
     const held = new Held(quotas, queues.length);
-    deferredAcceptance(queues.length, wishes, held);
+    if (effort.spend(0.03 * (members.length + queues.length))) yield;
+    yield* deferredAcceptance(queues.length, wishes, held, effort);
     const owners = new Int32Array(queues.length);
     let slot = 0;
     takers.forEach((member, taker) => {
@@ -165,6 +167,8 @@ class Wishes {
   /** For each queue, how many takers its last pass found, and how many of these it has asked. */
   readonly #found: Uint8Array;
   readonly #asked: Uint8Array;
+  /** Estimated cost of the passes so far. */
+  spentUs = 0;
 
   constructor(queueHashes: Uint32Array, takerHashes: readonly number[]) {
     this.#queueHashes = queueHashes;
@@ -182,6 +186,7 @@ class Wishes {
       let found = 0;
       for (let width = this.#width; found === 0; width *= 2) {
         found = this.#lookUp(queue, width);
+        this.spentUs += 0.3 + this.#hashes.length / 1_000;
         assert(found > 0 || width < BANDS, 'a queue has a member left to ask');
       }
       this.#found[queue] = found;
@@ -254,12 +259,18 @@ function nextInBands(hashes: Int32Array, from: number, queueHash: number, bottom
   return -1;
 }
 
-function deferredAcceptance(queues: number, wishes: Wishes, held: Held): void {
+function* deferredAcceptance(queues: number, wishes: Wishes, held: Held, effort: Effort): InPieces {
   for (let start = 0; start < queues; start++) {
-    // Quotas sum up to the number of queues, so a rejected queue always has a taker left to ask.
-    for (let queue = start; queue >= 0; ) {
-      const wish = wishes.next(queue);
-      queue = held.offer(wishes.taker(wish), queue, wishes.score(wish));
-    }
+    const beforeUs = wishes.spentUs;
+    place(start, wishes, held);
+    if (effort.spend(wishes.spentUs - beforeUs)) yield;
+  }
+}
+
+/** Quotas sum up to the number of queues, so a rejected queue always has a taker left to ask. */
+function place(first: number, wishes: Wishes, held: Held): void {
+  for (let queue = first; queue >= 0; ) {
+    const wish = wishes.next(queue);
+    queue = held.offer(wishes.taker(wish), queue, wishes.score(wish));
   }
 }

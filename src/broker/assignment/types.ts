@@ -1,3 +1,4 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import type { AllocateStrategy } from '../../protocol/allocate-strategies.ts';
 
 /** A queue as every broker group names it. */
@@ -27,6 +28,9 @@ export interface AssignmentPlan {
   readonly machineRooms: readonly string[];
 }
 
+/** Plan of a group before its first member, and of joins that specify no other. */
+export const STICKY: AssignmentPlan = { strategy: 'sticky', brokerZones: [], machineRooms: [] };
+
 /** Stands for a queue without a member. */
 export const NOBODY = -1;
 
@@ -34,7 +38,17 @@ export const NOBODY = -1;
  * @param queues of all broker groups, sorted by brokerName and queueId
  * @returns for each queue the index of its member, or NOBODY
  */
-export type ShareTopic = (topic: string, queues: readonly AssignableQueue[]) => Int32Array;
+export type ShareTopic = (topic: string, queues: readonly AssignableQueue[], effort: Effort) => InPieces<Int32Array>;
+
+/** Asks for the owner of each queue in turn. @param us cost of one question */
+export function* ownersOf(count: number, effort: Effort, us: number, ownerOf: (at: number) => number): InPieces<Int32Array> {
+  const owners = new Int32Array(count);
+  for (let at = 0; at < count; at++) {
+    owners[at] = ownerOf(at);
+    if (effort.spend(us)) yield;
+  }
+  return owners;
+}
 
 /**
  * A strategy is a pure function of data that all broker groups have, and does not depend on earlier assignments. So the leaders of several

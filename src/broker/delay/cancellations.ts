@@ -1,4 +1,7 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { sortedInPieces } from '../../base/sorted.ts';
 import type { StateLimits } from '../limits.ts';
+import { FrozenTable } from '../packed-writer.ts';
 
 /** Cancelled messages of batches that wait for their time. */
 export class Cancellations {
@@ -25,8 +28,10 @@ export class Cancellations {
     this.#messages = 0;
   }
 
-  pack(): unknown {
-    return [...this.#byPosition].sort(([a], [b]) => a - b);
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const positions = yield* sortedInPieces(this.#byPosition.keys(), effort);
+    const rows = yield* effort.map(positions, 0.3, (position) => [position, this.#byPosition.get(position)?.slice() ?? []] as const);
+    return FrozenTable.ofRows(rows, ([, indexes]) => 4 + indexes.length);
   }
 
   unpack(packed: unknown): void {

@@ -89,7 +89,7 @@ export class TimerWheel {
   add(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number, index: number): void {
     const bucket = this.#bucket(bucketOf(dueMs));
     const queue = this.#topics.internal(WHEEL_TOPIC, bucket.queueId + 1).queues[bucket.queueId] as QueueState;
-    queue.index.append(queue.nextOffset, position, dueMs, sizeBytes, count, tagBloom);
+    queue.openIndex().append(queue.nextOffset, position, dueMs, sizeBytes, count, tagBloom);
     queue.nextOffset += count;
     bucket.pending++;
     this.addedIndex = index;

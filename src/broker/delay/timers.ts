@@ -1,4 +1,5 @@
 import { areDelayLevels, MAX_DELAY_MS } from '../../base/delay-table.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import { BatchFlag, batchDelay, tagBloom } from '../../protocol/record-batch.ts';
@@ -9,9 +10,10 @@ import type { CommandOf } from '../commands.ts';
 import { type DeliveryRow, ROW_BYTES, WHOLE_BATCH } from '../delivery.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import { FrozenTable } from '../packed-writer.ts';
 import type { Carried } from '../retention/carried.ts';
 import { SegmentReferences } from '../retention/segment-references.ts';
-import type { CommandHandler, CommandResult, DeferredBatches, PlacedRows, StateTable } from '../state-table.ts';
+import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics.ts';
 import { Cancellations } from './cancellations.ts';
 import { DelayLevels, SCHEDULE_TOPIC } from './delay-levels.ts';
@@ -73,7 +75,7 @@ export function delayIsAllowed(flag: number, delay: number, logTimeMs: number): 
  * whichever leader proposes it and however often. A message is due when the log time of the entry has reached its due time, so none is
  * early.
  */
-export class Timers implements StateTable, CommandHandler<typeof DELAY_COMMANDS>, DeferredBatches {
+export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMMANDS>, DeferredBatches {
   readonly name = 'timers';
   readonly levels: DelayLevels;
   readonly wheel: TimerWheel;
@@ -109,8 +111,9 @@ export class Timers implements StateTable, CommandHandler<typeof DELAY_COMMANDS>
     this.cancelled.clear();
   }
 
-  pack(): unknown {
-    return [this.levels.pack(), this.wheel.pack(), this.references.pack(), this.cancelled.pack()];
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const small = [this.levels, this.wheel, this.references].map((table) => FrozenTable.of(table.pack()));
+    return FrozenTable.ofList([...small, yield* this.cancelled.freeze(effort)]);
   }
 
   unpack(packed: unknown): void {
@@ -177,7 +180,7 @@ export class Timers implements StateTable, CommandHandler<typeof DELAY_COMMANDS>
       return;
     }
     const queue = this.levels.queue(level);
-    queue.index.append(queue.nextOffset, position, logTimeMs, sizeBytes, count, bloom);
+    queue.openIndex().append(queue.nextOffset, position, logTimeMs, sizeBytes, count, bloom);
     queue.nextOffset += count;
     this.#listener?.onLevel(level);
   }

@@ -1,3 +1,5 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { sortedInPieces } from '../../base/sorted.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { ERRORS } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
@@ -9,7 +11,7 @@ import type { DeadLetterReasons } from '../dead-letter-reasons.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
 import { FrozenTable } from '../packed-writer.ts';
-import type { CommandHandler, CommandResult, PlacedRows, StateTable } from '../state-table.ts';
+import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { TopicState, Topics } from '../topics.ts';
 import { queueKey, topicIdOf } from '../topics.ts';
 import { Checkpoint } from './checkpoints.ts';
@@ -35,7 +37,7 @@ const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].numbe
  * are not acknowledged by then are delivered again. This state is replicated, so a new leader neither forgets an acknowledgement nor makes
  * a message visible early.
  */
-export class PopTable implements StateTable, CommandHandler<typeof POP_COMMANDS> {
+export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
   readonly #state: PopState;
   readonly #byGroup = new Map<string, Map<number, PopQueue>>();
@@ -237,15 +239,17 @@ export class PopTable implements StateTable, CommandHandler<typeof POP_COMMANDS>
     return groups.flatMap(([, queues]) => [...queues].sort(([a], [b]) => a - b).map(([, queue]) => queue));
   }
 
-  pack(): FrozenTable {
-    const queues = this.all().map((queue) => queue.freeze());
-    return new FrozenTable(function* (out) {
-      out.list(queues.length);
-      for (const queue of queues) {
-        yield* queue.write(out);
-        if (out.endsPiece()) yield;
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const frozen: FrozenTable[] = [];
+    for (const group of [...this.#byGroup.keys()].sort()) {
+      const queues = this.#byGroup.get(group) as Map<number, PopQueue>;
+      for (const key of yield* sortedInPieces(queues.keys(), effort)) {
+        const queue = queues.get(key) as PopQueue;
+        frozen.push(queue.freeze());
+        if (effort.spend(1 + 0.05 * queue.checkpoints.size)) yield;
       }
-    });
+    }
+    return FrozenTable.ofList(frozen);
   }
 
   unpack(packed: unknown): void {

@@ -1,8 +1,10 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import type { CommandOf, Once } from '../commands.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
-import type { StateTable } from '../state-table.ts';
+import { FrozenTable } from '../packed-writer.ts';
+import type { LargeStateTable } from '../state-table.ts';
 import { putOfRecord, recordOfPut } from '../topic-records.ts';
 import type { Topics } from '../topics.ts';
 import type { Answer } from './answer.ts';
@@ -34,7 +36,7 @@ type PackedClient = readonly [client: number, open: number, forgotten: number, u
  * client expire some time after its last request. If there are too many answers in all, the client that has most loses its oldest ones. So
  * a client that never says that it is done does not harm the others.
  */
-export class AnswerTable implements StateTable {
+export class AnswerTable implements LargeStateTable {
   readonly name = 'answers';
   readonly level = FEATURE_LEVELS.answering;
   /** In the order of their last requests. */
@@ -124,20 +126,21 @@ export class AnswerTable implements StateTable {
   }
 
   /** The order of clients and of answers is part of the state: it decides which ones are dropped first. */
-  pack(): readonly PackedClient[] {
-    return [...this.#clients].map(([id, { open, forgotten, usedMs, answers }]) => [
-      id,
-      open,
-      forgotten,
-      usedMs,
-      [...answers].map(([number, { index, results, note, topic }]) => [
-        number,
-        index,
-        results,
-        note,
-        topic === null ? null : putOfRecord(topic),
-      ]),
-    ]);
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const clients: FrozenTable[] = [];
+    for (const [id, { open, forgotten, usedMs, answers }] of this.#clients) {
+      const rows = yield* effort.map(answers, 0.2, packAnswer);
+      const own = FrozenTable.ofRows(rows, ([, , results, note]) => ANSWER_SIZE + results.length + note.length);
+      clients.push(
+        new FrozenTable((out) => {
+          out.list(5);
+          for (const value of [id, open, forgotten, usedMs]) out.value(value);
+          return own.write(out);
+        }),
+      );
+      if (effort.spend(0.5)) yield;
+    }
+    return FrozenTable.ofList(clients);
   }
 
   unpack(packed: unknown): void {
@@ -152,6 +155,10 @@ export class AnswerTable implements StateTable {
       this.#size += client.size;
     }
   }
+}
+
+function packAnswer([number, { index, results, note, topic }]: [number, Answer]): PackedAnswer {
+  return [number, index, results, note, topic === null ? null : putOfRecord(topic)];
 }
 
 /** Approximate memory of an empty answer, and of one place of a topic, in numbers. */

@@ -1,4 +1,5 @@
-import { greatestUpTo } from '../../base/sorted.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { greatestUpTo, sortedInPieces } from '../../base/sorted.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -6,8 +7,9 @@ import type { CARRY_COMMANDS } from '../commands/retention.ts';
 import type { CommandOf } from '../commands.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
-import type { CommandHandler, CommandResult, StateTable } from '../state-table.ts';
+import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
 
 /** The parts of the state machine that the table uses. */
 export interface CarriedPorts {
@@ -36,7 +38,7 @@ const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].numbe
  * their units must be in the retained log, or a queue that is rebuilt would lack them. This table marks their old units as moved until the
  * cut removes these.
  */
-export class Carried implements StateTable, CommandHandler<typeof CARRY_COMMANDS> {
+export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COMMANDS> {
   readonly name = 'carried';
   readonly level = FEATURE_LEVELS.carrying;
   readonly #ports: CarriedPorts;
@@ -75,18 +77,20 @@ export class Carried implements StateTable, CommandHandler<typeof CARRY_COMMANDS
     this.#referred.clear();
   }
 
-  pack(): unknown {
+  *freeze(effort: Effort): InPieces<FrozenTable> {
     const numbers = new Float64Array(COLUMNS * this.size);
     let at = 0;
-    for (const [name, { position, storedMs }] of [...this.#places].sort(([a], [b]) => a - b)) {
+    for (const name of yield* sortedInPieces(this.#places.keys(), effort)) {
+      const { position, storedMs } = this.#places.get(name) as Place;
       numbers[at] = name;
       numbers[at + 1] = position;
       numbers[at + 2] = storedMs;
       at += COLUMNS;
+      if (effort.spend(0.3)) yield;
     }
-    const moved = Float64Array.from(this.#moved).sort();
+    const moved = FrozenTable.ofBytes(yield* sortedInPieces(this.#moved, effort));
     const referred = [...this.#referred].sort(([a], [b]) => a - b).flat();
-    return [new Uint8Array(numbers.buffer), this.#goneBases, referred, new Uint8Array(moved.buffer)];
+    return FrozenTable.ofList([FrozenTable.ofBytes(numbers), FrozenTable.of(this.#goneBases), FrozenTable.of(referred), moved]);
   }
 
   unpack(packed: unknown): void {

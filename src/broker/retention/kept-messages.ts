@@ -1,4 +1,6 @@
 import { assert } from '../../base/assert.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { sortedInPieces } from '../../base/sorted.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -7,8 +9,9 @@ import type { CommandOf } from '../commands.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
-import type { CommandHandler, CommandResult, PlacedRows, StateTable } from '../state-table.ts';
+import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
 import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../topics.ts';
 import { KeptQueue, type KeptUnit } from './kept-queue.ts';
 import type { LongerRetentions } from './longer-retentions.ts';
@@ -31,7 +34,7 @@ const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].numbe
  * each cut, and their units are part of the state. ConsumeQueues cannot have these units: positions grow with offsets there, but not for
  * copies. Besides, a replica that has only the rest of the log could not rebuild them.
  */
-export class KeptMessages implements StateTable, CommandHandler<typeof KEEP_COMMANDS> {
+export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP_COMMANDS> {
   readonly name = 'kept';
   readonly level = FEATURE_LEVELS.keeping;
   readonly #ports: KeptPorts;
@@ -169,8 +172,21 @@ export class KeptMessages implements StateTable, CommandHandler<typeof KEEP_COMM
     this.#size = 0;
   }
 
-  pack(): unknown {
-    return [...this.#queues].sort(([a], [b]) => a - b).map(([key, { kept }]) => [key, (kept as KeptQueue).pack()]);
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const rows: FrozenTable[] = [];
+    for (const key of yield* sortedInPieces(this.#queues.keys(), effort)) {
+      const { kept } = this.#queues.get(key) as QueueState;
+      const units = FrozenTable.ofBytes(yield* (kept as KeptQueue).pack(effort));
+      rows.push(
+        new FrozenTable((out) => {
+          out.list(2);
+          out.value(key);
+          return units.write(out);
+        }),
+      );
+      if (effort.spend(1)) yield;
+    }
+    return FrozenTable.ofList(rows);
   }
 
   unpack(packed: unknown): void {

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import type { UnitBatch } from '../../log/consume-queue-types.ts';
 import { ROW_BYTES } from '../delivery.ts';
 
@@ -116,12 +117,14 @@ export class KeptQueue {
     return low;
   }
 
-  pack(): Uint8Array {
+  *pack(effort: Effort): InPieces<Uint8Array> {
     const numbers = new Float64Array(COLUMNS * this.#units.length);
-    this.#units.forEach((unit, i) => {
-      const { baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs } = unit;
-      numbers.set([baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs], COLUMNS * i);
-    });
+    let at = 0;
+    for (const { baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs } of this.#units) {
+      numbers.set([baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs], at);
+      at += COLUMNS;
+      if (effort.spend(0.2)) yield;
+    }
     return new Uint8Array(numbers.buffer);
   }
 

@@ -1,3 +1,4 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { StateLimits } from '../limits.ts';
 import type { PendingReferences } from '../retention/held-segments.ts';
 
@@ -21,6 +22,8 @@ export interface HalfMessage {
   /** Log time of the next check, or of the rollback after the last check. */
   nextCheckMs: number;
 }
+
+export type PackedHalves = [numbers: Uint8Array, producerGroups: string[], messageIds: string];
 
 const COLUMNS = 10;
 const ID_CHARACTERS = 32;
@@ -82,7 +85,7 @@ export class HalfMessages implements PendingReferences {
   }
 
   /** [numbers of 8 bytes, producer groups, message ids in one string]: encoding many of them as lists would block the event loop. */
-  pack(): [Uint8Array, string[], string] {
+  *pack(effort: Effort): InPieces<PackedHalves> {
     const groupAt = new Map<string, number>();
     const numbers = new Float64Array(this.size * COLUMNS);
     let ids = '';
@@ -105,11 +108,12 @@ export class HalfMessages implements PendingReferences {
       numbers[at + 9] = half.nextCheckMs;
       ids += half.messageId;
       at += COLUMNS;
+      if (effort.spend(0.3)) yield;
     }
     return [new Uint8Array(numbers.buffer), [...groupAt.keys()], ids];
   }
 
-  unpack([bytes, groups, ids]: [Uint8Array, string[], string]): void {
+  unpack([bytes, groups, ids]: PackedHalves): void {
     // Copies the bytes, since they may begin at any address, and numbers have to begin at a multiple of 8.
     const numbers = new Float64Array(Uint8Array.from(bytes).buffer);
     for (let at = 0, id = 0; at < numbers.length; at += COLUMNS, id += ID_CHARACTERS) {

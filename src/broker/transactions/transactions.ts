@@ -1,3 +1,4 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { ERRORS } from '../../protocol/errors.ts';
@@ -9,12 +10,13 @@ import type { TRANSACTION_COMMANDS } from '../commands/transactions.ts';
 import type { CommandOf } from '../commands.ts';
 import { type DeliveryRow, WHOLE_BATCH } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
+import { FrozenTable } from '../packed-writer.ts';
 import type { SettingName } from '../settings.ts';
-import type { CommandHandler, CommandResult, DeferredBatches, PlacedRows, StateTable } from '../state-table.ts';
+import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics.ts';
 import { Ended, EndedTransactions, proofOf } from './ended-transactions.ts';
 import { readHalf } from './half-batch.ts';
-import { type HalfMessage, HalfMessages } from './half-messages.ts';
+import { type HalfMessage, HalfMessages, type PackedHalves } from './half-messages.ts';
 
 const NO_OFFSET = -1;
 
@@ -46,7 +48,7 @@ export function rowOfHalf({ position, sizeBytes, tagBloom: bloom }: HalfMessage,
  * its transaction. A commit has the row that places the message in its queue, so committed messages are in the order of their commits. The
  * number and the times of checks are replicated, too: a new leader continues where the old one stopped.
  */
-export class Transactions implements StateTable, CommandHandler<typeof TRANSACTION_COMMANDS>, DeferredBatches {
+export class Transactions implements LargeStateTable, CommandHandler<typeof TRANSACTION_COMMANDS>, DeferredBatches {
   readonly name = 'transactions';
   readonly halves = new HalfMessages();
   readonly ended = new EndedTransactions();
@@ -66,12 +68,14 @@ export class Transactions implements StateTable, CommandHandler<typeof TRANSACTI
     this.ended.clear();
   }
 
-  pack(): unknown {
-    return [this.halves.pack(), this.ended.pack()];
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const [numbers, groups, ids] = yield* this.halves.pack(effort);
+    const halves = FrozenTable.ofList([FrozenTable.ofBytes(numbers), FrozenTable.of(groups), FrozenTable.of(ids)]);
+    return FrozenTable.ofList([halves, FrozenTable.ofBytes(this.ended.pack())]);
   }
 
   unpack(packed: unknown): void {
-    const [halves, ended] = packed as [ReturnType<HalfMessages['pack']>, Uint8Array];
+    const [halves, ended] = packed as [PackedHalves, Uint8Array];
     this.halves.unpack(halves);
     this.ended.unpack(ended);
   }

@@ -13,6 +13,7 @@ import type { Assignment } from '../../../src/protocol/operations/groups.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../support/fake-broker.ts';
+import { packedForm } from '../../support/packed-form.ts';
 import type { Delay } from '../delay/timer-harness.ts';
 import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../filled-log.ts';
 
@@ -468,9 +469,9 @@ describe('what is still needed is carried to the log’s head', () => {
     carried.unpack([new Uint8Array(Float64Array.from(places.flat()).buffer), bases, [], new Uint8Array(0)]);
     carried.cut((segments + 1) * SEGMENT);
     expect(compared).toBeLessThanOrEqual(names * 11);
-    const [, gone] = carried.pack() as [unknown, number[]];
-    expect(gone.map(Number)).toEqual(places.map(([name]) => (name as number) - 1));
-    expect(places.map(([name]) => Number(carried.baseOf(name as number)))).toEqual(gone.map(Number));
+    const [, gone] = packedForm(carried) as [unknown, unknown[]];
+    expect(gone).toHaveLength(names);
+    expect(places.map(([name]) => Number(carried.baseOf(name as number)))).toEqual(places.map(([name]) => (name as number) - 1));
   });
 
   test('whenever leadership is lost, and whatever comes in between, nothing is lost and nothing twice', async () => {

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { atOnce, Effort } from '../../../src/base/in-pieces.ts';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { Ended, EndedTransactions, proofOf } from '../../../src/broker/transactions/ended-transactions.ts';
 import { type HalfMessage, HalfMessages } from '../../../src/broker/transactions/half-messages.ts';
@@ -76,7 +77,7 @@ describe('the table of half messages', () => {
     const halves = new HalfMessages();
     fill(halves, ['a', 'b', 'c']);
     const other = new HalfMessages();
-    other.unpack(structuredClone(halves.pack()));
+    other.unpack(structuredClone(atOnce(halves.pack(new Effort()))));
     expect(other.size).toBe(halves.size);
     expect(other.ofGroup('b')).toBe(halves.ofGroup('b'));
     const all = [...halves.all()];

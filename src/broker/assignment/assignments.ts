@@ -1,0 +1,77 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { retryTopicOf } from '../../protocol/names.ts';
+import { type AssignableTopic, type Assigned, assignInPieces, assignTopics } from './assign.ts';
+import { type AssignableMember, type AssignmentPlan, STICKY } from './types.ts';
+
+/** The last assignment of a group is remembered if its queues times its members are at least this many. */
+const MIN_REMEMBERED_PAIRS = 1_024;
+
+interface Subscriber extends AssignableMember {
+  readonly topics: readonly string[];
+  readonly retries: boolean;
+}
+
+/** A consumer group as it is, or as an entry will leave it. */
+export interface AssignableGroup {
+  readonly name: string;
+  readonly plan: AssignmentPlan;
+  readonly members: ReadonlyMap<string, Subscriber>;
+}
+
+export type FindTopic = (name: string) => AssignableTopic | undefined;
+
+/**
+ * Computes the assignments of consumer groups, and remembers the large ones. That saves time when a member joins again or one of many
+ * topics changes, and lets prepare() do the work before its entry is applied. Not part of the state: what is remembered is used only if
+ * all that it depends on is the same.
+ */
+export class Assignments {
+  readonly #last = new Map<string, Assigned>();
+
+  /** @returns the assignment of the subscribed topics, then that of the retry topic; none for a broadcasting group */
+  of(group: AssignableGroup, find: FindTopic): Assigned[] {
+    const before = this.#last.get(group.name);
+    this.#last.delete(group.name);
+    if (group.plan.strategy === 'broadcasting') return [];
+    const members = sortedMembers(group);
+    const topics = subscribedTopics(group, find);
+    const subscribed = assignTopics(topics, members, group.plan, before);
+    if (isLarge(group, topics)) this.#last.set(group.name, subscribed);
+    const retryTopic = find(retryTopicOf(group.name));
+    if (retryTopic === undefined) return [subscribed];
+    // Members do not subscribe to the retry topic, and some strategies leave queues without an owner: so it is always `sticky`.
+    // Members of older releases are left out, because they would take one retried message for its whole batch.
+    const retrying = members.filter(({ retries }) => retries);
+    return [subscribed, assignTopics([retryTopic], retrying, STICKY)];
+  }
+
+  /** Does the long part of a later call of of() with equal arguments. */
+  *prepare(group: AssignableGroup, find: FindTopic, effort: Effort): InPieces {
+    if (group.plan.strategy === 'broadcasting') return;
+    const topics = subscribedTopics(group, find);
+    this.#last.set(group.name, yield* assignInPieces(effort, topics, sortedMembers(group), group.plan, this.#last.get(group.name)));
+    if (effort.spend(10 + group.members.size + topics.length)) yield;
+  }
+
+  forget(group: string): void {
+    this.#last.delete(group);
+  }
+
+  clear(): void {
+    this.#last.clear();
+  }
+}
+
+const sortedMembers = ({ members }: AssignableGroup): Subscriber[] => [...members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+
+/** All members have the same topics. */
+function subscribedTopics({ name, members }: AssignableGroup, find: FindTopic): AssignableTopic[] {
+  const retryTopic = retryTopicOf(name);
+  return (members.values().next().value?.topics ?? []).flatMap((topic) => (topic === retryTopic ? [] : (find(topic) ?? [])));
+}
+
+function isLarge({ members }: AssignableGroup, topics: readonly AssignableTopic[]): boolean {
+  let count = 0;
+  for (const { placement } of topics) for (const { queues } of placement) count += queues;
+  return count * members.size >= MIN_REMEMBERED_PAIRS;
+}

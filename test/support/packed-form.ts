@@ -1,0 +1,11 @@
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
+import { plainPackr } from '../../src/broker/commands.ts';
+import { PackedWriter } from '../../src/broker/packed-writer.ts';
+import type { LargeStateTable } from '../../src/broker/state-table.ts';
+
+/** What unpack() of the table would get from a snapshot. */
+export function packedForm(table: Pick<LargeStateTable, 'freeze'>): unknown {
+  const out = new PackedWriter();
+  atOnce(atOnce(table.freeze(new Effort())).write(out));
+  return plainPackr.unpack(atOnce(out.finish()));
+}
