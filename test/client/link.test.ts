@@ -99,6 +99,16 @@ describe('a connection to a healthy broker stays open', () => {
     clock.advance(KEEP_ALIVE_MS);
     expect(await answer).toBe('BUSY');
   });
+
+  test('when the answer to a ping waits in the socket while the timers run', async () => {
+    const { clock, ask } = await connected(await refusingBroker(''));
+    const deferred: (() => void)[] = [];
+    vi.spyOn(clock, 'defer').mockImplementation((resume) => deferred.push(resume));
+    clock.advance(3 * KEEP_ALIVE_MS);
+    expect(await ask()).toBe('BUSY');
+    for (const resume of deferred.splice(0)) resume();
+    expect(await ask()).toBe('BUSY');
+  });
 });
 
 describe('a connection to a broker that says nothing', () => {
