@@ -240,10 +240,11 @@ export class GroupSessions {
     this.#continue(this.#following);
   }
 
-  /** The next runApplied() starts full timeouts for the sessions of all members and for all pending revocations. */
+  /** Starts full timeouts for the sessions of all members and for all pending revocations. */
   becameReady(): void {
     this.#changed.clear();
     for (const { name, members } of this.#context.state.groups.all()) if (members.size > 0) this.#changed.add(name);
+    this.runApplied();
   }
 
   /** Also when the broker closes. */
