@@ -365,7 +365,8 @@ export class Link {
     const heardAt = this.#heardAt;
     this.#keepAliveTimer = clock.setTimer(keepAliveMs, () => {
       if (this.#connection !== connection) return;
-      // On a slow line, the answer to a ping waits behind a large frame in either direction.
+      // On a slow line, the answer to a ping waits behind a large frame in either direction. While a broker receives such a frame,
+      // it sends pongs of the WebSocket protocol.
       const isSending = bufferedBytes >= MIN_BACKLOG_BYTES && connection.bufferedBytes < bufferedBytes;
       const isReceiving = this.#heardAt === heardAt && (connection.receivedBytes ?? 0) > receivedBytes;
       if (isSending || isReceiving) this.#heardAt = clock.monotonicMs();
@@ -384,8 +385,9 @@ export class Link {
   /** Timers run before sockets are read, so an answer may be waiting. */
   #dropUnlessHeard(connection: FrameConnection, silentMs: number): void {
     const heardAt = this.#heardAt;
+    const { receivedBytes } = connection;
     this.#io.clock.defer(() => {
-      if (this.#connection !== connection || this.#heardAt !== heardAt) return;
+      if (this.#connection !== connection || this.#heardAt !== heardAt || connection.receivedBytes !== receivedBytes) return;
       connection.destroy();
       if (this.#connection === connection) this.#lost(`nothing was heard from it for ${Math.round(silentMs)} ms`);
     });

@@ -65,29 +65,52 @@ describe('a connection to a healthy broker stays open', () => {
     return { clock, ask };
   }
 
-  test('while one large answer trickles in', async () => {
+  /** Sends a request through a proxy, which holds back the bytes of one direction until the test passes them on. */
+  async function throughProxy(direction: 'answers' | 'requests') {
     const port = await refusingBroker('x'.repeat(200));
     const held = Promise.withResolvers<{ bytes: Buffer; pass(bytes: Buffer): Promise<unknown> }>();
     let isHolding = false;
     const proxy = createServer((client) => {
       const broker = connect(port, '127.0.0.1');
       closers.push(() => [client.destroy(), broker.destroy()]);
-      client.setNoDelay(true).pipe(broker);
-      const pass = (bytes: Buffer) => new Promise((resolve) => client.write(bytes, resolve));
-      broker.on('data', (bytes: Buffer) => (isHolding ? held.resolve({ bytes, pass }) : pass(bytes)));
+      const [from, to] = direction === 'answers' ? [broker, client] : [client, broker];
+      to.setNoDelay(true).pipe(from.setNoDelay(true));
+      const pass = (bytes: Buffer) => new Promise((resolve) => to.write(bytes, resolve));
+      from.on('data', (bytes: Buffer) => (isHolding ? held.resolve({ bytes, pass }) : pass(bytes)));
     });
     closers.push(() => proxy.close());
     await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
-    const { clock, ask } = await connected((proxy.address() as AddressInfo).port);
+    const link = await connected((proxy.address() as AddressInfo).port);
     isHolding = true;
-    const answer = ask();
-    const { bytes, pass } = await held.promise;
+    const answer = link.ask();
+    return { clock: link.clock, answer, ...(await held.promise) };
+  }
+
+  test.each(['answers', 'requests'] as const)('while one of its %s trickles through a slow line', async (direction) => {
+    const { clock, answer, bytes, pass } = await throughProxy(direction);
+    let brokerMs = performance.now();
+    const now = vi.spyOn(performance, 'now').mockImplementation(() => brokerMs);
+    closers.push(() => now.mockRestore());
     for (let at = 0; at < 10; at++) {
       await pass(bytes.subarray(at, at + 1));
-      await readSockets();
-      clock.advance(KEEP_ALIVE_MS);
+      // The broker, the proxy and the client read one after the other.
+      for (let hop = 0; hop < 3; hop++) await readSockets();
+      if (at > 1) clock.advance(KEEP_ALIVE_MS);
+      brokerMs += 1_000;
     }
     await pass(bytes.subarray(10));
+    expect(await answer).toBe('BUSY');
+  });
+
+  test('when the start of an answer waits in the socket while the timers run', async () => {
+    const { clock, answer, bytes, pass } = await throughProxy('answers');
+    const deferred: (() => void)[] = [];
+    vi.spyOn(clock, 'defer').mockImplementation((resume) => deferred.push(resume));
+    clock.advance(3 * KEEP_ALIVE_MS);
+    await pass(bytes.subarray(0, 5));
+    await readSockets();
+    for (const resume of deferred.splice(0)) resume();
+    await pass(bytes.subarray(5));
     expect(await answer).toBe('BUSY');
   });
 

@@ -17,6 +17,8 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** Timeout for the other end's answer to a close frame. */
 const CLOSE_TIMEOUT_MS = 1_000;
 const KEEP_ALIVE_MS = 10_000;
+/** While a frame arrives for longer than this, its sender gets a pong each time: its own pings wait behind that frame. */
+const SLOW_FRAME_MS = 250;
 /** Bytes that may arrive in addition to a frame's payload: headers of its fragments, pings in between, the end of the previous frame. */
 const MAX_FRAME_OVERHEAD_BYTES = 1024 * 1024;
 
@@ -37,6 +39,8 @@ class NodeFrames implements FrameConnection {
   #unfinishedBytes = 0;
   #maxUnfinishedBytes = Number.POSITIVE_INFINITY;
   #maxAdmittedBytes = Number.POSITIVE_INFINITY;
+  /** Since when bytes have arrived without a whole frame or a pong in answer; null: the last bytes ended a frame. */
+  #unansweredSinceMs: number | null = null;
 
   constructor(ws: WebSocket, socket: Socket | null) {
     this.#ws = ws;
@@ -110,9 +114,19 @@ class NodeFrames implements FrameConnection {
     this.#maxUnfinishedBytes = maxGuestFrameBytes ?? this.#maxAdmittedBytes;
     // Runs after the listener of ws, which has then delivered all frames that end in this chunk.
     socket.on('data', (piece: Buffer) => {
+      if (this.#unfinishedBytes === 0) this.#unansweredSinceMs = null;
+      else this.#showLife();
       this.#unfinishedBytes += piece.length;
       if (this.#unfinishedBytes > this.#maxUnfinishedBytes) this.#ws.terminate();
     });
+  }
+
+  #showLife(): void {
+    const nowMs = performance.now();
+    this.#unansweredSinceMs ??= nowMs;
+    if (nowMs - this.#unansweredSinceMs < SLOW_FRAME_MS || this.#ws.readyState !== WebSocket.OPEN || this.bufferedBytes > 0) return;
+    this.#unansweredSinceMs = nowMs;
+    this.#ws.pong();
   }
 
   bind(handlers: FrameHandlers): void {
