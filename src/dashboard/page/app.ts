@@ -43,7 +43,7 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
   const feed = useFeed(route, place);
   const [notices, setNotices] = useState<readonly Notice[]>([]);
   const [step, setStep] = useState<NextStep | null>(null);
-  const [told, setTold] = useState(0);
+  const [noticeCount, setNoticeCount] = useState(0);
   const content = useRef<HTMLElement>(null);
   const shown = useRef(subject);
   useEffect(() => {
@@ -57,12 +57,12 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
     content.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [subject, route.title]);
-  // The button that began an act is often gone after it, and the next Tab belongs to the way back.
-  useEffect(() => content.current?.querySelector<HTMLElement>('.notices > :last-child')?.focus(), [told]);
+  // The button that began an act is often gone after it, and the next Tab should reach the notice's button.
+  useEffect(() => content.current?.querySelector<HTMLElement>('.notices > :last-child')?.focus(), [noticeCount]);
   const { answer, error, refresh } = feed;
   const notify = (notice: Notice): void => {
     setNotices((last) => [...last.filter(({ next }) => next !== undefined), notice].slice(-MAX_NOTICES));
-    setTold((count) => count + 1);
+    setNoticeCount((count) => count + 1);
   };
   const close = (notice: Notice) => (): void => {
     setNotices((last) => last.filter((each) => each !== notice));

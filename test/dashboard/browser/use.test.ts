@@ -347,6 +347,10 @@ describe('acts', () => {
     await restore.click();
     await confirm.click();
     await page.getByText('0 queues restored. No answer from a.').waitFor();
+    host.actAnswers.reset = { moved: 0, restore: [], kept: [{ brokerName: 'a', queueId: 3, reason: 'it has moved' }], failed: [] };
+    await restore.click();
+    await confirm.click();
+    await page.getByText('0 queues restored. 1 queue stayed').waitFor();
     host.actAnswers.reset = ACT_ANSWERS.reset;
     await restore.click();
     await confirm.click();

@@ -14,7 +14,7 @@ export interface ResetPlace {
   readonly refresh: () => void;
 }
 
-/** Says what a reset did, and offers the way back. */
+/** Says what a reset did, and offers to restore the previous offsets. */
 export function resetNotice(place: ResetPlace, result: ResetResult, done = `${formatNumberOf(result.moved, 'queue')} moved`): Notice {
   return withRestore(place, noticeOf(place, done, result), result.restore);
 }
@@ -42,7 +42,7 @@ interface RestoreProps {
   readonly onDone: () => void;
 }
 
-/** The group may have gone on since the reset, so the way back has a preview of its own. */
+/** The group may have gone on since the reset, so restoring has a preview of its own. */
 function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.Element {
   const { group, topic, notify, refresh } = place;
   const preview = usePreview('previewReset', { group, topic, to: 'last' });
@@ -53,7 +53,8 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
     run('reset', { group, topic, queues: moves }, (result) => {
       const failed = [...(plan?.failed ?? []), ...result.failed];
       // Nothing else knows the previous offsets, so those that were not restored are offered again.
-      const missing = queues.filter((queue) => failed.some(({ brokerName }) => brokerName === queue.brokerName));
+      const kept = new Set(result.kept.map(keyOf));
+      const missing = queues.filter((queue) => kept.has(keyOf(queue)) || failed.some(({ brokerName }) => brokerName === queue.brokerName));
       onDone();
       notify(withRestore(place, noticeOf(place, `${formatNumberOf(result.moved, 'queue')} restored`, { ...result, failed }), missing));
       refresh();
