@@ -19,7 +19,7 @@ import { NodeRandom } from '../src/io/node/random.ts';
 import { ConsumeQueues } from '../src/log/consume-queues.ts';
 import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
 import { Op } from '../src/protocol/operations.ts';
-import { EntryType } from '../src/replica/types.ts';
+import { type AppliedEntry, EntryType } from '../src/replica/types.ts';
 import { consumerLags } from '../src/server/consumer-lag.ts';
 import { BrokerHarness } from '../test/support/fake-broker.ts';
 import { MemoryIds, MemoryQueues } from '../test/support/fake-stores.ts';
@@ -36,6 +36,8 @@ const NOW_MS = 1_800_000_000_000;
 /** Splits the processor time of this thread into pieces. */
 class Stopwatch {
   readonly piecesMs: number[] = [];
+  /** Number of first pieces for which the next entry waits. */
+  waitedFor = 0;
   #since = process.threadCpuUsage();
 
   begin(): void {
@@ -52,12 +54,19 @@ class Stopwatch {
 /** The work to measure. It calls `watch.end()` wherever it gives the event loop a turn. */
 type Work = (watch: Stopwatch, run: number) => unknown;
 
+const sum = (numbers: number[]): number => numbers.reduce((total, number) => total + number, 0);
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 
 /** Applies the command as a replica does: first the pieces of its preparation. */
 function apply(state: BrokerStateMachine, command: Command, watch?: Stopwatch): void {
+  const entry = entryOf(state, command);
+  prepare(state, entry, watch);
+  state.apply(entry);
+}
+
+function entryOf(state: BrokerStateMachine, command: Command): AppliedEntry {
   const index = state.appliedIndex + 1;
-  const entry = {
+  return {
     index,
     term: 1,
     type: EntryType.command,
@@ -67,11 +76,14 @@ function apply(state: BrokerStateMachine, command: Command, watch?: Stopwatch): 
     queueId: 0,
     body: encodeCommand(command),
   };
+}
+
+function prepare(state: BrokerStateMachine, entry: AppliedEntry, watch?: Stopwatch): void {
   for (let pieces = state.prepare(entry); pieces !== null; pieces = state.prepare(entry)) {
     do watch?.end();
     while (pieces.next().done !== true);
   }
-  state.apply(entry);
+  if (watch !== undefined) watch.waitedFor = watch.piecesMs.length + 1;
 }
 
 const create = (name: string, queues: number): Command => ({
@@ -134,6 +146,7 @@ const snapshotOf =
   (state: BrokerStateMachine): Work =>
   (watch) => {
     const pieces = state.snapshotInPieces();
+    prepare(state, entryOf(state, { type: 'offsetCommit', commits: [] }), watch);
     do watch.end();
     while (pieces.next().done !== true);
   };
@@ -237,6 +250,11 @@ const WORKS: Record<string, () => Work> = {
     ),
   'snapshot: 100,000 cancelled messages': () =>
     snapshotWith(({ timers }) => timers.cancelled.unpack(scattered(StateLimits.maxCancelledMessages).map((at) => [at, [0]]))),
+  'snapshot: 10,000 users with 100 permissions each': () =>
+    snapshotWith(({ users }) => {
+      const permissions = times(100, (i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
+      users.unpack(times(StateLimits.maxUsers, (i) => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]));
+    }),
   'snapshot: answers of 65,536 clients': () =>
     snapshotWith(({ answers }) => answers.unpack(times(StateLimits.maxAnsweredClients, (i) => [i, 0, 0, NOW_MS, [[1, i, [], [], null]]]))),
   'snapshot: 100,000 open and 100,000 ended transactions': () =>
@@ -297,13 +315,13 @@ for (const [name, build] of Object.entries(WORKS)) {
     watch.end();
     watches.push(watch);
   }
-  const of = (figure: (piecesMs: number[]) => number): number => Math.round(median(watches.map(({ piecesMs }) => figure(piecesMs))));
+  const of = (figure: (watch: Stopwatch) => number): number => Math.round(median(watches.map(figure)));
   const line = {
     work: name,
-    longest_ms: of((piecesMs) => Math.max(...piecesMs)),
-    first_ms: of((piecesMs) => piecesMs[0] as number),
-    total_ms: of((piecesMs) => piecesMs.reduce((sum, ms) => sum + ms)),
-    pieces: of(({ length }) => length),
+    longest_ms: of(({ piecesMs }) => Math.max(...piecesMs)),
+    entries_wait_ms: of(({ piecesMs, waitedFor }) => sum(piecesMs.slice(0, waitedFor))),
+    total_ms: of(({ piecesMs }) => sum(piecesMs)),
+    pieces: of(({ piecesMs }) => piecesMs.length),
   };
   console.log(JSON.stringify(line));
 }

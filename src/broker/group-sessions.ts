@@ -247,7 +247,7 @@ export class GroupSessions {
     this.runApplied();
   }
 
-  /** Also when the broker closes. */
+  /** Also called when the broker closes. */
   leadershipLost(): void {
     for (const members of this.#memberships.values()) for (const membership of members.values()) this.#context.deadlines.remove(membership);
     this.#memberships.clear();
@@ -263,7 +263,7 @@ export class GroupSessions {
     else if (this.#following === work) this.#following = null;
   }
 
-  /** Updates sessions and revocations from the replicated state. A group that changes between the pieces has its turn again. */
+  /** Updates sessions and revocations from the replicated state. A group that changes between the pieces is processed again. */
   *#followChanged(effort: Effort): InPieces {
     for (const name of this.#changed) {
       this.#changed.delete(name);
@@ -315,6 +315,9 @@ export class GroupSessions {
     if (membership === undefined) {
       membership = new Membership(group, member, joinIndex, timeoutMs, (late) => this.#expired(late));
       members.set(member, membership);
+      this.#context.deadlines.set(membership, timeoutMs);
+    } else if (membership.joinIndex !== joinIndex && membership.slot < 0) {
+      // The earlier session has timed out, and the member has joined again before that session was forgotten.
       this.#context.deadlines.set(membership, timeoutMs);
     }
     membership.timeoutMs = timeoutMs;

@@ -81,7 +81,7 @@ export class Groups {
   readonly #byName = new Map<string, GroupState>();
   /** Sorted by name. Sorting 50,000 groups for each snapshot or scrape would be a long turn of the event loop. */
   #sorted: GroupState[] = [];
-  readonly #assignments = new Assignments();
+  readonly #assignments: Assignments;
   readonly #findTopic: FindTopic = (name) => this.#topics.named(name);
   readonly #listener: OffsetListener;
   readonly #featureLevel: () => number;
@@ -93,6 +93,7 @@ export class Groups {
     this.#topics = topics;
     this.#brokerName = brokerName;
     this.#listener = listener;
+    this.#assignments = new Assignments(brokerName);
   }
 
   named(group: string): GroupState | undefined {
@@ -197,7 +198,7 @@ export class Groups {
   *prepareJoin(command: Join, effort: Effort): InPieces {
     if (this.#refusalOf(command) !== null) return;
     const members = new Map(this.#byName.get(command.group)?.members).set(command.member, memberOf(command, 0));
-    yield* this.#assignments.prepare({ name: command.group, plan: planOf(command), members }, this.#findTopic, effort);
+    yield* this.#assignments.prepare([{ name: command.group, plan: planOf(command), members }], this.#findTopic, effort);
   }
 
   /** Computes the assignment that the group has without this member, or with all if it has no such member. */
@@ -206,16 +207,14 @@ export class Groups {
     if (group === undefined) return;
     const members = new Map(group.members);
     members.delete(member);
-    yield* this.#assignments.prepare({ name, plan: group.plan, members }, this.#findTopic, effort);
+    yield* this.#assignments.prepare([{ name, plan: group.plan, members }], this.#findTopic, effort);
   }
 
   /** Computes the assignments that topicChanged() will need. @param after the topic as the change leaves it; undefined: it is gone */
   *prepareTopic(topic: string, after: AssignableTopic | undefined, effort: Effort): InPieces {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
-    for (const group of this.#byName.values()) {
-      if (subscribes(group, topic)) yield* this.#assignments.prepare(group, find, effort);
-      if (effort.spend(0.1)) yield;
-    }
+    const subscribed = this.#sorted.filter((group) => subscribes(group, topic));
+    yield* this.#assignments.prepare(subscribed, find, effort);
   }
 
   /** @param joinIndex of the session that ended; 0 = any session (leave). @returns whether anything changed */

@@ -27,7 +27,10 @@ export class Preparation {
 
   /** Does the first piece. @returns the rest, after which it must be called again; null if the entry can be applied now */
   before(entry: AppliedEntry): InPieces | null {
-    if (this.#copying?.next().done === false) return this.#copying;
+    if (this.#copying?.next().done === false) {
+      this.#command = null;
+      return this.#copying;
+    }
     if (entry.type !== EntryType.command || entry.index === this.#index) return null;
     this.#index = entry.index;
     this.#command = decodeCommand(entry.body, this.#newestLevel);
@@ -44,7 +47,7 @@ export class Preparation {
     return known ?? decodeCommand(entry.body, this.#newestLevel);
   }
 
-  /** Begins to copy the state. The result and the next entry share the remaining pieces. */
+  /** Begins to copy the state. Both the returned generator and before() continue the copy. */
   copy<T>(work: (effort: Effort) => InPieces<T>): InPieces<T> {
     this.finishCopy();
     let copy: T | undefined;

@@ -6,7 +6,6 @@ import type { AssignableTopic } from './assignment/assign.ts';
 import type { CommandsIn } from './commands/command.ts';
 import type { TOPIC_COMMANDS } from './commands/topics.ts';
 import type { CommandOf } from './commands.ts';
-import { StateLimits } from './limits.ts';
 import type { CommandHandler, CommandResult } from './state-table.ts';
 import { recordFault, recordOfPut, versionAfter } from './topic-records.ts';
 import { recordOf, type TopicState, type Topics } from './topics.ts';
@@ -59,7 +58,8 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
       case 'topicCreate':
       case 'topicUpdate': {
         const before = topics.named(name);
-        if ((before === undefined) !== (command.type === 'topicCreate') || command.queues > StateLimits.maxQueuesPerTopic) return null;
+        const refusal = command.type === 'topicCreate' ? topics.createRefusal(command) : topics.updateRefusal(command);
+        if (refusal !== null || before?.internal === true) return null;
         const queues = Math.max(command.queues, before?.queues.length ?? 0);
         const placement = before === undefined ? topics.ownPlacement(queues) : topics.placementWith(before, queues);
         return this.#ports.prepare(name, { name, placement }, effort);

@@ -212,6 +212,16 @@ export class Topics {
 
   /** Creating the same topic again succeeds: a client that never got the response may repeat the request. */
   create(command: CommandOf<'topicCreate'>, index: number): ErrorCode | null {
+    const refusal = this.createRefusal(command);
+    if (refusal !== null || this.#byName.has(command.name)) return refusal;
+    const { name, queues, perm, messageType, replication } = command;
+    const placement = [{ brokerName: this.#brokerName, queues }];
+    const incarnation = this.nextTopicId;
+    this.#make({ name, incarnation, version: index, placement, perm, messageType, replication, deleted: false });
+    return null;
+  }
+
+  createRefusal(command: CommandOf<'topicCreate'>): ErrorCode | null {
     const old = this.#byName.get(command.name);
     if (old !== undefined) {
       const same =
@@ -223,12 +233,7 @@ export class Topics {
     }
     if (this.#gone.has(command.name)) return 'TOPIC_CONFLICT';
     if (command.queues < 1 || command.queues > StateLimits.maxQueuesPerTopic) return 'BAD_REQUEST';
-    if (this.#byName.size >= StateLimits.maxTopics || this.queueCount + command.queues > StateLimits.maxQueues) return 'TOO_MANY';
-    const { name, queues, perm, messageType, replication } = command;
-    const placement = [{ brokerName: this.#brokerName, queues }];
-    const incarnation = this.nextTopicId;
-    this.#make({ name, incarnation, version: index, placement, perm, messageType, replication, deleted: false });
-    return null;
+    return this.#byName.size >= StateLimits.maxTopics || this.queueCount + command.queues > StateLimits.maxQueues ? 'TOO_MANY' : null;
   }
 
   #make(record: TopicRecord): void {
@@ -307,13 +312,20 @@ export class Topics {
     return record;
   }
 
-  update(command: CommandOf<'topicUpdate'>, index: number): ErrorCode | null {
-    const topic = this.#byName.get(command.name);
+  updateRefusal({ name, queues }: CommandOf<'topicUpdate'>): ErrorCode | null {
+    const topic = this.#byName.get(name);
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
-    const queues = command.queues === -1 ? topic.queues.length : command.queues;
+    const after = queues === -1 ? topic.queues.length : queues;
     // Removing a queue would lose its messages and the order of their keys.
-    if (queues < topic.queues.length || queues > StateLimits.maxQueuesPerTopic) return 'BAD_REQUEST';
-    if (this.queueCount + queues - topic.queues.length > StateLimits.maxQueues) return 'TOO_MANY';
+    if (after < topic.queues.length || after > StateLimits.maxQueuesPerTopic) return 'BAD_REQUEST';
+    return this.queueCount + after - topic.queues.length > StateLimits.maxQueues ? 'TOO_MANY' : null;
+  }
+
+  update(command: CommandOf<'topicUpdate'>, index: number): ErrorCode | null {
+    const refusal = this.updateRefusal(command);
+    if (refusal !== null) return refusal;
+    const topic = this.#byName.get(command.name) as TopicState;
+    const queues = Math.max(command.queues, topic.queues.length);
     this.grow(topic, queues);
     this.#set(topic, {
       ...recordOf(topic),

@@ -49,7 +49,7 @@ export class Applier {
   #stopped = false;
   /** Work of the state machine that the next entry waits for. */
   #preparing: Iterator<void, void> | null = null;
-  /** Copies of the entries that a read of the files brought and its turn had no time for; the next one is last. */
+  /** Copies of entries that were read from the files but not applied yet, in reverse order. */
   #left: EntryView[] = [];
 
   /** @param position position of the entry after `appliedIndex` */
@@ -156,6 +156,7 @@ export class Applier {
       const { log } = this.#ports;
       // Committed entries may be ahead of the own disk: in memory, but not yet whole in the files.
       const to = Math.min(this.#commitIndex, Math.max(log.durableIndex, before + 1));
+      // Batches do not end this turn: a read brings at most 4 MiB, and copying them would take nearly as long as applying them.
       const left: EntryView[] = [];
       await log.visitCold(before + 1, to, (entry) => {
         if (!counts()) return;

@@ -55,7 +55,7 @@ export class Snapshots {
   #noSpace = false;
   /** No new snapshot before this time, because the last one found no space. */
   #notBeforeMs = 0;
-  /** The last advanced() that left the log's new start unsaved. isOld: a flush has seen it. */
+  /** The last advanced() that left the log's new start unsaved. isOld: one flush has passed without a further entry, so the group is idle. */
   #unsaved: { readonly index: number; readonly logTimeMs: number; readonly position: number; isOld: boolean } | null = null;
 
   constructor(ports: SnapshotsPorts) {
@@ -222,7 +222,7 @@ export class Snapshots {
     this.#saveStartWhenIdle();
   }
 
-  /** The snapshot for a cut may have found the disk full, or another one under way. An idle group has no next entry to try again at. */
+  /** The snapshot for a cut may have found the disk full, or another one under way. In an idle group, no later entry causes another try. */
   #saveStartWhenIdle(): void {
     const unsaved = this.#unsaved;
     if (unsaved === null || this.#ports.stateMachine.startPosition() <= this.#savedStart) return;

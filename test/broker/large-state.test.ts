@@ -4,6 +4,7 @@ import { atOnce } from '../../src/base/in-pieces.ts';
 import { assignTopics } from '../../src/broker/assignment/assign.ts';
 import type { AssignableMember, AssignableQueue, AssignmentPlan } from '../../src/broker/assignment/types.ts';
 import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import type { GroupState } from '../../src/broker/groups.ts';
 import { PackedWriter } from '../../src/broker/packed-writer.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
@@ -267,6 +268,35 @@ describe('preparing an entry', () => {
     expect(hashings).toBeLessThan(50);
     expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
   });
+
+  test.each<Command>([create('t1', 65_535), { type: 'topicUpdate', name: 't0', queues: 65_535, perm: -1, replication: -1 }])(
+    'a $type that will be refused costs no assignment',
+    (command) => {
+      const pair = new Pair(RELEASED_LEVEL, 300);
+      for (const each of [create('t0', 8), create('other', 40_000), join('m0')]) pair.apply(each);
+      const pause = vi.fn();
+      pair.apply(command, pause);
+      expect([pair.today.topics.queueCount, pause.mock.calls.length]).toEqual([40_008, 0]);
+    },
+  );
+});
+
+test('users with many permissions are packed in many pieces, as they were when the snapshot began', () => {
+  const machineOf = () => new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() });
+  const [machine, restored] = [machineOf(), machineOf()];
+  const place = { index: 1, term: 1, position: 4096, logTimeMs: 1, topicId: 0, queueId: 0, type: EntryType.command };
+  machine.apply({ ...place, body: encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }) });
+  const permissions = Array.from({ length: 100 }, (_, i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
+  machine.users.unpack(Array.from({ length: 500 }, (_, i) => [`u${i}`, 1, false, true, 'salt', 4096, [], [], permissions, false]));
+  const expected = machine.users.all();
+  const pieces = machine.snapshotInPieces();
+  machine.clear();
+  let count = 0;
+  let piece = pieces.next();
+  for (; piece.done !== true; piece = pieces.next()) count++;
+  restored.restore(piece.value);
+  expect(count).toBeGreaterThan(10);
+  expect(restored.users.all()).toEqual(expected);
 });
 
 test.each([0, 15, 16, 255, 256, 65_535, 65_536])('a list and a binary of length %i are written as the packer writes them', (length) => {
@@ -326,6 +356,27 @@ describe('the leader of a large group', () => {
         [...group.owned.values()].filter(({ owner }) => owner === `m${i}`).map(({ queueId }) => queueId),
       );
     });
+  });
+
+  test('times a member out that expired, joined again and lost its connection while another group was told', () => {
+    const broker = BrokerHarness.ready({ T: 4, large: 65_535 });
+    const request = { member: 'm', strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+    const members = (): number | undefined => broker.machine.groups.named('g')?.members.size;
+    broker.join(broker.session(), 'g', 'm');
+    broker.clock.advance(9_000);
+    broker.request(broker.session(), Op.groupJoin, { ...request, group: 'other', topics: ['large'] });
+    broker.clock.advance(1_500);
+    broker.replica.commit();
+    expect(members()).toBe(0);
+    const session = broker.session();
+    broker.request(session, Op.groupJoin, { ...request, group: 'g', topics: ['T'] });
+    session.closed = true;
+    broker.broker.closed(session);
+    broker.replica.commit();
+    expect(members()).toBe(1);
+    broker.clock.advance(10_500);
+    broker.replica.commit();
+    expect(members()).toBe(0);
   });
 
   test('stops telling when it no longer leads', () => {

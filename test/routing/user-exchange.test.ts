@@ -62,7 +62,7 @@ function records({ brokers }: Groups, name: string): (UserRecord | undefined)[] 
 function repaired({ world, brokers }: Groups, forMs = REPAIRED_MS): boolean {
   return world.until(forMs, () => {
     for (const { replica } of brokers) replica.settle();
-    const [first, ...others] = brokers.map(({ machine }) => JSON.stringify(machine.users.pack()));
+    const [first, ...others] = brokers.map(({ machine }) => JSON.stringify(machine.users.all()));
     return others.every((other) => other === first);
   });
 }

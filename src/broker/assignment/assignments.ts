@@ -3,7 +3,7 @@ import { retryTopicOf } from '../../protocol/names.ts';
 import { type AssignableTopic, type Assigned, assignInPieces, assignTopics } from './assign.ts';
 import { type AssignableMember, type AssignmentPlan, STICKY } from './types.ts';
 
-/** The last assignment of a group is remembered if its queues times its members are at least this many. */
+/** The last assignment of a group is remembered if its queues in this broker group times its members are at least this many. */
 const MIN_REMEMBERED_PAIRS = 1_024;
 
 interface Subscriber extends AssignableMember {
@@ -26,17 +26,24 @@ export type FindTopic = (name: string) => AssignableTopic | undefined;
  * all that it depends on is the same.
  */
 export class Assignments {
+  readonly #brokerName: string;
   readonly #last = new Map<string, Assigned>();
+  /** Results of the last preparation. Its entry takes them, unless it turns out to be a repetition. */
+  readonly #prepared = new Map<string, Assigned>();
+
+  constructor(brokerName: string) {
+    this.#brokerName = brokerName;
+  }
 
   /** @returns the assignment of the subscribed topics, then that of the retry topic; none for a broadcasting group */
   of(group: AssignableGroup, find: FindTopic): Assigned[] {
-    const before = this.#last.get(group.name);
-    this.#last.delete(group.name);
+    const before = this.#prepared.get(group.name) ?? this.#last.get(group.name);
+    this.forget(group.name);
     if (group.plan.strategy === 'broadcasting') return [];
     const members = sortedMembers(group);
     const topics = subscribedTopics(group, find);
     const subscribed = assignTopics(topics, members, group.plan, before);
-    if (isLarge(group, topics)) this.#last.set(group.name, subscribed);
+    if (this.#isLarge(group, topics)) this.#last.set(group.name, subscribed);
     const retryTopic = find(retryTopicOf(group.name));
     if (retryTopic === undefined) return [subscribed];
     // Members do not subscribe to the retry topic, and some strategies leave queues without an owner: so it is always `sticky`.
@@ -45,20 +52,32 @@ export class Assignments {
     return [subscribed, assignTopics([retryTopic], retrying, STICKY)];
   }
 
-  /** Does the long part of a later call of of() with equal arguments. */
-  *prepare(group: AssignableGroup, find: FindTopic, effort: Effort): InPieces {
-    if (group.plan.strategy === 'broadcasting') return;
-    const topics = subscribedTopics(group, find);
-    this.#last.set(group.name, yield* assignInPieces(effort, topics, sortedMembers(group), group.plan, this.#last.get(group.name)));
-    if (effort.spend(10 + group.members.size + topics.length)) yield;
+  /** Does the long part of later calls of of() with equal arguments. */
+  *prepare(groups: Iterable<AssignableGroup>, find: FindTopic, effort: Effort): InPieces {
+    this.#prepared.clear();
+    for (const group of groups) {
+      const { name, plan } = group;
+      if (plan.strategy === 'broadcasting') continue;
+      const topics = subscribedTopics(group, find);
+      this.#prepared.set(name, yield* assignInPieces(effort, topics, sortedMembers(group), plan, this.#last.get(name)));
+      if (effort.spend(10 + group.members.size + topics.length)) yield;
+    }
   }
 
   forget(group: string): void {
     this.#last.delete(group);
+    this.#prepared.delete(group);
   }
 
   clear(): void {
     this.#last.clear();
+    this.#prepared.clear();
+  }
+
+  #isLarge({ members }: AssignableGroup, topics: readonly AssignableTopic[]): boolean {
+    let count = 0;
+    for (const { placement } of topics) count += placement.find(({ brokerName }) => brokerName === this.#brokerName)?.queues ?? 0;
+    return count * members.size >= MIN_REMEMBERED_PAIRS;
   }
 }
 
@@ -68,10 +87,4 @@ const sortedMembers = ({ members }: AssignableGroup): Subscriber[] => [...member
 function subscribedTopics({ name, members }: AssignableGroup, find: FindTopic): AssignableTopic[] {
   const retryTopic = retryTopicOf(name);
   return (members.values().next().value?.topics ?? []).flatMap((topic) => (topic === retryTopic ? [] : (find(topic) ?? [])));
-}
-
-function isLarge({ members }: AssignableGroup, topics: readonly AssignableTopic[]): boolean {
-  let count = 0;
-  for (const { placement } of topics) for (const { queues } of placement) count += queues;
-  return count * members.size >= MIN_REMEMBERED_PAIRS;
 }

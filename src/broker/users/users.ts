@@ -1,3 +1,4 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { type PackedUser, packUser, type UserRecord, unpackUser } from '../../protocol/access/user.ts';
 import { isSameUser, winsOver } from '../../protocol/access/user-versions.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
@@ -5,13 +6,14 @@ import type { CommandsIn } from '../commands/command.ts';
 import type { USER_COMMANDS } from '../commands/users.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
-import type { CommandHandler, CommandResult, StateTable } from '../state-table.ts';
+import { FrozenTable } from '../packed-writer.ts';
+import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
 
 /**
  * The users of the cluster, as this broker group has applied them. Records of deleted users stay for ever: a group that was down would
  * otherwise bring a deleted user back.
  */
-export class Users implements StateTable, CommandHandler<typeof USER_COMMANDS> {
+export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMANDS> {
   readonly name = 'users';
   readonly level = FEATURE_LEVELS.answering;
   readonly #records = new Map<string, UserRecord>();
@@ -72,8 +74,17 @@ export class Users implements StateTable, CommandHandler<typeof USER_COMMANDS> {
     this.#version++;
   }
 
-  pack(): unknown {
-    return this.all().map(packUser);
+  /** Records are replaced, never changed, so they are packed later. */
+  *freeze(effort: Effort): InPieces<FrozenTable> {
+    const users = this.all();
+    if (effort.spend(0.5 * users.length)) yield;
+    return new FrozenTable(function* (out) {
+      out.list(users.length);
+      for (const user of users) {
+        out.value(packUser(user), 32 + 16 * user.permissions.length);
+        if (out.endsPiece()) yield;
+      }
+    });
   }
 
   unpack(packed: unknown): void {
