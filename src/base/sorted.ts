@@ -47,6 +47,17 @@ export function* sortedInPieces(numbers: Iterable<number>, effort: Effort): InPi
   return from;
 }
 
+/** @param keys without duplicates @param values one for each key @returns both by ascending key */
+export function* sortedByKey<T>(keys: readonly number[], values: readonly T[], effort: Effort): InPieces<[Float64Array, T[]]> {
+  const sortedKeys = yield* sortedInPieces(keys, effort);
+  const sorted = new Array<T>(keys.length);
+  for (let at = 0; at < keys.length; at++) {
+    sorted[placeIn(sortedKeys, keys[at] as number) - 1] = values[at] as T;
+    if (effort.spend(0.3)) yield;
+  }
+  return [sortedKeys, sorted];
+}
+
 function merge(some: Float64Array, others: Float64Array, into: Float64Array): void {
   for (let a = 0, b = 0; a + b < into.length; ) {
     const takesOther = a === some.length || (b < others.length && (others[b] as number) < (some[a] as number));

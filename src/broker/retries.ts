@@ -1,6 +1,6 @@
 import { assert } from '../base/assert.ts';
-import type { Effort, InPieces } from '../base/in-pieces.ts';
-import { sortedInPieces, sortedNumbers } from '../base/sorted.ts';
+import { Effort, type InPieces } from '../base/in-pieces.ts';
+import { sortedByKey, sortedNumbers } from '../base/sorted.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { dlqTopicOf, retryTopicOf } from '../protocol/names.ts';
@@ -53,35 +53,33 @@ const NONE: readonly number[] = [];
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: NONE });
 
 /**
- * Copies a list [group, rows…] for each group. Groups are sorted by name, and rows by their number.
- * @param copyOf the numbers of a row after its key @param finish slow work on them, which can wait until they are written
+ * Copies a list [group, rows…] for each group. Groups are sorted by name, and rows by their key.
+ * @param copyAll the values of a group, in a form that later entries do not change @param rowOf the numbers of a row after its key
  */
-function* copyByGroup<T>(
+function* copyByGroup<T, C>(
   groups: ReadonlyMap<string, ReadonlyMap<number, T>>,
   effort: Effort,
-  copyOf: (value: T) => number[],
-  finish: (numbers: number[]) => ArrayLike<number> = (numbers) => numbers,
+  copyAll: (values: Iterable<T>) => InPieces<C[]>,
+  rowOf: (copy: C) => ArrayLike<number>,
 ): InPieces<FrozenTable> {
   const lists: FrozenTable[] = [];
   for (const group of [...groups.keys()].sort()) {
     const own = groups.get(group) as ReadonlyMap<number, T>;
-    const keys = yield* sortedInPieces(own.keys(), effort);
-    const rows: number[][] = [];
-    for (const key of keys) {
-      const row = copyOf(own.get(key) as T);
-      rows.push(row);
-      if (effort.spend(0.3 + 0.005 * row.length)) yield;
-    }
+    const copies = yield* copyAll(own.values());
+    const unsorted = [...own.keys()];
     lists.push(
       new FrozenTable(function* (out) {
+        const [keys, rows] = yield* sortedByKey(unsorted, copies, new Effort());
         out.list(1 + rows.length);
         out.value(group);
-        for (const [at, row] of rows.entries()) {
-          out.value([keys[at], ...Array.from(finish(row))], 4 + 2 * row.length);
+        for (const [at, copy] of rows.entries()) {
+          const row = [keys[at], ...Array.from(rowOf(copy))];
+          out.value(row, 2 * row.length);
           if (out.endsPiece()) yield;
         }
       }),
     );
+    if (effort.spend(1)) yield;
   }
   return FrozenTable.ofList(lists);
 }
@@ -258,8 +256,15 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    const sentBack = yield* copyByGroup(this.#sentBack, effort, (offsets) => [...offsets], sortedNumbers);
-    const marks = yield* copyByGroup(this.#marks, effort, ({ replays, lastReplayMs }) => [replays, lastReplayMs]);
+    const copySets = (sets: Iterable<Set<number>>): InPieces<number[][]> =>
+      effort.map(
+        sets,
+        ({ size }) => 0.2 + 0.005 * size,
+        (set) => [...set],
+      );
+    const copyMarks = (all: Iterable<ReplayMark>): InPieces<ReplayMark[]> => effort.map(all, 0.03, (mark) => mark);
+    const sentBack = yield* copyByGroup(this.#sentBack, effort, copySets, sortedNumbers);
+    const marks = yield* copyByGroup(this.#marks, effort, copyMarks, ({ replays, lastReplayMs }) => [replays, lastReplayMs]);
     return FrozenTable.ofList([sentBack, marks]);
   }
 

@@ -217,7 +217,7 @@ describe('beside the first release', () => {
     const pieces = pair.today.snapshotInPieces();
     let pauses = 0;
     pair.apply({ type: 'topicDelete', name: 't0' }, () => pauses++);
-    expect(pauses).toBeGreaterThan(10);
+    expect(pauses).toBeGreaterThan(5);
     expect(Buffer.compare(atOnce(pieces), expected)).toBe(0);
   });
 });

@@ -1,5 +1,5 @@
-import type { Effort, InPieces } from '../../base/in-pieces.ts';
-import { greatestUpTo, sortedInPieces } from '../../base/sorted.ts';
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
+import { greatestUpTo, sortedByKey, sortedInPieces } from '../../base/sorted.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -78,19 +78,21 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    const numbers = new Float64Array(COLUMNS * this.size);
-    let at = 0;
-    for (const name of yield* sortedInPieces(this.#places.keys(), effort)) {
-      const { position, storedMs } = this.#places.get(name) as Place;
-      numbers[at] = name;
-      numbers[at + 1] = position;
-      numbers[at + 2] = storedMs;
-      at += COLUMNS;
-      if (effort.spend(0.3)) yield;
-    }
-    const moved = FrozenTable.ofBytes(yield* sortedInPieces(this.#moved, effort));
+    const names = [...this.#places.keys()];
+    const places = [...this.#places.values()];
+    const moved = [...this.#moved];
     const referred = [...this.#referred].sort(([a], [b]) => a - b).flat();
-    return FrozenTable.ofList([FrozenTable.ofBytes(numbers), FrozenTable.of(this.#goneBases), FrozenTable.of(referred), moved]);
+    if (effort.spend(0.01 * (names.length + moved.length))) yield;
+    const sortedLater = (sort: (later: Effort) => InPieces<Float64Array>): FrozenTable =>
+      new FrozenTable(function* (out) {
+        yield* FrozenTable.ofBytes(yield* sort(new Effort())).write(out);
+      });
+    return FrozenTable.ofList([
+      sortedLater((later) => packPlaces(names, places, later)),
+      FrozenTable.of(this.#goneBases),
+      FrozenTable.of(referred),
+      sortedLater((later) => sortedInPieces(moved, later)),
+    ]);
   }
 
   unpack(packed: unknown): void {
@@ -192,6 +194,16 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     }
     this.#goneBases = bases.filter((base) => used.has(base));
   }
+}
+
+function* packPlaces(names: readonly number[], places: readonly Place[], effort: Effort): InPieces<Float64Array> {
+  const [sortedNames, sorted] = yield* sortedByKey(names, places, effort);
+  const numbers = new Float64Array(COLUMNS * sorted.length);
+  for (const [at, { position, storedMs }] of sorted.entries()) {
+    numbers.set([sortedNames[at] as number, position, storedMs], COLUMNS * at);
+    if (effort.spend(0.2)) yield;
+  }
+  return numbers;
 }
 
 /** Copies the bytes, since they may begin at any address, and numbers have to begin at a multiple of 8. */
