@@ -156,7 +156,6 @@ export class Applier {
       const { log } = this.#ports;
       // Committed entries may be ahead of the own disk: in memory, but not yet whole in the files.
       const to = Math.min(this.#commitIndex, Math.max(log.durableIndex, before + 1));
-      // Batches do not end this turn: a read brings at most 4 MiB, and copying them would take nearly as long as applying them.
       const left: EntryView[] = [];
       await log.visitCold(before + 1, to, (entry) => {
         if (!counts()) return;
@@ -199,6 +198,7 @@ export class Applier {
     this.#appliedIndex = entry.index;
     this.#logTimeMs = entry.logTimeMs;
     this.#endPosition = entry.position + ENTRY_HEADER_BYTES + entry.body.length;
+    // #run() checks the clock for batches. A read of the files brings about 4 MiB at most: copying them would save little.
     if (entry.type !== EntryType.batch) this.#turnIsOver = this.#ports.clock.monotonicMs() > this.#turnEndMs;
     return true;
   }

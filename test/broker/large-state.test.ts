@@ -218,6 +218,7 @@ describe('beside the first release', () => {
     let pauses = 0;
     pair.apply({ type: 'topicDelete', name: 't0' }, () => pauses++);
     expect(pauses).toBeGreaterThan(5);
+    for (const table of [pair.today.carried, pair.today.timers, pair.today.transactions]) table.clear();
     expect(Buffer.compare(atOnce(pieces), expected)).toBe(0);
   });
 });
@@ -358,7 +359,7 @@ describe('the leader of a large group', () => {
     });
   });
 
-  test('times a member out that expired, joined again and lost its connection while another group was told', () => {
+  test('times a member out that expired, joined again and lost its connection while the leader notified another group', () => {
     const broker = BrokerHarness.ready({ T: 4, large: 65_535 });
     const request = { member: 'm', strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
     const members = (): number | undefined => broker.machine.groups.named('g')?.members.size;

@@ -17,7 +17,7 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** Timeout for the other end's answer to a close frame. */
 const CLOSE_TIMEOUT_MS = 1_000;
 const KEEP_ALIVE_MS = 10_000;
-/** While a frame arrives for longer than this, its sender gets a pong each time: its own pings wait behind that frame. */
+/** While a frame is incomplete, its sender gets a pong at most this often. The sender's own pings wait behind that frame. */
 const SLOW_FRAME_MS = 250;
 /** Bytes that may arrive in addition to a frame's payload: headers of its fragments, pings in between, the end of the previous frame. */
 const MAX_FRAME_OVERHEAD_BYTES = 1024 * 1024;
@@ -39,7 +39,7 @@ class NodeFrames implements FrameConnection {
   #unfinishedBytes = 0;
   #maxUnfinishedBytes = Number.POSITIVE_INFINITY;
   #maxAdmittedBytes = Number.POSITIVE_INFINITY;
-  /** Since when bytes have arrived without a whole frame or a pong in answer; null: the last bytes ended a frame. */
+  /** Start of the current wait for a pong; null if the last chunk completed a frame. */
   #unansweredSinceMs: number | null = null;
 
   constructor(ws: WebSocket, socket: Socket | null) {
