@@ -171,8 +171,8 @@ export class LocalReplica {
   }
 
   /** Returns /api/status, or null when the replica does not answer. */
-  async status(): Promise<Record<string, unknown> | null> {
-    const answer = await httpGet(`${this.adminUrl}/api/status`, PROBE_TIMEOUT_MS, adminToken());
+  async status(timeoutMs = PROBE_TIMEOUT_MS): Promise<Record<string, unknown> | null> {
+    const answer = await httpGet(`${this.adminUrl}/api/status`, timeoutMs, adminToken());
     return answer?.status === 200 ? (JSON.parse(answer.text) as Record<string, unknown>) : null;
   }
 

@@ -14,7 +14,7 @@ afterAll(() => cluster.stop());
 const bodyOf = (i: number): string => `{"order":${i},"state":"paid"}\n`.repeat(360);
 
 async function logBytes(): Promise<number> {
-  return (await cluster.status((await cluster.local.leader()) as number))['endPosition'] as number;
+  return (await cluster.status(await cluster.local.waitLeader()))['endPosition'] as number;
 }
 
 describe('compression', () => {

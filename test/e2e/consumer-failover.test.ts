@@ -72,7 +72,7 @@ describe('a consumer fails while the leader does', () => {
       const recent = (one: { handled: Handled[] }): Set<number> => new Set(one.handled.slice(-50).map(({ queueId }) => queueId));
       await until('both work on two queues each', () => members.every((one) => one.handled.length > 100 && recent(one).size === 2), 60_000);
       const moving = recent(goes);
-      const leader = (await cluster.local.leader()) as number;
+      const leader = await cluster.local.waitLeader();
       const goneMs = performance.now();
       goes.child.kill(signal);
       await cluster.local.kill(leader);

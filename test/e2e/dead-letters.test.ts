@@ -55,7 +55,7 @@ describe('dead letters', () => {
     expect(dead.message).toMatchObject({ topic: 'f23', tag: 'bad', keys: ['key-bad-1'], properties: { kind: 'order' } });
     await until('and nothing of them is left', async () => (await client.admin().lag('f23')) === 0);
 
-    const counted = (await cluster.local.leader()) as number;
+    const counted = await cluster.local.waitLeader();
     expect(await cluster.metric(counted, 'rocketmq_send_to_dlq_messages_total')).toBe(3);
 
     // Replays one message with a corrected body. All dead letters, including this one, remain stored.
@@ -72,7 +72,7 @@ describe('dead letters', () => {
 
     // Replays by filter from the command line, after a leader change.
     works = true;
-    const leader = (await cluster.local.leader()) as number;
+    const leader = await cluster.local.waitLeader();
     await cluster.lead((leader % 3) + 1);
     const page = await cluster.json('dlq', 'list', 'f23', '--key', 'key-bad-0');
     expect(page['letters']).toMatchObject([
@@ -109,7 +109,7 @@ describe('dead letters', () => {
     const sound = { body: new TextEncoder().encode('sound'), bornTimeMs: 1, tag: 't' };
     const idHigh = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 2);
     const { bytes } = encodeBatch([sound, broken, sound], { producerId: 5, producerEpoch: 0, firstSequence: 0, idHigh, idLow: 1 });
-    const leader = (await cluster.local.leader()) as number;
+    const leader = await cluster.local.waitLeader();
     await store(cluster.local.replica(leader).endpoint, queue?.topic as string, bytes);
     for (const filter of ['*', 't']) {
       const group = filter === '*' ? 'f23-all' : 'f23-tag';
@@ -148,7 +148,7 @@ describe('dead letters', () => {
     const { bytes } = encodeBatch(messages, { producerId: 6, producerEpoch: 0, firstSequence: 0, idHigh, idLow: 1 });
     bytes[Batch.codec] = Codec.zstd;
     sealBatch(bytes);
-    await store(cluster.local.replica((await cluster.local.leader()) as number).endpoint, queue.topic, bytes);
+    await store(cluster.local.replica(await cluster.local.waitLeader()).endpoint, queue.topic, bytes);
     const producer = client.producer();
     await producer.send({ topic: queue.topic, body: 'sound', tag: 'a' });
 

@@ -33,7 +33,7 @@ describe('delayed delivery', () => {
     expect(results.every(({ offset }) => offset === null)).toBe(true);
     await producer.send({ topic: 'levels', body: 'now', delayTimeLevel: 0 });
     expect(texts(await drain(client, queue))).toEqual(['now']);
-    const leader = (await cluster.local.leader()) as number;
+    const leader = await cluster.local.waitLeader();
     await cluster.local.kill(leader);
     const messages = await delivered(queue, 201);
     await cluster.local.restart(leader);
@@ -57,7 +57,7 @@ describe('delayed delivery', () => {
         }),
       ),
     );
-    const leader = (await cluster.local.leader()) as number;
+    const leader = await cluster.local.waitLeader();
     await cluster.local.kill(leader);
     await until('half of them', async () => (await client.pullConsumer().range(queue)).maxOffset >= 150);
     await cluster.cli('raft', 'transfer');

@@ -25,7 +25,7 @@ const shown = (messages: readonly ReceivedMessage[]): string[] => texts(messages
 
 /** @returns the leader's value of a counter for one topic */
 async function counted(name: string, topic: string): Promise<number> {
-  const leader = (await cluster.local.leader()) as number;
+  const leader = await cluster.local.waitLeader();
   const page = await httpGet(`${cluster.local.replica(leader).adminUrl}/metrics`, 5_000);
   const lines = page?.text.split('\n').filter((line) => line.startsWith(`${name}{`) && line.includes(`topic="${topic}"`)) ?? [];
   return lines.reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' ') + 1)), 0);

@@ -48,7 +48,7 @@ describe('pulls from followers', () => {
       );
     }
     await cluster.settled();
-    const leader = (await cluster.local.leader()) as number;
+    const leader = await cluster.local.waitLeader();
     const followers = [1, 2, 3].filter((replicaId) => replicaId !== leader);
     const perQueue = dense(MESSAGES / QUEUES);
 

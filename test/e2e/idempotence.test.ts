@@ -55,7 +55,7 @@ describe('idempotence', () => {
     // The leader is killed during the second send, so the producer retries it with the next leader.
     const first = await producer.send({ topic: 'f26', body: 'at once' });
     const unanswered = producer.send({ topic: 'f26', body: 'over a failover' });
-    await cluster.local.kill((await cluster.local.leader()) as number);
+    await cluster.local.kill(await cluster.local.waitLeader());
     const second = await unanswered;
     const third = await producer.send({ topic: 'f26', body: 'later', delayTimeLevel: 1 });
     const ids = [first, second, third].map(({ msgId }) => msgId);

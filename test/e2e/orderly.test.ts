@@ -245,7 +245,7 @@ describe('a member that goes in the middle of its work', () => {
         const offsets = await Promise.all(moving.map(committed));
         return offsets.every((offset) => offset === 30 - HELD / 2);
       });
-      const leader = (await cluster.local.leader()) as number;
+      const leader = await cluster.local.waitLeader();
       goes.child.kill(signal);
       if (leaderGoes) await cluster.local.kill(leader);
       await until('all is done elsewhere', () => done.size === 4 * EACH, 60_000);

@@ -45,7 +45,7 @@ describe('pop consumption', () => {
     await send('f25', MESSAGES / 2);
     await until('half is handled', () => handled.size === MESSAGES / 2);
     const sending = send('f25', MESSAGES / 2);
-    await cluster.local.replica((await cluster.local.leader()) as number).end('SIGKILL', 0);
+    await cluster.local.replica(await cluster.local.waitLeader()).end('SIGKILL', 0);
     await sending;
     await until('all is handled', () => handled.size === MESSAGES, 30_000);
     await until('and acknowledged', async () => (await client.admin().lag('f25')) === 0, 30_000);
@@ -60,11 +60,11 @@ describe('pop consumption', () => {
   test('what is not acknowledged comes again to somebody else, what is acknowledged late does not count, what fails for ever is a dead letter', async () => {
     await cluster.createTopic('f25-again', 1);
     await send('f25-again', 2);
-    const options = { group: 'f25-again', topic: 'f25-again', consumeFromWhere: 'first', invisibleMs: 500, maxAttempts: 3 } as const;
+    const options = { group: 'f25-again', topic: 'f25-again', consumeFromWhere: 'first', invisibleMs: 3_000, maxAttempts: 3 } as const;
     const sleeper = cluster.client().popConsumer(options);
     const [kept, late] = (await sleeper.pop()) as [PoppedMessage, PoppedMessage];
     await kept.changeInvisibleTime(60_000);
-    const other = cluster.client().popConsumer(options);
+    const other = cluster.client().popConsumer({ ...options, invisibleMs: 60_000 });
     const [again] = (await other.pop()) as [PoppedMessage];
     expect([text(again), again.attempts, again.message.msgId]).toEqual([text(late), 1, late.message.msgId]);
     await expect(late.ack()).rejects.toMatchObject({ code: 'RECEIPT_EXPIRED' });

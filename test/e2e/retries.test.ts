@@ -146,7 +146,7 @@ describe('retries', () => {
     const bodies = Array.from({ length: 40 }, (_, i) => `k${i}`);
     await send('f22-kill', bodies);
     await until('retries are under way', () => [...seen.values()].some((all) => all.some(({ reconsumeTimes }) => reconsumeTimes === 2)));
-    const leader = (await cluster.local.leader()) as number;
+    const leader = await cluster.local.waitLeader();
     await cluster.local.kill(leader);
     await until('all are done', () => bodies.every((body) => seen.get(body)?.some(({ reconsumeTimes }) => reconsumeTimes === 3)));
     await until('all is committed', async () => (await client.admin().lag('f22-kill')) === 0);

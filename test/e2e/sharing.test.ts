@@ -82,16 +82,18 @@ describe('strategies', () => {
 
   test('consistentHash: every queue has one owner, and one that leaves moves only its own', async () => {
     const topic = 'f07-consistentHash';
-    await cluster.createTopic(topic, 32);
+    // The names of members are random. With few queues, the ring would now and then leave one of them without any.
+    const QUEUES = 256;
+    await cluster.createTopic(topic, QUEUES);
     const members: Consumer[] = [];
     for (let i = 0; i < 3; i++) members.push(await member(topic, { allocateMessageQueueStrategy: 'consistentHash' }));
     const [first, second, leaves] = members as [Consumer, Consumer, Consumer];
     const all = (): number[] => members.flatMap(owned).toSorted((a, b) => a - b);
-    await until('all are owned', () => members.every(({ assignment }) => assignment.length > 0) && all().length === 32);
-    expect(all()).toEqual(dense(32));
+    await until('all are owned', () => members.every(({ assignment }) => assignment.length > 0) && all().length === QUEUES);
+    expect(all()).toEqual(dense(QUEUES));
     const [before1, before2] = [owned(first), owned(second)];
     await leaves.close();
-    await until('its queues have moved', () => owned(first).length + owned(second).length === 32);
+    await until('its queues have moved', () => owned(first).length + owned(second).length === QUEUES);
     expect(owned(first)).toEqual(expect.arrayContaining(before1));
     expect(owned(second)).toEqual(expect.arrayContaining(before2));
     await Promise.all([first.close(), second.close()]);
@@ -229,6 +231,7 @@ describe('global order', () => {
     const topic = 'f12-global';
     const [queue] = (await cluster.createTopic(topic, 1)) as [MessageQueue];
     const handled: { offset: number; text: string; member: string }[] = [];
+    const leaving = Promise.withResolvers<void>();
     const members: Consumer[] = [];
     for (let i = 0; i < 3; i++) {
       const consumer: Consumer = cluster.client().consumer({
@@ -238,6 +241,8 @@ describe('global order', () => {
         ordered: true,
         handler: async (message) => {
           const { offset } = message;
+          // The first owner must not finish before it is closed.
+          if (offset === 50) await leaving.promise;
           // Durations vary, so that concurrent handlers would finish out of order.
           for (let turns = 3 - (offset % 3); turns > 0; turns--) await new Promise<void>((resolve) => setImmediate(resolve));
           handled.push({ offset, text: message.text(), member: consumer.member });
@@ -253,7 +258,9 @@ describe('global order', () => {
     const sends = producers.flatMap((producer, p) => numbered(EACH).map((body) => producer.send({ topic, body: `${p}/${body}` })));
     await until('some are handled', () => handled.length >= 50);
     const first = owner() as Consumer;
-    await Promise.all([first.close(), cluster.cli('raft', 'transfer')]);
+    const closed = first.close();
+    leaving.resolve();
+    await Promise.all([closed, cluster.cli('raft', 'transfer')]);
     await Promise.all(sends);
     await until('all are handled', () => handled.length >= 2 * EACH);
     expect(handled.map(({ offset }) => offset)).toEqual(dense(2 * EACH));

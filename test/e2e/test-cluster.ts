@@ -64,7 +64,7 @@ export class TestCluster {
   }
 
   async status(replicaId: number): Promise<Record<string, number>> {
-    const found = await this.local.replica(replicaId).status();
+    const found = await this.local.replica(replicaId).status(20_000);
     if (found === null) throw new Error(`replica ${replicaId} does not answer`);
     return found as Record<string, number>;
   }

@@ -79,7 +79,8 @@ test('the signal of a call is aborted when the client gives up', async () => {
   });
   const call = client.makeUnaryRequest('/test/Method', asIs, asIs, Buffer.from('x'), () => undefined);
   call.cancel();
-  const timedOut = ask(Buffer.from('x'), undefined, 200);
+  // The deadline includes connecting, and the call must reach its handler.
+  const timedOut = ask(Buffer.from('x'), undefined, 3_000);
   await expect(timedOut).rejects.toMatchObject({ code: status.DEADLINE_EXCEEDED });
   await aborted.promise;
 });
