@@ -187,9 +187,15 @@ export class CommitLog implements Log {
   get diskFull(): boolean {
     return this.#store.diskFull;
   }
-  /** See SegmentStore. */
+  /** See SegmentSpace. */
   get zeroedBytes(): number {
-    return this.#store.zeroedBytes;
+    return this.#store.space.zeroedBytes;
+  }
+  get reusedBytes(): number {
+    return this.#store.space.reusedBytes;
+  }
+  get holeWriteBytes(): number {
+    return this.#store.space.holeThreshold.bytes;
   }
   /** Bytes written to record the log's durable end. */
   get recordedBytes(): number {
@@ -427,6 +433,7 @@ export class CommitLog implements Log {
     await this.#fileWork;
     if (this.#poisoned === null) await this.#commit.drain();
     this.#commit.fail();
+    if (this.#poisoned === null) await this.#store.finish().catch((error: unknown) => this.#poison(error as Error));
     await this.#store.close();
     await this.#lastWrite?.close();
   }

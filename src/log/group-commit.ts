@@ -77,7 +77,7 @@ export class GroupCommit {
     const { position } = first.meta;
     let sizeBytes = first.meta.sizeBytes;
     // The space is not prepared yet. The store's onFilled() leads to another pump().
-    if (!store.isFilled(position, sizeBytes)) return;
+    if (!store.prepare(position, sizeBytes)) return;
     let count = 1;
     for (; count < this.#pending.length; count++) {
       const next = this.#pending[count] as PendingWrite;

@@ -49,6 +49,8 @@ interface Waiter {
 export class LastWriteFile {
   /** Record of the last run; null: none that can be used. */
   readonly found: LastWrite | null;
+  /** The newest record in the file, current or not. It is current for reused segments, because only a run that records leaves any. */
+  readonly stored: LastWrite | null;
   readonly #file: DiskFile;
   readonly #buffer: Uint8Array;
   /** Whether writes are on stable storage when they resolve. */
@@ -62,13 +64,14 @@ export class LastWriteFile {
   /** Bytes written by this run. */
   writtenBytes = 0;
 
-  private constructor(file: DiskFile, buffer: Uint8Array, isDurable: boolean, sequence: number, found: LastWrite | null) {
+  private constructor(file: DiskFile, buffer: Uint8Array, isDurable: boolean, stored: Slot | null, isCurrent: boolean) {
     this.#file = file;
     this.#isDurable = isDurable;
     this.#buffer = buffer;
-    this.#sequence = sequence;
-    this.#newest = found;
-    this.found = found;
+    this.#sequence = stored?.sequence ?? 0;
+    this.stored = stored;
+    this.found = isCurrent ? stored : null;
+    this.#newest = this.found;
   }
 
   /**
@@ -95,7 +98,7 @@ export class LastWriteFile {
       await disk.syncDirectory(directory);
       const slots = [bytes.subarray(0, SLOT_BYTES), bytes.subarray(SLOT_BYTES)].map(decode).filter((slot) => slot !== null);
       const newest = slots.reduce<Slot | null>((best, slot) => (best === null || slot.sequence > best.sequence ? slot : best), null);
-      return new LastWriteFile(file, buffer, flush === 'sync', newest?.sequence ?? 0, isCurrent ? newest : null);
+      return new LastWriteFile(file, buffer, flush === 'sync', newest, isCurrent);
     } catch (error) {
       await file?.close();
       if (isOutOfSpace(error)) return null;

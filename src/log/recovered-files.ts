@@ -4,10 +4,11 @@ import type { LastWriteFile } from './last-write.ts';
 import { BLOCK_BYTES } from './layout.ts';
 import { LogVerifier } from './log-verifier.ts';
 import { type RecoveredEnd, recover } from './recovery.ts';
+import { ReuseMarks } from './reuse-marks.ts';
 import { rewriteTail } from './rewrite-tail.ts';
 import { DEFAULT_SEGMENT_BYTES } from './segment.ts';
 import { SegmentOutlines } from './segment-outlines.ts';
-import { HOLE_WRITE_BYTES, RESERVE_SEGMENTS, SegmentStore } from './segment-store.ts';
+import { RESERVE_SEGMENTS, SegmentStore } from './segment-store.ts';
 import { TailChain } from './tail-chain.ts';
 import type { CommitLogOptions, LogBoundary, LogCursor, RecoveryReport } from './types.ts';
 
@@ -55,7 +56,10 @@ export async function recoverFiles(
     clusterHash: options.clusterHash,
     flush: options.flush ?? 'sync',
     reserveBytes: options.reserveBytes ?? RESERVE_SEGMENTS * segmentBytes,
-    holeWriteBytes: options.holeWriteBytes ?? HOLE_WRITE_BYTES,
+    holeWriteBytes: options.holeWriteBytes ?? null,
+    spareDirectory: options.spareDirectory ?? null,
+    marks: options.markDirectory === undefined ? null : new ReuseMarks(options.disk, options.markDirectory),
+    reuse: lastWrite === null || options.flush === 'async' ? null : (options.reuse ?? null),
     onFilled: () => running.onFilled(),
     onError: (error) => running.onError(error),
   });
@@ -63,6 +67,7 @@ export async function recoverFiles(
     await options.disk.mkdir(options.directory);
     const { repair, bridge } = options;
     const { leftOver } = await store.load(start.position, repair !== undefined);
+    await store.findOldBytes(lastWrite?.stored ?? null);
     // Without segment files the log is complete only if it ended where it starts, as after a snapshot from a peer and a clean stop.
     const isEndKnown = recorded !== null && recorded.endPosition >= durableEndPosition;
     if (store.bases.length === 0 && !isEndKnown && durableEndPosition > 0 && durableEndPosition !== start.position)
@@ -111,6 +116,8 @@ export async function recoverFiles(
     const buffered = options.flush === 'async' || options.lastRunWasBuffered === true;
     const from = buffered ? verifyFrom.position : end.unprovenPosition;
     const rewrittenBytes = await rewriteTail(store, options.disk, segmentBytes, Math.min(from, end.endPosition), end.endPosition);
+    // After the rewrite: until then, a power loss could still show old bytes within the last write.
+    await store.cutOldBytes();
     const { verifiedBytes, voteFloor, voteFloorTerm, laterIndex } = end;
     const tornBytes = hasTear ? end.dirtyEnd - end.endPosition : 0;
     const { isShortened } = end;

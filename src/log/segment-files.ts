@@ -14,6 +14,8 @@ export interface Segment {
   filledBytes: number;
   /** There may be holes before this offset, where a write fails if the disk is full. Behind it all filled space is allocated. */
   holeEnd: number;
+  /** A reused file has the bytes of a deleted segment from this offset on. They are never read. null: the file has none. */
+  oldFrom: number | null;
   /** Number of running operations. The descriptors stay open until it is 0. */
   users: number;
   removed: boolean;
@@ -51,6 +53,7 @@ export class SegmentFiles {
       writer: null,
       filledBytes: 0,
       holeEnd: 0,
+      oldFrom: null,
       users: 0,
       removed: false,
       lastUse,
@@ -102,4 +105,11 @@ export async function closeFiles(segment: Segment): Promise<void> {
   segment.writer = null;
   await (await reader)?.close();
   await (await writer)?.close();
+}
+
+/** @param segments ascending, without gaps */
+export function segmentAt(segments: readonly Segment[], position: number, segmentBytes: number): Segment | null {
+  const first = segments[0];
+  if (first === undefined || position < first.base) return null;
+  return segments[Math.floor((position - first.base) / segmentBytes)] ?? null;
 }

@@ -4,6 +4,7 @@ import type { GroupOutline } from '../raft/group-index.ts';
 import type { GroupMeta } from '../raft/types.ts';
 import type { LogCorrupt } from './errors.ts';
 import type { LogCounts } from './log-counts.ts';
+import type { SegmentReuse } from './spare-segments.ts';
 
 /** A place between two write groups: everything up to `index` lies before `position`. */
 export interface LogBoundary {
@@ -58,8 +59,14 @@ export interface CommitLogOptions {
   readonly asyncFlushMs?: number;
   /** `diskFull` is set while fewer bytes are free. Default: two segments. */
   readonly reserveBytes?: number;
-  /** Average size of a write from which the space ahead of the log is left as a hole and not zeroed. Default 32 KiB; simulations use less. */
+  /** Average size of a write from which the space ahead of the log is left as a hole and not zeroed. Default: it follows the disk. */
   readonly holeWriteBytes?: number;
+  /** Directory for files of deleted segments, and for measuring the disk. It is created when needed. Default: neither is done. */
+  readonly spareDirectory?: string;
+  /** Existing directory for the marks of reused segments. Default: none are reused. */
+  readonly markDirectory?: string;
+  /** Files of deleted segments are written again, if the log is synced and its end is recorded. Default: they are not. */
+  readonly reuse?: SegmentReuse;
   /** Start of the log; null: index 1. After a retention cut or a snapshot from a peer, the boundary in the oldest snapshot. */
   readonly start?: LogBoundary | null;
   /** Recovery verifies all bytes after this boundary (that of the newest snapshot), but only group headers before it. Default: `start`. */

@@ -224,6 +224,16 @@ export const METRICS = {
   ledgermq_log_hot_tail_bytes: gauge('bytes', [], 'Size of the newest part of the log, which is in memory.'),
   ledgermq_log_written_bytes_total: counter('bytes', [], 'Bytes written to the log, including padding.'),
   ledgermq_log_padding_bytes_total: counter('bytes', [], 'Padding bytes written to the log.'),
+  ledgermq_log_hole_threshold_bytes: gauge(
+    'bytes',
+    [],
+    'Average size of a write from which the log writes into holes of its file instead of zeroing ahead. It follows the measured speed of the disk.',
+  ),
+  ledgermq_log_reused_bytes_total: counter(
+    'bytes',
+    [],
+    'Bytes of the log that were written into the files of deleted segments. Such writes need neither zeros nor an allocation.',
+  ),
   ledgermq_log_zeroed_bytes_total: counter(
     'bytes',
     [],

@@ -9,6 +9,7 @@ import { BLOCK_BYTES } from '../log/layout.ts';
 import { segmentBase } from '../log/segment.ts';
 import type { SnapshotMeta } from '../log/snapshot-format.ts';
 import { SnapshotStore } from '../log/snapshot-store.ts';
+import type { SegmentReuse } from '../log/spare-segments.ts';
 import type { CommitLogHandlers, CommitLogOptions, FlushMode, HotTailOptions, LogBoundary, RecoveryDamage } from '../log/types.ts';
 import { GroupIndex } from '../raft/group-index.ts';
 import type { DerivedFiles } from './derived.ts';
@@ -29,6 +30,7 @@ export interface RecoverOptions {
   readonly asyncFlushMs: number;
   readonly reserveBytes?: number;
   readonly holeWriteBytes?: number;
+  readonly reuse?: SegmentReuse;
   /** An operator decided that this replica continues alone with the data that it has (`raft recover`). */
   readonly forced?: boolean;
   /** Why the data in this directory is known not to be the group's log any more. */
@@ -153,6 +155,7 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
         asyncFlushMs: options.asyncFlushMs,
         ...(options.reserveBytes === undefined ? {} : { reserveBytes: options.reserveBytes }),
         ...(options.holeWriteBytes === undefined ? {} : { holeWriteBytes: options.holeWriteBytes }),
+        ...(options.reuse === undefined ? {} : { reuse: options.reuse }),
         start,
         verifyFrom: restored === null ? null : boundaryOf(restored),
         durableEndPosition: isForced ? 0 : durableEndPosition,
@@ -160,6 +163,8 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
         unsyncedTailLost: tailLost,
         endAccepted: isForced,
         ...(options.repair === undefined ? {} : repairOf(options.repair)),
+        spareDirectory: `${directory}/spare`,
+        markDirectory: `${directory}/raft`,
         outlineDirectory: `${directory}/outline`,
         onOutline: (outline, endPosition) => groupIndex.appendOutline(outline, endPosition),
         onGroup: (group, lone) => {

@@ -15,6 +15,8 @@ export function bindLog(registry: MetricsRegistry, gauge: BindGauge, view: Serve
   gauge('ledgermq_log_written_bytes_total', () => counts()?.writtenBytes);
   gauge('ledgermq_log_padding_bytes_total', () => counts()?.paddingBytes);
   gauge('ledgermq_log_zeroed_bytes_total', () => log()?.zeroedBytes);
+  gauge('ledgermq_log_reused_bytes_total', () => log()?.reusedBytes);
+  gauge('ledgermq_log_hole_threshold_bytes', () => log()?.holeWriteBytes);
   gauge('ledgermq_log_recorded_bytes_total', () => log()?.recordedBytes);
   gauge('ledgermq_log_write_groups_total', () => counts()?.writeGroups);
   // The broker counts the reads of pulls, and the log counts all others.

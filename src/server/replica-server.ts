@@ -38,6 +38,7 @@ import { GroupPeers } from './group-peers.ts';
 import { type LeaderBalance, startLeaderBalance } from './leader-balance.ts';
 import { hotTailOf, startRaft } from './raft-start.ts';
 import type { RocketMqPort } from './rocketmq-gateway.ts';
+import { segmentReuseOf } from './segment-reuse.ts';
 import type { GossipView, ServerState, ServerView } from './server-view.ts';
 import { untilSpace } from './until-space.ts';
 
@@ -225,6 +226,7 @@ export class Server implements ServerView {
       distrusted: this.#directory.meta.distrusted,
       ...(this.#options.reserveBytes === undefined ? {} : { reserveBytes: this.#options.reserveBytes }),
       ...(this.#options.holeWriteBytes === undefined ? {} : { holeWriteBytes: this.#options.holeWriteBytes }),
+      reuse: segmentReuseOf(config, this.#stateMachine),
       stateMachine: this.#stateMachine,
       derived,
       repair,

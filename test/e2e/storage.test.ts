@@ -1,4 +1,4 @@
-import { rmSync } from 'node:fs';
+import { rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { LedgerClient, MessageQueue, ReceivedMessage } from '../../src/index.ts';
@@ -181,6 +181,29 @@ describe('storage', () => {
     await cluster.lead(behind);
     expect(placesOf(await drain(client, queue))).toEqual(placesOf(kept));
     expect(texts(await drain(client, small))).toEqual(['three']);
+  }, 120_000);
+
+  test('the files of deleted segments are written again, and kill -9 of all replicas within such a file loses nothing', async () => {
+    const reusing = async () =>
+      (await Promise.all([1, 2, 3].map((id) => cluster.metric(id, 'ledgermq_log_reused_bytes_total')))) as number[];
+    const { startPosition } = (await cluster.status(await cluster.local.waitLeader())) as { startPosition: number };
+    await fill(80);
+    const end = await cluster.settled();
+    const isCut = (id: number): boolean => Number(cluster.segments(id)[0]) > Math.max(startPosition, end - RETENTION_BYTES - SEGMENT_BYTES);
+    await until('all replicas have deleted segments', () => [1, 2, 3].every(isCut), CUT_TIMEOUT_MS);
+    const before = await reusing();
+    await fill(32);
+    await cluster.settled();
+    // On a disk that is rather full, replicas keep no spare files.
+    const { blocks, bfree, bavail } = statfsSync(cluster.local.replica(1).dataDir);
+    if (bavail > (blocks - bfree) / 2)
+      for (const [at, bytes] of (await reusing()).entries()) expect(bytes).toBeGreaterThan(before[at] as number);
+    await Promise.all([1, 2, 3].map((replicaId) => cluster.local.kill(replicaId)));
+    await Promise.all([1, 2, 3].map((replicaId) => cluster.local.restart(replicaId)));
+    await cluster.local.waitLeader();
+    expect((await drain(client, queue, sent - 20)).map(numberOf)).toEqual(dense(20, sent - 20));
+    for (const replicaId of [1, 2, 3]) expect(await cluster.metric(replicaId, 'ledgermq_log_damages_total')).toBe(0);
+    expect(await cluster.json('verify')).toMatchObject({ identical: true });
   }, 120_000);
 
   test('the log is cut past a message that waits, and the message is delivered once, when it is due, by another leader', async () => {

@@ -1,8 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '../../src/io/disk.ts';
 import { LARGEST_GROUP_BYTES } from '../../src/log/group-codec.ts';
+import { HOLE_WRITE_BYTES } from '../../src/log/hole-threshold.ts';
 import { BLOCK_BYTES } from '../../src/log/layout.ts';
-import { HOLE_WRITE_BYTES, SegmentStore } from '../../src/log/segment-store.ts';
+import { SegmentStore } from '../../src/log/segment-store.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import { DIRECTORY, newDisk, SMALL_SEGMENT_BYTES } from './support.ts';
 
@@ -20,6 +21,9 @@ function storeOn({ disk, clock }: World, segmentBytes: number, onFilled: () => v
     flush: 'sync',
     reserveBytes,
     holeWriteBytes: HOLE_WRITE_BYTES,
+    spareDirectory: null,
+    marks: null,
+    reuse: null,
     onFilled,
     onError: (error) => {
       throw error;

@@ -1,6 +1,5 @@
-import { readU32 } from '../../src/base/bytes.ts';
-import { readGroupHeader } from '../../src/log/group-codec.ts';
-import { BLOCK_BYTES, GROUP_HEADER_BYTES, GROUP_MAGIC } from '../../src/log/layout.ts';
+import { type GroupHeader, readGroupHeader } from '../../src/log/group-codec.ts';
+import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../src/log/layout.ts';
 import type { SimDisk } from './disk.ts';
 
 /**
@@ -32,13 +31,18 @@ function padded(bytes: Uint8Array, sizeBytes: number): Uint8Array {
   return whole;
 }
 
+/** The header in `bytes`, which were read at `offset` of a segment. null if there is none, or if it is an old one in a reused file. */
+export function groupHeaderAt(bytes: Uint8Array, path: string, offset: number): GroupHeader | null {
+  const header = readGroupHeader(bytes);
+  return typeof header !== 'string' && header.position === Number(path.slice(-20)) + offset ? header : null;
+}
+
 function endOfGroups(disk: SimDisk, path: string): number {
   const sizeBytes = disk.visibleSize(path);
   let at = BLOCK_BYTES;
   while (at + GROUP_HEADER_BYTES <= sizeBytes) {
-    const bytes = disk.peek(path, at, GROUP_HEADER_BYTES);
-    const header = readU32(bytes, 0) === GROUP_MAGIC ? readGroupHeader(bytes) : 'none';
-    if (typeof header === 'string') break;
+    const header = groupHeaderAt(disk.peek(path, at, GROUP_HEADER_BYTES), path, at);
+    if (header === null) break;
     at += header.sizeBytes;
   }
   return at;

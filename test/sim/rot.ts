@@ -8,6 +8,7 @@ import type { SimDisk } from './disk.ts';
 import { SECTOR_BYTES } from './disk-image.ts';
 import { positionOfSnapshot, snapshotPaths } from './durable-probe.ts';
 import type { GroupReferee } from './group-referee.ts';
+import { groupHeaderAt } from './log-image.ts';
 import type { Prng } from './prng.ts';
 
 const LOG = '/data/commitlog';
@@ -53,13 +54,9 @@ export class Rot {
   readonly derived: DerivedRot;
   #damages: Damage[] = [];
 
-  /** Retention is on: it may delete the intact copies before a stopped replica comes back and asks for them. */
-  readonly #cuts: boolean;
-
-  constructor(prng: Prng, replicas: readonly SimReplica[], referee: GroupReferee, cuts: boolean) {
+  constructor(prng: Prng, replicas: readonly SimReplica[], referee: GroupReferee) {
     this.#prng = prng;
     this.derived = new DerivedRot(prng);
-    this.#cuts = cuts;
     this.#replicas = replicas;
     this.#referee = referee;
   }
@@ -78,7 +75,7 @@ export class Rot {
     if (kind === 'snapshot') return this.#strikeSnapshot(victim, kind);
     // If retention has deleted all intact copies, the replica starts over with an empty log. That takes a majority of the others, so
     // only one replica is damaged at a time.
-    if (this.#cuts && this.standing().some(({ replicaId }) => replicaId !== victim.id)) return null;
+    if (victim.config.retentionBytes > 0 && this.standing().some(({ replicaId }) => replicaId !== victim.id)) return null;
     const stretch = this.#stretch(victim, kind === 'truncated');
     return stretch === null ? null : this.#strikeLog(victim, stretch, kind);
   }
@@ -251,8 +248,8 @@ export function isSuperseded(original: Uint8Array, now: Uint8Array): boolean {
 function committedGroups(disk: SimDisk, path: string, lastIndex: number, endPosition: number): Stretch[] {
   const groups: Stretch[] = [];
   for (let at = BLOCK_BYTES; at + GROUP_HEADER_BYTES <= disk.visibleSize(path); ) {
-    const header = readGroupHeader(disk.peek(path, at, GROUP_HEADER_BYTES));
-    if (typeof header === 'string') break;
+    const header = groupHeaderAt(disk.peek(path, at, GROUP_HEADER_BYTES), path, at);
+    if (header === null) break;
     if (header.lastIndex > lastIndex || header.position + header.sizeBytes > endPosition) break;
     groups.push({ path, position: at, sizeBytes: header.sizeBytes });
     at += header.sizeBytes;
@@ -262,8 +259,9 @@ function committedGroups(disk: SimDisk, path: string, lastIndex: number, endPosi
 
 /** Whether a segment has groups. A spare segment has none: the one before it is still being written. */
 function holdsGroups(disk: SimDisk, path: string | undefined): boolean {
-  const head = path === undefined ? null : disk.platter(path, BLOCK_BYTES, GROUP_HEADER_BYTES);
-  return head !== null && typeof readGroupHeader(head.bytes) !== 'string';
+  if (path === undefined) return false;
+  const head = disk.platter(path, BLOCK_BYTES, GROUP_HEADER_BYTES);
+  return head !== null && groupHeaderAt(head.bytes, path, BLOCK_BYTES) !== null;
 }
 
 function flip(bytes: Uint8Array, at: number, prng: Prng): void {

@@ -11,6 +11,7 @@ import { makeRepeats } from './workloads/repeats.ts';
 import { makeReplays } from './workloads/replays.ts';
 import { makeResets } from './workloads/resets.ts';
 import { makeRetries } from './workloads/retries.ts';
+import { makeReuse } from './workloads/reuse.ts';
 import { makeSelection } from './workloads/selection.ts';
 import { makeTopics } from './workloads/topics.ts';
 import { makeTransactions } from './workloads/transactions.ts';
@@ -35,11 +36,12 @@ export const WORKLOADS = {
   logins: makeLogins,
   repeats: makeRepeats,
   punctual: makePunctual,
+  reuse: makeReuse,
 } as const satisfies Record<string, MakeWorkload>;
 export type WorkloadName = keyof typeof WORKLOADS;
 const MAKERS: Readonly<Record<WorkloadName, MakeWorkload>> = WORKLOADS;
 
-const NOT_DRAWN: readonly WorkloadName[] = ['users', 'logins', 'repeats', 'punctual'];
+const NOT_DRAWN: readonly WorkloadName[] = ['users', 'logins', 'repeats', 'punctual', 'reuse'];
 /** Workloads that a seed can draw. Another one changes the runs of all seeds, and planted bugs are found by their seeds (canaries.ts). */
 const DRAWN = (Object.keys(WORKLOADS) as WorkloadName[]).filter((name) => !NOT_DRAWN.includes(name));
 /** Share of the runs in which brokers require logins and connections have TLS, besides the drawn workloads. */

@@ -1,7 +1,9 @@
 import { closeSync, openSync, readdirSync, readFileSync, readSync, rmSync, statSync, truncateSync, writeSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { basename, join, relative } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { readGroupHeader } from '../../../src/log/group-codec.ts';
 import { BLOCK_BYTES } from '../../../src/log/layout.ts';
+import { segmentBase } from '../../../src/log/segment.ts';
 import type { Prng } from '../../sim/prng.ts';
 import { type ChaosCluster, MEMBERS } from '../cluster/chaos-cluster.ts';
 import type { ChaosReplica } from '../cluster/replica.ts';
@@ -142,12 +144,16 @@ const loseEnd: StartFault = async ({ order, prng }) => {
   };
 };
 
-/** @returns size of the file without trailing zeros */
+/** @returns size of a segment up to the last byte of its last group; a reused file has old groups behind it. 0 for other files */
 function usedBytes(path: string): number {
+  const base = segmentBase(basename(path));
+  if (base === null) return 0;
   const bytes = readFileSync(path);
-  let end = bytes.length;
-  while (end > 0 && bytes[end - 1] === 0) end--;
-  return end;
+  for (let at = bytes.length - (bytes.length % BLOCK_BYTES) - BLOCK_BYTES; at > 0; at -= BLOCK_BYTES) {
+    const header = readGroupHeader(bytes, at);
+    if (typeof header !== 'string' && header.position === base + at) return Math.min(bytes.length, at + header.dataBytes);
+  }
+  return 0;
 }
 
 function truncate(path: string, prng: Prng): string {

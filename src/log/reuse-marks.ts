@@ -1,0 +1,45 @@
+import type { Disk } from '../io/disk.ts';
+import { segmentBase, segmentName } from './segment.ts';
+
+const PREFIX = 'reused-';
+
+/**
+ * Empty files that name the segments which may have old bytes. The segment's own header can't say so: it is the same on all replicas.
+ * A mark that stays too long does no harm, because the rule of reused-end.ts is right for every segment whose writes were recorded.
+ */
+export class ReuseMarks {
+  readonly #disk: Disk;
+  readonly #directory: string;
+
+  constructor(disk: Disk, directory: string) {
+    this.#disk = disk;
+    this.#directory = directory;
+  }
+
+  /** Bases of the marked segments. */
+  async list(): Promise<number[]> {
+    const names = (await this.#disk.list(this.#directory)).filter((name) => name.startsWith(PREFIX));
+    return names.map((name) => segmentBase(name.slice(PREFIX.length))).filter((base) => base !== null);
+  }
+
+  /** Durable when it resolves. */
+  async add(base: number): Promise<void> {
+    await (await this.#disk.open(this.#pathOf(base), { access: 'readwrite', create: true })).close();
+    await this.#disk.syncDirectory(this.#directory);
+  }
+
+  /** The mark may return after a power loss. */
+  remove(base: number): Promise<void> {
+    return this.#disk.remove(this.#pathOf(base));
+  }
+
+  /** Removes all marks durably: the next run may not record its writes. */
+  async clear(): Promise<void> {
+    for (const base of await this.list()) await this.remove(base);
+    await this.#disk.syncDirectory(this.#directory);
+  }
+
+  #pathOf(base: number): string {
+    return `${this.#directory}/${PREFIX}${segmentName(base)}`;
+  }
+}

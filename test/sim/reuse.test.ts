@@ -1,0 +1,46 @@
+import { expect, test } from 'vitest';
+import { DiskError } from '../../src/io/disk.ts';
+import { startBroker } from './broker-process.ts';
+import { patch } from './canaries/canary.ts';
+import { SimDisk } from './disk.ts';
+import type { Inode } from './disk-image.ts';
+import type { FaultKind } from './fault-plan.ts';
+import { Prng } from './prng.ts';
+import { trySeed } from './run-seeds.ts';
+
+const SEEDS = Number(process.env['LEDGERMQ_REUSE_SEEDS'] ?? 6);
+const FAULTS: readonly FaultKind[][] = [[], ['powerLoss'], ['lostEnd'], ['rot'], ['transfer', 'isolate'], ['diskFull']];
+const TEARS_PER_SEED = 6;
+
+/** Random crashes seldom hit a write in flight. Here some writes into reused files are torn, and the replica ends because of it. */
+function tearReusedWrites(prng: Prng, count: { tears: number }): () => void {
+  let left = TEARS_PER_SEED;
+  return patch(
+    SimDisk.prototype,
+    'write',
+    (original) =>
+      function (this: SimDisk, owner: never, path: string, inode: Inode, bytes: Uint8Array, position: number, durable: boolean) {
+        const isReused = this.exists(path.replace('/commitlog/', '/raft/reused-')) && path.includes('/commitlog/');
+        if (!isReused || left === 0 || !prng.chance(0.05)) return original.call(this, owner, path, inode, bytes, position, durable);
+        left--;
+        count.tears++;
+        inode.tear(bytes, position, prng);
+        return Promise.reject(new DiskError('EIO', 'write', path));
+      },
+  );
+}
+
+test(
+  'all checks hold when writes into reused files are torn',
+  async ({ annotate }) => {
+    const count = { tears: 0 };
+    for (let seed = 1; seed <= SEEDS; seed++) {
+      const undo = tearReusedWrites(new Prng(seed), count);
+      const { failure } = await trySeed(seed, startBroker, undefined, FAULTS[seed % FAULTS.length], ['reuse']).finally(undo);
+      expect(failure).toBeNull();
+    }
+    await annotate(`${count.tears} torn writes in ${SEEDS} seeds`);
+    expect(count.tears).toBeGreaterThanOrEqual(SEEDS);
+  },
+  SEEDS * 30_000,
+);
