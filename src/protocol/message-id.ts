@@ -53,8 +53,19 @@ export class MessageIdTexts {
   }
 }
 
-export function formatMessageId(id: MessageId): string {
-  return joinMessageId(messageIdHighText(id.high), id.low);
+const DIGITS = Buffer.from('0123456789ABCDEF', 'latin1');
+const idText = Buffer.alloc(4 * MESSAGE_ID_HIGH_BYTES);
+
+/** Builds the text in one piece: a broker keeps one for each half message, and a joined string would keep all its parts. */
+export function formatMessageId({ high, low }: MessageId): string {
+  for (let i = 0; i < MESSAGE_ID_HIGH_BYTES; i++) layDigits(high[i] as number, 2 * i, 2);
+  layDigits(Math.floor(low / 2 ** 32), 16, 8);
+  layDigits(low >>> 0, 24, 8);
+  return idText.toString('latin1');
+}
+
+function layDigits(value: number, at: number, digits: number): void {
+  for (let i = 0; i < digits; i++) idText[at + i] = DIGITS[(value >>> (4 * (digits - 1 - i))) & 0xf] as number;
 }
 
 /** Lower-case digits are accepted. @throws LedgerError BAD_REQUEST */

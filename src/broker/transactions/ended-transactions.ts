@@ -23,8 +23,27 @@ const FIRST_CAPACITY = 64;
 /** Room for the longest message id and group name in UTF-8. */
 const scratch = Buffer.alloc(4_096);
 
+const SPACE = 0x20;
+
+/** Copies a text into `scratch` without allocating. @returns the index after it; −1 if it is not ASCII or does not fit */
+function layAscii(text: string, at: number): number {
+  if (at + text.length > scratch.length) return -1;
+  for (let i = 0; i < text.length; i++) {
+    const code = text.charCodeAt(i);
+    if (code > 0x7f) return -1;
+    scratch[at + i] = code;
+  }
+  return at + text.length;
+}
+
 /** Checksum that an answer has to match, so that a client does not end another group's transaction with a wrong position. */
 export function proofOf(messageId: string, producerGroup: string): number {
+  const groupAt = layAscii(messageId, 0) + 1;
+  const end = groupAt === 0 ? -1 : layAscii(producerGroup, groupAt);
+  if (end !== -1) {
+    scratch[groupAt - 1] = SPACE;
+    return shortCrc32(scratch, 0, end);
+  }
   const text = `${messageId} ${producerGroup}`;
   // A character takes 3 bytes at most.
   const bytes = 3 * text.length <= scratch.length ? scratch : Buffer.alloc(3 * text.length);
@@ -35,15 +54,16 @@ export function proofOf(messageId: string, producerGroup: string): number {
  * Outcomes of transactions. A repeated answer gets the result of the first one, and a contradicting answer is rejected. Outcomes expire
  * after a day of log time; if there are too many, the oldest are dropped. They are in log order, which is also the order of their times.
  *
- * They are rows of numbers in one array, not objects in a Map: finding the first key of a Map takes a step for each key that was deleted
- * before it, and a full table drops its oldest outcome for each new one.
+ * They are rows of numbers in one array, and a full table drops its oldest row for each new one. A Map would be rebuilt again and again
+ * for that. Instead, the rows of a hash bucket form a chain from the newest to the oldest, which ends at the first row that was dropped.
  */
 export class EndedTransactions {
-  /** By transaction: the number of its row, counted from the first row that was ever added. */
-  readonly #rowOf = new Map<number, number>();
   #numbers = new Float64Array(FIRST_CAPACITY * COLUMNS);
-  /** Numbers of the row at the start of the array, of the oldest row, and of the next one. */
-  #base = 0;
+  /** By bucket: its newest row, or −1. The length is a power of two. */
+  #newestOf = new Int32Array(FIRST_CAPACITY).fill(-1);
+  /** By row: the previous row of its bucket, or −1. */
+  #previous = new Int32Array(FIRST_CAPACITY);
+  /** The oldest row, and the next free one. */
   #oldest = 0;
   #next = 0;
 
@@ -57,8 +77,9 @@ export class EndedTransactions {
   }
 
   get(transaction: number): EndedTransaction | undefined {
-    const row = this.#rowOf.get(transaction);
-    if (row === undefined) return undefined;
+    let row = this.#newestOf[this.#bucketOf(transaction)] as number;
+    while (row >= this.#oldest && this.#value(row, Column.transaction) !== transaction) row = this.#previous[row] as number;
+    if (row < this.#oldest) return undefined;
     return {
       how: this.#value(row, Column.how) as Ended,
       endedMs: this.#value(row, Column.endedMs),
@@ -77,17 +98,16 @@ export class EndedTransactions {
     numbers[at + Column.endedMs] = endedMs;
     numbers[at + Column.offset] = offset;
     numbers[at + Column.proof] = proof;
-    this.#rowOf.set(transaction, this.#next++);
-    if (this.size > StateLimits.maxEndedTransactions) this.#forgetOldest();
+    this.#link(this.#next++);
+    if (this.size > StateLimits.maxEndedTransactions) this.#oldest++;
   }
 
   /** Amortised cost: each outcome is dropped once. */
   expire(logTimeMs: number): void {
-    while (this.size > 0 && this.#value(this.#oldest, Column.endedMs) + StateLimits.endedTransactionMs < logTimeMs) this.#forgetOldest();
+    while (this.size > 0 && this.#value(this.#oldest, Column.endedMs) + StateLimits.endedTransactionMs < logTimeMs) this.#oldest++;
   }
 
   clear(): void {
-    this.#rowOf.clear();
     this.#oldest = this.#next;
   }
 
@@ -110,7 +130,7 @@ export class EndedTransactions {
   }
 
   #at(row: number): number {
-    return (row - this.#base) * COLUMNS;
+    return row * COLUMNS;
   }
 
   #value(row: number, column: number): number {
@@ -121,15 +141,27 @@ export class EndedTransactions {
     return this.#numbers.subarray(this.#at(this.#oldest), this.#at(this.#next));
   }
 
-  #forgetOldest(): void {
-    this.#rowOf.delete(this.#value(this.#oldest++, Column.transaction));
+  /** Multiplicative hashing, which uses the highest bits: transactions are positions, whose lowest bits are often equal. */
+  #bucketOf(transaction: number): number {
+    return Math.imul(transaction ^ (transaction / 2 ** 32), 0x9e37_79b1) >>> (Math.clz32(this.#newestOf.length) + 1);
+  }
+
+  #link(row: number): void {
+    const bucket = this.#bucketOf(this.#value(row, Column.transaction));
+    this.#previous[row] = this.#newestOf[bucket] as number;
+    this.#newestOf[bucket] = row;
   }
 
   /** Moves the rows to the start of an array that has room for as many again. */
   #makeRoom(): void {
     const rows = this.#rows();
-    this.#numbers = new Float64Array(Math.max(FIRST_CAPACITY * COLUMNS, 2 * rows.length));
+    const capacity = Math.max(FIRST_CAPACITY, 2 * this.size);
+    this.#numbers = new Float64Array(capacity * COLUMNS);
     this.#numbers.set(rows);
-    this.#base = this.#oldest;
+    this.#newestOf = new Int32Array(2 ** (31 - Math.clz32(capacity))).fill(-1);
+    this.#previous = new Int32Array(capacity);
+    this.#next = this.size;
+    this.#oldest = 0;
+    for (let row = 0; row < this.#next; row++) this.#link(row);
   }
 }

@@ -98,6 +98,16 @@ describe('outcomes that are remembered', () => {
 });
 
 describe('outcomes against a plain list', () => {
+  test('after the table has turned over twice, exactly the newest are found, also at positions above 2^32', () => {
+    const { maxEndedTransactions: max } = StateLimits;
+    const ended = new EndedTransactions();
+    const positionOf = (i: number): number => i * 2 ** 20;
+    for (let i = 0; i < 3 * max; i++) ended.add(positionOf(i), { how: Ended.committed, endedMs: 5, offset: i, proof: 1 });
+    let wrong = 0;
+    for (let i = 0; i < 3 * max; i++) if (ended.get(positionOf(i))?.offset !== (i < 2 * max ? undefined : i)) wrong++;
+    expect(wrong).toBe(0);
+  });
+
   test('after any additions, expiries and restores, both have the same outcomes and pack to the same numbers', () => {
     const step = fc.oneof(fc.record({ add: fc.integer({ min: 1, max: 150 }) }), fc.constantFrom('half a day', 'restore'));
     fc.assert(
@@ -133,7 +143,7 @@ describe('outcomes against a plain list', () => {
   });
 
   test('the proof is the CRC-32 of message id and producer group in UTF-8, whatever their length', () => {
-    for (const group of ['g', 'gr\u00fcppe \ud800', '\u20ac'.repeat(2_000)])
+    for (const group of ['g', 'g'.repeat(5_000), 'gr\u00fcppe \ud800', '\u20ac'.repeat(2_000)])
       expect(proofOf('0A', group)).toBe(crc32(new TextEncoder().encode(`0A ${group}`)));
   });
 });
