@@ -30,7 +30,8 @@ export const FEATURE_LEVELS = {
    * Answers are remembered by request id, so that retries are idempotent. Consumer groups can be deleted and expire. Dead letters
    * have a reason. Members that hang are distinguished from members that died. Offsets that an operator sets before a group
    * begins are distinguished from those that it committed. Users and their permissions. Gossip between brokers of this level is
-   * encrypted. Commands of several requests can share an entry. The files of deleted segments are written again.
+   * encrypted. Commands of several requests can share an entry, and outcomes of transactions a command. The files of deleted
+   * segments are written again.
    */
   answering: 7,
 } as const;

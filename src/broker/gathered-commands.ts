@@ -10,6 +10,8 @@ const MAX_IN_FLIGHT = 3;
 const MAX_REQUESTS = 1_024;
 /** No request is added to an entry with this many numbers. A single command can have more. */
 const MAX_SIZE = 4_096;
+/** An outcome in a list counts as this many numbers. That keeps the rows of an entry far below MAX_ROWS, and its apply short. */
+const OUTCOME_SIZE = 4;
 
 /**
  * Proposes commands of which many clients send one each, such as acknowledgements and outcomes of transactions. Those that arrive while
@@ -64,4 +66,7 @@ export class GatheredCommands {
   }
 }
 
-const sizeOf = (command: PlainCommand): number => (command.type === 'popAck' ? command.receipts.length : 1);
+function sizeOf(command: PlainCommand): number {
+  if (command.type === 'transactionOutcomes') return OUTCOME_SIZE * command.transactions.length;
+  return command.type === 'popAck' ? command.receipts.length : 1;
+}

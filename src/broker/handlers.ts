@@ -103,6 +103,7 @@ function handlersOf(services: Services, { access, metrics }: BrokerContext): Han
       }),
     delayList: (session, id, body) => answer(session, id, delays.list(body), (response) => session.respond(Op.delayList, id, response)),
     transactionEnd: (session, id, body) => transactions.end(session, id, body),
+    transactionOutcomes: (session, id, body) => transactions.endAll(session, id, body),
     producerHeartbeat: (session, id, body) => transactions.heartbeat(session, id, body),
     transactionGet: (session, id, body) => transactions.get(session, id, body),
     transactionList: (session, id, body) => transactions.list(session, id, body),

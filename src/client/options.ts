@@ -154,7 +154,7 @@ export interface ProducerOptions {
   readonly maxBatchMessages?: number;
   /**
    * Maximum number of unanswered batches for each queue, 1…8. Default 8: the broker keeps the results of the last 8 batches of a producer
-   * in a queue, to recognise repeated ones.
+   * in a queue, to recognise repeated ones. At 8, a transaction producer may have up to 64 half messages that need no order.
    */
   readonly maxInFlightBatchesPerQueue?: number;
   /** Maximum size of all messages that are accepted but not settled yet. Default 64 MiB. At the limit, send() waits. */

@@ -34,6 +34,7 @@ import {
   transactionEnd,
   transactionGet,
   transactionList,
+  transactionOutcomes,
 } from './operations/transactions.ts';
 import { userList, userPut } from './operations/users.ts';
 
@@ -86,6 +87,7 @@ export const OPERATIONS = {
   producerHeartbeat,
   transactionGet,
   transactionList,
+  transactionOutcomes,
   sendBack,
   deadLetterMark,
   deadLetterMarks,

@@ -1,11 +1,13 @@
 import { expect, test } from 'vitest';
+import { MAX_ROWS } from '../../src/broker/delivery.ts';
 import { FEATURE_LEVELS } from '../../src/broker/feature-level.ts';
 import { ERRORS } from '../../src/protocol/errors.ts';
 import type { PopResponse } from '../../src/protocol/operations/pops.ts';
+import { MAX_OUTCOMES } from '../../src/protocol/operations/transactions.ts';
 import { Op, type Requests } from '../../src/protocol/operations.ts';
 import type { RequestKey } from '../../src/protocol/request-key.ts';
 import { makeBatch } from '../support/fake-broker.ts';
-import { TransactionBroker } from '../support/transaction-broker.ts';
+import { GROUP, TransactionBroker } from '../support/transaction-broker.ts';
 
 const MESSAGES = 10;
 const { answering, returning } = FEATURE_LEVELS;
@@ -58,6 +60,37 @@ test('outcomes of transactions share an entry: each message gets its own place',
   expect(broker.visible('T', 0).map(([, byte]) => byte)).toEqual([1, 3, 5, 7, 9]);
   expect(broker.visible('T', 1).map(([, byte]) => byte)).toEqual([2, 4, 8, 10]);
   expect(broker.copies().replayed.digest()).toBe(harness.machine.digest());
+});
+
+test('lists of outcomes share entries, none of which gets more rows than it can hold', () => {
+  const broker = brokerAt(answering);
+  const { harness, session } = broker;
+  // The first three lists get entries of their own. The others have more rows than one entry.
+  const halves = Array.from({ length: 5 + MAX_ROWS / MAX_OUTCOMES }, () => broker.half());
+  const entries = harness.replica.positions.length;
+  const ids = halves.map((half, i) => {
+    const outcomes = Array(MAX_OUTCOMES - (i % 2)).fill({ ...half, commit: true });
+    return harness.request(session, Op.transactionOutcomes, { producerGroup: GROUP, outcomes });
+  });
+  harness.replica.settle();
+  expect(harness.replica.positions.length - entries).toBe(7);
+  expect(ids.map((id) => session.answers.get(id))).toEqual(
+    ids.map((_, i) => ({
+      results: Array(MAX_OUTCOMES - (i % 2))
+        .fill([0, i])
+        .flat(),
+    })),
+  );
+  expect(broker.visible().map(([, byte]) => byte)).toEqual(halves.map((_, i) => i + 1));
+});
+
+test.each([
+  [returning, {}, 'FEATURE_LEVEL'],
+  [answering, { acceptsLists: true }, [0]],
+])('at feature level %i, the answer to a heartbeat says whether lists of outcomes are accepted', (level, heard, answer) => {
+  const broker = brokerAt(level);
+  expect(broker.heartbeat(broker.session)).toEqual(heard);
+  expect(broker.endAll([{ ...broker.half(), commit: true }])).toEqual(answer);
 });
 
 test('replicas of the first release get an entry for each request', () => {

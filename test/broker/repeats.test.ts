@@ -95,6 +95,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   // The first outcome of a transaction is part of the state.
   [Op.transactionEnd]: 'repeatable',
   [Op.producerHeartbeat]: 'reads',
+  [Op.transactionOutcomes]: 'repeatable',
   [Op.transactionGet]: 'reads',
   [Op.transactionList]: 'reads',
   [Op.messageQuery]: 'reads',

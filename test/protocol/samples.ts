@@ -148,6 +148,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.delayList]: { maxBuckets: 10 },
   [Op.transactionEnd]: { ...transaction, producerGroup: 'p', outcome: 'commit', source: 'producer' },
   [Op.producerHeartbeat]: { group: 'p' },
+  [Op.transactionOutcomes]: { producerGroup: 'p', outcomes: [true, false].map((commit) => ({ ...transaction, commit })) },
   [Op.transactionGet]: transaction,
   [Op.transactionList]: { producerGroup: '', after: -1, limit: 1_000 },
 };
@@ -253,6 +254,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, typeof Op.send
   },
   [Op.transactionEnd]: { offset: -1 },
   [Op.producerHeartbeat]: {},
+  [Op.transactionOutcomes]: { results: [0, 2 ** 40, 13, -1] },
   [Op.transactionGet]: half,
   [Op.transactionList]: { halves: [half], total: 2, logTimeMs: 9 },
 };

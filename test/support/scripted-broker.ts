@@ -93,6 +93,8 @@ export class ScriptedGroup {
   holdsPulls = true;
   /** Releases get no response, as if they were still in flight. */
   swallowReleases = false;
+  /** Answers to requests about transactions: a body, or an error. undefined: UNKNOWN_OPERATION. */
+  transactions: (request: Request) => object | ErrorCode | undefined = () => undefined;
   /** Number of requests that were rejected because the replica is not the leader. */
   redirects = 0;
   #member = '';
@@ -261,6 +263,15 @@ export class ScriptedGroup {
         const end = this.#end(queueId);
         const timeOffset = this.stored.get(queueId)?.find(({ storedMs }) => storedMs >= timeMs)?.baseOffset ?? end;
         connection.send(encodeResponse(Op.queueRange, requestId, { minOffset: 0, maxOffset: end, timeOffset }));
+        return;
+      }
+      case Op.producerHeartbeat:
+      case Op.transactionEnd:
+      case Op.transactionOutcomes: {
+        const answer = this.transactions(request) ?? 'UNKNOWN_OPERATION';
+        connection.send(
+          typeof answer === 'string' ? encodeRefusal(requestId, answer) : encodeResponse(request.op, requestId, answer as never),
+        );
         return;
       }
       case Op.sendBack:

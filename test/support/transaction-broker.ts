@@ -1,8 +1,9 @@
 import type { BrokerLimits } from '../../src/broker/limits.ts';
 import type { SettingName } from '../../src/broker/settings.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import { errorCodeOf } from '../../src/protocol/errors.ts';
 import { formatMessageId } from '../../src/protocol/message-id.ts';
-import type { TransactionCheckPush, TransactionOutcome } from '../../src/protocol/operations/transactions.ts';
+import type { FinalOutcome, TransactionCheckPush, TransactionOutcome } from '../../src/protocol/operations/transactions.ts';
 import { Op, type Responses } from '../../src/protocol/operations.ts';
 import { type BatchOptions, BrokerHarness, makeBatch } from './fake-broker.ts';
 import type { FakeSession } from './fake-session.ts';
@@ -66,6 +67,14 @@ export class TransactionBroker {
   end(half: Half, outcome: TransactionOutcome): number | string {
     const answer = this.harness.ask(this.session, Op.transactionEnd, { ...half, outcome, source: 'producer' }) as unknown;
     return typeof answer === 'string' ? answer : (answer as Responses[typeof Op.transactionEnd]).offset;
+  }
+
+  /** Sends outcomes in one request. @returns for each the offset or the error code; or the code with which the request was refused */
+  endAll(outcomes: readonly FinalOutcome[], producerGroup = GROUP): (number | string)[] | string {
+    const answer = this.harness.ask(this.session, Op.transactionOutcomes, { producerGroup, outcomes }) as unknown;
+    if (typeof answer === 'string') return answer;
+    const { results } = answer as Responses[typeof Op.transactionOutcomes];
+    return outcomes.map((_, i) => (results[2 * i] === 0 ? (results[2 * i + 1] as number) : errorCodeOf(results[2 * i] as number)));
   }
 
   heartbeat(session: FakeSession, group = GROUP, leave = false): unknown {

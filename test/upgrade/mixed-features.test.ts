@@ -15,8 +15,10 @@ const FAST = { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 100 } as
 async function useFeatures(client: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
   const tills = client.transactionProducer({ group: `${topic}-tills`, checkLocalTransaction: async () => 'rollback' });
-  await tills.sendInTransaction({ topic, body: 'committed' }, async () => 'commit');
   await tills.sendInTransaction({ topic, body: 'rolled back' }, async () => 'rollback');
+  // Outcomes of one turn are sent as a list where both sides support it.
+  const [kept, dropped] = await Promise.all([tills.begin({ topic, body: 'committed' }), tills.begin({ topic, body: 'rolled back' })]);
+  await Promise.all([kept.commit(), dropped.rollback()]);
   const producer = client.producer();
   await producer.send({ topic, body: 'delayed', delayMs: 200 });
   await producer.send({ topic, body: 'sent' });

@@ -1,6 +1,13 @@
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { command, field, flag, number, text } from './command.ts';
 
+/**
+ * An outcome in `transactionOutcomes`. The numbers are on disk. A commit has no row if the leader knew no such half message, usually
+ * because the transaction had ended.
+ */
+export const Outcome = { rollback: 0, commitWithRow: 1, commitWithoutRow: 2 } as const;
+export type Outcome = (typeof Outcome)[keyof typeof Outcome];
+
 export const TRANSACTION_COMMANDS = {
   /** Ends a transaction: its first outcome counts. A commit is a delivery, with a row that places the message in its queue. */
   transactionEnd: command(30, FEATURE_LEVELS.messaging, {
@@ -9,6 +16,13 @@ export const TRANSACTION_COMMANDS = {
     messageId: text,
     producerGroup: text,
     commit: flag,
+  }),
+  /** Acts like a `transactionEnd` for each transaction, in order. The three lists have the same length. */
+  transactionOutcomes: command(33, FEATURE_LEVELS.answering, {
+    producerGroup: text,
+    transactions: field<readonly number[]>(),
+    messageIds: field<readonly string[]>(),
+    outcomes: field<readonly Outcome[]>(),
   }),
   /** Transactions whose producer groups are asked for the outcome, each with the number of earlier checks. */
   transactionChecks: command(31, FEATURE_LEVELS.messaging, {

@@ -1,12 +1,15 @@
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
 import { onTopic } from '../../protocol/access/actions.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import { checkGroupName } from '../../protocol/names.ts';
 import type { HalfDescription, TransactionRef } from '../../protocol/operations/transactions.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import { Op, type OperationName, type RequestBody } from '../../protocol/operations.ts';
 import { refuseWith } from '../answers.ts';
+import { Outcome } from '../commands/transactions.ts';
 import type { CommandOf } from '../commands.ts';
 import type { BrokerContext } from '../context.ts';
+import type { DeliveryRow } from '../delivery.ts';
+import { FEATURE_LEVELS } from '../feature-level.ts';
 import type { GatheredCommands } from '../gathered-commands.ts';
 import { nameRefusal } from '../name-refusal.ts';
 import type { PendingCommands } from '../pending-commands.ts';
@@ -65,6 +68,54 @@ export class TransactionRequests implements TransactionsListener {
     );
   }
 
+  /** Proposes all outcomes in one command, except those for which the client has no permission. */
+  endAll(session: Session, requestId: number, request: RequestBody<'transactionOutcomes'>): void {
+    const { leadership, state } = this.#context;
+    const refusal = leadership.refusal() ?? (this.#acceptsLists ? null : 'FEATURE_LEVEL');
+    if (refusal !== null) {
+      session.refuse(requestId, refusal);
+      return;
+    }
+    const transactions: number[] = [];
+    const messageIds: string[] = [];
+    const outcomes: Outcome[] = [];
+    const rows: DeliveryRow[] = [];
+    const denied: number[] = [];
+    let reason = '';
+    request.outcomes.forEach(({ transaction, messageId, commit }, i) => {
+      const found = state.transactions.halves.get(transaction);
+      const half = found?.messageId === messageId ? found : undefined;
+      const denial = half === undefined ? null : this.#refusal(session, 'transactionOutcomes', half);
+      if (denial !== null) {
+        reason = denial;
+        denied.push(i);
+        return;
+      }
+      transactions.push(transaction);
+      messageIds.push(messageId);
+      if (commit && half !== undefined) {
+        outcomes.push(Outcome.commitWithRow);
+        rows.push(rowOfHalf(half, half.topicId, half.queueId));
+      } else outcomes.push(commit ? Outcome.commitWithoutRow : Outcome.rollback);
+    });
+    const done = (error: ErrorCode | null, applied: readonly number[]): void => {
+      if (error !== null) {
+        session.refuse(requestId, error);
+        return;
+      }
+      const results = [...applied];
+      for (const i of denied) results.splice(2 * i, 0, ERRORS.NO_PERMISSION.number, -1);
+      session.respond(Op.transactionOutcomes, requestId, { results });
+    };
+    const command = { type: 'transactionOutcomes', producerGroup: request.producerGroup, transactions, messageIds, outcomes } as const;
+    if (transactions.length === 0) session.refuse(requestId, 'NO_PERMISSION', reason);
+    else this.#ends.propose(command, done, rows, { key: null });
+  }
+
+  get #acceptsLists(): boolean {
+    return this.#context.state.featureLevel >= FEATURE_LEVELS.answering;
+  }
+
   #noteByHand(
     session: Session,
     { transaction, messageId, producerGroup, outcome }: RequestBody<'transactionEnd'>,
@@ -84,7 +135,7 @@ export class TransactionRequests implements TransactionsListener {
       session.respond(Op.producerHeartbeat, requestId, {});
     } else if (!this.#sessions.heard(group, session)) session.refuse(requestId, 'TOO_MANY');
     else {
-      session.respond(Op.producerHeartbeat, requestId, {});
+      session.respond(Op.producerHeartbeat, requestId, this.#acceptsLists ? { acceptsLists: true } : {});
       this.#checks.heard(group);
     }
   }
@@ -113,10 +164,14 @@ export class TransactionRequests implements TransactionsListener {
     session.respond(Op.transactionList, requestId, { halves: listed, total: halves.size, logTimeMs: this.#context.replica.logTimeMs() });
   }
 
-  /** Requests about a transaction need Pub on the topic of its message. @returns whether the request was refused */
-  #refused(session: Session, requestId: number, operation: 'transactionEnd' | 'transactionGet', half: HalfMessage | undefined): boolean {
-    if (half === undefined) return false;
-    const refusal = this.#context.access.refusalOf(session, operation, [onTopic(this.#topicName(half.topicId), 'Pub')]);
+  /** Requests about a transaction need Pub on the topic of its message. @returns why the client may not; null if it may */
+  #refusal(session: Session, operation: OperationName, half: HalfMessage): string | null {
+    return this.#context.access.refusalOf(session, operation, [onTopic(this.#topicName(half.topicId), 'Pub')]);
+  }
+
+  /** @returns whether the request was refused */
+  #refused(session: Session, requestId: number, operation: OperationName, half: HalfMessage): boolean {
+    const refusal = this.#refusal(session, operation, half);
     if (refusal !== null) session.refuse(requestId, 'NO_PERMISSION', refusal);
     return refusal !== null;
   }

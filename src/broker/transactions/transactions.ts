@@ -6,7 +6,7 @@ import { DISCARDED_HALVES_TOPIC } from '../../protocol/names.ts';
 import { tagBloom } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
-import type { TRANSACTION_COMMANDS } from '../commands/transactions.ts';
+import { Outcome, type TRANSACTION_COMMANDS } from '../commands/transactions.ts';
 import type { CommandOf } from '../commands.ts';
 import { type DeliveryRow, WHOLE_BATCH } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
@@ -39,8 +39,19 @@ const done = (...results: readonly number[]): CommandResult => ({ error: 0, resu
 
 /** The row that places a half message in a queue. @param topicId topic of that queue */
 export function rowOfHalf({ position, sizeBytes, tagBloom: bloom }: HalfMessage, topicId: number, queueId: number): DeliveryRow {
-  const origin = { originTopicId: 0, originQueueId: 0, originOffset: 0 };
-  return { position, sizeBytes, messageIndex: WHOLE_BATCH, count: 1, topicId, queueId, attempts: 0, ...origin, tagBloom: bloom };
+  return {
+    position,
+    sizeBytes,
+    messageIndex: WHOLE_BATCH,
+    count: 1,
+    topicId,
+    queueId,
+    attempts: 0,
+    originTopicId: 0,
+    originQueueId: 0,
+    originOffset: 0,
+    tagBloom: bloom,
+  };
 }
 
 /**
@@ -118,7 +129,9 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     this.ended.expire(entry.logTimeMs);
     switch (command.type) {
       case 'transactionEnd':
-        return this.#end(command, entry, rows);
+        return this.#end(command, entry, rows, 0);
+      case 'transactionOutcomes':
+        return this.#endAll(command, entry, rows);
       case 'transactionChecks':
         return this.#check(command, entry);
       case 'transactionsExpire':
@@ -128,11 +141,25 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     }
   }
 
-  /** @returns the offset of the committed message, or −1 */
+  /** @returns for each transaction its error number or 0, and the offset of its committed message or −1 */
+  #endAll(command: CommandOf<'transactionOutcomes'>, entry: AppliedEntry, rows: PlacedRows): CommandResult {
+    const { producerGroup, transactions, messageIds, outcomes } = command;
+    const results: number[] = [];
+    let nextRow = 0;
+    transactions.forEach((transaction, i) => {
+      const end = { transaction, messageId: messageIds[i] as string, producerGroup, commit: outcomes[i] !== Outcome.rollback };
+      const ended = this.#end(end, entry, rows, outcomes[i] === Outcome.commitWithRow ? nextRow++ : null);
+      results.push(ended.error, ended.results[0] ?? NO_OFFSET);
+    });
+    return { error: 0, results };
+  }
+
+  /** @param rowAt index of the commit's row, if it has one @returns the offset of the committed message, or −1 */
   #end(
-    { transaction, messageId, producerGroup, commit }: CommandOf<'transactionEnd'>,
+    { transaction, messageId, producerGroup, commit }: Omit<CommandOf<'transactionEnd'>, 'type'>,
     entry: AppliedEntry,
     rows: PlacedRows,
+    rowAt: number | null,
   ): CommandResult {
     const half = this.halves.get(transaction);
     if (half === undefined) return this.#endedBefore(transaction, proofOf(messageId, producerGroup), commit);
@@ -141,10 +168,10 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       this.#finish(half, Ended.rolledBack, NO_OFFSET, entry.logTimeMs);
       return done(NO_OFFSET);
     }
-    const [row] = rows.rows;
+    const row = rowAt === null ? undefined : rows.rows[rowAt];
     // The message was moved within the log after the proposal: the client has to try again.
-    if (row === undefined || row.position !== half.position) return refused('NOT_READY');
-    const offset = this.#ports.placeRow(row, rows.rowPosition(0), entry.logTimeMs);
+    if (rowAt === null || row?.position !== half.position) return refused('NOT_READY');
+    const offset = this.#ports.placeRow(row, rows.rowPosition(rowAt), entry.logTimeMs);
     this.#finish(half, Ended.committed, offset, entry.logTimeMs);
     return done(offset);
   }

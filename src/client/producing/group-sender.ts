@@ -15,6 +15,7 @@ import { ROUTE_WAIT_MS, type Router } from '../router.ts';
 import { BodyCompression } from './body-compression.ts';
 import type { LatencyTracker } from './latency-tracker.ts';
 import type { OutBatch } from './out-batch.ts';
+import { producerIdOfLane } from './producer-id.ts';
 import type { ProducerSettings } from './producer-settings.ts';
 import type { SendQueue } from './send-queue.ts';
 import { SendWindow } from './send-window.ts';
@@ -207,7 +208,8 @@ export class GroupSender {
 
   #encode(link: Link, queue: SendQueue, batch: OutBatch, alone: boolean): void {
     if (batch.encoded !== null) return;
-    const { producerId, idHigh } = this.#context;
+    const { idHigh } = this.#context;
+    const producerId = producerIdOfLane(this.#context.producerId, queue.lane);
     if (batch.idLow === -1) batch.idLow = this.#context.takeIds(batch.count);
     const { idLow, deferral } = batch;
     const header = { producerId, producerEpoch: batch.epoch, firstSequence: batch.firstSequence, idHigh, idLow, deferral };

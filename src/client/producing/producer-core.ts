@@ -18,6 +18,7 @@ import { LatencyTracker } from './latency-tracker.ts';
 import { bytesOf, checkFields, checkTogether, propertyList, withoutObject } from './message-checks.ts';
 import { type BatchKind, OutBatch, PendingMessage, refused } from './out-batch.ts';
 import { isKeyed, placedAgain, wantedQueue } from './placement.ts';
+import { randomProducerId } from './producer-id.ts';
 import type { ProducerSettings } from './producer-settings.ts';
 import { QueueRotation } from './queue-rotation.ts';
 import { SendBuffer } from './send-buffer.ts';
@@ -102,7 +103,7 @@ export class ProducerCore {
       router,
       buffers,
       settings,
-      producerId: randomProducerId(io),
+      producerId: randomProducerId(io.random),
       idHigh: this.#ids.high,
       tracker: new LatencyTracker(io.clock),
       takeIds: (count) => this.#ids.take(count),
@@ -398,9 +399,11 @@ export class ProducerCore {
 
   #enqueue(topic: ProducerTopic, { message, pending, arg, oneWay }: Unplaced): void {
     const wanted = this.#wanted(topic, message, arg);
-    const queue = this.#place(topic, wanted);
-    const { maxBatchBytes, maxBatchMessages, lingerMs } = this.#settings;
     const movable = wanted === null;
+    const placed = this.#place(topic, wanted);
+    // A topic with one queue keeps the order even of messages without a key.
+    const queue = movable && pending.deferral === HALF && topic.known?.queues.length !== 1 ? placed.laneForHalf() : placed;
+    const { maxBatchBytes, maxBatchMessages, lingerMs } = this.#settings;
     const keyed = !movable && isKeyed(message, arg);
     let batch = oneWay ? queue.oneWay[queue.oneWay.length - 1] : queue.open();
     const room =
@@ -414,7 +417,7 @@ export class ProducerCore {
       Math.abs(pending.bornTimeMs - (batch.messages[0]?.bornTimeMs ?? 0)) <= Math.max(lingerMs, MAX_AGE_IN_BATCH_MS);
     if (batch === undefined || !room) {
       // The open batch is full for messages of this size: the next one goes to another queue.
-      if (batch !== undefined) topic.rotation.closed(queue);
+      if (batch !== undefined) topic.rotation.closed(placed);
       batch = this.#newBatch({ ...SINGLE, oneWay, movable, keyed, deferral: pending.deferral }, pending);
       (oneWay ? queue.oneWay : queue.pending).push(batch);
     }
@@ -423,7 +426,7 @@ export class ProducerCore {
     if (batch.deferral === HALF || batch.sizeBytes >= maxBatchBytes || batch.count >= maxBatchMessages) {
       // A closed batch is sent at the end of this turn, regardless of lingerMs.
       batch.closed = true;
-      topic.rotation.closed(queue);
+      topic.rotation.closed(placed);
     }
     this.#mark(queue);
   }
@@ -572,7 +575,7 @@ export class ProducerCore {
     this.#expiryAt = Number.POSITIVE_INFINITY;
     const now = this.#io.clock.monotonicMs();
     let next = Number.POSITIVE_INFINITY;
-    for (const queue of this.#queues) {
+    for (const queue of this.#queues.flatMap((first) => first.lanes())) {
       // Check all batches: one that moved here from another group may be older than those before it.
       for (const batch of queue.pending.filter(({ deadlineAt }) => deadlineAt <= now)) {
         // Already settled together with an earlier batch.
@@ -591,8 +594,3 @@ export class ProducerCore {
 }
 
 function nothing(): void {}
-
-/** 1…2^53 − 1. */
-function randomProducerId(io: ClientIo): number {
-  return (io.random.u32() & 0x1f_ffff) * 0x1_0000_0000 + io.random.u32() || 1;
-}

@@ -2,6 +2,11 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { OutBatch } from './out-batch.ts';
 
+/** A broker remembers the results of this many batches of a producer in a queue, so no more may be in flight. */
+const MAX_IN_FLIGHT = 8;
+/** Maximum number of lanes of a queue. Each one that is used costs the broker a producer state. */
+const MAX_LANES = 8;
+
 /** Receives the outcome of each batch that leaves the queue. */
 export interface SendQueueEvents {
   settled(queue: SendQueue, batch: OutBatch, error: LedgerError | null, baseOffset: number): void;
@@ -21,19 +26,41 @@ export class SendQueue {
   /** Oldest first; batches with a sequence come before those without. */
   readonly pending: OutBatch[] = [];
   readonly oneWay: OutBatch[] = [];
+  /** Selects the producer id under which the batches are sent. All lanes but 0 have only half messages: see laneForHalf(). */
+  readonly lane: number;
+  #nextLane: SendQueue | null = null;
   readonly #maxInFlight: number;
   readonly #events: SendQueueEvents;
   #epoch = 0;
   #nextSequence = 0;
 
-  constructor(queue: MessageQueue, maxInFlight: number, events: SendQueueEvents) {
+  constructor(queue: MessageQueue, maxInFlight: number, events: SendQueueEvents, lane = 0) {
     this.queue = queue;
+    this.lane = lane;
     this.#maxInFlight = maxInFlight;
     this.#events = events;
   }
 
   get epoch(): number {
     return this.#epoch;
+  }
+
+  /** This lane and those after it. */
+  lanes(): SendQueue[] {
+    return [this, ...(this.#nextLane?.lanes() ?? [])];
+  }
+
+  /**
+   * Selects the sequence for a half message that needs no order. Each half message is a batch, so one sequence would let only 8
+   * transactions of a queue begin in each round trip. Further ones use other lanes: sequences in the same queue under other producer ids.
+   * A user who has lowered the number of batches in flight gets no lanes.
+   * @returns the first lane with room in its window, or else the one with the fewest batches
+   */
+  laneForHalf(): SendQueue {
+    if (this.pending.length < MAX_IN_FLIGHT || this.#maxInFlight < MAX_IN_FLIGHT || this.lane === MAX_LANES - 1) return this;
+    this.#nextLane ??= new SendQueue(this.queue, this.#maxInFlight, this.#events, this.lane + 1);
+    const other = this.#nextLane.laneForHalf();
+    return other.pending.length < this.pending.length ? other : this;
   }
 
   /** The batch that a message may still join; undefined when there is none. */

@@ -17,6 +17,8 @@ export class ProducerHeartbeats {
   readonly #forget: () => void;
   /** By brokerName: the connection on which the leader was notified, and whether it has confirmed. */
   readonly #told = new Map<string, { readonly link: Link; readonly generation: number; heard: boolean }>();
+  /** Broker groups whose last answer said that they accept lists of outcomes. */
+  readonly #acceptingLists = new Set<string>();
   #timer: Timer;
   #retry: Timer | null = null;
   #closed = false;
@@ -32,6 +34,11 @@ export class ProducerHeartbeats {
   /** Whether the leader of this broker group has registered this producer. */
   heardBy(brokerName: string): boolean {
     return this.#told.get(brokerName)?.heard === true;
+  }
+
+  /** Whether this broker group is known to accept transactionOutcomes. */
+  acceptsLists(brokerName: string): boolean {
+    return this.#acceptingLists.has(brokerName);
   }
 
   /** Leaves the producer group, so that brokers ask its other members. */
@@ -70,8 +77,10 @@ export class ProducerHeartbeats {
   #tell(brokerName: string, link: Link, heard: boolean): void {
     const told = { link, generation: link.generation, heard };
     this.#told.set(brokerName, told);
-    link.request(Op.producerHeartbeat, { group: this.#group }, this.#core.requestTimeoutMs, (error) => {
+    link.request(Op.producerHeartbeat, { group: this.#group }, this.#core.requestTimeoutMs, (error, answer) => {
       told.heard = error === null;
+      if (answer?.acceptsLists === true) this.#acceptingLists.add(brokerName);
+      else if (answer !== null) this.#acceptingLists.delete(brokerName);
       if (this.#closed || error === null || this.#told.get(brokerName) !== told) return;
       this.#told.delete(brokerName);
       if (error.retry === 'redirect') this.#core.router.suspect();

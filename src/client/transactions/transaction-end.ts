@@ -29,13 +29,14 @@ export async function endTransaction(
       const failure = error as LedgerError;
       const again = ERRORS[failure.code].retry === 'elsewhere' && clock.monotonicMs() + AGAIN_MS < deadlineAt;
       if (again) await core.sleep(AGAIN_MS);
-      else if (isTransient(failure) || ERRORS[failure.code].retry === 'elsewhere')
-        throw new Failure(
-          'OUTCOME_UNKNOWN',
-          `no broker confirmed the end of transaction ${formatTransactionId(name)}; it may have ended or not`,
-          [failure],
-        );
-      else throw failure;
+      else throw finalError(name, failure);
     }
   }
+}
+
+/** The error for the caller when no further attempt follows `failure`. */
+export function finalError(name: TransactionName, failure: LedgerError): LedgerError {
+  if (!isTransient(failure) && ERRORS[failure.code].retry !== 'elsewhere') return failure;
+  const text = `no broker confirmed the end of transaction ${formatTransactionId(name)}; it may have ended or not`;
+  return new Failure('OUTCOME_UNKNOWN', text, [failure]);
 }

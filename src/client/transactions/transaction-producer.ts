@@ -14,9 +14,9 @@ import { PRODUCER_DEFAULTS, type ProducerOptions } from '../options.ts';
 import { ProducerCore } from '../producing/producer-core.ts';
 import { producerSettings } from '../producing/producer-settings.ts';
 import type { JsonMessage, Message, SendResult } from '../types.ts';
+import { OutcomeSender } from './outcome-sender.ts';
 import { ProducerHeartbeats } from './producer-heartbeats.ts';
 import { type CheckLocalTransaction, TRANSACTION_OUTCOME, TransactionChecker } from './transaction-checker.ts';
-import { endTransaction } from './transaction-end.ts';
 
 /** Options of a transaction producer, in addition to those of a producer. */
 export interface TransactionProducerOptions extends ProducerOptions {
@@ -118,6 +118,7 @@ export class TransactionProducer {
   readonly #producer: ProducerCore;
   readonly #heartbeats: ProducerHeartbeats;
   readonly #checker: TransactionChecker;
+  readonly #outcomes: OutcomeSender;
   #closing: Promise<void> | null = null;
 
   /** @throws LedgerError BAD_NAME */
@@ -129,6 +130,7 @@ export class TransactionProducer {
     this.#options = options;
     this.#producer = new ProducerCore(core.io, core.router, producerSettings(producing), core.tracing);
     this.#heartbeats = new ProducerHeartbeats(core, group);
+    this.#outcomes = new OutcomeSender(core, group, this.#heartbeats, this.#endTimeoutMs);
     this.#checker = new TransactionChecker(core, {
       group,
       check: waitedFor(core, this, checkLocalTransaction),
@@ -170,10 +172,7 @@ export class TransactionProducer {
         `message ${half.msgId} is stored, but the broker no longer has the number of its transaction; it will ask for the outcome`,
       );
     const name: TransactionName = { brokerName: half.brokerName, transaction: half.offset, messageId: half.msgId };
-    const end = { producerGroup: this.group, source: 'producer' } as const;
-    return new Transaction(half, formatTransactionId(name), (outcome) =>
-      endTransaction(this.#core, name, { ...end, outcome }, this.#endTimeoutMs),
-    );
+    return new Transaction(half, formatTransactionId(name), (outcome) => this.#outcomes.send(name, outcome === 'commit'));
   }
 
   /**
@@ -205,6 +204,7 @@ export class TransactionProducer {
   }
 
   async #close(): Promise<void> {
+    this.#outcomes.close();
     this.#heartbeats.close();
     await Promise.all([this.#checker.close(), this.#producer.close()]);
     this.#core.onClosed(this);

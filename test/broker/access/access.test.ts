@@ -146,6 +146,24 @@ test('a guessed number of a transaction does not reveal its topic', () => {
   expect(end(known)).toEqual(['NO_PERMISSION', expect.stringContaining('Topic:vip')]);
 });
 
+test('a list of outcomes ends only the transactions of topics to which the user may send', () => {
+  const { broker, harness, admin } = start();
+  const outcomes = ['vip', 'orders', 'vip', 'vip', 'orders'].map((topic, i) => ({
+    transaction: harness.sent(admin, topic, 0, makeBatch({ ...ID, idLow: i, producerId: 5 + i, half: 'payments' }))[1] as number,
+    messageId: formatMessageId({ high: ID.idHigh, low: i }),
+    commit: i !== 2,
+  }));
+  const guessed = { transaction: outcomes[0]?.transaction as number, messageId: 'guessed', commit: false };
+  broker.put('billing', ['Pub Topic:orders']);
+  const answer = harness.ask(harness.session('billing'), Op.transactionOutcomes, {
+    producerGroup: 'payments',
+    outcomes: [...outcomes, guessed],
+  });
+  const denied = [ERRORS.NO_PERMISSION.number, -1];
+  expect(answer).toEqual({ results: [denied, [0, 0], denied, denied, [0, 1], [ERRORS.TRANSACTION_NOT_FOUND.number, -1]].flat() });
+  expect(harness.machine.transactions.halves.size).toBe(3);
+});
+
 test('sessions of a user on one host share what is remembered about topics, until the user changes', () => {
   const { broker, harness } = start();
   const looked = vi.spyOn(PermissionRules.prototype, 'allowed');

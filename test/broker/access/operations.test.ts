@@ -54,6 +54,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   delayCancel: [['Pub Topic:t']],
   delayList: [['Get Cluster:*']],
   transactionEnd: [['Pub Topic:t']],
+  transactionOutcomes: [['Pub Topic:t']],
   transactionGet: [['Pub Topic:t']],
   transactionList: 'login',
   producerHeartbeat: 'login',
@@ -91,7 +92,8 @@ async function ask(name: OperationName, user: string, entries: readonly string[]
   if (entries !== null) broker.put(user, entries);
   const session = harness.session(user);
   const op = Op[name] as RequestOp;
-  const body = { ...REQUESTS[op], ...(SPECIAL[name] ?? (name.startsWith('transaction') ? { transaction, messageId } : {})) };
+  const stored = name === 'transactionOutcomes' ? { outcomes: [{ transaction, messageId, commit: true }] } : { transaction, messageId };
+  const body = { ...REQUESTS[op], ...(SPECIAL[name] ?? (name.startsWith('transaction') ? stored : {})) };
   const requestId = harness.request(
     session,
     op,

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { FEATURE_LEVELS } from '../../../src/broker/feature-level.ts';
 import { Ended } from '../../../src/broker/transactions/ended-transactions.ts';
 import type { TransactionOutcome } from '../../../src/protocol/operations/transactions.ts';
 import { type Half, TransactionBroker } from '../../support/transaction-broker.ts';
@@ -8,6 +9,7 @@ type Step =
   | { readonly do: 'half'; readonly queueId: number; readonly group: number; readonly immunity: number }
   | { readonly do: 'again'; readonly at: number }
   | { readonly do: 'end'; readonly at: number; readonly outcome: TransactionOutcome; readonly times: number }
+  | { readonly do: 'list'; readonly group: number; readonly ends: readonly (readonly [at: number, commit: boolean])[] }
   | { readonly do: 'pass'; readonly ms: number }
   | { readonly do: 'lead' }
   | { readonly do: 'lose' };
@@ -29,6 +31,12 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.constantFrom<Step>({ do: 'lead' }, { do: 'lose' }) },
 );
 
+const list: fc.Arbitrary<Step> = fc.record({
+  do: fc.constant('list' as const),
+  group: fc.nat(1),
+  ends: fc.array(fc.tuple(at, fc.boolean()), { minLength: 1, maxLength: 8 }),
+});
+
 const SETTINGS = { transactionTimeoutMs: 2_000, transactionCheckIntervalMs: 3_000, transactionCheckMax: 3 };
 
 interface Told {
@@ -43,9 +51,13 @@ interface Told {
 
 /** Random transactions, with the broker's responses to them. */
 class Model {
-  readonly broker = new TransactionBroker({}, SETTINGS);
+  readonly broker: TransactionBroker;
   readonly told: Told[] = [];
   readonly order: [number, number][][] = [[], []];
+
+  constructor(level: number) {
+    this.broker = new TransactionBroker({}, SETTINGS, undefined, level);
+  }
 
   run(steps: readonly Step[]): void {
     for (const each of steps) this.#step(each);
@@ -57,6 +69,7 @@ class Model {
     else if (next.do === 'pass') broker.pass(next.ms);
     else if (next.do === 'lead') broker.lead();
     else if (next.do === 'lose') this.#lose();
+    else if (next.do === 'list') this.#endAll(next);
     else if (told.length > 0) {
       const one = told[next.at % told.length] as Told;
       if (next.do === 'again') expect(broker.half({ ...one.sequence, half: one.half.producerGroup }, 'T', one.queueId)).toEqual(one.half);
@@ -81,8 +94,25 @@ class Model {
     this.#end(pending, 'commit');
   }
 
+  /** A list may name a transaction several times, and transactions of the other producer group. */
+  #endAll({ group, ends }: Extract<Step, { do: 'list' }>): void {
+    if (this.told.length === 0) return;
+    const chosen = ends.map(([place, commit]) => ({ one: this.told[place % this.told.length] as Told, commit }));
+    const answers = this.broker.endAll(
+      chosen.map(({ one, commit }) => ({ ...one.half, commit })),
+      `g${group}`,
+    );
+    chosen.forEach(({ one, commit }, i) => {
+      if (one.half.producerGroup === `g${group}`) this.#answered(one, commit ? 'commit' : 'rollback', answers[i] as number | string);
+      else expect(answers[i]).toBe('TRANSACTION_NOT_FOUND');
+    });
+  }
+
   #end(one: Told, outcome: TransactionOutcome): void {
-    const answer = this.broker.end(one.half, outcome);
+    this.#answered(one, outcome, this.broker.end(one.half, outcome));
+  }
+
+  #answered(one: Told, outcome: TransactionOutcome, answer: number | string): void {
     if (outcome === 'unknown') {
       expect(answer).toBe(-1);
       return;
@@ -128,8 +158,20 @@ describe('transactions, any order of events', () => {
   test('exactly one outcome each: committed is seen once and in order, all else never, on every replica alike', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
-        const model = new Model();
+        const model = new Model(FEATURE_LEVELS.messaging);
         model.run(steps);
+        model.check();
+      }),
+      { numRuns: 60 },
+    );
+  });
+
+  test('the same with lists of outcomes among the single ones', () => {
+    const steps = fc.oneof({ weight: 3, arbitrary: step }, { weight: 1, arbitrary: list });
+    fc.assert(
+      fc.property(fc.array(steps, { minLength: 20, maxLength: 40 }), (all) => {
+        const model = new Model(FEATURE_LEVELS.answering);
+        model.run(all);
         model.check();
       }),
       { numRuns: 60 },

@@ -9,6 +9,8 @@ import { clientOf, ensureTopic, type Retained, sleep, type Workload } from './wo
 
 const TOPIC = 'transfers';
 const GROUP = 'bank';
+/** Transactions that begin in one turn: up to more than one sequence for each queue can have in flight. */
+const MAX_BURST = 20 * QUEUES;
 
 type Outcome = Exclude<TransactionOutcome, 'unknown'>;
 interface Place {
@@ -89,18 +91,34 @@ async function transact(io: Io, stage: Stage, database: Database): Promise<void>
   let n = 0;
   const meanMs = 60 + prng.exponential(200);
   while (stage.open) {
-    const settled = stage.begin();
-    stage.referee.fabricated.sent(number, n);
-    void one(io, producer, encodeBody(number, 0, n++, 0), database, prng, wish())
-      .catch((error: unknown) => {
-        if (!(error instanceof LedgerError)) throw error;
-      })
-      .finally(settled);
+    const count = prng.chance(0.02) ? prng.between(2, MAX_BURST) : 1;
+    // The local transactions of a burst end in one turn, so that their outcomes are sent as a list.
+    let local: Promise<void> | undefined;
+    const work = (): Promise<void> => {
+      local ??= sleep(io, prng.exponential(prng.chance(0.2) ? 1_500 : 30));
+      return local;
+    };
+    for (let i = 0; i < count; i++) {
+      const settled = stage.begin();
+      stage.referee.fabricated.sent(number, n);
+      void one(work, producer, encodeBody(number, 0, n++, 0), database, prng, wish())
+        .catch((error: unknown) => {
+          if (!(error instanceof LedgerError)) throw error;
+        })
+        .finally(settled);
+    }
     await sleep(io, prng.exponential(meanMs));
   }
 }
 
-async function one(io: Io, producer: TransactionProducer, body: Uint8Array, database: Database, prng: Prng, wish: Outcome): Promise<void> {
+async function one(
+  work: () => Promise<void>,
+  producer: TransactionProducer,
+  body: Uint8Array,
+  database: Database,
+  prng: Prng,
+  wish: Outcome,
+): Promise<void> {
   const transaction = await producer.begin({ topic: TOPIC, body });
   const { msgId, brokerName, queueId } = transaction;
   database.begun(msgId, { brokerName, queueId });
@@ -109,7 +127,7 @@ async function one(io: Io, producer: TransactionProducer, body: Uint8Array, data
     database.ended(msgId, outcome);
     if (offset !== undefined) database.seen(msgId, { brokerName, queueId, offset });
   };
-  await sleep(io, prng.exponential(prng.chance(0.2) ? 1_500 : 30));
+  await work();
   // The producer abandons some transactions before the local transaction, and some after it.
   if (prng.chance(0.15)) return;
   const outcome = database.decide(msgId, wish);
