@@ -43,6 +43,8 @@ interface PeerClock {
 export class LogClock {
   readonly #clock: Clock;
   readonly #peers = new Map<ReplicaId, PeerClock>();
+  /** Working memory of #median(). */
+  readonly #walls: number[] = [];
   #baseLogMs = 0;
   #baseMonotonicMs = 0;
   #lastMs = 0;
@@ -86,13 +88,18 @@ export class LogClock {
    */
   #median(offset = offsetOf): { readonly lower: number; readonly upper: number } {
     const now = this.#clock.monotonicMs();
-    const walls = [this.#clock.wallMs()];
+    // The leader needs the median for each entry, and sort() costs several times as much as these insertions.
+    const walls = this.#walls;
+    let count = 1;
+    walls[0] = this.#clock.wallMs();
     for (const peer of this.#peers.values()) {
-      if (now - peer.heardAtMs <= PEER_CLOCK_MAX_AGE_MS) walls.push(offset(peer) + now);
+      if (now - peer.heardAtMs > PEER_CLOCK_MAX_AGE_MS) continue;
+      const wallMs = offset(peer) + now;
+      let at = count++;
+      for (; at > 0 && (walls[at - 1] as number) > wallMs; at--) walls[at] = walls[at - 1] as number;
+      walls[at] = wallMs;
     }
-    walls.sort((a, b) => a - b);
-    const at = (place: number): number => Math.floor(walls[place] as number);
-    return { lower: at((walls.length - 1) >> 1), upper: at(walls.length >> 1) };
+    return { lower: Math.floor(walls[(count - 1) >> 1] as number), upper: Math.floor(walls[count >> 1] as number) };
   }
 
   /**
