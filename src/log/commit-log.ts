@@ -335,7 +335,8 @@ export class CommitLog implements Log {
       await this.#shorten(endPosition, index - 1, lastTerm);
       await this.#store.zero(group.position, writtenEnd);
       this.#commit.writtenEnd = group.position;
-      this.#store.startAt(group.position);
+      // The group may have been the first of its segment, and the next one may fit into the previous file, which may be short.
+      this.#store.startAt(Math.min(group.position, endPosition));
       this.#store.demand(this.endPosition);
     });
   }
@@ -433,6 +434,8 @@ export class CommitLog implements Log {
     await this.#fileWork;
     if (this.#poisoned === null) await this.#commit.drain();
     this.#commit.fail();
+    // A write may have started after the drain, when its space became ready.
+    await this.#commit.whenIdle();
     if (this.#poisoned === null) await this.#store.finish().catch((error: unknown) => this.#poison(error as Error));
     await this.#store.close();
     await this.#lastWrite?.close();

@@ -5,6 +5,7 @@ import { BLOCK_BYTES } from './layout.ts';
 import { LogVerifier } from './log-verifier.ts';
 import { type RecoveredEnd, recover } from './recovery.ts';
 import { ReuseMarks } from './reuse-marks.ts';
+import { recordedEndOf } from './reused-end.ts';
 import { rewriteTail } from './rewrite-tail.ts';
 import { DEFAULT_SEGMENT_BYTES } from './segment.ts';
 import { SegmentOutlines } from './segment-outlines.ts';
@@ -67,7 +68,9 @@ export async function recoverFiles(
     await options.disk.mkdir(options.directory);
     const { repair, bridge } = options;
     const { leftOver } = await store.load(start.position, repair !== undefined);
-    await store.findOldBytes(lastWrite?.stored ?? null);
+    // They are no part of the log, and a repair may need their space.
+    await store.space.spares.clear();
+    await store.findOldBytes(lastWrite === null ? null : recordedEndOf(lastWrite));
     // Without segment files the log is complete only if it ended where it starts, as after a snapshot from a peer and a clean stop.
     const isEndKnown = recorded !== null && recorded.endPosition >= durableEndPosition;
     if (store.bases.length === 0 && !isEndKnown && durableEndPosition > 0 && durableEndPosition !== start.position)

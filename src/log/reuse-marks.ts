@@ -5,7 +5,7 @@ const PREFIX = 'reused-';
 
 /**
  * Empty files that name the segments which may have old bytes. The segment's own header can't say so: it is the same on all replicas.
- * A mark that stays too long does no harm, because the rule of reused-end.ts is right for every segment whose writes were recorded.
+ * A mark that stays too long loses nothing, because the rule of reused-end.ts is right for every segment whose writes were recorded.
  */
 export class ReuseMarks {
   readonly #disk: Disk;
@@ -28,14 +28,15 @@ export class ReuseMarks {
     await this.#disk.syncDirectory(this.#directory);
   }
 
-  /** The mark may return after a power loss. */
-  remove(base: number): Promise<void> {
-    return this.#disk.remove(this.#pathOf(base));
+  /** Durable when it resolves. */
+  async remove(base: number): Promise<void> {
+    await this.#disk.remove(this.#pathOf(base));
+    await this.#disk.syncDirectory(this.#directory);
   }
 
-  /** Removes all marks durably: the next run may not record its writes. */
+  /** Removes all marks. One that a killed process has removed may not be gone from the disk, and this run may not record its writes. */
   async clear(): Promise<void> {
-    for (const base of await this.list()) await this.remove(base);
+    for (const base of await this.list()) await this.#disk.remove(this.#pathOf(base));
     await this.#disk.syncDirectory(this.#directory);
   }
 

@@ -10,11 +10,18 @@
  */
 import { LARGEST_GROUP_BYTES, readGroupHeader, verifyGroup } from './group-codec.ts';
 import { readAround, readWhatCan } from './group-walk.ts';
-import type { LastWrite } from './last-write.ts';
+import type { LastWrite, LastWriteFile } from './last-write.ts';
 import { BLOCK_BYTES } from './layout.ts';
 import type { ByteSource } from './types.ts';
 
 export type RecordedEnd = Pick<LastWrite, 'endPosition' | 'index'>;
+
+/** The end up to which the log must be whole. If recovery ignores the record, its copy won't complete the last write, which may be torn. */
+export function recordedEndOf({ found, stored }: Pick<LastWriteFile, 'found' | 'stored'>): RecordedEnd | null {
+  if (found !== null || stored === null) return found;
+  const first = readGroupHeader(stored.copy);
+  return typeof first === 'string' ? stored : { endPosition: stored.position, index: first.firstIndex - 1 };
+}
 
 /**
  * @param base position of the segment

@@ -14,7 +14,8 @@ export const RESERVE_SEGMENTS = 2;
 const SMALLEST_SEGMENT_BYTES = 256 * 1024;
 
 /**
- * The segment files. A group is written only over bytes that read as zeros, also after a crash. By that, recovery recognises torn writes.
+ * The segment files. Except in a reused file, a group is written only over bytes that read as zeros, also after a crash. By that, recovery
+ * recognises torn writes.
  *
  * The reused file of a deleted segment has old bytes behind the log's end. They are hidden from all reads, after a crash by the rule in
  * reused-end.ts. The file's unused rest is zeroed before the log goes on in the next segment, so a complete segment has the same bytes on
@@ -108,7 +109,7 @@ export class SegmentStore {
     }
   }
 
-  /** Ends the reused files before their old bytes, and deletes the spare ones. No write may be in flight. */
+  /** Ends the reused files before their old bytes. No write may be in flight. */
   async cutOldBytes(): Promise<void> {
     for (const segment of this.#segments) {
       if (segment.oldFrom === null) continue;
@@ -116,7 +117,6 @@ export class SegmentStore {
       segment.oldFrom = null;
     }
     await this.#options.marks?.clear();
-    await this.space.spares.clear();
   }
 
   /**
@@ -142,6 +142,10 @@ export class SegmentStore {
   /** Size of the allocated part of the segment at `base`; 0 when there is none. */
   filledBytes(base: number): number {
     return this.#find(base)?.filledBytes ?? 0;
+  }
+
+  isReused(base: number): boolean {
+    return (this.#find(base)?.oldFrom ?? null) !== null;
   }
 
   /** Whether the range may be written. */
@@ -336,6 +340,7 @@ export class SegmentStore {
   async finish(): Promise<void> {
     await this.#stop();
     await this.cutOldBytes();
+    await this.space.spares.clear();
   }
 
   async close(): Promise<void> {

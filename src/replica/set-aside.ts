@@ -58,6 +58,7 @@ export async function finishSetAside(disk: Disk, dataDirectory: string, meta: Me
   if (meta.setAside === undefined) return meta;
   const target = `${dataDirectory}/${DIRECTORY}/${meta.setAside}`;
   await disk.mkdir(target);
+  await disk.remove(`${dataDirectory}/spare`);
   for (const name of await disk.list(dataDirectory)) {
     if (!STAYS.has(name)) await disk.rename(`${dataDirectory}/${name}`, `${target}/${name}`);
   }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { isZero } from '../../src/base/bytes.ts';
+import { isZero, writeU32 } from '../../src/base/bytes.ts';
+import { crc32 } from '../../src/base/crc.ts';
 import { LogCorrupt } from '../../src/log/errors.ts';
 import { LastWriteFile, MAX_COPY_BYTES } from '../../src/log/last-write.ts';
 import { BLOCK_BYTES } from '../../src/log/layout.ts';
@@ -50,7 +51,7 @@ async function reusingLog(world: World): Promise<TestLog & { start: LogBoundary 
   return log;
 }
 
-/** The power fails during a large write. */
+/** The power fails during a large write, which has no copy. */
 async function tearNextWrite(world: World, { log }: TestLog, keepSector?: () => boolean): Promise<void> {
   append(log, log.lastIndex + 1, LARGE);
   world.disk.fault = (what) => {
@@ -165,6 +166,17 @@ describe('files of deleted segments', () => {
     expect(log.errors).toEqual([]);
     expect(log.log.reusedBytes).toBe(0);
     expect((await world.disk.list(DIRECTORY))[0]).toBe(segmentName(3 * SEGMENT_BYTES));
+  });
+
+  test('a start deletes the spares even if it refuses the log', async () => {
+    const world = newDisk();
+    const log = await cutLog(world);
+    await growTo(log, 3.5 * SEGMENT_BYTES);
+    world.disk.kill();
+    world.disk.poke(pathOf(log.start.position), 2 * BLOCK_BYTES, Uint8Array.of(0, 1, 2));
+    expect(await spares(world)).not.toEqual([]);
+    await expect(open(world, { start: log.start })).rejects.toThrow(LogCorrupt);
+    expect(await spares(world)).toEqual([]);
   });
 
   test('a log that is replaced keeps no spare, because it may use the same positions again', async () => {
@@ -295,6 +307,55 @@ describe('old bytes in a reused file', () => {
     let sector = 0;
     await tearNextWrite(world, log, () => sector++ < 20);
     await expectWhole(await open(world, { start: log.start, endAccepted: true }, false), lastIndex);
+  });
+
+  test('are recognised after such a decision if only the copy of the last write was complete', async () => {
+    const world = newDisk();
+    const log = await cutLog(world);
+    while (log.log.endPosition < 5 * SEGMENT_BYTES - 8 * BLOCK_BYTES) await grow(log, 100);
+    const { lastIndex } = log.log;
+    const old = world.disk.peek(pathOf(5 * SEGMENT_BYTES));
+    await grow(log, 50_000);
+    world.disk.crash();
+    world.disk.poke(pathOf(5 * SEGMENT_BYTES), 0, old);
+    await expectWhole(await open(world, { start: log.start, endAccepted: true }, false), lastIndex);
+  });
+
+  test('do not stay under the zeros of a write that only the page cache has', async () => {
+    const world = newDisk();
+    const log = await reusingLog(world);
+    const { endPosition } = log.log;
+    const body = new Uint8Array(3 * BLOCK_BYTES);
+    const checksum = crc32(body.subarray(4));
+    writeU32(body, 0, checksum);
+    log.log.append(3, 5, 6, checksum, body, 1, 1000);
+    log.log.closeGroup();
+    await log.until(log.log.lastIndex);
+    world.disk.kill();
+    let rewrittenEnd = 0;
+    world.disk.fault = ({ operation, path, position, sizeBytes }) => {
+      if (operation === 'write' && path === pathOf(endPosition) && rewrittenEnd === 0) rewrittenEnd = position + sizeBytes;
+      return null;
+    };
+    await open(world, { start: log.start });
+    expect(rewrittenEnd).toBe(log.log.endPosition % SEGMENT_BYTES);
+  });
+
+  test('the log goes on in a file that was ended before them, after the first group of the next one is truncated', async () => {
+    const world = newDisk();
+    const log = await reusingLog(world);
+    for (let i = 0; i < 2; i++) await grow(log, 100_000);
+    const older = world.disk.peek(RECORD);
+    const truncated = await grow(log, 100_000);
+    await (await world.disk.open(`${RAFT}/reused-${segmentName(5 * SEGMENT_BYTES)}`, { access: 'readwrite', create: true })).close();
+    world.disk.kill();
+    world.disk.poke(RECORD, 0, older);
+    const again = await open(world, { start: log.start });
+    await again.log.truncateFrom(truncated);
+    append(again.log, truncated, 100, 2);
+    again.log.closeGroup();
+    await pause(world, 5_000);
+    expect(again.log.durableIndex).toBe(truncated);
   });
 
   test('are recognised if the header of the file is damaged', async () => {
