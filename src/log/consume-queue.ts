@@ -85,9 +85,11 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   append(baseOffset: number, position: number, logTimeMs: number, sizeBytes: number, count: number, tagBloom: number): void {
+    // The messages are built only on failure, because they would cost more than the unit.
     if (this.#isEmpty) this.#firstOffset = baseOffset;
-    else assert(baseOffset === this.nextOffset, `${this.topic}/${this.queueId}: unit at offset ${baseOffset}, not ${this.nextOffset}`);
-    assert(position > this.#lastPosition && count > 0, `${this.topic}/${this.queueId}: units follow the log`);
+    else if (baseOffset !== this.nextOffset)
+      assert(false, `${this.topic}/${this.queueId}: unit at offset ${baseOffset}, not ${this.nextOffset}`);
+    if (!(position > this.#lastPosition && count > 0)) assert(false, `${this.topic}/${this.queueId}: units follow the log`);
     this.#tail.append(this.files.end, baseOffset, position, logTimeMs, sizeBytes, count, tagBloom);
     this.#lastPosition = position;
     this.nextOffset = baseOffset + count;

@@ -23,3 +23,10 @@ test('the short CRC-32 equals the native one', () => {
     }),
   );
 });
+
+test('the short CRC-32 equals the native one for every length and start around its steps of eight bytes, and with a seed', () => {
+  const bytes = Uint8Array.from({ length: 70 }, (_, i) => 151 * i + 200);
+  for (let from = 0; from < 9; from++)
+    for (let to = from; to <= bytes.length; to++)
+      expect(shortCrc32(bytes, from, to, 0x9e37_79b9)).toBe(crc32(bytes.subarray(from, to), 0x9e37_79b9));
+});
