@@ -24,31 +24,56 @@ export class MessageRows {
   }
 
   /**
-   * Must not be called before the previous call has ended.
-   * @returns null if the message is not in the queue (any more) @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   * Returns a promise only if something must be read. Must not be called before the previous call has ended.
+   * @returns null if the message is not in the queue (any more). Rejects with LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
    */
-  async of(offset: number): Promise<DeliveryRow | null> {
-    const queue = this.#queue;
+  of(offset: number): DeliveryRow | null | Promise<DeliveryRow | null> {
+    if (offset < this.#queue.minOffset || offset >= this.#queue.nextOffset) return null;
+    const unit = this.#unitOf(offset);
+    return unit < 0 ? this.#readUnits(offset) : this.#ofUnit(unit, offset);
+  }
+
+  async #readUnits(offset: number): Promise<DeliveryRow | null> {
+    this.#rows = null;
+    this.#length = await this.#queue.readUnits(offset, UNITS, this.#units);
+    const unit = this.#unitOf(offset);
+    return unit < 0 ? null : this.#ofUnit(unit, offset);
+  }
+
+  #ofUnit(unit: number, offset: number): DeliveryRow | null | Promise<DeliveryRow | null> {
     const units = this.#units;
-    if (offset < queue.minOffset || offset >= queue.nextOffset) return null;
-    let unit = this.#unitOf(offset);
-    if (unit < 0) {
-      this.#rows = null;
-      this.#length = await queue.readUnits(offset, UNITS, units);
-      unit = this.#unitOf(offset);
-      if (unit < 0) return null;
-    }
-    const messageIndex = offset - (units.baseOffset[unit] as number);
-    const own = { messageIndex, count: 1, topicId: 0, queueId: 0, attempts: 0, tagBloom: units.tagBloom[unit] as number };
-    const origin = { originTopicId: queue.topic.id, originQueueId: queue.queueId, originOffset: offset };
     const sizeBytes = units.sizeBytes[unit] as number;
-    if (sizeBytes !== ROW_BYTES) return { ...own, ...origin, position: units.position[unit] as number, sizeBytes };
+    if (sizeBytes !== ROW_BYTES) return this.#ofBatch(unit, offset, units.position[unit] as number, sizeBytes);
     this.#rows ??= new RowRuns(this.#reader, (i) => (i < this.#length && units.sizeBytes[i] === ROW_BYTES ? units.position[i] : undefined));
-    const row = this.#rows.known(unit) ?? (await this.#rows.read(unit));
+    const row = this.#rows.known(unit);
+    return row === undefined ? this.#rows.read(unit).then((read) => this.#ofRow(unit, offset, read)) : this.#ofRow(unit, offset, row);
+  }
+
+  /** @param row placed the unit */
+  #ofRow(unit: number, offset: number, row: DeliveryRow): DeliveryRow | null {
+    const { topic, queueId } = this.#queue;
     if (!this.#reader.isRetained(row)) return null;
-    if (row.messageIndex === WHOLE_BATCH) return { ...own, ...origin, position: row.position, sizeBytes: row.sizeBytes };
+    if (row.messageIndex === WHOLE_BATCH) return this.#ofBatch(unit, offset, row.position, row.sizeBytes);
     // In an internal topic, such as that of retries, the row has the first origin already. Otherwise this queue is the first.
-    return queue.topic.internal ? { ...row, count: 1 } : { ...row, ...origin, count: 1 };
+    if (topic.internal) return { ...row, count: 1 };
+    return { ...row, count: 1, originTopicId: topic.id, originQueueId: queueId, originOffset: offset };
+  }
+
+  /** The unit stands for all messages of the batch in the entry at `position`. */
+  #ofBatch(unit: number, offset: number, position: number, sizeBytes: number): DeliveryRow {
+    return {
+      position,
+      sizeBytes,
+      messageIndex: offset - (this.#units.baseOffset[unit] as number),
+      count: 1,
+      topicId: 0,
+      queueId: 0,
+      attempts: 0,
+      originTopicId: this.#queue.topic.id,
+      originQueueId: this.#queue.queueId,
+      originOffset: offset,
+      tagBloom: this.#units.tagBloom[unit] as number,
+    };
   }
 
   /** @returns the index of the unit with this message among those that were read; −1 if there is none */

@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS, LedgerError } from '../protocol/errors.ts';
 import { checkUserGroupName, dlqTopicOf, noTopicText, retryTopicOf } from '../protocol/names.ts';
-import type { SendBackRequest, SentBackMessage } from '../protocol/operations/retries.ts';
+import type { SendBackRequest } from '../protocol/operations/retries.ts';
 import { Op, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { refuseWith } from './answers.ts';
@@ -25,11 +25,12 @@ const FIRST_RETRY_LEVEL = 3;
 const MAX_ATTEMPTS = 0xffff;
 const DEAD = -1;
 
+/** The messages of a request, as they are proposed. */
 interface Prepared {
-  readonly message: SentBack;
-  readonly row: DeliveryRow;
-  /** Topic that the message was first sent to; '' when the topic is gone. */
-  readonly originTopic: string;
+  /** Error number of each message of the request; 0: it is in the other two lists. */
+  readonly refusals: number[];
+  readonly messages: SentBack[];
+  readonly rows: DeliveryRow[];
 }
 
 /**
@@ -81,24 +82,18 @@ export class SendBacks {
   }
 
   async #sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): Promise<void> {
-    const { group, member, epoch, queueId, messages } = request;
-    const { id: topicId, queues } = this.#context.state.topics.named(request.topic) as TopicState;
-    const queue = queues[queueId] as QueueState;
-    const found: (Prepared | ErrorCode)[] = [];
-    const sources = new MessageRows(queue, this.#reader);
-    for (const message of messages) found.push(await this.#prepare(sources, message, request));
-    const prepared = found.filter((each) => typeof each !== 'string');
-    const what = { group, member, topicId, queueId, epoch, messages: prepared.map(({ message }) => message) };
-    const refusals = found.map((each) => (typeof each === 'string' ? ERRORS[each].number : 0));
-    if (prepared.length === 0) {
+    const { group, member, epoch, queueId } = request;
+    const { topics } = this.#context.state;
+    const { id: topicId, queues } = topics.named(request.topic) as TopicState;
+    const { refusals, messages, rows } = await this.#prepare(queues[queueId] as QueueState, request);
+    if (messages.length === 0) {
       session.respond(Op.sendBack, requestId, { errors: refusals });
       return;
     }
-    const rows = prepared.map(({ row }) => row);
     if (this.#commands.mayBeCut(rows))
       throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
     this.#commands.propose(
-      this.#commandOf(what, request.reason),
+      this.#commandOf({ group, member, topicId, queueId, epoch, messages }, request.reason),
       (error, results, _index, before) => {
         if (error !== null) {
           session.refuse(requestId, error);
@@ -107,8 +102,9 @@ export class SendBacks {
         const errors = errorsOf(before?.note ?? refusals, results);
         session.respond(Op.sendBack, requestId, { errors });
         if (before !== null) return;
-        prepared.forEach(({ message, originTopic }, i) => {
-          if (message[1] === DEAD && results[i] === 0) this.#context.metrics.deadLetters(group, originTopic, 1);
+        rows.forEach(({ originTopicId }, i) => {
+          if (messages[i]?.[1] === DEAD && results[i] === 0)
+            this.#context.metrics.deadLetters(group, topics.withId(originTopicId)?.name ?? '', 1);
         });
       },
       rows,
@@ -123,17 +119,26 @@ export class SendBacks {
     return { type: 'sendBack', ...what };
   }
 
-  /** @returns the error if the message cannot be sent back, else the message and its next delivery */
-  async #prepare(sources: MessageRows, message: SentBackMessage, request: SendBackRequest): Promise<Prepared | ErrorCode> {
-    const source = await sources.of(message.offset);
-    if (source === null) return 'MESSAGE_NOT_FOUND';
-    const before = Math.min(Math.max(source.attempts, message.attempts - 1), MAX_ATTEMPTS - 1);
-    const dead = message.delayLevel < 0 || before >= request.maxReconsumeTimes;
-    const target = await this.#topic(request.group, dead);
-    const row: DeliveryRow = { ...source, topicId: target.id, queueId: 0, attempts: before + 1 };
-    const originTopic = this.#context.state.topics.withId(source.originTopicId)?.name ?? '';
-    const level = message.delayLevel === 0 ? Math.min(FIRST_RETRY_LEVEL + before, MAX_ATTEMPTS) : message.delayLevel;
-    return { message: dead ? [message.offset, DEAD, 0] : [message.offset, level, message.delayMs], row, originTopic };
+  /** Decides the next delivery of each message. It awaits only what is not in memory: a promise costs more than a message's row. */
+  async #prepare(queue: QueueState, request: SendBackRequest): Promise<Prepared> {
+    const prepared: Prepared = { refusals: [], messages: [], rows: [] };
+    const sources = new MessageRows(queue, this.#reader);
+    let retries: TopicState | undefined;
+    let letters: TopicState | undefined;
+    for (const { offset, attempts, delayLevel, delayMs } of request.messages) {
+      const found = sources.of(offset);
+      const source: DeliveryRow | null = found instanceof Promise ? await found : found;
+      prepared.refusals.push(source === null ? ERRORS.MESSAGE_NOT_FOUND.number : 0);
+      if (source === null) continue;
+      const before = Math.min(Math.max(source.attempts, attempts - 1), MAX_ATTEMPTS - 1);
+      const dead = delayLevel < 0 || before >= request.maxReconsumeTimes;
+      if (dead) letters ??= await this.#topic(request.group, true);
+      else retries ??= await this.#topic(request.group, false);
+      const level = delayLevel === 0 ? Math.min(FIRST_RETRY_LEVEL + before, MAX_ATTEMPTS) : delayLevel;
+      prepared.messages.push(dead ? [offset, DEAD, 0] : [offset, level, delayMs]);
+      prepared.rows.push({ ...source, topicId: ((dead ? letters : retries) as TopicState).id, queueId: 0, attempts: before + 1 });
+    }
+    return prepared;
   }
 
   /** Returns the group's retry or dead-letter topic, creating it if missing. @throws LedgerError when the proposal is rejected */
