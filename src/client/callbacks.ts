@@ -16,16 +16,15 @@ export function waitedFor<A extends unknown[], R>(client: object, owner: object,
     const end = (): void => {
       call.isRunning = false;
     };
-    let result: R;
+    let result: R | undefined;
+    // No catch: to throw an error again, V8 would look up the place in the source again.
     try {
       result = current.run(call, callback, ...given);
-    } catch (error) {
-      end();
-      throw error;
+      return result;
+    } finally {
+      if (result instanceof Promise) result.then(end, end);
+      else end();
     }
-    if (result instanceof Promise) result.then(end, end);
-    else end();
-    return result;
   };
 }
 

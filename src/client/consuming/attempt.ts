@@ -39,8 +39,16 @@ export function doneCount({ messages, undone, context }: Attempt, unsaid: boolea
   return last === undefined ? 0 : undone.filter(({ offset }) => offset <= last.offset).length;
 }
 
+/** Highest number of failed attempts of any of the messages. */
+export function mostAttempts(messages: readonly ReceivedMessage[]): number {
+  let most = 0;
+  for (const { reconsumeTimes } of messages) most = Math.max(most, reconsumeTimes);
+  return most;
+}
+
 export function without(messages: readonly ReceivedMessage[], taken: readonly ReceivedMessage[]): readonly ReceivedMessage[] {
   if (taken.length === 0) return messages;
+  if (taken === messages) return [];
   const set = new Set(taken);
   return messages.filter((message) => !set.has(message));
 }

@@ -6,12 +6,12 @@ import { backoffMs } from '../backoff.ts';
 import type { ClientIo } from '../link.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { HandlerStatistics } from '../types.ts';
-import { type Attempt, attemptAt, doneCount, without } from './attempt.ts';
+import { type Attempt, attemptAt, doneCount, mostAttempts, without } from './attempt.ts';
 import { ByQueue } from './by-queue.ts';
 import { HandlerContext } from './call-signals.ts';
 import { ConsumeTimeouts } from './consume-timeouts.ts';
 import type { ConsumerSettings } from './consumer-settings.ts';
-import { type FailureSeams, MAX_SUSPEND_MS, MIN_SUSPEND_MS, type TakeFailed } from './failed-messages.ts';
+import { type FailedMessages, type FailureSeams, MAX_SUSPEND_MS, MIN_SUSPEND_MS, type TakeFailed } from './failed-messages.ts';
 import { failureOf, isPromiseLike } from './handler-result.ts';
 import { HandlerTimings } from './handler-timings.ts';
 import { blocked, countHung, levelAfterHanging } from './hung-members.ts';
@@ -388,10 +388,10 @@ export class HandlerRunner {
     if (messages.length === 0) return;
     const error = new LedgerError('DEADLINE_EXCEEDED', `a handler took longer than consumeTimeoutMs ${this.#settings.consumeTimeoutMs}`);
     this.#settings.onError(error);
-    const attempts = Math.max(...messages.map(({ reconsumeTimes }) => reconsumeTimes + 1));
+    const attempts = mostAttempts(messages) + 1;
     for (const message of messages) message.reconsumeTimes += 1;
     const { delayLevelWhenNextConsume: delayLevel } = attempt.context as HandlerContext;
-    attempt.late = this.#take(() => sendBack({ queue: queue.queue, messages, attempts, delayLevel, error })).then((taken) => {
+    attempt.late = this.#give(sendBack, { queue: queue.queue, messages, attempts, delayLevel, error }, (taken) => {
       attempt.undone = without(messages, taken);
       for (const message of attempt.undone) message.reconsumeTimes -= 1;
       if (taken.length > 0) this.#finish(queue, taken);
@@ -502,11 +502,12 @@ export class HandlerRunner {
       return;
     }
     this.#schedule();
-    const attempts = Math.max(...messages.map(({ reconsumeTimes }) => reconsumeTimes));
+    const attempts = mostAttempts(messages);
     const delayMs = this.#delayMs(attempt, suspendMs);
     const take = this.#takerOf(attempts, delayLevel);
     if (take === null) this.#retryAfter(attempt, delayMs);
-    else void this.#give(attempt, delayMs, () => take({ queue: queue.queue, messages, attempts, delayLevel, error }));
+    else
+      void this.#give(take, { queue: queue.queue, messages, attempts, delayLevel, error }, (taken) => this.#given(attempt, delayMs, taken));
   }
 
   /** Returns the function that takes the failed messages over; null if they are retried in place. */
@@ -524,21 +525,29 @@ export class HandlerRunner {
     return backoffMs({ ...inPlaceBackoff, factor: 2, jitter: true }, failures - 1, this.#io.random);
   }
 
-  async #give({ queue, messages, failures }: Attempt, delayMs: number, take: () => ReturnType<TakeFailed>): Promise<void> {
-    const taken = await this.#take(take);
+  /**
+   * Calls `then` with the messages that `take` took over, never at once. An async function would keep the handler's error alive until then,
+   * and the collector would copy thousands of stack traces.
+   */
+  #give(take: TakeFailed, failed: FailedMessages, then: (taken: readonly ReceivedMessage[]) => void): Promise<void> {
+    let taken: ReturnType<TakeFailed>;
+    try {
+      taken = take(failed);
+    } catch (error) {
+      this.#settings.onError(error);
+      taken = [];
+    }
+    return Promise.resolve(taken).then(then, (error: unknown) => {
+      this.#settings.onError(error);
+      then([]);
+    });
+  }
+
+  #given({ queue, messages, failures }: Attempt, delayMs: number, taken: readonly ReceivedMessage[]): void {
     const rest = without(messages, taken);
     // Also while closing: the last commit then covers the messages that were sent back.
     if (taken.length > 0) this.#finish(queue, taken);
     if (rest.length > 0) this.#retryAfter(attemptAt(queue, rest, failures), delayMs);
-  }
-
-  async #take(take: () => ReturnType<TakeFailed>): Promise<readonly ReceivedMessage[]> {
-    try {
-      return await take();
-    } catch (error) {
-      this.#settings.onError(error);
-      return [];
-    }
   }
 
   #retryAfter(attempt: Attempt, delayMs: number): void {

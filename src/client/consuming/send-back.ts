@@ -21,13 +21,11 @@ export interface SendBackEvents {
   ownershipRefused(queue: MessageQueue): void;
 }
 
-interface Failed {
-  readonly message: ReceivedMessage;
-  readonly delayLevel: number;
-}
-
+/** The failed messages of one request, in the order of their failures. */
 interface Gathered {
-  readonly failed: Failed[];
+  readonly messages: ReceivedMessage[];
+  readonly delayLevels: number[];
+  /** One error number for each message, 0 = accepted; empty if the request failed. */
   readonly errors: PromiseWithResolvers<readonly number[]>;
 }
 
@@ -42,6 +40,8 @@ export class SendBack {
   readonly #events: SendBackEvents;
   /** Running requests by queue and reason, each with the messages that are gathered for the next ones. */
   readonly #lines = new Map<string, Gathered[]>();
+  /** The queue's part of the keys of #lines. A string that is built for each failure would have to be hashed each time. */
+  readonly #names = new WeakMap<MessageQueue, string>();
 
   constructor(core: ClientCore, settings: ConsumerSettings, member: string, events: SendBackEvents) {
     this.#core = core;
@@ -56,40 +56,60 @@ export class SendBack {
   /** Moves the messages to the dead letters. */
   readonly bury: TakeFailed = (failed) => this.#give(failed, DEAD);
 
-  async #give({ queue, messages, attempts, error: failure }: FailedMessages, delayLevel: number): Promise<readonly ReceivedMessage[]> {
-    const taken: ReceivedMessage[] = [];
+  /** Runs for each failed call of a handler, so it makes one promise only, and does not keep the handler's error with its stack alive. */
+  #give({ queue, messages, attempts, error }: FailedMessages, delayLevel: number): Promise<readonly ReceivedMessage[]> {
     // Only dead letters keep the reason. Without it, messages that failed for different reasons share a request.
     const isLast = delayLevel === DEAD || attempts > this.#settings.maxReconsumeTimes;
-    const reason = isLast ? reasonOf(failure) : null;
-    for (let from = 0; from < messages.length; from += MAX_SENT_BACK) {
-      const part = messages.slice(from, from + MAX_SENT_BACK);
-      const failed = part.map((message) => ({ message, delayLevel }));
-      const errors = await this.#together(queue, failed, reason);
-      part.forEach((message, i) => {
-        const error = errors[i];
-        if (error === 0) taken.push(message);
-        else if (error !== undefined) this.#refused(message, error, taken);
-      });
-    }
+    const reason = isLast ? reasonOf(error) : null;
+    if (messages.length > MAX_SENT_BACK) return this.#giveInParts(queue, messages, delayLevel, reason);
+    return this.#together(queue, messages, delayLevel, reason);
+  }
+
+  async #giveInParts(
+    queue: MessageQueue,
+    messages: readonly ReceivedMessage[],
+    delayLevel: number,
+    reason: string | null,
+  ): Promise<readonly ReceivedMessage[]> {
+    const taken: ReceivedMessage[] = [];
+    for (let from = 0; from < messages.length; from += MAX_SENT_BACK)
+      taken.push(...(await this.#together(queue, messages.slice(from, from + MAX_SENT_BACK), delayLevel, reason)));
     return taken;
   }
 
-  /** Like #ask(), but while a request runs, further failures with the same reason are gathered for the next one: one log entry for many. */
-  async #together(queue: MessageQueue, failed: readonly Failed[], reason: string | null): Promise<readonly number[]> {
-    const line = `${queue.brokerName}/${queue.queueId}/${queue.topic}/${reason ?? ''}`;
+  /** While a request runs, further failures with the same reason are gathered for the next one: one log entry for many. */
+  #together(
+    queue: MessageQueue,
+    messages: readonly ReceivedMessage[],
+    delayLevel: number,
+    reason: string | null,
+  ): Promise<readonly ReceivedMessage[]> {
+    const line = this.#nameOf(queue) + (reason ?? '');
     const waiting = this.#lines.get(line);
+    let gathered = waiting?.at(-1);
+    if (gathered === undefined || gathered.messages.length + messages.length > MAX_SENT_BACK) {
+      gathered = { messages: [], delayLevels: [], errors: Promise.withResolvers<readonly number[]>() };
+      waiting?.push(gathered);
+    }
+    const from = gathered.messages.length;
+    for (const message of messages) {
+      gathered.messages.push(message);
+      gathered.delayLevels.push(delayLevel);
+    }
     if (waiting === undefined) {
-      this.#lines.set(line, []);
-      return this.#ask(queue, failed, reason).finally(() => this.#goOn(line, queue, reason));
+      this.#lines.set(line, [gathered]);
+      this.#goOn(line, queue, reason);
     }
-    let gathered = waiting.at(-1);
-    if (gathered === undefined || gathered.failed.length + failed.length > MAX_SENT_BACK) {
-      gathered = { failed: [], errors: Promise.withResolvers<readonly number[]>() };
-      waiting.push(gathered);
+    return gathered.errors.promise.then((errors) => this.#taken(messages, errors, from));
+  }
+
+  #nameOf(queue: MessageQueue): string {
+    let name = this.#names.get(queue);
+    if (name === undefined) {
+      name = `${queue.brokerName}/${queue.queueId}/${queue.topic}/`;
+      this.#names.set(queue, name);
     }
-    const from = gathered.failed.length;
-    gathered.failed.push(...failed);
-    return (await gathered.errors.promise).slice(from, from + failed.length);
+    return name;
   }
 
   #goOn(line: string, queue: MessageQueue, reason: string | null): void {
@@ -98,13 +118,13 @@ export class SendBack {
       this.#lines.delete(line);
       return;
     }
-    this.#ask(queue, next.failed, reason)
+    this.#ask(queue, next, reason)
       .finally(() => this.#goOn(line, queue, reason))
       .then(next.errors.resolve, next.errors.reject);
   }
 
   /** @returns one error number for each message, 0 = accepted; an empty array if the request failed */
-  async #ask(queue: MessageQueue, failed: readonly Failed[], reason: string | null): Promise<readonly number[]> {
+  async #ask(queue: MessageQueue, { messages, delayLevels }: Gathered, reason: string | null): Promise<readonly number[]> {
     const epoch = this.#events.epochOf(queue);
     if (epoch < 0) return [];
     const { group, maxReconsumeTimes, sessionTimeoutMs } = this.#settings;
@@ -115,10 +135,10 @@ export class SendBack {
       queueId: queue.queueId,
       epoch,
       maxReconsumeTimes: Math.min(maxReconsumeTimes, MAX_ATTEMPTS),
-      messages: failed.map(({ message: { offset, reconsumeTimes }, delayLevel }) => ({
+      messages: messages.map(({ offset, reconsumeTimes }, i) => ({
         offset,
-        delayLevel,
-        delayMs: delayLevel === 0 ? this.#delayMs(reconsumeTimes) : 0,
+        delayLevel: delayLevels[i] as number,
+        delayMs: delayLevels[i] === 0 ? this.#delayMs(reconsumeTimes) : 0,
         attempts: Math.min(reconsumeTimes, MAX_ATTEMPTS),
       })),
       ...(reason !== null && { reason }),
@@ -146,11 +166,17 @@ export class SendBack {
     return Math.max(1, Math.round(backoffMs({ baseMs, factor: 2, capMs, jitter }, attempts - 1, this.#core.io.random)));
   }
 
-  #refused(message: ReceivedMessage, error: number, taken: ReceivedMessage[]): void {
-    const code = errorCodeOf(error);
-    this.#settings.onError(new LedgerError(code, `cannot return message ${message.msgId} to the broker for a retry`));
-    // Retention deleted the message while it was handled: it cannot be delivered again.
-    if (code === 'MESSAGE_NOT_FOUND') taken.push(message);
+  /** @param from index of the first message's error @returns the messages that this consumer is rid of */
+  #taken(messages: readonly ReceivedMessage[], errors: readonly number[], from: number): readonly ReceivedMessage[] {
+    if (messages.every((_, i) => errors[from + i] === 0)) return messages;
+    return messages.filter((message, i) => {
+      const error = errors[from + i];
+      if (error === 0 || error === undefined) return error === 0;
+      const code = errorCodeOf(error);
+      this.#settings.onError(new LedgerError(code, `cannot return message ${message.msgId} to the broker for a retry`));
+      // Retention deleted the message while it was handled: it cannot be delivered again.
+      return code === 'MESSAGE_NOT_FOUND';
+    });
   }
 }
 
