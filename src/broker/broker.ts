@@ -279,7 +279,7 @@ export class Broker implements RequestHandler, ApplyListener {
   get greeting(): BrokerHello {
     const { clusterId, brokerName, replica, limits, state, autoCreateTopics } = this.#options;
     const { maxBatchBytes } = limits;
-    const own = { clusterId, brokerName, replicaId: replica.id, maxBatchBytes, maxCodec: maxCodec(state.featureLevel) };
+    const own = { clusterId, brokerName, replicaId: replica.id, maxBatchBytes, maxCodec: maxCodec(state.featureLevel), series: true };
     return autoCreateTopics === true ? { ...own, autoCreateTopics } : own;
   }
 

@@ -45,6 +45,8 @@ export interface PieceRange {
   readonly filter: BatchFilter;
   /** Maximum number of wanted messages. */
   readonly maxMessages: number;
+  /** Send a part even if it saves no bytes. */
+  readonly isAlwaysCut?: boolean;
 }
 
 /**
@@ -81,7 +83,7 @@ export class Pieces {
       if (messages >= maxMessages) end = last;
     }
     if (messages === 0) return null;
-    if (partsBytes * MIN_SAVING > sizeBytes) return wholeBatch(sizeBytes, messages, end);
+    if (partsBytes * MIN_SAVING > sizeBytes && range.isAlwaysCut !== true) return wholeBatch(sizeBytes, messages, end);
     const opened = batchCodec(bytes, at) === Codec.none ? null : this.#open(bytes, at, sizeBytes, position);
     if (opened?.bodies === null) return wholeBatch(sizeBytes, messages, end);
     const bodies = opened?.bodies ?? bodiesWithin(bytes, at);

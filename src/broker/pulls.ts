@@ -153,6 +153,7 @@ export class Pulls {
       // A group member consumes the whole batch. A client that reads a few messages at offsets of its choice would get the rest of the
       // batch again and again.
       maxExcess: request.group === '' ? PLAIN_EXCESS : Number.POSITIVE_INFINITY,
+      series: request.series === true,
       session: waiter.session,
     });
     if (!(result instanceof Promise)) {

@@ -4,7 +4,9 @@ import { UnitBatch as Units } from '../log/consume-queue-types.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../log/layout.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { pullHeadroomBytes } from '../protocol/frame.ts';
+import { referencesBytes } from '../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../protocol/pulled-batch.ts';
+import { batchCount } from '../protocol/record-batch.ts';
 import { tagBloomMatches } from '../protocol/tag-hash.ts';
 import type { BatchFilter } from './batch-filter.ts';
 import { ColdSlots } from './cold-slots.ts';
@@ -13,6 +15,7 @@ import { type DeliveryRow, decodeRow, ROW_BYTES, WHOLE_BATCH } from './delivery.
 import { isIntactBatchEntry } from './entry-check.ts';
 import { type Piece, Pieces, writePiece } from './pieces.ts';
 import { RowRuns } from './row-runs.ts';
+import { seriesLength } from './row-series.ts';
 import type { Session } from './session.ts';
 import type { QueueState } from './topics.ts';
 
@@ -54,6 +57,8 @@ export interface ReadRange extends BatchFilter {
   readonly maxExcess: number;
   /** End of the range, exclusive; missing: the queue's end. */
   readonly endOffset?: number;
+  /** One reference may stand for a series of messages (row-series.ts). */
+  readonly series?: boolean;
   /** The session that gets the result. Nothing is read from the files for it while it is closed or congested. */
   readonly session: Pick<Session, 'closed' | 'congested'>;
 }
@@ -65,6 +70,7 @@ interface Chosen {
   /** Entry header and body. */
   readonly sizeBytes: number;
   readonly baseOffset: number;
+  /** Offsets that it covers. With the row of a single message, these are the series that the row begins. */
   readonly count: number;
   readonly logTimeMs: number;
 }
@@ -162,7 +168,9 @@ export class Reader {
       // Evaluating an SQL filter and decompressing bodies take time, unlike comparing tag hashes. The limit keeps one pull from blocking
       // the event loop.
       if (work > limits.maxFilterWorkBytes) break;
-      const choice = { row, position, sizeBytes: entryBytes, baseOffset, count, logTimeMs: units.logTimeMs[i] as number };
+      const joined = row === null ? 0 : this.#hotSeries(row, units, i, Math.min(length - i, answer.maxSeries(baseOffset, endOffset))) - 1;
+      const choice = { row, position, sizeBytes: entryBytes, baseOffset, count: count + joined, logTimeMs: units.logTimeMs[i] as number };
+      i += joined;
       if (view === null) {
         if (!answer.reserve(choice)) break;
         cold.push(choice);
@@ -177,6 +185,16 @@ export class Reader {
     if (cold.length > 0) return this.#readCold(queue, range, cold, answer);
     if (answer.found.length > 0) this.hotAnswers++;
     return this.#result(answer, -1);
+  }
+
+  /** Length of the series that begins with the row of unit `first`. A batch has one store time, so a series has one, too. */
+  #hotSeries(row: DeliveryRow, units: UnitBatch, first: number, maxRows: number): number {
+    return seriesLength(row, maxRows, (distance) => {
+      const i = first + distance;
+      if (units.sizeBytes[i] !== ROW_BYTES || units.logTimeMs[i] !== units.logTimeMs[first]) return null;
+      const bytes = this.#context.replica.readHot(units.position[i] as number, ROW_BYTES);
+      return bytes === null ? null : decodeRow(bytes, 0);
+    });
   }
 
   /** @param reserved what the selection skipped before and after the chosen batches */
@@ -204,7 +222,8 @@ export class Reader {
       const rows = new RowRuns(this, (i) => units[i]?.position);
       const entries = new Map<number, Uint8Array>();
       let work = 0;
-      for (const [i, { baseOffset, count, logTimeMs, tagBloom }] of units.entries()) {
+      for (let i = 0; i < units.length; i++) {
+        const { baseOffset, count, logTimeMs, tagBloom } = units[i] as ColdRow;
         if (answer.isFull || work > SPAN_BYTES || rows.reads + entries.size >= MAX_ROW_READS) break;
         if (!tagBloomMatches(tagBloom, range.tagHashes)) {
           answer.passOver(baseOffset + count, 0);
@@ -223,7 +242,12 @@ export class Reader {
           entries.set(place, entry);
           work += entry.length;
         }
-        const choice = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count, logTimeMs };
+        // Rows that were read together are of one entry, but may have been placed at different times.
+        const rowAt = (distance: number): DeliveryRow | null =>
+          units[i + distance]?.logTimeMs === logTimeMs ? (rows.known(i + distance) ?? null) : null;
+        const joined = seriesLength(row, answer.maxSeries(baseOffset, baseOffset + units.length - i), rowAt) - 1;
+        const choice = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count: count + joined, logTimeMs };
+        i += joined;
         first ??= choice;
         const piece = answer.pieceOf(choice, entry, this.#pieces);
         work += piece?.openedBytes ?? 0;
@@ -253,7 +277,7 @@ export class Reader {
     const passed = { nextOffset, wantedEnd, filteredBytes };
     if (found.length === 0) return { ...passed, batches: [], messages: 0, raw: null, headroomBytes: 0, coldFrom };
     const batches = found.flatMap((one) => this.#describe(one));
-    const headroomBytes = pullHeadroomBytes(batches.length);
+    const headroomBytes = pullHeadroomBytes(batches.length) + referencesBytes(batches);
     const raw = new Uint8Array(headroomBytes + sizeBytes);
     let at = headroomBytes;
     for (const { entry, piece } of found) {
@@ -264,12 +288,16 @@ export class Reader {
   }
 
   #describe({ choice, piece }: Found): PulledBatch | PulledBatch[] {
-    const { row, baseOffset, logTimeMs } = choice;
-    const batch = { baseOffset, logTimeMs, position: (row?.position ?? choice.position) + ENTRY_HEADER_BYTES, sizeBytes: piece.sizeBytes };
-    const reference = this.reference(row);
-    if (reference !== undefined) return { ...batch, reference: piece.parts === null ? reference : { ...reference, messageIndex: 0 } };
-    if (piece.parts === null) return batch;
-    return piece.parts.map(({ from, sizeBytes }) => ({ ...batch, baseOffset: baseOffset + from, sizeBytes }));
+    const { row, baseOffset, logTimeMs, count } = choice;
+    const position = (row?.position ?? choice.position) + ENTRY_HEADER_BYTES;
+    const { sizeBytes, parts } = piece;
+    const stored = this.reference(row);
+    if (stored !== undefined) {
+      const first = parts === null ? stored : { ...stored, messageIndex: 0 };
+      return { baseOffset, logTimeMs, position, sizeBytes, reference: count === 1 ? first : { ...first, count } };
+    }
+    if (parts === null) return { baseOffset, logTimeMs, position, sizeBytes };
+    return parts.map((part) => ({ baseOffset: baseOffset + part.from, logTimeMs, position, sizeBytes: part.sizeBytes }));
   }
 
   async #inColdSlot(range: ReadRange, work: () => Promise<ReadResult>): Promise<ReadResult | null> {
@@ -454,15 +482,24 @@ class Answer {
     return this.messages >= this.#range.maxMessages;
   }
 
+  /** Maximum length of a series that begins at `baseOffset`. A filter decides about each message, so there is no series with one. */
+  maxSeries(baseOffset: number, endOffset: number): number {
+    const { series, sql, tagHashes, maxMessages } = this.#range;
+    if (series !== true || sql !== null || tagHashes.length > 0) return 1;
+    return Math.min(maxMessages - this.messages, endOffset - baseOffset);
+  }
+
   /** Selects the wanted part of a batch. @param entry header included @returns null when nothing of it is wanted */
   pieceOf({ row, position, sizeBytes, baseOffset, count }: Chosen, entry: Uint8Array, pieces: Pieces): Piece | null {
     const { offset, endOffset = Number.MAX_SAFE_INTEGER, maxExcess } = this.#range;
     const isSingle = row !== null && row.messageIndex !== WHOLE_BATCH;
     const from = isSingle ? row.messageIndex : Math.max(0, offset - baseOffset);
-    const to = isSingle ? from + 1 : Math.min(count, endOffset - baseOffset);
+    const to = isSingle ? from + count : Math.min(count, endOffset - baseOffset);
     const left = this.#range.maxMessages - this.messages;
     const maxMessages = to - from > left * maxExcess ? left : Number.POSITIVE_INFINITY;
-    const range = { from, to, filter: this.#range, maxMessages };
+    // A compressed batch may be smaller than a short series of it, but the client would decompress all of it for each series.
+    const isAlwaysCut = isSingle && count > 1 && 2 * count <= batchCount(entry, ENTRY_HEADER_BYTES);
+    const range = { from, to, filter: this.#range, maxMessages, isAlwaysCut };
     return pieces.of(entry, ENTRY_HEADER_BYTES, sizeBytes - ENTRY_HEADER_BYTES, position, range);
   }
 

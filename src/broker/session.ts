@@ -52,7 +52,7 @@ export type { Request } from '../protocol/frame.ts';
 /** The fields of a ResponseBody<'hello'> that the broker supplies; the gateway adds the version and its own limits. */
 export type BrokerHello = Pick<
   ResponseBody<'hello'>,
-  'clusterId' | 'brokerName' | 'replicaId' | 'maxBatchBytes' | 'maxCodec' | 'autoCreateTopics'
+  'clusterId' | 'brokerName' | 'replicaId' | 'maxBatchBytes' | 'maxCodec' | 'autoCreateTopics' | 'series'
 >;
 
 /** The broker's interface for gateways. These methods throw nothing but AssertionErrors. */

@@ -31,13 +31,13 @@ export class ReceivedBatch extends BatchReader {
   /** Set by the consumer: the memory that the batch shares with others. */
   arrival: Arrival | null = null;
 
-  /** Set if this queue entry refers to a single message of the batch (a retry or a dead letter), otherwise null. */
+  /** Set if this queue entry refers to one message of the batch or to a series of them (retries, dead letters), otherwise null. */
   readonly reference: PulledReference | null;
 
   /** @throws LedgerError CORRUPT_BATCH, UNSUPPORTED_VERSION */
   constructor(bytes: Uint8Array, queue: MessageQueue, baseOffset: number, storeTimeMs: number, reference: PulledReference | null = null) {
     super(bytes, baseOffset, DEFAULT_BATCH_LIMITS, openIfSound);
-    if (reference !== null && reference.messageIndex >= this.count)
+    if (reference !== null && reference.messageIndex + (reference.count ?? 1) > this.count)
       throw new LedgerError('CORRUPT_BATCH', `cannot read the batch at offset ${baseOffset}`);
     this.queue = queue;
     this.storeTimeMs = storeTimeMs;
@@ -46,7 +46,7 @@ export class ReceivedBatch extends BatchReader {
 
   /** One past the last offset. */
   get endOffset(): number {
-    return this.baseOffset + (this.reference === null ? this.count : 1);
+    return this.baseOffset + (this.reference === null ? this.count : (this.reference.count ?? 1));
   }
 
   /** The message at an offset of the queue. */
@@ -58,7 +58,8 @@ export class ReceivedBatch extends BatchReader {
   alone(index: number, offset: number): ReceivedBatch {
     const bytes = this.single(index);
     if (bytes === null) return this;
-    const reference = this.reference === null ? null : { ...this.reference, messageIndex: 0 };
+    const reference =
+      this.reference === null ? null : { ...this.reference, messageIndex: 0, originOffset: this.originOffsetAt(offset), count: 1 };
     const batch = new ReceivedBatch(bytes, this.queue, offset, this.storeTimeMs, reference);
     batch.receivedMs = this.receivedMs;
     batch.arrival = new Arrival(bytes.length);
@@ -67,7 +68,12 @@ export class ReceivedBatch extends BatchReader {
 
   /** Index in the batch of the message at an offset of the queue. */
   indexAt(offset: number): number {
-    return this.reference === null ? offset - this.baseOffset : this.reference.messageIndex;
+    return offset - this.baseOffset + (this.reference?.messageIndex ?? 0);
+  }
+
+  /** The offset that the message at an offset of the queue had in its first queue. */
+  originOffsetAt(offset: number): number {
+    return this.reference === null ? offset : this.reference.originOffset + offset - this.baseOffset;
   }
 }
 
@@ -128,8 +134,8 @@ export class ReceivedMessage {
   get origin(): (MessageQueue & { readonly offset: number }) | null {
     const { reference, queue } = this.#batch;
     if (reference === null) return null;
-    const { originTopic: topic, originQueueId: queueId, originOffset: offset } = reference;
-    return { topic, brokerName: queue.brokerName, queueId, offset };
+    const { originTopic: topic, originQueueId: queueId } = reference;
+    return { topic, brokerName: queue.brokerName, queueId, offset: this.#batch.originOffsetAt(this.offset) };
   }
   /** The broker group from which the message was read. */
   get brokerName(): string {

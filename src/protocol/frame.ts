@@ -3,7 +3,7 @@ import { ERRORS, type ErrorCode, LedgerError } from './errors.ts';
 import { pack, unpack } from './msgpack.ts';
 import type { BodyCodec, Operation } from './operations/operation.ts';
 import { Op, operationOf, PUSHES, type Pushes, type PushKindNumber, type RequestOp, type Requests, type Responses } from './operations.ts';
-import { encodeReferences, withReferences } from './pull-references.ts';
+import { encodeCounts, encodeReferences, withReferences } from './pull-references.ts';
 import { decodeKey, encodeKey, type RequestKey } from './request-key.ts';
 import { int, MAX_TEXT, text, u16, u32 } from './schema.ts';
 
@@ -103,13 +103,17 @@ export function checkRequest<O extends RequestOp>(op: O, body: Requests[O]): voi
   codec.decode(codec.encode(body));
 }
 
+/** Bits of a pull's fifth element. */
+const PullFlag = { suggested: 1, series: 2 } as const;
+
 /**
  * A flat body has no room for optional fields, so they are the header's fifth and sixth element. Releases that do not know these ignore
  * them.
  */
-function pushPullOptions(header: unknown[], { suggested, filter }: Requests[typeof Op.pull]): void {
-  if (filter !== undefined) header.push(suggested === true ? 1 : 0, filter);
-  else if (suggested === true) header.push(1);
+function pushPullOptions(header: unknown[], { suggested, series, filter }: Requests[typeof Op.pull]): void {
+  const flags = (suggested === true ? PullFlag.suggested : 0) | (series === true ? PullFlag.series : 0);
+  if (filter !== undefined) header.push(flags, filter);
+  else if (flags !== 0) header.push(flags);
 }
 
 export function encodeResponse<O extends Answered>(
@@ -125,6 +129,8 @@ export function encodeResponse<O extends Answered>(
     const references = encodeReferences(batches);
     if (suggest !== 0 || references !== null) header.push(suggest);
     if (references !== null) header.push(references);
+    const counts = references === null ? null : encodeCounts(batches);
+    if (counts !== null) header.push(counts);
   }
   return encodeFrame(header, raw, headroomBytes);
 }
@@ -190,9 +196,11 @@ export function decodeRequest(frame: Uint8Array): Request | BadRequest {
 }
 
 function withPullOptions(body: Requests[typeof Op.pull], header: readonly unknown[]): Requests[typeof Op.pull] {
-  const suggested = header[4] === 1 ? { suggested: true } : {};
+  const flags = typeof header[4] === 'number' ? header[4] : 0;
+  const suggested = (flags & PullFlag.suggested) !== 0 ? { suggested: true } : {};
+  const series = (flags & PullFlag.series) !== 0 ? { series: true } : {};
   const filter = header[5] === undefined ? {} : { filter: text(header[5], 'filter') };
-  return { ...body, ...suggested, ...filter };
+  return { ...body, ...suggested, ...series, ...filter };
 }
 
 /** The parts must cover the raw region exactly, because batches are read at these offsets. */
@@ -238,7 +246,7 @@ function withPullElements(body: Responses[typeof Op.pull], header: readonly unkn
   checkPullSizes(body, rawBytes);
   if (header[4] === undefined) return body;
   const suggest = u16(header[4], 'suggest');
-  const batches = header[5] === undefined ? body.batches : withReferences(body.batches, header[5]);
+  const batches = header[5] === undefined ? body.batches : withReferences(body.batches, header[5], header[6]);
   return { ...body, batches, ...(suggest === 0 ? {} : { suggest }) };
 }
 

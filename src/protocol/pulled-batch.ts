@@ -4,7 +4,7 @@ export interface PulledBatch {
   /** Position of the batch in the CommitLog (its first byte). */
   readonly position: number;
   readonly sizeBytes: number;
-  /** Present when the place in the queue belongs to a single message of the batch, which was stored earlier. */
+  /** Present when the place in the queue belongs to a single message of the batch, or to a series of them, stored earlier. */
   readonly reference?: PulledReference;
 }
 
@@ -17,4 +17,9 @@ export interface PulledReference {
   readonly originTopic: string;
   readonly originQueueId: number;
   readonly originOffset: number;
+  /**
+   * The reference stands for a series of so many messages, whose indexes, offsets and origin offsets each rise by one. Missing: one message.
+   * Only a pull with `series` gets it.
+   */
+  readonly count?: number;
 }

@@ -14,6 +14,7 @@ import {
 } from '../../src/protocol/frame.ts';
 import { unpack } from '../../src/protocol/msgpack.ts';
 import { Op, PushKind, type Requests } from '../../src/protocol/operations.ts';
+import { referencesBytes } from '../../src/protocol/pull-references.ts';
 import { forEachSendAck, SendAckWriter } from '../../src/protocol/send-acks.ts';
 import { assignment, REQUESTS, RESPONSES } from './samples.ts';
 
@@ -46,7 +47,14 @@ describe('frame', () => {
   });
 
   test('what a pull may say besides comes back as it was, and an older release passes over it', () => {
-    for (const options of [{}, { suggested: true }, { filter: "a = 'x'" }, { suggested: true, filter: '' }]) {
+    for (const options of [
+      {},
+      { suggested: true },
+      { filter: "a = 'x'" },
+      { suggested: true, filter: '' },
+      { series: true },
+      { suggested: true, series: true },
+    ]) {
       const body = { ...REQUESTS[Op.pull], ...options };
       const frame = encodeRequest(Op.pull, 1, 0, body);
       expect(decodeRequest(frame)).toMatchObject({ body });
@@ -60,6 +68,29 @@ describe('frame', () => {
     ]) {
       const [op, id, deadline, body] = unpack(encodeRequest(Op.pull, 1, 0, REQUESTS[Op.pull]).subarray(4)) as unknown[];
       expect(code(() => decodeRequest(encodeFrame([op, id, deadline, body, flag, filter])))).toBe('BAD_REQUEST');
+    }
+  });
+
+  test('references and their counts come back as they were, and fit into the room that is left for them', () => {
+    const reference = {
+      messageIndex: 65_534,
+      attempts: 65_535,
+      originTopic: 't'.repeat(127),
+      originQueueId: 65_535,
+      originOffset: 2 ** 50,
+    };
+    const batch = { baseOffset: 2 ** 50, logTimeMs: 2 ** 41, position: 2 ** 50, sizeBytes: 1 };
+    const batches = [{ ...batch, reference }, batch, { ...batch, reference: { ...reference, count: 300 } }];
+    const body = { minOffset: 0, maxOffset: 9, nextOffset: 5, batches };
+    const headroomBytes = pullHeadroomBytes(batches.length) + referencesBytes(batches);
+    const raw = new Uint8Array(headroomBytes + batches.length);
+    const frame = encodeResponse(Op.pull, 1, body, raw, headroomBytes);
+    expect(frame.buffer).toBe(raw.buffer);
+    expect(decodeBrokerFrame(frame, () => Op.pull)).toEqual({ kind: 'response', requestId: 1, body, raw: new Uint8Array(batches.length) });
+    const header = (unpack(frame.subarray(4, -batches.length)) as unknown[]).slice(0, 6);
+    for (const counts of [[1], [1, 0], [1, 1.5], [1, 1, 1], 2]) {
+      const bad = encodeFrame([...header, counts], new Uint8Array(batches.length));
+      expect(code(() => decodeBrokerFrame(bad, () => Op.pull))).toBe('BAD_REQUEST');
     }
   });
 

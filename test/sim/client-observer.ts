@@ -180,13 +180,13 @@ export class ClientObserver {
       const bytes = raw.subarray(at, at + sizeBytes);
       at += sizeBytes;
       group.synced.shown(queue, baseOffset, bytes);
-      const place = `${queue}@${baseOffset} ${reference?.messageIndex}`;
+      const place = `${queue}@${baseOffset} ${reference?.messageIndex} ${reference?.count}`;
       const checksum = crc32(bytes);
       if (this.#shownBefore.get(place) === checksum) continue;
       const reader = new BatchReader(bytes, baseOffset);
-      // A reference makes a single message of the batch visible at this offset.
+      // A reference makes one message of the batch, or a series of them, visible from this offset on.
       const from = reference?.messageIndex ?? 0;
-      for (let i = from; i < (reference === undefined ? reader.count : from + 1); i++) {
+      for (let i = from; i < (reference === undefined ? reader.count : from + (reference.count ?? 1)); i++) {
         const seen = {
           queue,
           offset: baseOffset + i - from,

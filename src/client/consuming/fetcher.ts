@@ -201,6 +201,7 @@ export class Fetcher {
       epoch: queue.epoch,
       ...pullFilter(queue.filter),
       ...(fetch.atFollower ? { suggested: true } : {}),
+      ...(link.hello?.series === true ? { series: true } : {}),
     };
     const timeoutMs = fetch.atFollower ? FOLLOWER_TIMEOUT_MS : settings.pullWaitMs + ANSWER_GRACE_MS;
     link.request(Op.pull, request, timeoutMs, (error, body, raw) => {

@@ -41,6 +41,8 @@ export const hello = operation(2, {
     maxCodec: optional(u16),
     /** Clients create a missing topic when they first send to it. */
     autoCreateTopics: optional(bool),
+    /** The broker knows `series` in pulls. */
+    series: optional(bool),
     /** The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without users. */
     auth: optional(map({ data: loginText })),
   }),

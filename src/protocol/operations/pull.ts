@@ -21,6 +21,11 @@ export interface PullRequest {
   readonly filter?: string;
   /** The leader suggested this replica (PullResponse.suggest). A follower serves what it has applied, or responds with NOT_LEADER. */
   readonly suggested?: boolean;
+  /**
+   * The client reads references with a count (PulledReference). Only for a broker whose hello has `series`: others would not see
+   * `suggested` beside it.
+   */
+  readonly series?: boolean;
 }
 /** Raw region: the batches, back to back. */
 export interface PullResponse {

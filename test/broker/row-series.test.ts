@@ -1,0 +1,164 @@
+import { createHash } from 'node:crypto';
+import { describe, expect, test } from 'vitest';
+import type { DeliveryRow } from '../../src/broker/delivery.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
+import { seriesLength } from '../../src/broker/row-series.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../src/client/message.ts';
+import { compressor } from '../../src/protocol/body-codecs.ts';
+import { decodeBrokerFrame, encodeResponse } from '../../src/protocol/frame.ts';
+import type { PullRequest, PullResponse } from '../../src/protocol/operations/pull.ts';
+import { Op } from '../../src/protocol/operations.ts';
+import { encodeBatch } from '../../src/protocol/record-batch-encoder.ts';
+import { tagHash } from '../../src/protocol/tag-hash.ts';
+import { BrokerHarness } from '../support/fake-broker.ts';
+
+const COUNT = 100;
+const BODY_BYTES = 1_000;
+const DLQ = { topic: '%DLQ%g', brokerName: 'b', queueId: 0 };
+
+const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
+/** Hexadecimal digits: compressed they are half as long. */
+const bodyOf = (offset: number): string =>
+  createHash('shake256', { outputLength: BODY_BYTES / 2 })
+    .update(`${offset}`)
+    .digest('hex');
+
+function batch(first: number, packs: boolean): Uint8Array {
+  const messages = range(first, first + COUNT).map((i) => ({ body: Buffer.from(bodyOf(i)), bornTimeMs: 1, tag: i % 2 ? 'odd' : 'even' }));
+  const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: first };
+  return encodeBatch(messages, header, 0, 0, COUNT, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes.slice();
+}
+
+/** A queue with two batches, and a member that makes dead letters of its messages. */
+function start(packs: boolean, hotFrom: number) {
+  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+  broker.replica.leadReady();
+  broker.replica.settle();
+  const session = broker.session();
+  broker.ask(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  for (const first of [0, COUNT]) broker.sent(session, 'T', 0, batch(first, packs));
+  const member = { group: 'g', member: 'm' };
+  const { queues } = broker.ask(session, Op.groupJoin, {
+    ...member,
+    topics: ['T'],
+    strategy: 'sticky',
+    sessionTimeoutMs: 9_000,
+    retries: true,
+  });
+  const until = async (isDone: () => boolean): Promise<void> => {
+    for (let turn = 0; turn < 100 && !isDone(); turn++) {
+      broker.replica.settle();
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    expect(isDone()).toBe(true);
+  };
+  const fail = async (offsets: readonly number[], attemptsOf = (_offset: number) => 1): Promise<void> => {
+    const messages = offsets.map((offset) => ({ offset, delayLevel: -1, delayMs: 0, attempts: attemptsOf(offset) }));
+    const request = { ...member, topic: 'T', queueId: 0, epoch: queues[0]?.epoch ?? 0, maxReconsumeTimes: 16, messages };
+    const id = broker.request(session, Op.sendBack, request);
+    await until(() => session.answers.has(id));
+  };
+  const pull = async (request: Partial<PullRequest> = {}) => {
+    broker.replica.hotFrom = hotFrom;
+    const id = broker.pull(session, { topic: DLQ.topic, series: true, ...request });
+    await until(() => session.answers.has(id));
+    const frame = encodeResponse(Op.pull, id, session.answers.get(id) as PullResponse, session.raws.get(id));
+    const { body, raw } = decodeBrokerFrame(frame, () => Op.pull) as { body: PullResponse; raw: Uint8Array };
+    let at = 0;
+    const messages = body.batches.flatMap(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
+      const received = new ReceivedBatch(raw.subarray(at, at + sizeBytes), DLQ, baseOffset, logTimeMs, reference);
+      at += sizeBytes;
+      return range(baseOffset, received.endOffset).map((offset) => received.at(offset));
+    });
+    return { counts: body.batches.map(({ reference }) => reference?.count ?? 1), messages, nextOffset: body.nextOffset, bytes: raw.length };
+  };
+  return { broker, fail, pull };
+}
+
+const seen = (message: ReceivedMessage): unknown => {
+  const { offset, msgId, topic, origin, reconsumeTimes, storeTimeMs } = message;
+  return { offset, msgId, topic, origin, reconsumeTimes, storeTimeMs, body: message.text() };
+};
+
+describe.each([
+  ['in memory', false, Number.NEGATIVE_INFINITY],
+  ['in the files', false, Number.POSITIVE_INFINITY],
+  ['compressed, in memory', true, Number.NEGATIVE_INFINITY],
+  ['compressed, in the files', true, Number.POSITIVE_INFINITY],
+])('neighbours that failed together, %s', (_name, packs, hotFrom) => {
+  test('come as one batch, and are the same messages as one by one, also when detached', async () => {
+    const { fail, pull } = start(packs, hotFrom);
+    // A gap, a part that is larger than half of its batch, the end of a batch, and another number of attempts.
+    const failed = [...range(3, 8), 9, ...range(20, 110)];
+    await fail(failed, (offset) => (offset >= 106 ? 2 : 1));
+    const [joined, single] = [await pull(), await pull({ series: false })];
+    expect(joined.counts).toEqual([5, 1, 80, 6, 4]);
+    expect(single.counts).toEqual(failed.map(() => 1));
+    expect(joined.nextOffset).toBe(failed.length);
+    expect(joined.messages.map((message) => [message.origin?.offset, message.text()])).toEqual(failed.map((i) => [i, bodyOf(i)]));
+    expect(joined.messages.map(seen)).toEqual(single.messages.map(seen));
+    for (const message of joined.messages) message.detach();
+    expect(joined.messages.map(seen)).toEqual(single.messages.map(seen));
+  });
+
+  test('begin at the offset of the pull and end at its maximum, without the rest of their batch', async () => {
+    const { fail, pull } = start(packs, hotFrom);
+    await fail(range(10, 150));
+    const { counts, messages, nextOffset, bytes } = await pull({ offset: 85, maxMessages: 12 });
+    expect([counts, nextOffset]).toEqual([[5, 7], 97]);
+    expect(messages.map((message) => message.text())).toEqual(range(95, 107).map(bodyOf));
+    expect(bytes).toBeLessThan(1.3 * 12 * BODY_BYTES);
+  });
+
+  // Compressed, the whole batch may be fewer bytes. But the client would decompress it again for each series.
+  test('come without the rest of their batch if they are at most half of its messages', async () => {
+    const { fail, pull } = start(packs, hotFrom);
+    await fail(range(0, COUNT / 2));
+    const { messages } = await pull();
+    expect(messages.map((message) => message.body.buffer.byteLength < 0.6 * COUNT * BODY_BYTES)).toEqual(
+      range(0, COUNT / 2).map(() => true),
+    );
+  });
+
+  test('keep their own store times', async () => {
+    const { broker, fail, pull } = start(packs, hotFrom);
+    await fail([0, 1]);
+    broker.replica.passTime(50);
+    await fail([2, 3, 4]);
+    expect((await pull()).counts).toEqual([2, 3]);
+  });
+
+  test('are filtered one by one', async () => {
+    const { fail, pull } = start(packs, hotFrom);
+    await fail(range(0, 6));
+    for (const filter of [{ tagHashes: [tagHash('odd')] }, { filter: "TAGS = 'odd'" }]) {
+      const { messages } = await pull(filter);
+      expect(messages.map((message) => [message.offset, message.text()])).toEqual([1, 3, 5].map((i) => [i, bodyOf(i)]));
+    }
+  });
+});
+
+const FIRST: DeliveryRow = {
+  position: 4_096,
+  sizeBytes: 900,
+  messageIndex: 2,
+  count: 1,
+  topicId: 9,
+  queueId: 0,
+  attempts: 1,
+  originTopicId: 1,
+  originQueueId: 3,
+  originOffset: 70,
+  tagBloom: 0,
+};
+
+test.each(['position', 'messageIndex', 'attempts', 'originTopicId', 'originQueueId', 'originOffset'] as const)(
+  'a series ends at a row with another %s',
+  (field) => {
+    const rowAt = (distance: number): DeliveryRow => {
+      const row = { ...FIRST, messageIndex: FIRST.messageIndex + distance, originOffset: FIRST.originOffset + distance };
+      return distance === 3 ? { ...row, [field]: row[field] + 1 } : row;
+    };
+    expect(seriesLength(FIRST, 10, rowAt)).toBe(3);
+  },
+);
