@@ -3,7 +3,7 @@
  * kind of work the processor time of its longest piece that cannot be interrupted. That includes collections of garbage in the piece.
  * The figure is the median of several runs. The kernel may count a thread's time in steps of up to 4 ms.
  *
- *   node bench/turns.ts [--only WORD] [--runs 3]
+ *   node bench/turns.ts [--only REGEXP] [--runs 3]
  */
 import { parseArgs } from 'node:util';
 import { STICKY } from '../src/broker/assignment/types.ts';
@@ -151,6 +151,28 @@ const snapshotOf =
     while (pieces.next().done !== true);
   };
 
+/** A replica with real ConsumeQueues and an empty state. */
+async function emptyReplica(): Promise<BrokerStateMachine> {
+  const queues = await ConsumeQueues.open({
+    disk: new MemoryDisk({ clock: new NodeClock(), random: new NodeRandom() }),
+    directory: '/queues',
+    onDamage: () => undefined,
+  });
+  return new BrokerStateMachine({ brokerName: 'a', queues, ids: new MemoryIds() });
+}
+
+/** The last piece replaces the state. */
+function restoreOf(state: BrokerStateMachine): Work {
+  const bytes = state.snapshot();
+  return async (watch) => {
+    const pieces = (await emptyReplica()).restoreInPieces(bytes);
+    watch.begin();
+    let piece = pieces.next();
+    for (; piece.done !== true; piece = pieces.next()) watch.end();
+    piece.value();
+  };
+}
+
 function rebalance(topics: number, queues: number, strategy: AllocateStrategy = 'sticky'): Work {
   const state = stateWith(topics, queues);
   const join = withMembers(state, strategy);
@@ -186,11 +208,11 @@ function telling(topics: number, queues: number): Work {
   };
 }
 
-/** A snapshot of a state in which `fill` has made one table large. */
-function snapshotWith(fill: (state: BrokerStateMachine) => void): Work {
+/** A state in which `fill` has made one table large. */
+function filled(fill: (state: BrokerStateMachine) => void): BrokerStateMachine {
   const state = stateWith(125, 1);
   fill(state);
-  return snapshotOf(state);
+  return state;
 }
 
 const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
@@ -213,61 +235,60 @@ function lags(state: BrokerStateMachine): Work {
 }
 
 /** Each entry builds its state only when it is measured. */
-const WORKS: Record<string, () => Work> = {
-  'snapshot: 100,000 queues': () => snapshotOf(stateWith(10_000, 10)),
-  'snapshot: 100,000 producers': () => snapshotOf(withProducers(stateWith(100, 10))),
-  'snapshot: 1,000,000 offsets in 100 groups': () => snapshotOf(withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100)),
-  'snapshot: 1,000,000 offsets in 50,000 groups': () => snapshotOf(withOffsets(stateWith(100, 10), 50_000, maxOffsets / 50_000)),
-  'snapshot: 100,000 queues, 100,000 producers, 1,000,000 offsets': () =>
-    snapshotOf(withOffsets(withProducers(stateWith(10_000, 10)), 10, maxOffsets / 10)),
-  'snapshot: 1,000 members with 1,000 topics of 100 queues': () => {
+const STATES: Record<string, () => BrokerStateMachine> = {
+  '100,000 queues': () => stateWith(10_000, 10),
+  '100,000 producers': () => withProducers(stateWith(100, 10)),
+  '1,000,000 offsets in 100 groups': () => withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100),
+  '1,000,000 offsets in 50,000 groups': () => withOffsets(stateWith(100, 10), 50_000, maxOffsets / 50_000),
+  '100,000 queues, 100,000 producers, 1,000,000 offsets': () => withOffsets(withProducers(stateWith(10_000, 10)), 10, maxOffsets / 10),
+  '1,000 members with 1,000 topics of 100 queues': () => {
     const state = stateWith(1_000, 100);
     withMembers(state, 'averagely');
-    return snapshotOf(state);
+    return state;
   },
-  'snapshot: 200,000 invisible deliveries of pop consumers': () =>
-    snapshotWith(({ pop }) => {
+  '200,000 invisible deliveries of pop consumers': () =>
+    filled(({ pop }) => {
       const checkpoints = times(StateLimits.maxPopCheckpoints / 100, (i) => [i, i, 1, NOW_MS, 1, [0]]);
       pop.unpack(times(100, (i) => ['group', i + 1, 0, checkpoints.length, checkpoints]));
     }),
-  'snapshot: 100,000 popped queues': () =>
-    snapshotWith(({ pop }) => pop.unpack(times(StateLimits.maxPopQueues, (i) => [`group-${i % 10}`, 1 + (i % 7), i >> 1, 0, []]))),
-  'snapshot: 1,000,000 messages sent back above the committed offsets': () =>
-    snapshotWith(({ retries }) =>
+  '100,000 popped queues': () =>
+    filled(({ pop }) => pop.unpack(times(StateLimits.maxPopQueues, (i) => [`group-${i % 10}`, 1 + (i % 7), i >> 1, 0, []]))),
+  '1,000,000 messages sent back above the committed offsets': () =>
+    filled(({ retries }) =>
       retries.unpack([[['group', ...times(125, (i) => [queueKey(i + 1, 0), ...times(8_000, (offset) => offset)])]], []]),
     ),
-  'snapshot: 1,000,000 replayed dead letters': () =>
-    snapshotWith(({ retries }) =>
+  '1,000,000 replayed dead letters': () =>
+    filled(({ retries }) =>
       retries.unpack([[], times(10, (i) => [`group-${i}`, ...scattered(StateLimits.maxReplayMarks / 10).map((at) => [at, 1, NOW_MS])])]),
     ),
-  'snapshot: 500,000 carried batches': () =>
-    snapshotWith(({ carried }) =>
+  '500,000 carried batches': () =>
+    filled(({ carried }) =>
       carried.unpack([bytesOf(scattered(StateLimits.maxCarried).map((at) => [at, 2 ** 40 + at, NOW_MS])), [], [], bytesOf([])]),
     ),
-  'snapshot: 262,144 kept batches': () =>
-    snapshotWith(({ kept }) =>
+  '262,144 kept batches': () =>
+    filled(({ kept }) =>
       kept.unpack([[queueKey(1, 0), bytesOf(times(StateLimits.maxKeptUnits, (i) => [i, 1, 4_096 * i, 4_096 * i, 100, 0, NOW_MS]))]]),
     ),
-  'snapshot: 100,000 cancelled messages': () =>
-    snapshotWith(({ timers }) => timers.cancelled.unpack(scattered(StateLimits.maxCancelledMessages).map((at) => [at, [0]]))),
-  'snapshot: 10,000 users with 100 permissions each': () =>
-    snapshotWith(({ users }) => {
+  '100,000 cancelled messages': () =>
+    filled(({ timers }) => timers.cancelled.unpack(scattered(StateLimits.maxCancelledMessages).map((at) => [at, [0]]))),
+  '10,000 users with 100 permissions each': () =>
+    filled(({ users }) => {
       const permissions = times(100, (i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
       users.unpack(times(StateLimits.maxUsers, (i) => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]));
     }),
-  'snapshot: answers of 65,536 clients': () =>
-    snapshotWith(({ answers }) => answers.unpack(times(StateLimits.maxAnsweredClients, (i) => [i, 0, 0, NOW_MS, [[1, i, [], [], null]]]))),
-  'snapshot: 100,000 open and 100,000 ended transactions': () =>
-    snapshotWith(({ transactions }) => {
+  'answers of 65,536 clients': () =>
+    filled(({ answers }) => answers.unpack(times(StateLimits.maxAnsweredClients, (i) => [i, 0, 0, NOW_MS, [[1, i, [], [], null]]]))),
+  '100,000 open and 100,000 ended transactions': () =>
+    filled(({ transactions }) => {
       const halves = times(StateLimits.maxHalfMessages, (i) => [4_096 * i, 4_096 * i, 100, 1, 0, 0, 0, NOW_MS, 0, NOW_MS]);
       const ended = times(StateLimits.maxEndedTransactions, (i) => [i, 1, NOW_MS, i, 0]);
       transactions.unpack([[bytesOf(halves), ['group'], 'a'.repeat(32 * halves.length)], bytesOf(ended)]);
     }),
-  'restore: 100,000 queues, 100,000 producers, 1,000,000 offsets': () => {
-    const state = withOffsets(withProducers(stateWith(10_000, 10)), 10, maxOffsets / 10);
-    const bytes = state.snapshot();
-    return () => state.restore(bytes);
-  },
+};
+
+const WORKS: Record<string, () => Work> = {
+  ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`snapshot: ${name}`, () => snapshotOf(build())])),
+  ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`restore: ${name}`, () => restoreOf(build())])),
   'rebalance: 1,000 members, 4,096 queues': () => rebalance(1, 4_096),
   'rebalance: 1,000 members, 65,535 queues': () => rebalance(1, maxQueuesPerTopic),
   'rebalance: 1,000 members, 1,000 topics of 100 queues': () => rebalance(1_000, 100),
@@ -283,12 +304,7 @@ const WORKS: Record<string, () => Work> = {
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
   'lag metrics: 1,000,000 offsets in 50,000 groups': () => lags(withOffsets(stateWith(1, 1_000), 50_000, maxOffsets / 50_000)),
   'topic: creation with 65,535 queues': () => async (watch) => {
-    const queues = await ConsumeQueues.open({
-      disk: new MemoryDisk({ clock: new NodeClock(), random: new NodeRandom() }),
-      directory: '/queues',
-      onDamage: () => undefined,
-    });
-    const state = new BrokerStateMachine({ brokerName: 'a', queues, ids: new MemoryIds() });
+    const state = await emptyReplica();
     watch.begin();
     apply(state, create('large', maxQueuesPerTopic), watch);
   },
@@ -305,7 +321,7 @@ const WORKS: Record<string, () => Work> = {
 };
 
 for (const [name, build] of Object.entries(WORKS)) {
-  if (!name.includes(values.only)) continue;
+  if (!new RegExp(values.only).test(name)) continue;
   const work = build();
   const watches: Stopwatch[] = [];
   for (let run = 0; run < runs; run++) {
@@ -319,6 +335,7 @@ for (const [name, build] of Object.entries(WORKS)) {
   const line = {
     work: name,
     longest_ms: of(({ piecesMs }) => Math.max(...piecesMs)),
+    last_ms: of(({ piecesMs }) => piecesMs.at(-1) ?? 0),
     entries_wait_ms: of(({ piecesMs, waitedFor }) => sum(piecesMs.slice(0, waitedFor))),
     total_ms: of(({ piecesMs }) => sum(piecesMs)),
     pieces: of(({ piecesMs }) => piecesMs.length),

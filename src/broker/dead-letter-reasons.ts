@@ -3,6 +3,7 @@ import { dlqTopicOf } from '../protocol/names.ts';
 import { MAX_LIST } from '../protocol/schema.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { StateLimits } from './limits.ts';
+import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
 import type { LargeStateTable } from './state-table.ts';
 
@@ -15,7 +16,7 @@ type PackedReason = readonly [group: string, offset: number, member: string, rea
 export class DeadLetterReasons implements LargeStateTable {
   readonly name = 'deadLetterReasons';
   readonly level = FEATURE_LEVELS.answering;
-  readonly #reasons = new Map<string, PackedReason>();
+  #reasons = new Map<string, PackedReason>();
 
   note(group: string, offset: number, member: string, reason: string): void {
     this.#reasons.set(keyOf(group, offset), [group, offset, member, reason]);
@@ -50,6 +51,14 @@ export class DeadLetterReasons implements LargeStateTable {
 
   unpack(packed: unknown): void {
     for (const reason of packed as PackedReason[]) this.#reasons.set(keyOf(reason[0], reason[1]), reason);
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    yield* from.rows((rows) => this.unpack(rows));
+  }
+
+  adopt(other: DeadLetterReasons): void {
+    this.#reasons = other.#reasons;
   }
 }
 

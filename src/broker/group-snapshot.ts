@@ -5,6 +5,7 @@ import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { type GroupState, type MemberState, NO_FILTER_HASH } from './groups.ts';
 import { type FrozenOffsets, OffsetTable } from './offset-table.ts';
+import type { PackedReader } from './packed-reader.ts';
 import type { PackedWriter } from './packed-writer.ts';
 
 /** A copy of a consumer group that later entries do not change. */
@@ -98,50 +99,47 @@ function* packByKey(out: PackedWriter, keys: readonly number[], rowWork: number,
   }
 }
 
-export type PackedGroup = [
+type PackedMember = [
   string,
+  string,
+  string[],
   number,
-  AllocateStrategy,
-  [string, string, string[], number, number, zone?: string, queues?: ConfiguredQueue[], retries?: boolean, filterHash?: number][],
-  [number, number, number, string, number, string][],
-  [number, number][],
-  brokerZones?: AssignmentPlan['brokerZones'],
-  machineRooms?: AssignmentPlan['machineRooms'],
-  usedMs?: number,
-  preset?: number[],
+  number,
+  zone?: string,
+  queues?: ConfiguredQueue[],
+  retries?: boolean,
+  filterHash?: number,
 ];
+type PackedOwned = [key: number, topicId: number, queueId: number, owner: string, ownerEpoch: number, target: string];
+/** The values between the offsets and the preset queues. Earlier levels have fewer. */
+type PackedMore = [brokerZones?: AssignmentPlan['brokerZones'], machineRooms?: AssignmentPlan['machineRooms'], usedMs?: number];
 
-export function unpackGroup([
-  name,
-  epoch,
-  strategy,
-  members,
-  owned,
-  offsets,
-  brokerZones = [],
-  machineRooms = [],
-  usedMs = 0,
-  preset = [],
-]: PackedGroup): GroupState {
-  const table = new OffsetTable();
-  for (const [key, offset] of offsets) table.set(key, offset);
-  return {
-    name,
-    epoch,
-    plan: { strategy, brokerZones, machineRooms },
-    members: new Map(
-      members.map(
-        ([member, address, topics, sessionTimeoutMs, joinIndex, zone = '', queues = [], retries = false, filterHash = NO_FILTER_HASH]) => [
-          member,
-          { name: member, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash },
-        ],
-      ),
-    ),
-    owned: new Map(
-      owned.map(([key, topicId, queueId, owner, ownerEpoch, target]) => [key, { topicId, queueId, owner, ownerEpoch, target }]),
-    ),
-    offsets: table,
-    preset: new Set(preset),
-    usedMs,
-  };
+export function* thawGroup(from: PackedReader): InPieces<GroupState> {
+  const length = from.list();
+  const [name, epoch, strategy] = from.values<[string, number, AllocateStrategy]>(3);
+  const members: GroupState['members'] = new Map();
+  yield* from.rows<PackedMember>((rows) => {
+    for (const row of rows) members.set(row[0], unpackMember(row));
+  });
+  const owned: GroupState['owned'] = new Map();
+  yield* from.rows<PackedOwned>((rows) => {
+    for (const [key, topicId, queueId, owner, ownerEpoch, target] of rows) owned.set(key, { topicId, queueId, owner, ownerEpoch, target });
+  });
+  const offsets = new OffsetTable();
+  yield* from.rows<[number, number]>((rows) => {
+    for (const [key, offset] of rows) offsets.set(key, offset);
+  });
+  const [brokerZones = [], machineRooms = [], usedMs = 0] = from.values<PackedMore>(Math.min(length - 6, 3));
+  const preset = new Set<number>();
+  if (length > 9) {
+    yield* from.rows<number>((keys) => {
+      for (const key of keys) preset.add(key);
+    });
+  }
+  return { name, epoch, plan: { strategy, brokerZones, machineRooms }, members, owned, offsets, preset, usedMs };
+}
+
+function unpackMember(packed: PackedMember): MemberState {
+  const [name, address, topics, sessionTimeoutMs, joinIndex, zone = '', queues = [], retries = false, filterHash = NO_FILTER_HASH] = packed;
+  return { name, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash };
 }

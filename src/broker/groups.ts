@@ -78,7 +78,7 @@ export class Groups {
   readonly #topics: Topics;
   readonly #brokerName: string;
   readonly silences = new Silences();
-  readonly #byName = new Map<string, GroupState>();
+  #byName = new Map<string, GroupState>();
   /** Sorted by name. Sorting 50,000 groups for each snapshot or scrape would be a long turn of the event loop. */
   #sorted: GroupState[] = [];
   readonly #assignments: Assignments;
@@ -389,6 +389,13 @@ export class Groups {
   restore(group: GroupState): void {
     this.#add(group);
     this.#offsetCount += group.offsets.size;
+  }
+
+  /** Takes the groups of a state that was restored aside. Call clear() before. */
+  adopt(other: Groups): void {
+    this.#byName = other.#byName;
+    this.#sorted = other.#sorted;
+    this.#offsetCount = other.#offsetCount;
   }
 
   clear(): void {

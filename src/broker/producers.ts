@@ -213,6 +213,15 @@ export class Producers {
     this.#size++;
   }
 
+  /** Takes the producers of a state that was restored aside. No snapshot refers to them yet. */
+  adopt(other: Producers): void {
+    this.#oldest = other.#oldest;
+    this.#newest = other.#newest;
+    this.#size = other.#size;
+    this.#uses = other.#uses;
+    this.#frozenUses = 0;
+  }
+
   clear(): void {
     this.#oldest = null;
     this.#newest = null;

@@ -14,6 +14,7 @@ import type { DeliveryRow } from './delivery.ts';
 import type { GroupState, Groups, OffsetListener } from './groups.ts';
 import { ownership } from './groups.ts';
 import { StateLimits } from './limits.ts';
+import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
 import type { Topics } from './topics.ts';
@@ -98,10 +99,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   readonly name = 'retries';
   readonly #ports: RetryPorts;
   /** By group, then by queue key: offsets at or above the committed one. */
-  readonly #sentBack = new Map<string, Map<number, Set<number>>>();
+  #sentBack = new Map<string, Map<number, Set<number>>>();
   #sentBackCount = 0;
   /** By group, then by offset in its dead-letter queue. */
-  readonly #marks = new Map<string, Map<number, ReplayMark>>();
+  #marks = new Map<string, Map<number, ReplayMark>>();
   #markCount = 0;
 
   constructor(ports: RetryPorts) {
@@ -274,8 +275,32 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       for (const [key, ...offsets] of queues) for (const offset of offsets) this.#remember(group, key as number, offset);
     }
     for (const [group, ...noted] of marks) {
-      this.#marks.set(group, new Map(noted.map(([offset, replays, lastReplayMs]) => [offset, { replays, lastReplayMs }])));
+      const own = this.#marks.get(group) ?? new Map<number, ReplayMark>();
+      this.#marks.set(group, own);
+      for (const [offset, replays, lastReplayMs] of noted) own.set(offset, { replays, lastReplayMs });
       this.#markCount += noted.length;
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    from.tuple(2);
+    yield* thawByGroup(from, (part) => this.unpack([[part], []]));
+    yield* thawByGroup(from, (part) => this.unpack([[], [part]]));
+  }
+
+  adopt(other: Retries): void {
+    this.#sentBack = other.#sentBack;
+    this.#sentBackCount = other.#sentBackCount;
+    this.#marks = other.#marks;
+    this.#markCount = other.#markCount;
+  }
+}
+
+/** Reads lists of the form [group, ...rows], and passes each on in parts of the same form. */
+function* thawByGroup(from: PackedReader, take: (part: unknown[]) => void): InPieces {
+  for (let left = from.list(); left > 0; left--) {
+    const length = from.list();
+    const group = from.value<string>();
+    yield* from.rows((rows) => take([group, ...rows]), length - 1);
   }
 }

@@ -1,6 +1,8 @@
 import { assert } from '../base/assert.ts';
+import type { InPieces } from '../base/in-pieces.ts';
 import { plainPackr } from './commands.ts';
 import { packedList } from './packed-list.ts';
+import type { PackedReader } from './packed-reader.ts';
 import type { QueueState, TopicState, Topics } from './topics.ts';
 import { queueIdOf, queueKey, topicIdOf } from './topics.ts';
 
@@ -134,9 +136,15 @@ export class Segments {
     return packedList([plainPackr.pack(this.startPosition), ...this.#starts.map(({ packed }) => packed)]);
   }
 
-  unpack([startPosition, ...starts]: readonly [number, ...PackedStart[]]): void {
-    this.startPosition = startPosition;
-    this.#starts = starts.map(startOf);
+  *thaw(from: PackedReader): InPieces {
+    const length = from.list();
+    this.startPosition = from.value<number>();
+    yield* from.rows<PackedStart>((starts) => this.#starts.push(...starts.map(startOf)), length - 1);
+  }
+
+  adopt(other: Segments): void {
+    this.startPosition = other.startPosition;
+    this.#starts = other.#starts;
   }
 }
 

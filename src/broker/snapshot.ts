@@ -1,18 +1,16 @@
-import { assert } from '../base/assert.ts';
 import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { TopicRecord } from '../routing/records.ts';
 import { type CommandOf, plainPackr } from './commands.ts';
-import { assertLevelKnown, FEATURE_LEVELS } from './feature-level.ts';
-import { copyGroup, type GroupCopy, type PackedGroup, packGroup, unpackGroup } from './group-snapshot.ts';
+import { FEATURE_LEVELS } from './feature-level.ts';
+import { copyGroup, type GroupCopy, packGroup } from './group-snapshot.ts';
 import type { Groups } from './groups.ts';
 import { StateLimits } from './limits.ts';
 import { FrozenTable, PackedWriter } from './packed-writer.ts';
-import type { Producers } from './producers.ts';
-import { ProducerState } from './producers.ts';
-import type { PackedStart, Segments } from './segments.ts';
+import type { ProducerState, Producers } from './producers.ts';
+import type { Segments } from './segments.ts';
 import type { AnyStateTable, StateTable } from './state-table.ts';
-import { placesFrom, placesOf, putOfRecord, recordOfPut } from './topic-records.ts';
-import type { QueueState, TopicState, Topics } from './topics.ts';
+import { placesOf, putOfRecord } from './topic-records.ts';
+import type { TopicState, Topics } from './topics.ts';
 
 /** The scalars of the state. */
 export interface StateHead {
@@ -111,8 +109,8 @@ export function* packState(copy: InPieces<StateCopy>): InPieces<Uint8Array> {
 }
 
 /** Columns before the batch results: topic id, queue id, producer id, epoch, next sequence, last time, number of results. */
-const PRODUCER_COLUMNS = 7;
-const RESULT_COLUMNS = 4;
+export const PRODUCER_COLUMNS = 7;
+export const RESULT_COLUMNS = 4;
 /** Number of producers that are written together. */
 const PRODUCERS_AT_ONCE = 1024;
 
@@ -154,23 +152,6 @@ function writeProducers(states: readonly ProducerState[], numbers: Float64Array)
   return at;
 }
 
-function unpackProducers(bytes: Uint8Array, tables: StateTables): void {
-  // A Float64Array must begin at a multiple of 8 bytes, and the packed bytes may begin anywhere: copy them.
-  const numbers = new Float64Array(new Uint8Array(bytes).buffer);
-  const number = (at: number): number => numbers[at] as number;
-  for (let at = 0; at < numbers.length; ) {
-    const queue = tables.topics.queue(number(at), number(at + 1));
-    assert(queue !== undefined, 'a producer of a queue that does not exist');
-    const state = new ProducerState(queue as QueueState, number(at + 2), number(at + 3));
-    const next = number(at + 4);
-    const lastTimeMs = number(at + 5);
-    const end = at + PRODUCER_COLUMNS + number(at + 6) * RESULT_COLUMNS;
-    for (at += PRODUCER_COLUMNS; at < end; at += RESULT_COLUMNS) state.keep(number(at), number(at + 1), number(at + 2), number(at + 3));
-    assert(state.nextSequence === next && state.lastTimeMs === lastTimeMs, 'a producer state that contradicts itself');
-    tables.producers.restore(state);
-  }
-}
-
 /** Pairs [name, table], sorted by name. */
 function* freezeAdded(tables: readonly AnyStateTable[], effort: Effort): InPieces<[string, FrozenTable][]> {
   const frozen: [string, FrozenTable][] = [];
@@ -183,17 +164,6 @@ function* packNow(table: StateTable, effort: Effort): InPieces<FrozenTable> {
   const bytes = plainPackr.pack(table.pack());
   if (effort.spend(0.01 * bytes.length)) yield;
   return new FrozenTable((out) => out.packed(bytes));
-}
-
-function unpackAdded(packed: readonly [string, unknown][], tables: readonly AnyStateTable[]): void {
-  const byName = new Map(packed);
-  for (const table of tables) {
-    const own = byName.get(table.name);
-    if (own !== undefined) table.unpack(own);
-    byName.delete(table.name);
-  }
-  // A table that this release cannot read would be missing from the next snapshot that this replica saves.
-  assert(byName.size === 0, `the saved state has tables that are not known to this release: ${[...byName.keys()].join(', ')}`);
 }
 
 /** At level 1 a topic exists only in its own group, and its incarnation equals its id: both are omitted. */
@@ -216,11 +186,7 @@ function packGone(record: TopicRecord): PackedGone {
   return [name, incarnation, version, places, perm, messageType, replication, deleted];
 }
 
-function unpackGone([name, incarnation, version, places, perm, messageType, replication, deleted]: PackedGone): TopicRecord {
-  return recordOfPut({ type: 'topicPut', name, incarnation, version, places, perm, messageType, replication, deleted });
-}
-
-type PackedTopic = [
+export type PackedTopic = [
   id: number,
   name: string,
   version: number,
@@ -232,70 +198,10 @@ type PackedTopic = [
   places?: CommandOf<'topicPut'>['places'],
   internal?: boolean,
 ];
-type PackedGone = [string, number, number, CommandOf<'topicPut'>['places'], number, 'normal' | 'fifo', number, boolean];
-type PackedState = [
-  number,
-  [number, number, number, number],
-  [number, ...PackedTopic[]],
-  Uint8Array,
-  PackedGroup[],
-  [number, ...PackedStart[]],
-  [string, number][],
-  gone?: PackedGone[],
-  membership?: PackedMembership,
-  added?: [string, unknown][],
-];
+export type PackedGone = [string, number, number, CommandOf<'topicPut'>['places'], number, 'normal' | 'fifo', number, boolean];
 
-/**
- * Fills empty tables from a snapshot; a table comes after those that it refers to.
- * @param newestLevel newest feature level that this replica can read
- * @throws AssertionError for a state of a newer release
- */
-export function unpackState(bytes: Uint8Array, tables: StateTables, newestLevel: number): StateHead {
-  const packed = plainPackr.unpack(bytes) as PackedState;
-  assertLevelKnown(packed[0], newestLevel, 'the saved state');
-  const [
-    ,
-    [featureLevel, appliedIndex, logTimeMs, digest],
-    [nextTopicId, ...topics],
-    producers,
-    groups,
-    segments,
-    settings,
-    gone = [],
-    membership = null,
-    added = [],
-  ] = packed;
-  for (const topic of topics) unpackTopic(topic, tables.topics);
-  tables.topics.nextTopicId = nextTopicId;
-  for (const record of gone) tables.topics.bury(unpackGone(record));
-  unpackProducers(producers, tables);
-  for (const group of groups) tables.groups.restore(unpackGroup(group));
-  tables.segments.unpack(segments);
-  for (const [name, value] of settings) tables.settings.set(name, value);
-  unpackAdded(added, tables.added);
-  return { featureLevel, appliedIndex, logTimeMs, digest, membership: unpackMembership(membership) };
-}
-
-type PackedMembership = readonly [index: number, body: Uint8Array] | null;
+export type PackedMembership = readonly [index: number, body: Uint8Array] | null;
 
 function packMembership(membership: StateHead['membership']): PackedMembership {
   return membership === null ? null : [membership.index, membership.body];
-}
-
-function unpackMembership(packed: PackedMembership): StateHead['membership'] {
-  return packed === null ? null : { index: packed[0], body: Uint8Array.from(packed[1]) };
-}
-
-function unpackTopic([id, name, version, perm, messageType, replication, offsets, ...more]: PackedTopic, topics: Topics): void {
-  const queues = offsets.length / 3;
-  const [incarnation = id, places, internal = false] = more;
-  const placement = places === undefined ? topics.ownPlacement(queues) : placesFrom(places);
-  const topic = topics.add(id, { name, incarnation, version, placement, perm, messageType, replication, deleted: false }, internal);
-  topics.grow(topic, queues);
-  for (const queue of topic.queues) {
-    queue.nextOffset = offsets[3 * queue.queueId] as number;
-    queue.logMinOffset = offsets[3 * queue.queueId + 1] as number;
-    queue.notedOffset = offsets[3 * queue.queueId + 2] as number;
-  }
 }

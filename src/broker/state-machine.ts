@@ -1,25 +1,12 @@
 import { assert } from '../base/assert.ts';
 import { crc32 } from '../base/crc.ts';
-import { atOnce, type InPieces } from '../base/in-pieces.ts';
+import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import { ENTRY_HEADER_BYTES } from '../log/layout.ts';
-import { batchKeyHashes } from '../protocol/batch-keys.ts';
-import { ERRORS, type ErrorCode } from '../protocol/errors.ts';
-import {
-  BatchFlag,
-  batchCount,
-  batchFirstSequence,
-  batchFlags,
-  batchHasSequence,
-  batchIdHigh,
-  batchIdLow,
-  batchProducerEpoch,
-  batchProducerId,
-  DEFERRED_FLAGS,
-  tagBloom,
-} from '../protocol/record-batch.ts';
+import { ERRORS } from '../protocol/errors.ts';
 import type { AppliedEntry, ReplicaRole, StateMachine } from '../replica/types.ts';
 import { EntryType } from '../replica/types.ts';
 import type { TopicRecord } from '../routing/records.ts';
+import { BatchPlacement } from './batch-placement.ts';
 import { DELAY_COMMANDS } from './commands/delay.ts';
 import { GROUP_COMMANDS, OFFSET_COMMANDS } from './commands/groups.ts';
 import { POP_COMMANDS } from './commands/pops.ts';
@@ -31,8 +18,8 @@ import { TRANSACTION_COMMANDS } from './commands/transactions.ts';
 import { USER_COMMANDS } from './commands/users.ts';
 import { type Command, decodeCommand, type Once, type PlainCommand } from './commands.ts';
 import { DeadLetterReasons } from './dead-letter-reasons.ts';
-import { DELAY_FLAGS, Timers } from './delay/timers.ts';
-import { Delivery, type DeliveryRow, ROW_BYTES } from './delivery.ts';
+import { Timers } from './delay/timers.ts';
+import { Delivery } from './delivery.ts';
 import { Digest, DigestCheckpoint } from './digest.ts';
 import { FEATURE_LEVELS, FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from './feature-level.ts';
 import { GroupCommands } from './group-commands.ts';
@@ -54,20 +41,17 @@ import { LongerRetentions } from './retention/longer-retentions.ts';
 import { Retries } from './retries.ts';
 import { Segments } from './segments.ts';
 import { isSetting, SETTINGS, type SettingName } from './settings.ts';
-import { copyState, packState, type StateTables, unpackState } from './snapshot.ts';
-import type { AnyStateTable, CommandHandler, DeferredBatches, PlacedRows } from './state-table.ts';
+import { copyState, packState, type StateTables } from './snapshot.ts';
+import { adoptState, restoreQueues, thawState } from './snapshot-restore.ts';
+import type { AnyStateTable, CommandHandler, PlacedRows } from './state-table.ts';
 import { TopicCommands } from './topic-commands.ts';
-import type { QueueState, TopicState } from './topics.ts';
+import type { TopicState } from './topics.ts';
 import { queueKey, Topics } from './topics.ts';
 import { Transactions } from './transactions/transactions.ts';
 import { Users } from './users/users.ts';
 
 const NO_RESULT: readonly number[] = [];
 const NO_ROWS: PlacedRows = { rows: [], rowPosition: () => 0 };
-const NO_OFFSET = -1;
-/** Offset reported for a batch that is not placed yet: the transaction's number for a half message, else NO_OFFSET. */
-const deferredOffset = (flag: number, { position }: AppliedEntry): number => (flag === BatchFlag.half ? position : NO_OFFSET);
-const numberOf = (code: ErrorCode | null): number => (code === null ? 0 : ERRORS[code].number);
 
 /**
  * Whether a raise of the feature level is that of a new group: its first leader raises it at once, from the first level. A group with
@@ -89,10 +73,6 @@ export interface StateMachineOptions {
 /**
  * The replicated state of a broker group: topics, queue offsets, producer sequences, consumer groups and offsets, the log's start. It
  * depends only on the log's entries and on itself.
- *
- * Apply also writes the ConsumeQueues and the message index, but no decision depends on them. A batch costs its header, its sequence, one
- * ConsumeQueue unit and one index entry, however many messages it holds (tags and keys each walk its units once), and an index entry for
- * each key.
  */
 export class BrokerStateMachine implements StateMachine {
   readonly topics: Topics;
@@ -109,15 +89,13 @@ export class BrokerStateMachine implements StateMachine {
   readonly users = new Users();
   readonly retentions = new LongerRetentions();
   readonly #settings = new Map<string, number>();
-  readonly #queues: QueueStore;
-  readonly #ids: MessageIdIndex;
+  readonly #options: StateMachineOptions;
   readonly #digest = new Digest();
   readonly #checkpoint = new DigestCheckpoint();
   /** State tables of the features. Each is saved under its own name. */
   readonly #added: AnyStateTable[] = [];
   readonly #handlers = new Map<string, CommandHandler<never>>();
-  /** Features that hold stored batches back until they may be placed in their queue, by BatchFlag. */
-  readonly #deferred = new Map<number, DeferredBatches>();
+  readonly #batches: BatchPlacement;
   readonly timers: Timers;
   readonly transactions: Transactions;
   readonly held: HeldSegments;
@@ -127,23 +105,18 @@ export class BrokerStateMachine implements StateMachine {
   readonly #preparation: Preparation;
   /** The request being applied, when it has a key by which a repeated attempt is recognised. */
   #once: Once | null = null;
-  /** Key hashes of the current batch. The list is reused for every batch. */
-  readonly #keyHashes: number[] = [];
   #listener: ApplyListener | null = null;
   #onRole: ((role: ReplicaRole) => void) | null = null;
   readonly newestFeatureLevel: number;
   #featureLevel = FIRST_FEATURE_LEVEL;
   #membership: { readonly index: number; readonly body: Uint8Array } | null = null;
   #appliedIndex = 0;
-  /** Duplicate batches that apply found since this process started. Not part of the state. */
-  duplicateBatches = 0;
   /** Log time and end of the last entry applied. */
   #logTimeMs = 0;
   #endPosition = 0;
 
   constructor(options: StateMachineOptions) {
-    this.#queues = options.queues;
-    this.#ids = options.ids;
+    this.#options = options;
     this.newestFeatureLevel = options.newestFeatureLevel ?? NEWEST_FEATURE_LEVEL;
     this.#preparation = new Preparation(this.#handlers, this.newestFeatureLevel, options.pieceUs);
     this.topics = new Topics(options.queues, options.brokerName, (record) => this.pastTopics.has(record));
@@ -153,7 +126,7 @@ export class BrokerStateMachine implements StateMachine {
       topics: this.topics,
       groups: () => this.groups,
       deferral: () => this.timers,
-      placeRow: (row, position, logTimeMs) => this.placeRow(row, position, logTimeMs),
+      placeRow: (row, position, logTimeMs) => this.#batches.placeRow(row, position, logTimeMs),
       groupChanged: (group) => this.#listener?.onGroupChanged(group),
     });
     this.groups = new Groups(this.topics, options.brokerName, this.retries, () => this.#featureLevel);
@@ -168,7 +141,7 @@ export class BrokerStateMachine implements StateMachine {
       topics: this.topics,
       retentions: this.retentions,
       segments,
-      indexRow: (row, position, logTimeMs) => this.#ids.putRow(row.position, position, logTimeMs),
+      indexRow: (row, position, logTimeMs) => options.ids.putRow(row.position, position, logTimeMs),
     });
     this.#add(this.kept, KEEP_COMMANDS, this.kept);
     this.#add(this.retentions, RETENTION_COMMANDS, this.retentions);
@@ -176,17 +149,17 @@ export class BrokerStateMachine implements StateMachine {
       topics: this.topics,
       carried: this.carried,
       featureLevel: () => this.#featureLevel,
-      indexRow: (row, position, logTimeMs) => this.#ids.putRow(row.position, position, logTimeMs),
-      placeRow: (row, position, logTimeMs) => this.placeRow(row, position, logTimeMs),
+      indexRow: (row, position, logTimeMs) => options.ids.putRow(row.position, position, logTimeMs),
+      placeRow: (row, position, logTimeMs) => this.#batches.placeRow(row, position, logTimeMs),
     });
-    this.#addTimers(this.timers);
+    this.#add(this.timers, DELAY_COMMANDS, this.timers);
     this.pop = new PopTable({
       reasons: this.deadLetterReasons,
       topics: this.topics,
       hasMembers: (group) => (this.groups.named(group)?.members.size ?? 0) > 0,
       committedOffset: (group, topicId, queueId) => this.groups.named(group)?.offsets.get(queueKey(topicId, queueId)),
       setOffset: (group, topicId, queueId, offset) => this.groups.setOffset(group, topicId, queueId, offset),
-      placeRow: (row, position, logTimeMs) => this.placeRow(row, position, logTimeMs),
+      placeRow: (row, position, logTimeMs) => this.#batches.placeRow(row, position, logTimeMs),
     });
     this.#add(this.pop, POP_COMMANDS, this.pop);
     this.groupCommands = this.#makeGroupCommands();
@@ -196,11 +169,23 @@ export class BrokerStateMachine implements StateMachine {
     this.transactions = new Transactions({
       topics: this.topics,
       setting: (name) => this.setting(name),
-      placeRow: (row, position, logTimeMs) => this.placeRow(row, position, logTimeMs),
+      placeRow: (row, position, logTimeMs) => this.#batches.placeRow(row, position, logTimeMs),
     });
-    this.#deferred.set(BatchFlag.half, this.transactions);
     this.#add(this.transactions, TRANSACTION_COMMANDS, this.transactions);
     const { carried, held, kept, timers, transactions } = this;
+    const { topics, producers } = this;
+    const listener = (): ApplyListener | null => this.#listener;
+    this.#batches = new BatchPlacement({
+      topics,
+      producers,
+      timers,
+      transactions,
+      held,
+      carried,
+      ids: options.ids,
+      digest: this.#digest,
+      listener,
+    });
     const pending = [timers.references, transactions.halves];
     this.#cuts = new LogCuts({ segments, carried, held, kept, pending, waitIn: (topic) => timers.waitIn(topic) });
     this.#handle(CUT_COMMANDS, this.#cuts);
@@ -238,12 +223,6 @@ export class BrokerStateMachine implements StateMachine {
     return commands;
   }
 
-  #addTimers(timers: Timers): void {
-    this.#added.push(timers);
-    for (const flag of [BatchFlag.delayLevel, BatchFlag.deliverAt, BatchFlag.delayMs]) this.#deferred.set(flag, timers);
-    this.#handle(DELAY_COMMANDS, timers);
-  }
-
   /** Adds a table of the state, and the handler of its feature's commands. */
   #add<S extends object>(table: AnyStateTable, commands: S, handler: CommandHandler<S>): void {
     this.#added.push(table);
@@ -271,6 +250,11 @@ export class BrokerStateMachine implements StateMachine {
 
   get featureLevel(): number {
     return this.#featureLevel;
+  }
+
+  /** Duplicate batches that apply found since this process started. Not part of the state. */
+  get duplicateBatches(): number {
+    return this.#batches.duplicates;
   }
 
   /** One past the last byte applied. */
@@ -321,7 +305,7 @@ export class BrokerStateMachine implements StateMachine {
     this.producers.expire(entry.logTimeMs);
     switch (entry.type) {
       case EntryType.batch:
-        this.#applyBatch(entry);
+        this.#batches.apply(entry);
         return;
       case EntryType.command:
         this.#applyCommand(this.#preparation.commandOf(entry), entry, NO_ROWS);
@@ -333,7 +317,7 @@ export class BrokerStateMachine implements StateMachine {
       }
       case EntryType.carried:
         // Nothing refers to the copy until a `carry` command is applied.
-        this.indexBatch(entry);
+        this.#batches.index(entry);
         this.#listener?.onCarried(entry.index, entry.position);
         return;
       case EntryType.noop:
@@ -347,87 +331,6 @@ export class BrokerStateMachine implements StateMachine {
       default:
         assert(false, `entry type ${String(entry.type)} is not known to this release; start the release that wrote it, or a newer one`);
     }
-  }
-
-  #applyBatch(entry: AppliedEntry): void {
-    const { body, topicId, queueId } = entry;
-    const queue = this.topics.queue(topicId, queueId);
-    if (queue === undefined) {
-      const code = this.topics.withId(topicId) === undefined ? 'TOPIC_NOT_FOUND' : 'QUEUE_NOT_FOUND';
-      this.#batchDone(entry, ERRORS[code].number, -1, entry.logTimeMs);
-      return;
-    }
-    const count = batchCount(body, 0);
-    const flag = batchFlags(body, 0) & DEFERRED_FLAGS;
-    const deferral = (flag & DELAY_FLAGS) !== 0 && this.timers.isDue(flag, entry) ? 0 : flag;
-    if (batchHasSequence(body, 0)) {
-      const producerId = batchProducerId(body, 0);
-      const epoch = batchProducerEpoch(body, 0);
-      const sequence = batchFirstSequence(body, 0);
-      const verdict = this.producers.check(queue, producerId, epoch, sequence, count);
-      if (verdict.error !== null || verdict.duplicate) {
-        if (verdict.duplicate) this.duplicateBatches++;
-        this.#batchDone(entry, numberOf(verdict.error), verdict.baseOffset, verdict.duplicate ? verdict.logTimeMs : entry.logTimeMs);
-        return;
-      }
-      if (deferral !== 0 && !this.#defer(deferral, entry, queue, count)) return;
-      const baseOffset = deferral === 0 ? queue.nextOffset : deferredOffset(deferral, entry);
-      this.producers.accept(queue, producerId, epoch, sequence, count, baseOffset, entry.logTimeMs);
-    } else if (deferral !== 0 && !this.#defer(deferral, entry, queue, count)) return;
-    if (deferral === 0) this.#place(entry, queue, count);
-    else this.#batchDone(entry, 0, deferredOffset(deferral, entry), entry.logTimeMs);
-  }
-
-  /** @returns false when the batch was rejected: its sequence must not advance then, so that the producer may send it again */
-  #defer(flag: number, entry: AppliedEntry, queue: QueueState, count: number): boolean {
-    const taker = this.#deferred.get(flag);
-    assert(taker !== undefined, `batches of flag ${flag} are known to this release`);
-    const error = taker.defer(flag, entry, queue, count);
-    if (error !== 0) this.#batchDone(entry, error, NO_OFFSET, entry.logTimeMs);
-    else this.indexBatch(entry);
-    return error === 0;
-  }
-
-  /**
-   * Appends the messages that a row refers to to their queue.
-   * @param position of the row
-   * @returns the offset, or −1 when the queue no longer exists
-   */
-  placeRow(row: DeliveryRow, position: number, logTimeMs: number): number {
-    const queue = this.topics.queue(row.topicId, row.queueId);
-    if (queue === undefined) return NO_OFFSET;
-    const baseOffset = queue.nextOffset;
-    queue.nextOffset += row.count;
-    queue.openIndex().append(baseOffset, position, logTimeMs, ROW_BYTES, row.count, row.tagBloom);
-    this.held.hold(position, row.position);
-    this.carried.refer(row.position, row.sizeBytes);
-    this.#ids.putRow(row.position, position, logTimeMs);
-    this.#digest.mix(baseOffset + 1);
-    this.#listener?.onPlaced(row.topicId, row.queueId);
-    return baseOffset;
-  }
-
-  /** Appends the batch to its queue. */
-  #place(entry: AppliedEntry, queue: QueueState, count: number): void {
-    const { body, position, logTimeMs } = entry;
-    const baseOffset = queue.nextOffset;
-    queue.nextOffset += count;
-    queue.openIndex().append(baseOffset, position, logTimeMs, ENTRY_HEADER_BYTES + body.length, count, tagBloom(body, 0));
-    this.indexBatch(entry);
-    this.#batchDone(entry, 0, baseOffset, logTimeMs);
-  }
-
-  /** Indexes the batch's message ids and keys: once where it is stored, and again where its bytes are copied to. */
-  indexBatch({ body, topicId, position, logTimeMs }: Pick<AppliedEntry, 'body' | 'topicId' | 'position' | 'logTimeMs'>): void {
-    this.#ids.putIds(batchIdHigh(body, 0), batchIdLow(body, 0), batchCount(body, 0), position, logTimeMs);
-    batchKeyHashes(body, 0, this.#keyHashes);
-    if (this.#keyHashes.length > 0) this.#ids.putKeys(topicId, this.#keyHashes, position, logTimeMs);
-  }
-
-  #batchDone(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
-    this.#digest.mix(error * 65_536 + entry.queueId);
-    this.#digest.mix(baseOffset + 1);
-    this.#listener?.onBatch(entry.index, entry.topicId, entry.queueId, error, baseOffset, logTimeMs);
   }
 
   #applyCommand(command: Command, entry: AppliedEntry, rows: PlacedRows): void {
@@ -539,25 +442,33 @@ export class BrokerStateMachine implements StateMachine {
    * @returns false when a ConsumeQueue does not cover the offsets in the state: restore an older snapshot then
    */
   restore(snapshot: Uint8Array): boolean {
-    const before = this.#clearTables();
-    const head = unpackState(snapshot, this.#tables(), this.newestFeatureLevel);
-    this.#featureLevel = head.featureLevel;
-    this.#appliedIndex = head.appliedIndex;
-    this.#logTimeMs = head.logTimeMs;
-    this.#digest.value = head.digest;
-    this.#checkpoint.last = null;
-    this.#membership = head.membership;
-    let covered = true;
-    for (const topic of this.topics.all()) {
-      for (const queue of topic.queues) covered = queue.openIndex().restore(queue.logMinOffset, queue.nextOffset) && covered;
-    }
-    for (const topic of before) if (this.topics.named(topic.name) === undefined) this.#queues.removeTopic(topic.name);
-    this.#listener?.onRestored();
-    return covered;
+    return atOnce(this.restoreInPieces(snapshot))();
+  }
+
+  /** Builds the tables in a second machine, so that this one keeps its whole old state until the result is called. */
+  *restoreInPieces(snapshot: Uint8Array): InPieces<() => boolean> {
+    const effort = new Effort(this.#options.pieceUs);
+    const thawed = yield* thawState(snapshot, new BrokerStateMachine(this.#options).#tables(), this.newestFeatureLevel, effort);
+    const covered = yield* restoreQueues(thawed.tables.topics, this.topics, this.#options.queues, effort);
+    return () => {
+      this.#clearTables();
+      adoptState(thawed, this.#tables());
+      const { head } = thawed;
+      this.#featureLevel = head.featureLevel;
+      this.#appliedIndex = head.appliedIndex;
+      this.#logTimeMs = head.logTimeMs;
+      this.#digest.value = head.digest;
+      this.#checkpoint.last = null;
+      this.#membership = head.membership;
+      this.users.restored();
+      this.#listener?.onRestored();
+      return covered;
+    };
   }
 
   clear(): void {
-    const before = this.#clearTables();
+    const before = this.topics.all();
+    this.#clearTables();
     this.segments.clear();
     this.#featureLevel = FIRST_FEATURE_LEVEL;
     this.#appliedIndex = 0;
@@ -566,16 +477,13 @@ export class BrokerStateMachine implements StateMachine {
     this.#digest.value = Digest.INITIAL;
     this.#checkpoint.last = null;
     this.#membership = null;
-    for (const topic of before) this.#queues.removeTopic(topic.name);
+    for (const topic of before) this.#options.queues.removeTopic(topic.name);
     this.#listener?.onRestored();
   }
 
-  /** @returns the topics that the state had */
-  #clearTables(): TopicState[] {
+  #clearTables(): void {
     this.#preparation.reset();
-    const before = this.topics.all();
     for (const table of [this.producers, this.groups, this.topics, ...this.#added, this.#settings]) table.clear();
-    return before;
   }
 
   #tables(): StateTables {

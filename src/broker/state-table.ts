@@ -2,6 +2,7 @@ import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { AppliedEntry } from '../replica/types.ts';
 import type { CommandsIn } from './commands/command.ts';
 import type { DeliveryRow } from './delivery.ts';
+import type { PackedReader } from './packed-reader.ts';
 import type { FrozenTable } from './packed-writer.ts';
 import type { QueueState, TopicState } from './topics.ts';
 
@@ -17,16 +18,20 @@ export interface StateTable {
   clear(): void;
   /** @returns the packed form */
   pack(): unknown;
-  /** Restores an empty table. Topics and groups are restored already. */
+  /** Restores an empty table. Topics and groups are restored already. A snapshot is unpacked twice: aside, and when it is adopted. */
   unpack(packed: unknown): void;
   /** Called before a topic is removed with all its queues. */
   topicDropped?(topic: TopicState): void;
 }
 
-/** A table that can be too large to be packed in one turn of the event loop. */
-export interface LargeStateTable extends Omit<StateTable, 'pack'> {
+/** A table that can be too large to be packed or unpacked in one turn of the event loop. */
+export interface LargeStateTable extends Omit<StateTable, 'pack' | 'unpack'> {
   /** No entry is applied between the pieces, so they should only copy, and leave the packing to the result. */
   freeze(effort: Effort): InPieces<FrozenTable>;
+  /** Reads the packed form into an empty table of a state that is built aside. Its topics and groups are restored already. */
+  thaw(from: PackedReader): InPieces;
+  /** Takes all that thaw() put into another table of its class, without a step for each row. This table was cleared before. */
+  adopt(other: this): void;
 }
 
 export type AnyStateTable = StateTable | LargeStateTable;

@@ -124,10 +124,10 @@ export class Topics {
    * Records of topics that were deleted or left this group, while other groups may not know it yet. They keep an older record from
    * bringing the topic back.
    */
-  readonly #gone = new Map<string, TopicRecord>();
+  #gone = new Map<string, TopicRecord>();
   readonly #isPast: (record: TopicRecord) => boolean;
-  readonly #byName = new Map<string, TopicState>();
-  readonly #byId = new Map<number, TopicState>();
+  #byName = new Map<string, TopicState>();
+  #byId = new Map<number, TopicState>();
   nextTopicId = 1;
   queueCount = 0;
 
@@ -370,6 +370,15 @@ export class Topics {
   /** The topic's placement with this number of queues in this group. */
   placementWith({ placement }: TopicState, queues: number): Place[] {
     return placement.map((place) => (place.brokerName === this.#brokerName ? { ...place, queues } : place));
+  }
+
+  /** Takes the topics of a state that was restored aside. */
+  adopt(other: Topics): void {
+    this.#gone = other.#gone;
+    this.#byName = other.#byName;
+    this.#byId = other.#byId;
+    this.nextTopicId = other.nextTopicId;
+    this.queueCount = other.queueCount;
   }
 
   clear(): void {

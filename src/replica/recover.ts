@@ -15,6 +15,7 @@ import { GroupIndex } from '../raft/group-index.ts';
 import type { DerivedFiles } from './derived.ts';
 import { withMembership } from './driver.ts';
 import { bufferedBootOf, higherFloor, NOTHING_STORED, type VoteFloor, withBufferedBoot } from './durable-state.ts';
+import { prepareRestore } from './in-turns.ts';
 import { decodeMembership, type GroupMembership } from './membership.ts';
 import { discardHalfInstalled, removeInstallNote } from './snapshot-transfer.ts';
 import type { StateMachine } from './types.ts';
@@ -125,7 +126,7 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
   const isForced = options.forced === true;
   const isRecorded = stored.recordsWrites === true && !halfInstalled && !isForced;
   const openWith = async (maxPosition: number) => {
-    const restored = await restoreState(snapshots, stateMachine, derived, start, options.repair, maxPosition);
+    const restored = await restoreState(snapshots, options, start, options.repair, maxPosition);
     await derived.dropUnclaimed();
     const groupIndex = new GroupIndex(
       start === null
@@ -239,12 +240,13 @@ async function markRun(hardState: HardStateFile, stored: StoredHardState, buffer
 /** @returns null when the log is replayed from its very first entry */
 async function restoreState(
   snapshots: SnapshotStore,
-  stateMachine: StateMachine,
-  derived: DerivedFiles,
+  options: RecoverOptions,
   start: LogBoundary | null,
   repair: RecoveryRepair | undefined,
   newestPosition: number,
 ): Promise<SnapshotMeta | null> {
+  const { clock, stateMachine, derived } = options;
+  const restore = async (state: Uint8Array): Promise<boolean> => (await prepareRestore(clock, stateMachine, state))();
   const startPosition = start?.position ?? 0;
   let maxPosition = newestPosition;
   for (;;) {
@@ -253,19 +255,19 @@ async function restoreState(
     const { position } = found.meta;
     await derived.truncateFrom(position);
     // The log may start behind the start in the state: it was cut, or replaced by a peer's snapshot, after the state was saved.
-    const whole = stateMachine.restore(found.state) && derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
+    const whole = (await restore(found.state)) && derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
     if (whole) return found.meta;
     if (position === startPosition) {
       // Entries before the log's start can neither be replayed nor are they needed. Remove what the derived files still have of them.
       await derived.truncateFrom(0);
-      stateMachine.restore(found.state);
+      await restore(found.state);
       return found.meta;
     }
     maxPosition = position - 1;
   }
   // The snapshot's header was good, but its state is damaged: fetch it from a peer, once.
   if (start !== null && repair !== undefined && (await repair.recoverSnapshot(snapshots, startPosition))) {
-    return restoreState(snapshots, stateMachine, derived, start, undefined, newestPosition);
+    return restoreState(snapshots, options, start, undefined, newestPosition);
   }
   if (start !== null) throw new LogCorrupt(startPosition, 'no whole snapshot at or behind the start of the log');
   await derived.truncateFrom(0);

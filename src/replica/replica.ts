@@ -66,11 +66,10 @@ export class Replica implements ReplicaApi {
   constructor(ports: ReplicaPorts) {
     this.id = ports.id;
     this.#ports = ports;
-    const { clock, log, raft, links } = ports;
+    const { clock, log, raft, links, electionTimeoutMs } = ports;
     this.#durable = new DurableState(ports.hardState, (error) => this.fail(error));
     this.#disk = new DiskWatch(log, ports.electionTimeoutMs);
     this.#logClock = new LogClock(clock);
-    const { electionTimeoutMs } = ports;
     this.#handOvers = new HandOvers({ clock, raft, logClock: this.#logClock, electionTimeoutMs, health: () => this.health() });
     this.#barriers = new ReadBarriers(clock, (context) => {
       raft.readIndex(context);
@@ -105,6 +104,7 @@ export class Replica implements ReplicaApi {
       failed: (error) => this.fail(error),
     });
     this.#installer = new SnapshotInstaller({
+      clock,
       disk: ports.disk,
       directory: `${ports.directory}/raft`,
       store: ports.snapshots,

@@ -5,6 +5,7 @@ import type { SnapshotStore } from '../log/snapshot-store.ts';
 import type { Log, LogBoundary } from '../log/types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import type { DerivedFiles } from './derived.ts';
+import { inTurns } from './in-turns.ts';
 import type { StateMachine } from './types.ts';
 
 /** Interval at which derived files are written behind the log. */
@@ -121,7 +122,7 @@ export class Snapshots {
     const start = stateMachine.startPosition();
     this.#pending++;
     this.#run(async () => {
-      const state = packing instanceof Uint8Array ? packing : await this.#pack(packing);
+      const state = packing instanceof Uint8Array ? packing : await inTurns(this.#ports.clock, packing);
       try {
         if (await this.#save(index, logTimeMs, position, state, stateDigest)) this.#savedStart = Math.max(this.#savedStart, start);
       } catch (error) {
@@ -135,15 +136,6 @@ export class Snapshots {
         this.#pending--;
       }
     });
-  }
-
-  /** Gives the event loop a turn after each piece, so that a large state does not delay heartbeats and requests. */
-  async #pack(pieces: Iterator<void, Uint8Array>): Promise<Uint8Array> {
-    for (;;) {
-      const piece = pieces.next();
-      if (piece.done === true) return piece.value;
-      await new Promise<void>((resolve) => this.#ports.clock.defer(resolve));
-    }
   }
 
   /** Only a few can wait: there is one per segment, and a full disk gets no new segments. */

@@ -67,6 +67,12 @@ export interface StateMachine {
    *   the log's start) and replay from there
    */
   restore(snapshot: Uint8Array): boolean;
+  /**
+   * The long part of restore(), in short steps. They leave the state as it is, also when they fail, but prepare the derived files for the
+   * new one: no entry may be applied from the first step on.
+   * @returns the last step, which replaces the state and has the result of restore()
+   */
+  restoreInPieces?(snapshot: Uint8Array): Iterator<void, () => boolean>;
   /** The newest applied membership entry, which snapshots include. Null: the group still has the membership that it was formed with. */
   membership?(): { readonly index: number; readonly body: Uint8Array } | null;
   /** Resets to the state before the first entry, to replay a log that has no snapshot. */

@@ -36,6 +36,7 @@ async function transfer(stateBytes: number, tellsWritten = true, spaceBytes = Nu
   await during(clock, from.save(place, new Uint8Array(stateBytes)));
   const seen = { whole: false, givenUp: 0, sentBytes: 0 };
   const installer = new SnapshotInstaller({
+    clock,
     disk: {} as Disk,
     directory: '/raft',
     store: await storeOn(DISK_MS, spaceBytes),

@@ -1,13 +1,14 @@
 import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { sortedInPieces } from '../../base/sorted.ts';
 import type { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 
 /** Cancelled messages of batches that wait for their time. */
 export class Cancellations {
   readonly #max: number;
   /** Position of the batch → indexes of its cancelled messages, ascending. */
-  readonly #byPosition = new Map<number, number[]>();
+  #byPosition = new Map<number, number[]>();
   #messages = 0;
 
   /** @param max number of cancelled messages in all batches */
@@ -39,6 +40,15 @@ export class Cancellations {
       this.#byPosition.set(position, [...indexes]);
       this.#messages += indexes.length;
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    yield* from.rows((rows) => this.unpack(rows));
+  }
+
+  adopt(other: Cancellations): void {
+    this.#byPosition = other.#byPosition;
+    this.#messages = other.#messages;
   }
 
   /** Undefined if no message of the batch is cancelled. */

@@ -10,6 +10,7 @@ import type { CommandOf } from '../commands.ts';
 import { type DeliveryRow, ROW_BYTES, WHOLE_BATCH } from '../delivery.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Carried } from '../retention/carried.ts';
 import { SegmentReferences } from '../retention/segment-references.ts';
@@ -122,6 +123,17 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.wheel.unpack(wheel);
     this.references.unpack(references);
     this.cancelled.unpack(cancelled);
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    from.tuple(4);
+    this.unpack([...from.values<unknown[]>(3), []]);
+    yield* this.cancelled.thaw(from);
+  }
+
+  adopt(other: Timers): void {
+    this.unpack([other.levels.pack(), other.wheel.pack(), other.references.pack(), []]);
+    this.cancelled.adopt(other.cancelled);
   }
 
   // ---- new delayed messages, at apply --------------------------------------------------------------------------------------

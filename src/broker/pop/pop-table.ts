@@ -10,6 +10,7 @@ import type { CommandOf } from '../commands.ts';
 import type { DeadLetterReasons } from '../dead-letter-reasons.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { TopicState, Topics } from '../topics.ts';
@@ -40,7 +41,7 @@ const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].numbe
 export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
   readonly #state: PopState;
-  readonly #byGroup = new Map<string, Map<number, PopQueue>>();
+  #byGroup = new Map<string, Map<number, PopQueue>>();
   #queues = 0;
   #checkpoints = 0;
 
@@ -257,6 +258,16 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       const queue = this.#add(PopQueue.unpack(one));
       this.#checkpoints += queue.checkpoints.size;
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    yield* from.rows((rows) => this.unpack(rows));
+  }
+
+  adopt(other: PopTable): void {
+    this.#byGroup = other.#byGroup;
+    this.#queues = other.#queues;
+    this.#checkpoints = other.#checkpoints;
   }
 
   clear(): void {

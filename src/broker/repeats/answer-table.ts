@@ -3,6 +3,7 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import type { CommandOf, Once } from '../commands.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { LargeStateTable } from '../state-table.ts';
 import { putOfRecord, recordOfPut } from '../topic-records.ts';
@@ -40,7 +41,7 @@ export class AnswerTable implements LargeStateTable {
   readonly name = 'answers';
   readonly level = FEATURE_LEVELS.answering;
   /** In the order of their last requests. */
-  readonly #clients = new Map<number, ClientAnswers>();
+  #clients = new Map<number, ClientAnswers>();
   #size = 0;
 
   find({ client, number }: RequestKey): Answer | null {
@@ -145,15 +146,28 @@ export class AnswerTable implements LargeStateTable {
 
   unpack(packed: unknown): void {
     for (const [id, open, forgotten, usedMs, answers] of packed as readonly PackedClient[]) {
-      const client: ClientAnswers = { open, forgotten, usedMs, answers: new Map(), size: 0 };
+      const client: ClientAnswers = this.#clients.get(id) ?? { open, forgotten, usedMs, answers: new Map(), size: 0 };
       this.#clients.set(id, client);
       for (const [number, index, results, note, put] of answers) {
         const answer: Answer = { index, results, note, topic: put === null ? null : recordOfPut(put) };
         client.answers.set(number, answer);
         client.size += sizeOf(answer);
+        this.#size += sizeOf(answer);
       }
-      this.#size += client.size;
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    for (let left = from.list(); left > 0; left--) {
+      from.tuple(5);
+      const head = from.values<number[]>(4);
+      yield* from.rows((answers) => this.unpack([[...head, answers]]));
+    }
+  }
+
+  adopt(other: AnswerTable): void {
+    this.#clients = other.#clients;
+    this.#size = other.#size;
   }
 }
 

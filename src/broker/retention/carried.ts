@@ -7,6 +7,7 @@ import type { CARRY_COMMANDS } from '../commands/retention.ts';
 import type { CommandOf } from '../commands.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
@@ -42,15 +43,15 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   readonly name = 'carried';
   readonly level = FEATURE_LEVELS.carrying;
   readonly #ports: CarriedPorts;
-  readonly #places = new Map<number, Place>();
+  #places = new Map<number, Place>();
   /** Place → name. */
-  readonly #names = new Map<number, number>();
+  #names = new Map<number, number>();
   /** Bases of removed segments in which names lie, ascending. */
   #goneBases: number[] = [];
   /** Positions of waiting units that were replaced by units at the log's head. */
-  readonly #moved = new Set<number>();
+  #moved = new Set<number>();
   /** Base of a retained segment → index of the newest entry with a reference into it. */
-  readonly #referred = new Map<number, number>();
+  #referred = new Map<number, number>();
   /** Counts moves since this process started: after a change, places have to be looked up again. Not part of the state. */
   changes = 0;
   /** Called for each new reference while the leader gathers what has to be copied. Not part of the state. */
@@ -100,9 +101,26 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     const numbers = numbersOf(bytes);
     for (let at = 0; at < numbers.length; at += COLUMNS)
       this.#put(numbers[at] as number, { position: numbers[at + 1] as number, storedMs: numbers[at + 2] as number });
-    this.#goneBases = [...goneBases];
+    for (const base of goneBases) this.#goneBases.push(base);
     for (const position of numbersOf(moved)) this.#moved.add(position);
     for (let at = 0; at < referred.length; at += 2) this.#referred.set(referred[at] as number, referred[at + 1] as number);
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    const none = new Uint8Array(0);
+    from.tuple(4);
+    yield* from.binaryRows(COLUMNS, (places) => this.unpack([places, [], [], none]));
+    this.unpack([none, ...from.values<unknown[]>(2), none]);
+    yield* from.binaryRows(1, (moved) => this.unpack([none, [], [], moved]));
+  }
+
+  adopt(other: Carried): void {
+    this.#places = other.#places;
+    this.#names = other.#names;
+    this.#goneBases = other.#goneBases;
+    this.#moved = other.#moved;
+    this.#referred = other.#referred;
+    this.changes += other.changes;
   }
 
   /** Where the batch with a name is. If that is before the log's start, it has been removed. */

@@ -9,11 +9,12 @@ import type { CommandOf } from '../commands.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
 import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../topics.ts';
-import { KeptQueue, type KeptUnit } from './kept-queue.ts';
+import { KEPT_COLUMNS, KeptQueue, type KeptUnit } from './kept-queue.ts';
 import type { LongerRetentions } from './longer-retentions.ts';
 
 /** The parts of the state machine that the table uses. */
@@ -39,7 +40,7 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
   readonly level = FEATURE_LEVELS.keeping;
   readonly #ports: KeptPorts;
   /** Queues with kept messages, by queueKey. */
-  readonly #queues = new Map<number, QueueState>();
+  #queues = new Map<number, QueueState>();
   /** Number of units in all queues. */
   #size = 0;
 
@@ -193,10 +194,23 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
     for (const [key, bytes] of packed as [number, Uint8Array][]) {
       const queue = this.#ports.topics.queue(topicIdOf(key), queueIdOf(key));
       assert(queue !== undefined, 'what is kept is of a topic that is there');
-      queue.kept = KeptQueue.unpack(bytes);
-      this.#size += queue.kept.units.length;
+      queue.kept ??= new KeptQueue();
+      this.#size += queue.kept.unpack(bytes);
       this.#queues.set(key, queue);
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    for (let left = from.list(); left > 0; left--) {
+      from.tuple(2);
+      const key = from.value<number>();
+      yield* from.binaryRows(KEPT_COLUMNS, (units) => this.unpack([[key, units]]));
+    }
+  }
+
+  adopt(other: KeptMessages): void {
+    this.#queues = other.#queues;
+    this.#size = other.#size;
   }
 }
 

@@ -20,7 +20,8 @@ export interface KeptUnit {
   readonly logTimeMs: number;
 }
 
-const COLUMNS = 7;
+/** Numbers in a packed unit. */
+export const KEPT_COLUMNS = 7;
 
 /** The kept units of one queue, without a gap, by offset; never empty. */
 export class KeptQueue {
@@ -118,32 +119,27 @@ export class KeptQueue {
   }
 
   *pack(effort: Effort): InPieces<Uint8Array> {
-    const numbers = new Float64Array(COLUMNS * this.#units.length);
+    const numbers = new Float64Array(KEPT_COLUMNS * this.#units.length);
     let at = 0;
     for (const { baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs } of this.#units) {
       numbers.set([baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs], at);
-      at += COLUMNS;
+      at += KEPT_COLUMNS;
       if (effort.spend(0.2)) yield;
     }
     return new Uint8Array(numbers.buffer);
   }
 
-  static unpack(bytes: Uint8Array): KeptQueue {
-    const queue = new KeptQueue();
+  /** Appends packed units. @returns how many */
+  unpack(bytes: Uint8Array): number {
     // Copies the bytes, since they may begin at any address, and numbers have to begin at a multiple of 8.
     const numbers = new Float64Array(Uint8Array.from(bytes).buffer);
-    for (let at = 0; at < numbers.length; at += COLUMNS) {
-      const [baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs] = numbers.subarray(at, at + COLUMNS) as unknown as [
-        number,
-        number,
-        number,
-        number,
-        number,
-        number,
-        number,
-      ];
-      queue.#units.push({ baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs });
+    for (let at = 0; at < numbers.length; at += KEPT_COLUMNS) {
+      const [baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs] = numbers.subarray(
+        at,
+        at + KEPT_COLUMNS,
+      ) as unknown as [number, number, number, number, number, number, number];
+      this.#units.push({ baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs });
     }
-    return queue;
+    return numbers.length / KEPT_COLUMNS;
   }
 }

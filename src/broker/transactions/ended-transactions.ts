@@ -1,5 +1,7 @@
+import type { InPieces } from '../../base/in-pieces.ts';
 import { shortCrc32 } from '../../base/short-crc.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 
 /** Outcomes of transactions. The numbers are on disk. `gone`: the topic was deleted before there was an outcome. */
 export const Ended = { committed: 1, rolledBack: 2, gone: 3 } as const;
@@ -127,6 +129,18 @@ export class EndedTransactions {
         proof: numbers[at + Column.proof] as number,
       });
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    yield* from.binaryRows(COLUMNS, (rows) => this.unpack(rows));
+  }
+
+  adopt(other: EndedTransactions): void {
+    this.#numbers = other.#numbers;
+    this.#newestOf = other.#newestOf;
+    this.#previous = other.#previous;
+    this.#oldest = other.#oldest;
+    this.#next = other.#next;
   }
 
   #at(row: number): number {

@@ -1,5 +1,6 @@
 import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import type { PendingReferences } from '../retention/held-segments.ts';
 
 /** A stored message that consumers do not see until its transaction is committed. */
@@ -30,8 +31,8 @@ const ID_CHARACTERS = 32;
 
 /** Half messages that wait for their outcome, oldest first. */
 export class HalfMessages implements PendingReferences {
-  readonly #byTransaction = new Map<number, HalfMessage>();
-  readonly #ofGroup = new Map<string, number>();
+  #byTransaction = new Map<number, HalfMessage>();
+  #ofGroup = new Map<string, number>();
 
   get size(): number {
     return this.#byTransaction.size;
@@ -131,5 +132,15 @@ export class HalfMessages implements PendingReferences {
         nextCheckMs: numbers[at + 9] as number,
       });
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    const [bytes, groups, ids] = from.value<PackedHalves>();
+    yield* from.binaryRows(COLUMNS, (rows, first) => this.unpack([rows, groups, ids.slice(first * ID_CHARACTERS)]), bytes);
+  }
+
+  adopt(other: HalfMessages): void {
+    this.#byTransaction = other.#byTransaction;
+    this.#ofGroup = other.#ofGroup;
   }
 }

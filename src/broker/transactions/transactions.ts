@@ -10,6 +10,7 @@ import { Outcome, type TRANSACTION_COMMANDS } from '../commands/transactions.ts'
 import type { CommandOf } from '../commands.ts';
 import { type DeliveryRow, WHOLE_BATCH } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { SettingName } from '../settings.ts';
 import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedRows } from '../state-table.ts';
@@ -89,6 +90,17 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const [halves, ended] = packed as [PackedHalves, Uint8Array];
     this.halves.unpack(halves);
     this.ended.unpack(ended);
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    from.tuple(2);
+    yield* this.halves.thaw(from);
+    yield* this.ended.thaw(from);
+  }
+
+  adopt(other: Transactions): void {
+    this.halves.adopt(other.halves);
+    this.ended.adopt(other.ended);
   }
 
   /** Ends the transactions of a deleted topic. Later commits get TOPIC_NOT_FOUND. */

@@ -6,6 +6,7 @@ import type { CommandsIn } from '../commands/command.ts';
 import type { USER_COMMANDS } from '../commands/users.ts';
 import { FEATURE_LEVELS } from '../feature-level.ts';
 import { StateLimits } from '../limits.ts';
+import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
 
@@ -16,7 +17,7 @@ import type { CommandHandler, CommandResult, LargeStateTable } from '../state-ta
 export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMANDS> {
   readonly name = 'users';
   readonly level = FEATURE_LEVELS.answering;
-  readonly #records = new Map<string, UserRecord>();
+  #records = new Map<string, UserRecord>();
   #version = 0;
   /** Called after each applied change, and for every user after a snapshot was restored. */
   onChange: ((name: string) => void) | null = null;
@@ -92,6 +93,19 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
       const user = unpackUser(each);
       this.#records.set(user.name, user);
     }
+  }
+
+  *thaw(from: PackedReader): InPieces {
+    yield* from.rows((rows) => this.unpack(rows));
+  }
+
+  /** Call it when all tables of a snapshot are adopted: the listener reads others, too. */
+  restored(): void {
     for (const name of this.#records.keys()) this.#changed(name);
+  }
+
+  adopt(other: Users): void {
+    this.#records = other.#records;
+    this.#version++;
   }
 }

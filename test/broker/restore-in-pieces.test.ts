@@ -1,0 +1,115 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
+import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
+import { PackedReader } from '../../src/broker/packed-reader.ts';
+import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import type { QueueState } from '../../src/broker/topics.ts';
+import { EntryType } from '../../src/replica/types.ts';
+import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
+
+const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
+const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
+const same = (a: Uint8Array, b: Uint8Array): boolean => Buffer.compare(a, b) === 0;
+
+function apply(machine: BrokerStateMachine, command: Command): void {
+  const index = machine.appliedIndex + 1;
+  const place = { index, term: 1, position: 4096 * index, logTimeMs: 1_000 + index, topicId: 0, queueId: 0 };
+  machine.apply({ ...place, type: EntryType.command, body: encodeCommand(command) });
+}
+
+/** A state with about `rows` rows in each table. */
+function machineWith(topic: string, rows: number, queues = new MemoryQueues()): BrokerStateMachine {
+  const machine = new BrokerStateMachine({ brokerName: 'a', queues, ids: new MemoryIds(), pieceUs: 1_000 });
+  const each = <T>(make: (i: number) => T): T[] => times(rows, make);
+  apply(machine, { type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL });
+  apply(machine, { type: 'topicCreate', name: topic, queues: rows, perm: 6, messageType: 'normal', replication: 2 });
+  apply(machine, { type: 'groupJoin', group: topic, member: 'm', address: '', topics: [topic], strategy: 'sticky', sessionTimeoutMs: 1 });
+  for (let i = 0; i < rows; i++) {
+    const queue = machine.topics.queue(1, i) as QueueState;
+    for (let batch = 0; batch <= i % 9; batch++) machine.producers.accept(queue, i, 0, batch, 1, batch, 1_000);
+    machine.groups.resetOffset(topic, 1, i, 0, 3);
+  }
+  machine.onSegmentStart(4096 * rows);
+  machine.groups.silences.note(topic, 65_536, rows);
+  machine.pop.unpack(each((i) => [topic, 1, i, 1, [[i, 0, 1, 5, 1, [0]]]]));
+  machine.retries.unpack([[[topic, ...each((i) => [65_536 + i, 1, 2])]], [[topic, ...each((i) => [i, 1, 5])]]]);
+  machine.deadLetterReasons.unpack(each((i) => [topic, i, 'm', `reason ${i}`]));
+  machine.carried.unpack([bytesOf(each((i) => [i, 2 ** 33 + i, 5])), [rows], [8_192, rows], bytesOf([each((i) => i)])]);
+  machine.kept.unpack([[65_536, bytesOf(each((i) => [i, 1, i, i, 100, 0, 5]))]]);
+  machine.timers.unpack([[[rows], [0], [0]], [rows, 1, 1, [[1, 0, rows]]], [0, rows], each((i) => [i, [0]])]);
+  machine.users.unpack(each((i) => [`${topic}-${i}`, 1, false, true, 'salt', 4096, [], [], [], false]));
+  machine.answers.unpack([
+    [1, 0, 0, 1_000, each((i) => [i + 1, i, [i], [], null])],
+    [2, 0, 0, 1_000, []],
+  ]);
+  const halves = [bytesOf(each((i) => [i, i, 100, 1, 0, 0, 0, 5, 0, 6])), [topic], each((i) => String(i).padStart(32, '0')).join('')];
+  machine.transactions.unpack([halves, bytesOf(each((i) => [i, 1, 5, 0, 0]))]);
+  return machine;
+}
+
+const large = machineWith('large', 2_000);
+
+test('the old state stays whole between the pieces, and the last step replaces all of it', () => {
+  const queues = new MemoryQueues();
+  const machine = machineWith('old', 3, queues);
+  machine.topics.queue(1, 0)?.openIndex();
+  const [before, after] = [machine.snapshot(), large.snapshot()];
+  const notified: number[] = [];
+  machine.users.onChange = () => notified.push(machine.appliedIndex * machine.topics.queueCount);
+  const pieces = machine.restoreInPieces(after);
+  let count = 0;
+  let piece = pieces.next();
+  for (; piece.done !== true; piece = pieces.next(), count++) expect(same(machine.snapshot(), before)).toBe(true);
+  expect([same(machine.snapshot(), before), notified]).toEqual([true, []]);
+  expect(count).toBeGreaterThan(30);
+  expect(piece.value()).toBe(true);
+  expect(same(machine.snapshot(), after)).toBe(true);
+  expect(notified).toEqual(times(2_000, () => 3 * 2_000));
+  expect(new Set([...queues.open.values()].map(({ topic }) => topic))).toEqual(new Set(['large']));
+  // Counts and indexes that a snapshot does not contain.
+  const derived = ({ producers, kept, carried, transactions, topics }: BrokerStateMachine) => [
+    [producers.size, kept.size, carried.nameAt(2 ** 33 + 1_999), topics.named('large')?.id],
+    [transactions.halves.ofGroup('large'), transactions.ended.get(1_999)],
+  ];
+  expect(derived(machine)).toEqual(derived(large));
+});
+
+test('a snapshot that cannot be read to its end leaves the old state', () => {
+  const machine = machineWith('old', 3);
+  const before = machine.snapshot();
+  const packed = plainPackr.unpack(large.snapshot()) as unknown[][];
+  expect(() => machine.restore(large.snapshot().subarray(0, -1))).toThrow('ends within a value');
+  expect(() => machine.restore(plainPackr.pack([...packed, 1]))).toThrow('values that are not known');
+  packed.at(-1)?.push(['wishes', []]);
+  expect(() => machine.restore(plainPackr.pack(packed))).toThrow('not known to this release: wishes');
+  expect(same(machine.snapshot(), before)).toBe(true);
+});
+
+test('a snapshot that is begun after a restore has the producers as they were then', () => {
+  const machine = machineWith('old', 3);
+  const expected = large.snapshot();
+  machine.restore(expected);
+  const pieces = machine.snapshotInPieces();
+  apply(machine, { type: 'offsetCommit', commits: [] });
+  machine.producers.accept(machine.topics.queue(1, 1_998) as QueueState, 1_998, 0, 1, 1, 1, 2_000);
+  expect(same(atOnce(pieces), expected)).toBe(true);
+});
+
+test('the reader finds the ends of all kinds of values', () => {
+  const length = fc.constantFrom(0, 15, 16, 31, 32, 255, 256, 65_535, 65_536);
+  const sized = length.chain((n) => fc.constantFrom<unknown>('x'.repeat(n), Buffer.alloc(n), new Array(n).fill(1)));
+  const numbers = fc.constantFrom(200, 60_000, 2 ** 31, 2 ** 53, -1, -100, -30_000, -(2 ** 30), 0.5);
+  const value = fc.oneof(sized, numbers, fc.string({ unit: 'grapheme' }), fc.constantFrom(null, undefined, true, false, { a: [1] }));
+  fc.assert(
+    fc.property(fc.array(value, { maxLength: 20 }), (values) => {
+      const bytes = Buffer.from(plainPackr.pack([values, 'end']));
+      const from = new PackedReader(bytes, new Effort());
+      const read: unknown[] = [];
+      from.tuple(2);
+      atOnce(from.rows((rows) => read.push(...rows)));
+      expect(same(Buffer.from(plainPackr.pack([read, from.value()])), bytes)).toBe(true);
+    }),
+  );
+});
