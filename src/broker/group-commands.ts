@@ -82,18 +82,18 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     }
   }
 
-  prepare(command: CommandsIn<typeof GROUP_COMMANDS>, effort: Effort): InPieces | null {
+  prepare(command: CommandsIn<typeof GROUP_COMMANDS>, index: number, effort: Effort): InPieces | null {
     const { groups, pop } = this.#ports;
     switch (command.type) {
       case 'groupJoin':
       case 'groupJoinBy':
-        return pop.isPopping(command.group) ? null : groups.prepareJoin(command, effort);
+        return pop.isPopping(command.group) ? null : groups.prepareJoin(command, index, effort);
       case 'groupLeave':
-        return groups.prepareWithout(command.group, command.member, effort);
+        return groups.prepareWithout(command.group, command.member, index, effort);
       case 'groupExpire':
       case 'groupSilence': {
         const isCurrent = groups.named(command.group)?.members.get(command.member)?.joinIndex === command.joinIndex;
-        return isCurrent ? groups.prepareWithout(command.group, command.member, effort) : null;
+        return isCurrent ? groups.prepareWithout(command.group, command.member, index, effort) : null;
       }
       default:
         return null;

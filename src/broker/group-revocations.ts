@@ -1,7 +1,8 @@
 import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { BrokerContext } from './context.ts';
 import type { Deadline } from './deadlines.ts';
-import type { GroupState, OwnedQueue } from './groups.ts';
+import type { OwnedQueue } from './group-rebalance.ts';
+import type { GroupState } from './groups.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import { queueKey } from './topics.ts';
 

@@ -4,7 +4,7 @@ import { isRetryTopic } from '../protocol/names.ts';
 import type { GroupBegin } from '../protocol/operations/groups.ts';
 import type { GatheredCommit, QueueOffset } from './commands/groups.ts';
 import type { BrokerContext } from './context.ts';
-import type { OwnedQueue } from './groups.ts';
+import type { OwnedQueue } from './group-rebalance.ts';
 import { MAX_OFFSETS_PER_COMMIT } from './offset-commits.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { QueueState } from './topics.ts';

@@ -1,12 +1,15 @@
-import type { Effort, InPieces } from '../base/in-pieces.ts';
+import { assert } from '../base/assert.ts';
+import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
-import { type AssignableTopic, samePlan } from './assignment/assign.ts';
-import { Assignments, type FindTopic } from './assignment/assignments.ts';
-import { type AssignableMember, type AssignmentPlan, NOBODY, STICKY } from './assignment/types.ts';
+import { retryTopicOf } from '../protocol/names.ts';
+import { type AssignableTopic, type Assigned, samePlan } from './assignment/assign.ts';
+import { type AssignableGroup, Assignments, type FindTopic } from './assignment/assignments.ts';
+import { type AssignableMember, type AssignmentPlan, STICKY } from './assignment/types.ts';
 import type { GatheredCommit, QueueOffset } from './commands/groups.ts';
 import type { CommandOf } from './commands.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
+import { type OwnedQueue, Rebalance, sharesOf } from './group-rebalance.ts';
 import { StateLimits } from './limits.ts';
 import { OffsetTable } from './offset-table.ts';
 import { Silences } from './silences.ts';
@@ -26,17 +29,6 @@ export interface MemberState extends AssignableMember {
   readonly filterHash: number;
 }
 
-export interface OwnedQueue {
-  readonly topicId: number;
-  readonly queueId: number;
-  /** Name of the member; '' if the queue has no owner. */
-  owner: string;
-  /** Log index of the entry that set the owner. It only increases, even if the group is deleted and created again. */
-  ownerEpoch: number;
-  /** Member that should own the queue. Differs from `owner` while the queue is being revoked. */
-  target: string;
-}
-
 export interface GroupState {
   readonly name: string;
   /** Index of the entry of the last change of members, owners or targets. */
@@ -44,7 +36,8 @@ export interface GroupState {
   /** Assignment plan that all members share. An empty group keeps the plan of its last members. */
   plan: AssignmentPlan;
   readonly members: Map<string, MemberState>;
-  readonly owned: Map<number, OwnedQueue>;
+  /** An entry may replace the map. */
+  owned: Map<number, OwnedQueue>;
   /** Next offset to be consumed, by queue. */
   readonly offsets: OffsetTable;
   /**
@@ -62,6 +55,13 @@ export interface OffsetListener {
   committed(group: GroupState, key: number, offset: number): void;
   /** The offset was moved forward or back: messages from there on are delivered again. */
   reset(group: GroupState, key: number): void;
+}
+
+/** The effect of one entry on the queues of one group. */
+interface Change {
+  readonly name: string;
+  readonly memorable: Assigned | null;
+  readonly rebalance: Rebalance;
 }
 
 type Join = CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>;
@@ -87,6 +87,8 @@ export class Groups {
   readonly #featureLevel: () => number;
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
   #offsetCount = 0;
+  /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
+  #prepared: { readonly index: number; readonly changes: readonly Change[] } | null = null;
 
   constructor(topics: Topics, brokerName: string, listener: OffsetListener, featureLevel: () => number) {
     this.#featureLevel = featureLevel;
@@ -151,7 +153,7 @@ export class Groups {
     this.#offsetCount -= this.#byName.get(name)?.offsets.size ?? 0;
     if (this.#byName.delete(name)) this.#sorted.splice(this.#placeOf(name), 1);
     this.silences.forget(name);
-    this.#assignments.forget(name);
+    this.#assignments.remember(name, null);
   }
 
   /** Gets or creates the group; null if it is missing and the maximum number of groups is reached. */
@@ -194,27 +196,63 @@ export class Groups {
     return !known.members.has(command.member) && known.members.size >= StateLimits.maxMembersPerGroup ? 'TOO_MANY' : null;
   }
 
-  /** Computes the assignment that join() will need. Like the other preparations, it changes no state. */
-  *prepareJoin(command: Join, effort: Effort): InPieces {
+  /** Does the long work of join(). Like the other preparations, it changes no state. @param index of the entry */
+  *prepareJoin(command: Join, index: number, effort: Effort): InPieces {
     if (this.#refusalOf(command) !== null) return;
-    const members = new Map(this.#byName.get(command.group)?.members).set(command.member, memberOf(command, 0));
-    yield* this.#assignments.prepare([{ name: command.group, plan: planOf(command), members }], this.#findTopic, effort);
+    const members = new Map(this.#byName.get(command.group)?.members).set(command.member, memberOf(command, index));
+    const change = yield* this.#changeOf({ name: command.group, plan: planOf(command), members }, this.#findTopic, index, effort);
+    this.#prepared = { index, changes: [change] };
   }
 
-  /** Computes the assignment that the group has without this member, or with all if it has no such member. */
-  *prepareWithout(name: string, member: string, effort: Effort): InPieces {
+  /** Does the long work of remove(). */
+  *prepareWithout(name: string, member: string, index: number, effort: Effort): InPieces {
     const group = this.#byName.get(name);
-    if (group === undefined) return;
+    if (group?.members.has(member) !== true) return;
     const members = new Map(group.members);
     members.delete(member);
-    yield* this.#assignments.prepare([{ name, plan: group.plan, members }], this.#findTopic, effort);
+    this.#prepared = { index, changes: [yield* this.#changeOf({ name, plan: group.plan, members }, this.#findTopic, index, effort)] };
   }
 
-  /** Computes the assignments that topicChanged() will need. @param after the topic as the change leaves it; undefined: it is gone */
-  *prepareTopic(topic: string, after: AssignableTopic | undefined, effort: Effort): InPieces {
+  /** Does the long work of topicChanged(). @param after the topic as the change leaves it; undefined: it is gone */
+  *prepareTopic(topic: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
-    const subscribed = this.#sorted.filter((group) => subscribes(group, topic));
-    yield* this.#assignments.prepare(subscribed, find, effort);
+    this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, effort) };
+  }
+
+  /** Does the long work of retryTopicMade(). */
+  *prepareRetryTopic(name: string, index: number, effort: Effort): InPieces {
+    const group = this.#byName.get(name);
+    if (group === undefined) return;
+    const made = { name: retryTopicOf(name), placement: this.#topics.ownPlacement(1) };
+    const find: FindTopic = (topic) => this.#findTopic(topic) ?? (topic === made.name ? made : undefined);
+    this.#prepared = { index, changes: [yield* this.#changeOf(group, find, index, effort)] };
+  }
+
+  *#changesFor(topic: string, find: FindTopic, index: number, effort: Effort): InPieces<Change[]> {
+    const changes: Change[] = [];
+    for (const group of this.#sorted) {
+      const topics = group.members.values().next().value?.topics ?? [];
+      if (topics.includes(topic)) changes.push(yield* this.#changeOf(group, find, index, effort));
+      if (effort.spend(0.2 + 0.02 * topics.length)) yield;
+    }
+    return changes;
+  }
+
+  /** @param after the group as the entry leaves it @param find the topics as the entry leaves them */
+  *#changeOf(after: AssignableGroup, find: FindTopic, index: number, effort: Effort): InPieces<Change> {
+    const { name, members } = after;
+    const { parts, memorable } = yield* this.#assignments.of(after, find, effort);
+    // A topic that is not here yet is the one that the entry creates.
+    const shares = sharesOf(parts, this.#brokerName, (topic) => this.#topics.named(topic)?.id ?? this.#topics.nextTopicId);
+    const owned = this.#byName.get(name)?.owned ?? new Map<number, OwnedQueue>();
+    return { name, memorable, rebalance: yield* Rebalance.of(owned, members, shares, index, effort) };
+  }
+
+  /** The changes that were prepared for this entry, once; null if there are none. */
+  #takePrepared(index: number): readonly Change[] | null {
+    const prepared = this.#prepared;
+    this.#prepared = null;
+    return prepared?.index === index ? prepared.changes : null;
   }
 
   /** @param joinIndex of the session that ended; 0 = any session (leave). @returns whether anything changed */
@@ -335,11 +373,8 @@ export class Groups {
 
   /** A topic was created, changed or deleted. @returns sorted names of the groups whose assignment changed */
   topicChanged(topic: string, index: number): string[] {
-    const changed: string[] = [];
-    for (const group of this.#byName.values()) {
-      if (subscribes(group, topic) && this.#rebalance(group, index)) changed.push(group.name);
-    }
-    return changed.sort((a, b) => (a < b ? -1 : 1));
+    const changes = this.#takePrepared(index) ?? atOnce(this.#changesFor(topic, this.#findTopic, index, new Effort()));
+    return changes.filter((change) => this.#make(change, index)).map(({ name }) => name);
   }
 
   /** The group's %RETRY% topic was created. @returns whether anything changed */
@@ -357,25 +392,15 @@ export class Groups {
 
   /** Computes the targets from the current members, and gives queues without an owner to their targets. */
   #rebalance(group: GroupState, index: number): boolean {
-    /** Number of queues that are to be owned, by topic id. */
-    const wanted = new Map<number, number>();
-    let changed = false;
-    // Assigns the queues of all broker groups, but enforces only those of this one. All leaders compute the same assignment, so
-    // members get fair shares of the whole topic without any communication between the groups.
-    for (const { members, topics } of this.#assignments.of(group, this.#findTopic)) {
-      for (const [name, { placement, owners }] of topics) {
-        const { id } = this.#topics.named(name) as TopicState;
-        let first = 0;
-        for (const { brokerName, queues } of placement) {
-          if (brokerName === this.#brokerName) {
-            wanted.set(id, Math.max(queues, wanted.get(id) ?? 0));
-            changed = retargetAll(group, id, owners.subarray(first, first + queues), members, index) || changed;
-          }
-          first += queues;
-        }
-      }
-    }
-    changed = dropUnwanted(group, wanted) || changed;
+    const change = this.#takePrepared(index)?.[0] ?? atOnce(this.#changeOf(group, this.#findTopic, index, new Effort()));
+    assert(change.name === group.name, 'an entry makes the change that was prepared for it');
+    return this.#make(change, index);
+  }
+
+  #make({ name, memorable, rebalance }: Change, index: number): boolean {
+    const group = this.#byName.get(name) as GroupState;
+    this.#assignments.remember(name, memorable);
+    const changed = rebalance.applyTo(group);
     if (changed) group.epoch = index;
     return changed;
   }
@@ -402,6 +427,7 @@ export class Groups {
     this.#byName.clear();
     this.#sorted = [];
     this.#assignments.clear();
+    this.#prepared = null;
     this.#offsetCount = 0;
   }
 }
@@ -415,8 +441,6 @@ function memberOf(command: Join, joinIndex: number): MemberState {
   const { zone, queues, retries, filterHash } = command.type === 'groupJoin' ? NO_WISHES : command;
   return { name, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash };
 }
-
-const subscribes = ({ members }: GroupState, topic: string): boolean => members.values().next().value?.topics.includes(topic) === true;
 
 function planOf(command: Join): AssignmentPlan {
   if (command.type === 'groupJoin') return STICKY;
@@ -464,50 +488,6 @@ function dropQueues(keys: Map<number, number> | Set<number>, { id, queues }: Top
   if (before > queues.length) for (let queueId = 0; queueId < queues.length; queueId++) keys.delete(queueKey(id, queueId));
   else if (before > 0) for (const key of keys.keys()) if (topicIdOf(key) === id) keys.delete(key);
   return before - keys.size;
-}
-
-/** @param wanted number of queues by topic id; the group has all of these @returns whether it had others */
-function dropUnwanted({ owned }: GroupState, wanted: ReadonlyMap<number, number>): boolean {
-  let count = 0;
-  for (const queues of wanted.values()) count += queues;
-  if (owned.size === count) return false;
-  for (const [key, { topicId, queueId }] of owned) if (queueId >= (wanted.get(topicId) ?? 0)) owned.delete(key);
-  return true;
-}
-
-/** @param owners for each queue of the topic, the index of its target in `members` */
-function retargetAll(group: GroupState, topicId: number, owners: Int32Array, members: readonly AssignableMember[], index: number): boolean {
-  let changed = false;
-  for (let queueId = 0; queueId < owners.length; queueId++) {
-    const at = owners[queueId] as number;
-    changed = retarget(group, topicId, queueId, at === NOBODY ? '' : (members[at] as AssignableMember).name, index) || changed;
-  }
-  return changed;
-}
-
-function retarget(group: GroupState, topicId: number, queueId: number, target: string, index: number): boolean {
-  const key = queueKey(topicId, queueId);
-  let queue = group.owned.get(key);
-  let changed = false;
-  if (queue === undefined) {
-    queue = { topicId, queueId, owner: '', ownerEpoch: 0, target: '' };
-    group.owned.set(key, queue);
-    changed = true;
-  }
-  if (queue.target !== target) {
-    queue.target = target;
-    changed = true;
-  }
-  if (queue.owner !== '' && queue.owner !== target && !group.members.has(queue.owner)) {
-    queue.owner = '';
-    changed = true;
-  }
-  if (queue.owner === '' && target !== '') {
-    queue.owner = target;
-    queue.ownerEpoch = index;
-    changed = true;
-  }
-  return changed;
 }
 
 function handOver(group: GroupState, queue: OwnedQueue, index: number): void {

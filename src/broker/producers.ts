@@ -15,7 +15,15 @@ const COLUMNS = 4;
 export interface SequencedQueue {
   readonly topic: { readonly id: number };
   readonly queueId: number;
-  readonly producers: Map<number, ProducerState>;
+  producers: Map<number, ProducerState>;
+}
+
+/** Shared by all queues that never had a producer, and always empty. A map for each would be most of the cost of creating a queue. */
+export const NO_PRODUCERS: Map<number, ProducerState> = new Map();
+
+function putInQueue(state: ProducerState): void {
+  if (state.queue.producers === NO_PRODUCERS) state.queue.producers = new Map();
+  state.queue.producers.set(state.producerId, state);
 }
 
 /** The last batches that one producer stored in one queue, under its highest epoch. */
@@ -151,13 +159,13 @@ export class Producers {
     if (state === undefined) {
       if (this.#size >= StateLimits.maxProducerStates) this.#forget(this.#oldest as ProducerState);
       state = new ProducerState(queue, producerId, epoch);
-      queue.producers.set(producerId, state);
+      putInQueue(state);
       this.#size++;
     } else {
       this.#unlink(state);
       if (state.use <= this.#frozenUses) {
         state = state.copy();
-        queue.producers.set(producerId, state);
+        putInQueue(state);
       }
       if (epoch > state.epoch) {
         state.epoch = epoch;
@@ -187,7 +195,7 @@ export class Producers {
 
   dropTopic(topic: { readonly queues: readonly SequencedQueue[] }): void {
     for (const queue of topic.queues) for (const state of queue.producers.values()) this.#drop(state);
-    for (const queue of topic.queues) queue.producers.clear();
+    for (const queue of topic.queues) queue.producers = NO_PRODUCERS;
   }
 
   /**
@@ -208,7 +216,7 @@ export class Producers {
   /** Adds a state from a snapshot. Called in the order of freeze(). */
   restore(state: ProducerState): void {
     assert(!state.queue.producers.has(state.producerId), 'a producer state twice in a snapshot');
-    state.queue.producers.set(state.producerId, state);
+    putInQueue(state);
     this.#linkNewest(state);
     this.#size++;
   }

@@ -139,8 +139,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     }
   }
 
-  prepare(command: CommandsIn<typeof RETRY_COMMANDS>, effort: Effort): InPieces | null {
-    return command.type === 'retryTopicMake' && !command.dead ? this.#ports.groups().prepareWithout(command.group, '', effort) : null;
+  prepare(command: CommandsIn<typeof RETRY_COMMANDS>, index: number, effort: Effort): InPieces | null {
+    return command.type === 'retryTopicMake' && !command.dead ? this.#ports.groups().prepareRetryTopic(command.group, index, effort) : null;
   }
 
   /** A group has at most two internal topics, of one queue each, so the number of groups bounds theirs. */

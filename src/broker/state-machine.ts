@@ -196,7 +196,7 @@ export class BrokerStateMachine implements StateMachine {
         if (this.#featureLevel >= this.pastTopics.level) this.pastTopics.remember(record);
       },
       changed: (record, topicId, index) => this.#topicChanged(record, topicId, index),
-      prepare: (name, after, effort) => this.groups.prepareTopic(name, after, effort),
+      prepare: (name, after, index, effort) => this.groups.prepareTopic(name, after, index, effort),
     });
     this.#handle(TOPIC_COMMANDS, topicCommands);
   }

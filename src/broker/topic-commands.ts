@@ -20,7 +20,7 @@ export interface TopicPorts {
   /** @param topicId the topic's id in this group; 0: it is not here */
   changed(record: TopicRecord, topicId: number, index: number): void;
   /** Does the long work of changed() ahead. @param after undefined: the topic will not be here */
-  prepare(name: string, after: AssignableTopic | undefined, effort: Effort): InPieces;
+  prepare(name: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces;
 }
 
 const resultOf = (code: ErrorCode | null): CommandResult => ({ error: code === null ? 0 : ERRORS[code].number, results: [] });
@@ -51,7 +51,7 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     }
   }
 
-  prepare(command: CommandsIn<typeof TOPIC_COMMANDS>, effort: Effort): InPieces | null {
+  prepare(command: CommandsIn<typeof TOPIC_COMMANDS>, index: number, effort: Effort): InPieces | null {
     const { topics } = this.#ports;
     const { name } = command;
     switch (command.type) {
@@ -62,16 +62,16 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
         if (refusal !== null || before?.internal === true) return null;
         const queues = Math.max(command.queues, before?.queues.length ?? 0);
         const placement = before === undefined ? topics.ownPlacement(queues) : topics.placementWith(before, queues);
-        return this.#ports.prepare(name, { name, placement }, effort);
+        return this.#ports.prepare(name, { name, placement }, index, effort);
       }
       case 'topicDelete':
-        return this.#ports.prepare(name, undefined, effort);
+        return this.#ports.prepare(name, undefined, index, effort);
       case 'topicPut':
       case 'topicChange': {
         const record = recordOfPut(command);
         const verdict = recordFault(record) ?? topics.verdict(record, command.type === 'topicChange');
-        if (verdict === 'make' || verdict === 'change') return this.#ports.prepare(name, record, effort);
-        return verdict === 'drop' ? this.#ports.prepare(name, undefined, effort) : null;
+        if (verdict === 'make' || verdict === 'change') return this.#ports.prepare(name, record, index, effort);
+        return verdict === 'drop' ? this.#ports.prepare(name, undefined, index, effort) : null;
       }
       case 'topicForget':
         return null;

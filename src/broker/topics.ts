@@ -7,7 +7,7 @@ import type { TopicRecord } from '../routing/records.ts';
 import type { CommandOf } from './commands.ts';
 import { StateLimits } from './limits.ts';
 import type { QueueStore } from './ports.ts';
-import type { ProducerState } from './producers.ts';
+import { NO_PRODUCERS } from './producers.ts';
 import type { KeptQueue } from './retention/kept-queue.ts';
 import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
 
@@ -35,7 +35,7 @@ export class QueueState {
   /** nextOffset as recorded at the newest segment start. */
   notedOffset = 0;
   /** By producer id. The map's order is not part of the state: nothing may depend on it. */
-  readonly producers = new Map<number, ProducerState>();
+  producers = NO_PRODUCERS;
   readonly #store: QueueStore;
   #index: ConsumeQueue | null = null;
 

@@ -1,10 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
-import { atOnce } from '../../src/base/in-pieces.ts';
-import { assignTopics } from '../../src/broker/assignment/assign.ts';
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
+import { assignInPieces } from '../../src/broker/assignment/assign.ts';
 import type { AssignableMember, AssignableQueue, AssignmentPlan } from '../../src/broker/assignment/types.ts';
 import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
+import { Rebalance } from '../../src/broker/group-rebalance.ts';
 import type { GroupState } from '../../src/broker/groups.ts';
 import { PackedWriter } from '../../src/broker/packed-writer.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
@@ -115,7 +116,7 @@ describe('beside the first release', () => {
         const all = placement.flatMap(({ brokerName, queues: length }) =>
           Array.from({ length }, (_, queueId) => ({ brokerName, queueId })),
         );
-        const owners = assignTopics([{ name, placement }], members, plan).topics.get(name)?.owners ?? [];
+        const owners = atOnce(assignInPieces(new Effort(), [{ name, placement }], members, plan)).topics.get(name)?.owners ?? [];
         expect(Array.from(owners, (at) => members[at]?.name ?? '')).toEqual(releasedAssign(name, all, members, plan));
       }),
       { numRuns: 400 },
@@ -231,6 +232,8 @@ describe('preparing an entry', () => {
     ['a leave', { type: 'groupLeave', group: 'g0', member: 'm0' }],
     ['an expiry', { type: 'groupExpire', group: 'g0', member: 'm0', joinIndex: 3 }],
     ['a new topic', create('t1', 5_000)],
+    ['a retry topic', { type: 'retryTopicMake', group: 'g0', dead: false }],
+    ['a deleted topic', { type: 'topicDelete', name: 't0' }],
     ['more queues', { type: 'topicUpdate', name: 't0', queues: 6_000, perm: -1, replication: -1 }],
     [
       'queues in another broker group',
@@ -245,17 +248,22 @@ describe('preparing an entry', () => {
     ],
   ];
 
-  test.each(changes)('%s: the pieces change nothing, and leave no assignment to compute', (_, command) => {
-    const pair = new Pair(RELEASED_LEVEL, 300);
+  test.each(changes)('%s: the pieces change nothing, and leave neither an assignment to compute nor queues to add', (_, command) => {
+    // A retry topic leaves the assignment of the other topics as it is, which is little work.
+    const pair = new Pair(RELEASED_LEVEL, command.type === 'retryTopicMake' ? 100 : 300);
     pair.apply(create('t0', 5_000));
     for (const name of ['m0', 'm1']) pair.apply(join(name));
     const before = pair.released.snapshot();
     const imul = vi.spyOn(Math, 'imul');
     const apply = pair.today.apply.bind(pair.today);
     let hashings = -1;
+    let mapCalls = -1;
     pair.today.apply = (entry) => {
       imul.mockClear();
+      const spies = (['get', 'set', 'delete'] as const).map((name) => vi.spyOn(Map.prototype, name));
       apply(entry);
+      mapCalls = spies.reduce((sum, { mock }) => sum + mock.calls.length, 0);
+      for (const spy of spies) spy.mockRestore();
       hashings = imul.mock.calls.length;
       imul.mockRestore();
     };
@@ -267,6 +275,31 @@ describe('preparing an entry', () => {
     expect(pauses).toBeGreaterThan(2);
     // The digest takes a few.
     expect(hashings).toBeLessThan(50);
+    expect(mapCalls).toBeLessThan(100);
+    expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
+  });
+
+  test('a topic with many subscribed groups: the pieces change nothing, and the entry is quick for each group', () => {
+    const pair = new Pair(RELEASED_LEVEL);
+    pair.apply(create('t0', 8));
+    for (let i = 0; i < 300; i++) pair.apply({ ...join('m0'), group: `g${i}` } as Command);
+    const before = pair.released.snapshot();
+    const compute = vi.spyOn(Rebalance, 'of');
+    let computed = 0;
+    pair.apply({ type: 'topicUpdate', name: 't0', queues: 9, perm: -1, replication: -1 }, () => {
+      computed = compute.mock.calls.length;
+      expect(Buffer.compare(pair.today.snapshot(), before)).toBe(0);
+    });
+    expect([computed > 200, compute.mock.calls.length]).toEqual([true, 300]);
+    compute.mockRestore();
+    expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
+  });
+
+  test('what was prepared for a refused entry is not used by the next one', () => {
+    const pair = new Pair(RELEASED_LEVEL);
+    for (const each of [create('t0', 8), join('m0'), join('m1')]) pair.apply(each);
+    pair.apply({ type: 'topicDelete', name: 't1' }, () => undefined);
+    pair.apply({ type: 'groupLeave', group: 'g0', member: 'm0' });
     expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
   });
 

@@ -1,4 +1,4 @@
-import { atOnce, Effort, type InPieces } from '../../base/in-pieces.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import type { AllocateStrategy } from '../../protocol/allocate-strategies.ts';
 import { averagely, averagelyByCircle } from './averagely.ts';
 import { byConfig } from './by-config.ts';
@@ -40,7 +40,7 @@ interface AssignedTopic {
   readonly owners: Int32Array;
 }
 
-/** The result of assignTopics(), with the arguments that it depends on. */
+/** The result of assignInPieces(), with the arguments that it depends on. */
 export interface Assigned {
   readonly members: readonly AssignableMember[];
   readonly plan: AssignmentPlan;
@@ -52,15 +52,6 @@ export interface Assigned {
  * @param members sorted by name
  * @param before an earlier result. It only saves time: topics are taken from it if all that they depend on is the same
  */
-export function assignTopics(
-  topics: readonly AssignableTopic[],
-  members: readonly AssignableMember[],
-  plan: AssignmentPlan,
-  before?: Assigned,
-): Assigned {
-  return atOnce(assignInPieces(new Effort(), topics, members, plan, before));
-}
-
 export function* assignInPieces(
   effort: Effort,
   topics: readonly AssignableTopic[],

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { assignTopics } from '../../../src/broker/assignment/assign.ts';
+import { atOnce, Effort } from '../../../src/base/in-pieces.ts';
+import { assignInPieces } from '../../../src/broker/assignment/assign.ts';
 import type { AssignableMember, AssignableQueue, AssignmentPlan, ConfiguredQueue } from '../../../src/broker/assignment/types.ts';
 import { ALLOCATE_STRATEGIES, type AllocateStrategy } from '../../../src/protocol/allocate-strategies.ts';
 
@@ -24,7 +25,7 @@ function assign(name: string, queues: readonly AssignableQueue[], members: reado
     brokerName,
     queues: length,
   }));
-  const owners = assignTopics([{ name, placement: places }], members, of).topics.get(name)?.owners ?? [];
+  const owners = atOnce(assignInPieces(new Effort(), [{ name, placement: places }], members, of)).topics.get(name)?.owners ?? [];
   return Array.from(owners, (at) => members[at]?.name ?? '');
 }
 
