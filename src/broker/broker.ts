@@ -46,9 +46,9 @@ import type { BrokerHello, Request, RequestHandler, Session } from './session.ts
 import type { SettingName } from './settings.ts';
 import type { BrokerStateMachine } from './state-machine.ts';
 import { StoredEntries } from './stored-entries.ts';
+import { TopicPublisher } from './topic-publisher.ts';
 import { type ClusterTopics, TopicReconciler } from './topic-reconciler.ts';
-import { versionAfter } from './topic-records.ts';
-import { queueKey, recordOf, topicIdOf } from './topics.ts';
+import { queueKey, topicIdOf } from './topics.ts';
 import { TransactionRequests } from './transactions/transaction-requests.ts';
 import { UserAdmin } from './users/user-admin.ts';
 import { type ClusterUsers, UserReconciler } from './users/user-reconciler.ts';
@@ -143,7 +143,7 @@ export class Broker implements RequestHandler, ApplyListener {
   readonly #sendBacks: SendBacks;
   readonly #routes: RoutePushes;
   readonly #dispatcher: Dispatcher;
-  readonly #toldTopics = new Map<string, TopicRecord>();
+  readonly #topics: TopicPublisher;
   #becameReady = false;
 
   constructor(options: BrokerOptions) {
@@ -192,6 +192,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#searches = new MessageQuery(this.#context, this.#pulls.reader, entries, options.ids);
     this.#sendBacks = new SendBacks(this.#context, this.#commands, this.#pulls.reader);
     this.#transactions = new TransactionRequests(this.#context, this.#commands, gathered, this.#pulls.reader);
+    this.#topics = new TopicPublisher(clock, state, options.routes, options.brokerName);
     this.#routes = new RoutePushes(options.routes, access);
     this.#dispatcher = new Dispatcher(this.#context, {
       admin: this.#admin,
@@ -216,6 +217,8 @@ export class Broker implements RequestHandler, ApplyListener {
     state.users.onChange = (name) => this.#revocation.changed(name);
     state.listen(this, (role) => this.#roleChanged(role));
     this.onRestored();
+    // The first client must find every topic.
+    this.#topics.finish();
     this.#roleChanged(replica.role());
   }
 
@@ -269,6 +272,7 @@ export class Broker implements RequestHandler, ApplyListener {
   /** Cancels all timers. The gateway closes the sessions. */
   close(): void {
     this.#routes.close();
+    this.#topics.close();
     this.#reconciler?.close();
     this.#groups.leadershipLost();
     this.#context.deadlines.clear();
@@ -344,17 +348,10 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   onTopicChanged(record: TopicRecord, topicId: number, index: number): void {
-    this.#tellTopic(record, index);
+    this.#topics.publish(record, index);
     if (this.#context.state.topics.named(record.name) !== undefined) return;
     this.#pulls.waiters.wakeIf((waiter) => topicIdOf(waiter.key) === topicId);
     this.#pops.topicDeleted(topicId);
-  }
-
-  #tellTopic(record: TopicRecord, logIndex: number): void {
-    const isHere = record.placement.some(({ brokerName }) => brokerName === this.#options.brokerName);
-    if (record.deleted || !isHere) this.#toldTopics.delete(record.name);
-    else this.#toldTopics.set(record.name, record);
-    this.#options.routes.publishTopic(record, logIndex);
   }
 
   onNoop(term: number): void {
@@ -365,6 +362,7 @@ export class Broker implements RequestHandler, ApplyListener {
   onApplied(): void {
     if (this.#becameReady) {
       this.#becameReady = false;
+      this.#topics.finish();
       this.#featureLevel.becameReady();
       this.#groups.becameReady();
       this.#groupRemoval.becameReady();
@@ -382,15 +380,7 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   onRestored(): void {
-    const { topics, pastTopics, appliedIndex } = this.#context.state;
-    // A published topic that the snapshot lacks was deleted, or it was moved to other groups. Only a deleted one may be published
-    // as deleted: for a moved topic, the other groups would delete it with all its messages.
-    for (const told of [...this.#toldTopics.values()]) {
-      if (topics.record(told.name) === null && pastTopics.wasDeleted(told))
-        this.#tellTopic({ ...told, version: versionAfter(told), deleted: true }, appliedIndex);
-    }
-    for (const topic of topics.public()) this.#tellTopic(recordOf(topic), appliedIndex);
-    for (const record of topics.allGone()) this.#tellTopic(record, appliedIndex);
+    this.#topics.restored();
     this.#pulls.waiters.wakeIf(() => true);
   }
 

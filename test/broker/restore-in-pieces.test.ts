@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { atOnce, Effort } from '../../src/base/in-pieces.ts';
 import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
@@ -7,6 +7,8 @@ import { PackedReader } from '../../src/broker/packed-reader.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import type { QueueState } from '../../src/broker/topics.ts';
 import { EntryType } from '../../src/replica/types.ts';
+import type { TopicRecord } from '../../src/routing/records.ts';
+import { BrokerHarness } from '../support/fake-broker.ts';
 import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
@@ -95,6 +97,20 @@ test('a snapshot that is begun after a restore has the producers as they were th
   apply(machine, { type: 'offsetCommit', commits: [] });
   machine.producers.accept(machine.topics.queue(1, 1_998) as QueueState, 1_998, 0, 1, 1, 1, 2_000);
   expect(same(atOnce(pieces), expected)).toBe(true);
+});
+
+test('a follower publishes the topics of a restored state over several turns, and none after a newer record', () => {
+  const source = BrokerHarness.ready(Object.fromEntries(times(500, (i) => [`t${i}`, 1])));
+  const follower = BrokerHarness.ready({});
+  follower.replica.follow(5);
+  const publish = vi.spyOn(follower.routing, 'publishTopic');
+  follower.machine.restore(source.machine.snapshot());
+  expect(publish.mock.calls.length).toBeLessThan(200);
+  const record = { ...(follower.machine.topics.record('t499') as TopicRecord), deleted: true };
+  follower.broker.onTopicChanged(record, 500, 1_000);
+  follower.clock.runDeferred();
+  expect(publish.mock.calls.length).toBe(500);
+  expect(publish.mock.calls.filter(([{ name }]) => name === 't499')).toEqual([[record, 1_000]]);
 });
 
 test('the reader finds the ends of all kinds of values', () => {
