@@ -1,5 +1,5 @@
-import type { InPieces } from '../base/in-pieces.ts';
-import { placeIn, sortedNumbers } from '../base/sorted.ts';
+import { Effort, type InPieces } from '../base/in-pieces.ts';
+import { placeIn, sortedInPieces, sortedNumbers } from '../base/sorted.ts';
 import type { AllocateStrategy } from '../protocol/allocate-strategies.ts';
 import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
@@ -24,6 +24,8 @@ export interface GroupCopy {
 
 /** Topic id, queue id, owner, its epoch, target. */
 const OWNED_COLUMNS = 5;
+/** Sorting this many keys takes about a millisecond. */
+const MAX_SORTED_AT_ONCE = 8_192;
 const NONE: readonly never[] = [];
 
 export function copyGroup({ name, epoch, plan, usedMs, members, owned, offsets, preset }: GroupState): GroupCopy {
@@ -85,7 +87,7 @@ export function* packGroup(out: PackedWriter, group: GroupCopy, level: number): 
 function* packByKey(out: PackedWriter, keys: readonly number[], rowWork: number, rowOf: (key: number, at: number) => unknown): InPieces {
   out.list(keys.length);
   // Sorting bare numbers and then looking each one up can pause, which a sort with a comparison cannot.
-  const sorted = sortedNumbers(keys);
+  const sorted = keys.length > MAX_SORTED_AT_ONCE ? yield* sortedInPieces(keys, new Effort()) : sortedNumbers(keys);
   const order = sorted === keys ? null : new Array<number>(keys.length);
   for (let at = 0; order !== null && at < keys.length; at++) {
     order[placeIn(sorted, keys[at] as number) - 1] = at;

@@ -6,6 +6,8 @@ import { listHead } from './packed-list.ts';
 const PIECE_WORK = 32_768;
 /** Copying this many bytes into fresh memory costs as much as packing a value. */
 const BYTES_PER_WORK = 64;
+/** Values wait for the packer up to this much work. More would survive young collections, and cause full ones with their long pauses. */
+const MAX_WAITING_WORK = 1_024;
 const FIRST_CHUNK_BYTES = 1024;
 const MAX_CHUNK_BYTES = 1024 * 1024;
 
@@ -64,6 +66,7 @@ export class PackedWriter {
   #usedBytes = 0;
   /** Values that are packed together later: a call of the packer costs more than a small value. */
   #values: unknown[] = [];
+  #waitingWork = 0;
   #work = 0;
 
   /** Whether the caller should pause now. If so, the next piece begins. */
@@ -83,6 +86,8 @@ export class PackedWriter {
   value(value: unknown, work = 1): void {
     this.#values.push(value);
     this.#work += work;
+    this.#waitingWork += work;
+    if (this.#waitingWork >= MAX_WAITING_WORK) this.#packValues();
   }
 
   /** Begins a list. The next `length` values are its items. */
@@ -132,6 +137,7 @@ export class PackedWriter {
     const values = this.#values;
     if (values.length === 0) return;
     this.#values = [];
+    this.#waitingWork = 0;
     this.#append(plainPackr.pack(values).subarray(listHead(values.length).length));
   }
 
