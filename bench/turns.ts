@@ -3,7 +3,9 @@
  * kind of work the processor time of its longest piece that cannot be interrupted. That includes collections of garbage in the piece.
  * The figure is the median of several runs. The kernel may count a thread's time in steps of up to 4 ms.
  *
- *   node bench/turns.ts [--only REGEXP] [--runs 3]
+ * The flags are those of a replica. Without them, collections of the young generation take much longer.
+ *
+ *   node --initial-old-space-size=128 --max-semi-space-size=1 bench/turns.ts [--only REGEXP] [--runs 3]
  */
 import { parseArgs } from 'node:util';
 import { STICKY } from '../src/broker/assignment/types.ts';
@@ -301,6 +303,18 @@ const WORKS: Record<string, () => Work> = {
     return (watch, run) => apply(state, { type: 'groupJoin', group: `group-${run}`, strategy: 'sticky', ...member }, watch);
   },
   'leader: tells 1,000 members of 1,000 topics of 100 queues': () => telling(1_000, 100),
+  'leader: answers the first member of 1,000 topics of 100 queues': () => {
+    const leader = BrokerHarness.ready(Object.fromEntries(times(1_000, (i) => [`t${i}`, 100])));
+    const request = { member: 'first', topics: [...leader.machine.topics.names()], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+    const applied = leader.machine.applied.bind(leader.machine);
+    return (watch, run) => {
+      leader.machine.applied = () => {
+        watch.begin();
+        applied();
+      };
+      plainPackr.pack(leader.ask(leader.session(), Op.groupJoin, { ...request, group: `group-${run}` }));
+    };
+  },
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
   'lag metrics: 1,000,000 offsets in 50,000 groups': () => lags(withOffsets(stateWith(1, 1_000), 50_000, maxOffsets / 50_000)),
   'topic: creation with 65,535 queues': () => async (watch) => {
@@ -309,7 +323,7 @@ const WORKS: Record<string, () => Work> = {
     apply(state, create('large', maxQueuesPerTopic), watch);
   },
   'topic: a change with 10,000 subscribed groups': () => {
-    const state = stateWith(1, 8);
+    const state = BrokerHarness.ready({ t0: 8 }).machine;
     const member = { member: 'only', address: '', topics: ['t0'], sessionTimeoutMs: 10_000 };
     for (let i = 0; i < 10_000; i++) apply(state, { type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member });
     return (watch, run) => apply(state, { type: 'topicUpdate', name: 't0', queues: 9 + run, perm: -1, replication: -1 }, watch);
