@@ -165,7 +165,9 @@ export class PeerChannel {
       brokerName,
       replicaId,
       incarnation,
-      formedWith,
+      // Packing an object with integer keys makes V8 deoptimize msgpackr's writer of maps again and again, for as long as the process
+      // runs. Behind a proxy the object gives the same bytes without that effect.
+      formedWith: formedWith === null ? null : new Proxy(formedWith, {}),
       nonce: Buffer.from(nonce).toString('hex'),
       ...(maxFeatureLevel === undefined ? {} : { maxFeatureLevel }),
       ...(featureLevel === undefined ? {} : { featureLevel }),
