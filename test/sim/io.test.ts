@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { Io } from '../../src/io/io.ts';
 import type { FrameConnection, StreamConnection } from '../../src/io/net.ts';
 import type { SimProcess } from './process.ts';
@@ -166,6 +166,57 @@ describe('simulated network', () => {
       expect(it.received).toEqual(sent);
       expect(it.closes).toEqual([]);
     }
+  });
+
+  test('most messages take one event, and memory that a later event of the same instant changes is found out', async () => {
+    const messages = 400;
+    const it = talk(1);
+    await it.world.scheduler.run(10_000);
+    const schedule = vi.spyOn(it.world.scheduler, 'schedule');
+    for (let n = 0; n < messages; n++) {
+      it.client.clock?.setTimer(n, () => {
+        const bytes = Uint8Array.of(1);
+        it.connection?.write(bytes);
+        it.client.clock?.defer(() => bytes.fill(99));
+      });
+    }
+    await it.world.scheduler.run(1_000_000);
+    expect(it.received).toEqual(Array.from({ length: messages }, () => 99));
+    const events = schedule.mock.calls.filter(([, , kind]) => kind === EventKind.net).length;
+    expect(events).toBeGreaterThan(messages);
+    expect(events).toBeLessThan(messages * 1.2);
+  });
+
+  test('onFlushed is an event of the writer: it waits while that is paused', async () => {
+    const it = talk(1);
+    let flushed = 0;
+    for (let n = 0; n < 20; n++) {
+      await it.world.scheduler.run(it.world.scheduler.nowUs + 10_000);
+      it.client.clock?.defer(() => {
+        it.connection?.write(Uint8Array.of(n), () => flushed++);
+        it.client.pause();
+      });
+      await it.world.scheduler.run(it.world.scheduler.nowUs + 10_000);
+      expect(flushed).toBe(n);
+      it.client.resume();
+    }
+  });
+
+  test('the promises that onFlushed resolves continue at its time', async () => {
+    const it = talk(1);
+    const lateUs: number[] = [];
+    const { scheduler } = it.world;
+    await scheduler.run(10_000);
+    for (let n = 0; n < 20; n++) {
+      it.client.clock?.setTimer(n, () =>
+        it.connection?.write(Uint8Array.of(n), () => {
+          const flushedUs = scheduler.nowUs;
+          queueMicrotask(() => lateUs.push(scheduler.nowUs - flushedUs));
+        }),
+      );
+    }
+    await scheduler.run(1_000_000);
+    expect(lateUs).toEqual(Array.from({ length: 20 }, () => 0));
   });
 
   test('a kill resets the connections, a power loss leaves them half open until the machine answers again', async () => {

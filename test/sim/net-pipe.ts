@@ -2,12 +2,17 @@ import type { LinkFaults, Links } from './net-link.ts';
 import type { Prng } from './prng.ts';
 import type { SimProcess } from './process.ts';
 import { EventKind, type SimScheduler } from './scheduler.ts';
+import { wireCopy } from './wire-copy.ts';
 
 /** Limit of unacknowledged bytes in the simulated kernels, per direction. Further bytes stay buffered in the writing process. */
 const SOCKET_BUFFER_BYTES = 256 * 1024;
 const BYTES_PER_US = 1000;
 const BASE_DELAY_US = 60;
 const RETRANSMIT_US = 200_000;
+/** Longest time until the sender's kernel takes a write. */
+const MAX_FLUSH_US = 20;
+/** Share of the writes without a callback that wait for an event of the sender all the same, so that other events come in between. */
+const LATE_FLUSH_RATE = 1 / 16;
 
 interface Outgoing {
   readonly bytes: Uint8Array;
@@ -38,7 +43,8 @@ export interface PipeEnds {
 
 /**
  * One direction of a connection: bytes arrive complete and in order, but may be late or never arrive. The writer's buffer is read just
- * before `onFlushed`, which exposes a writer that changes the buffer too early.
+ * before `onFlushed`, and never before the instant of the write has ended. That exposes a writer that changes the buffer too early.
+ * Most messages take one event, their arrival: only a writer that waits for `onFlushed` or for room needs an event of its own.
  */
 export class Pipe {
   readonly #scheduler: SimScheduler;
@@ -70,7 +76,7 @@ export class Pipe {
     this.bufferedBytes += bytes.length;
     if (!this.#flushing) {
       this.#flushing = true;
-      this.#scheduler.schedule(this.#ends.from, this.#prng.between(0, 20), EventKind.net, () => this.#flush());
+      this.#scheduler.beforeTimePasses(this.#depart);
     }
   }
 
@@ -79,7 +85,16 @@ export class Pipe {
     if (this.#wire.length > 0 && !this.#arriving && !this.closed) this.#awaitArrival(0);
   }
 
-  #flush(): void {
+  readonly #depart = (): void => {
+    const { from } = this.#ends;
+    const delayUs = this.#prng.between(0, MAX_FLUSH_US);
+    if (from.paused || this.#outgoing.some(hasCallback) || this.#prng.chance(LATE_FLUSH_RATE))
+      this.#scheduler.schedule(from, delayUs, EventKind.net, () => this.#flush(0));
+    else this.#flush(delayUs);
+  };
+
+  /** @param leavesInUs time until the bytes leave the sender's machine */
+  #flush(leavesInUs: number): void {
     this.#flushing = false;
     if (this.closed) return;
     let taken = 0;
@@ -87,19 +102,19 @@ export class Pipe {
       const { bytes, onFlushed } = this.#outgoing[taken++] as Outgoing;
       this.bufferedBytes -= bytes.length;
       this.#wireBytes += bytes.length;
-      const copy = new Uint8Array(bytes);
+      const copy = wireCopy(bytes);
       this.#scheduler.trace.mixBytes(copy);
-      this.#wire.push({ bytes: copy, arrivesUs: this.#arrivalUs(bytes.length) });
+      this.#wire.push({ bytes: copy, arrivesUs: this.#arrivalUs(bytes.length, leavesInUs) });
       onFlushed?.();
       if (this.closed) return;
     }
-    this.#outgoing.splice(0, taken);
+    dropFirst(this.#outgoing, taken);
     if (this.#wire.length > 0 && !this.#arriving) this.#awaitArrival((this.#wire[0] as OnTheWire).arrivesUs - this.#scheduler.nowUs);
   }
 
-  #arrivalUs(sizeBytes: number): number {
+  #arrivalUs(sizeBytes: number, leavesInUs: number): number {
     const link = this.#link;
-    let delayUs = BASE_DELAY_US + this.#prng.exponential(20) + sizeBytes / BYTES_PER_US;
+    let delayUs = leavesInUs + BASE_DELAY_US + this.#prng.exponential(20) + sizeBytes / BYTES_PER_US;
     if (link.delayMs > 0) delayUs += this.#prng.exponential(link.delayMs * 1000);
     for (let lost = link.lossRate, wait = RETRANSMIT_US; lost > 0 && wait < 4_000_000 && this.#prng.chance(lost); wait *= 2)
       delayUs += wait;
@@ -135,12 +150,20 @@ export class Pipe {
       this.#ends.deliver(bytes);
       if (this.closed) return;
     }
-    this.#wire.splice(0, arrived);
+    dropFirst(this.#wire, arrived);
     if (this.#wire.length > 0) this.#awaitArrival((this.#wire[0] as OnTheWire).arrivesUs - this.#scheduler.nowUs);
     if (this.#outgoing.length > 0 && !this.#flushing && this.#wireBytes < SOCKET_BUFFER_BYTES) {
       this.#flushing = true;
-      this.#scheduler.schedule(this.#ends.from, 0, EventKind.net, () => this.#flush());
+      this.#scheduler.schedule(this.#ends.from, 0, EventKind.net, () => this.#flush(0));
     }
     if (this.idle) this.#ends.drained();
   }
+}
+
+const hasCallback = ({ onFlushed }: Outgoing): boolean => onFlushed !== undefined;
+
+/** Unlike splice(), it allocates nothing in the usual case of one item. */
+function dropFirst(items: unknown[], count: number): void {
+  if (count === 1) items.shift();
+  else items.splice(0, count);
 }

@@ -14,6 +14,7 @@ import { Pipe } from './net-pipe.ts';
 import type { Prng } from './prng.ts';
 import type { Death, SimProcess } from './process.ts';
 import { EventKind, type SimScheduler } from './scheduler.ts';
+import { wireCopy } from './wire-copy.ts';
 
 /** Sees every write when the code under test makes it, before the network delays or drops it. */
 export interface NetWatcher {
@@ -148,7 +149,7 @@ export class SimNet {
         const receiver = this.#sockets.get(`${target}:${to}`);
         if (receiver === undefined || receiver.owner.life !== receiver.life) return;
         for (let copies = this.#prng.chance(link.duplicateRate) ? 2 : 1; copies > 0; copies--) {
-          const copy = Uint8Array.from(bytes);
+          const copy = wireCopy(bytes);
           // Each copy has its own delay, so datagrams can be reordered.
           const delayUs = LATENCY_US + this.#prng.exponential(40) + this.#prng.exponential(link.delayMs * 1000);
           this.#scheduler.schedule(receiver.owner, delayUs, EventKind.net, () => receiver.onDatagram(copy, owner.name, port));

@@ -47,6 +47,22 @@ describe('scheduler', () => {
     expect(seen).toEqual(['after 50 hops', 'next event']);
   });
 
+  test('beforeTimePasses waits for all events of its instant, and what it schedules keeps its place in time', async () => {
+    const scheduler = new SimScheduler(1);
+    const seen: string[] = [];
+    const note = (name: string) => () => seen.push(`${name} ${scheduler.nowUs}`);
+    scheduler.schedule(null, 5, EventKind.world, () => {
+      scheduler.beforeTimePasses(() => {
+        note('closing')();
+        scheduler.schedule(null, 1, EventKind.world, note('scheduled'));
+      });
+      scheduler.schedule(null, 0, EventKind.defer, note('deferred'));
+    });
+    scheduler.schedule(null, 9, EventKind.world, () => scheduler.beforeTimePasses(note('last')));
+    await scheduler.run(10);
+    expect(seen).toEqual(['deferred 5', 'closing 5', 'scheduled 6', 'last 9']);
+  });
+
   test('the same seed gives the same trace, another seed another', async () => {
     const [first, again, other] = [await runToy(7), await runToy(7), await runToy(8)];
     expect(first.echoes.length).toBeGreaterThan(50);

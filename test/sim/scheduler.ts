@@ -45,6 +45,8 @@ export class SimScheduler {
   #sequence = 0;
   #eventsNow = 0;
   readonly #heap: SimEvent[] = [];
+  /** Callbacks of beforeTimePasses(). */
+  #closing: (() => void)[] = [];
   #failure: { readonly error: unknown } | null = null;
 
   constructor(seed: number, sink: TraceSink | null = null) {
@@ -69,6 +71,14 @@ export class SimScheduler {
     };
     this.#push(event);
     return event;
+  }
+
+  /**
+   * Runs `run` after the last event of the present instant. It is no event: it may schedule events, but must not call the code of a
+   * process, because no microtasks run after it.
+   */
+  beforeTimePasses(run: () => void): void {
+    this.#closing.push(run);
   }
 
   /** Schedules the events that were held back while a process was paused: all of them now, in their order. */
@@ -125,6 +135,7 @@ export class SimScheduler {
   }
 
   #step(untilUs: number, stop: () => boolean): boolean {
+    while (this.#closing.length > 0 && this.#heap[0]?.timeUs !== this.#nowUs) this.#closeInstant();
     const event = this.#heap[0];
     if (event === undefined || event.timeUs > untilUs || this.#failure !== null) {
       if (this.#failure === null) this.#nowUs = Math.max(this.#nowUs, untilUs);
@@ -153,6 +164,12 @@ export class SimScheduler {
     }
     drainMicrotasks();
     return !(owner === null && stop());
+  }
+
+  #closeInstant(): void {
+    const closing = this.#closing;
+    this.#closing = [];
+    for (const run of closing) run();
   }
 
   #push(event: SimEvent): void {
