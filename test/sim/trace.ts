@@ -1,5 +1,9 @@
 import { crc32 } from '../../src/base/crc.ts';
 
+/** A call of crc32() costs as much as its work on 2 KB, so shorter pieces are gathered and hashed together. */
+const LARGEST_GATHERED_BYTES = 2048;
+const GATHERING_BYTES = 16 * 1024;
+
 /** One line of a readable trace. */
 export type TraceSink = (line: string) => void;
 
@@ -11,6 +15,10 @@ export class Trace {
   #low = 0x811c9dc5 | 0;
   #high = 0x9747b28c | 0;
   #events = 0;
+  readonly #gathered = new Uint8Array(GATHERING_BYTES);
+  #gatheredBytes = 0;
+  /** CRC of the short pieces before those in #gathered. */
+  #crc = 0;
   readonly #sink: TraceSink | null;
 
   constructor(sink: TraceSink | null = null) {
@@ -33,7 +41,20 @@ export class Trace {
   }
 
   mixBytes(bytes: Uint8Array): void {
-    this.mix(crc32(bytes));
+    const sizeBytes = bytes.length;
+    if (sizeBytes > LARGEST_GATHERED_BYTES) {
+      this.mix(crc32(bytes));
+      return;
+    }
+    if (this.#gatheredBytes + sizeBytes > GATHERING_BYTES) this.#hashGathered();
+    this.#gathered.set(bytes, this.#gatheredBytes);
+    this.#gatheredBytes += sizeBytes;
+    this.mix(sizeBytes);
+  }
+
+  #hashGathered(): void {
+    this.#crc = crc32(this.#gathered.subarray(0, this.#gatheredBytes), this.#crc);
+    this.#gatheredBytes = 0;
   }
 
   say(timeUs: number, who: string, what: string): void {
@@ -42,6 +63,7 @@ export class Trace {
 
   hash(): string {
     const hex = (lane: number): string => (lane >>> 0).toString(16).padStart(8, '0');
-    return hex(this.#high) + hex(this.#low);
+    this.#hashGathered();
+    return hex(this.#high) + hex(this.#low ^ this.#crc);
   }
 }
