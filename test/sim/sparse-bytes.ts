@@ -1,4 +1,5 @@
-const PAGE_BYTES = 32 * 1024;
+import { newPage, PAGE_BYTES } from './page-pool.ts';
+
 const ZERO_PAGE = new Uint8Array(PAGE_BYTES);
 
 /** The bytes of one file; pages of zeros take no memory, so files filled ahead cost nothing. */
@@ -51,7 +52,7 @@ export class SparseBytes {
 
   clone(): SparseBytes {
     const copy = new SparseBytes();
-    copy.#pages = this.#pages.map((page) => page?.slice());
+    copy.#pages = this.#pages.map((page) => (page === undefined ? undefined : newPage(page, 0)));
     copy.#sizeBytes = this.#sizeBytes;
     return copy;
   }
@@ -69,9 +70,7 @@ export class SparseBytes {
       return;
     }
     if (Buffer.compare(part, ZERO_PAGE.subarray(0, part.length)) === 0) return;
-    const fresh = new Uint8Array(PAGE_BYTES);
-    fresh.set(part, at);
     while (this.#pages.length <= index) this.#pages.push(undefined);
-    this.#pages[index] = fresh;
+    this.#pages[index] = newPage(part, at);
   }
 }

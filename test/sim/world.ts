@@ -9,6 +9,7 @@ import { describePlan, drawFaultPlan, type FaultKind, type FaultPlan } from './f
 import { type GroupLog, pullAll } from './final-log.ts';
 import { CREDENTIALS } from './logins.ts';
 import { SimNet } from './net.ts';
+import { withPooledPages } from './page-pool.ts';
 import { Prng } from './prng.ts';
 import { type Death, SimProcess } from './process.ts';
 import { Referee } from './referee.ts';
@@ -444,5 +445,5 @@ export class World {
 
 /** Runs one seed. @throws Violation when an invariant is broken, or any other error of the run */
 export async function runSeed(options: RunOptions): Promise<RunResult> {
-  return new World(options).run();
+  return withPooledPages(() => new World(options).run());
 }
