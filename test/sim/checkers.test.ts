@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/protocol/frame.ts';
 import { Op, type RequestBody } from '../../src/protocol/operations.ts';
-import { NOBODY } from '../../src/replica/membership.ts';
+import { type GroupMembership, NOBODY } from '../../src/replica/membership.ts';
 import { CommittedChecker } from './checkers/committed.ts';
 import { checkDuplicated } from './checkers/duplicated.ts';
 import { FabricatedChecker } from './checkers/fabricated.ts';
@@ -301,6 +301,22 @@ describe('checkers that watch a run', () => {
     expect(checker.deciders(20)).toContainEqual([[1]]);
     holders.set(8, [1]);
     expect(checker.deciders(20)).not.toContainEqual([[1]]);
+  });
+
+  test('a directory that has spoken under an id is found out when the id belongs to another one', () => {
+    const withFirst = (incarnation: string): GroupMembership => ({
+      ...NOBODY,
+      voters: [1],
+      members: [{ replicaId: 1, incarnation, host: '', port: 0 }],
+    });
+    const checker = new MembershipsChecker({ holdsMembership: () => true });
+    checker.formed(withFirst('old'));
+    checker.speaks(1, 'old', 'a vote');
+    expect(() => checker.speaks(1, 'other', 'a vote')).toThrow('wrong incarnation');
+    checker.durable(10, 7, withFirst('other'), null);
+    checker.speaks(1, 'old', 'a vote');
+    checker.committed(10);
+    expect(() => checker.speaks(1, 'old', 'a vote')).toThrow('wrong incarnation');
   });
 
   describe('topics', () => {

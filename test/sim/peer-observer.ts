@@ -3,13 +3,14 @@ import { PEER_HEADER_BYTES, type PeerFrameType } from '../../src/protocol/peer-f
 import type { Message } from '../../src/raft/types.ts';
 import { decodeMessage, isRaftMessage } from '../../src/replica/peer-messages.ts';
 
+const NO_BYTES = new Uint8Array(0);
 const TYPE_AT = 1;
 const HEAD_BYTES_AT = 2;
 const PAYLOAD_BYTES_AT = 4;
 
 /** Frames in one direction of one link, as they are written. */
 class Direction {
-  #pending: Uint8Array = new Uint8Array(0);
+  #pending: Uint8Array = NO_BYTES;
   #skip = 0;
 
   take(chunk: Uint8Array, visit: (type: number, head: Uint8Array) => void): void {
@@ -27,7 +28,7 @@ class Direction {
       at = headAt + headBytes + readU32(bytes, at + PAYLOAD_BYTES_AT);
     }
     this.#skip = Math.max(0, at - bytes.length);
-    this.#pending = at >= bytes.length ? new Uint8Array(0) : bytes.slice(at);
+    this.#pending = at >= bytes.length ? NO_BYTES : bytes.slice(at);
   }
 }
 

@@ -23,6 +23,8 @@ export class MembershipsChecker {
   readonly #seen = new Set<string>();
   /** Every membership that was ever on a disk, ascending by index; for each index only the newest. */
   readonly #known: Known[] = [];
+  /** For an id, the incarnation that no known membership contradicts, whichever of them is in force. */
+  readonly #undisputed = new Map<number, string>();
   #committedIndex = 0;
 
   constructor(disks: MembershipDisks) {
@@ -93,6 +95,7 @@ export class MembershipsChecker {
   }
 
   #add(known: Known): void {
+    this.#undisputed.clear();
     const at = this.#known.findLastIndex(({ index }) => index <= known.index);
     const isSame = this.#known[at]?.index === known.index;
     this.#known.splice(isSame ? at : at + 1, isSame ? 1 : 0, known);
@@ -100,7 +103,13 @@ export class MembershipsChecker {
 
   /** Checks the sender of a vote, an acknowledgement or a leader's message: its id must not belong to another data directory. */
   speaks(replicaId: number, incarnation: string | null, what: string): void {
-    if (incarnation === null) return;
+    if (incarnation === null || this.#undisputed.get(replicaId) === incarnation) return;
+    const isOther = (member: GroupMembership['members'][number]): boolean =>
+      member.replicaId === replicaId && member.incarnation !== incarnation;
+    if (!this.#known.some(({ membership }) => membership.members.some(isOther))) {
+      this.#undisputed.set(replicaId, incarnation);
+      return;
+    }
     const named = this.since(this.#committedIndex).flatMap(({ voters, learners, outgoing, members }) =>
       [...voters, ...learners, ...(outgoing ?? [])].includes(replicaId) ? members.filter((member) => member.replicaId === replicaId) : [],
     );

@@ -52,9 +52,9 @@ export class SyncedChecker {
   /** @returns null if majorities that can commit the batch have it on disk; otherwise the replicas that have it */
   #holders(bodyChecksum: number): readonly number[] | null {
     const memberships = this.#view.deciders(bodyChecksum);
-    const holders = [...new Set(memberships.flat(2))].filter((id) => this.#view.holdsBatch(id, bodyChecksum));
-    const decided = memberships.some((sets) => sets.every((set) => set.filter((id) => holders.includes(id)).length * 2 > set.length));
-    return decided ? null : holders;
+    const holds = (id: number): boolean => this.#view.holdsBatch(id, bodyChecksum);
+    const decided = memberships.some((sets) => sets.every((set) => set.filter(holds).length * 2 > set.length));
+    return decided ? null : [...new Set(memberships.flat(2))].filter(holds);
   }
 
   /** Checks a batch that was returned to a reader: it must be committed, so a majority of the disks must have it. */
