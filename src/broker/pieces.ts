@@ -1,7 +1,15 @@
 import { type BodiesRegion, bodiesWithin, partBytes, writePart } from '../protocol/batch-part.ts';
 import { decompressBodies } from '../protocol/body-codecs.ts';
 import { LedgerError } from '../protocol/errors.ts';
-import { BATCH_HEADER_BYTES, batchBodiesBytes, batchChecksum, batchCodec, batchCount, Codec } from '../protocol/record-batch.ts';
+import {
+  BATCH_HEADER_BYTES,
+  batchBodiesBytes,
+  batchChecksum,
+  batchCodec,
+  batchCount,
+  Codec,
+  DEFAULT_BATCH_LIMITS,
+} from '../protocol/record-batch.ts';
 import { type BatchFilter, firstWanted } from './batch-filter.ts';
 
 /** Wanted messages that are further apart than this are sent as separate batches: one more header costs as much as the gap. */
@@ -45,8 +53,14 @@ export interface PieceRange {
   readonly filter: BatchFilter;
   /** Maximum number of wanted messages. */
   readonly maxMessages: number;
-  /** Send a part even if it saves no bytes. */
+  /** Send a part even if it saves no bytes. Only fitSeries() may decide that: it knows that the part is not too large. */
   readonly isAlwaysCut?: boolean;
+}
+
+/** The messages of a series (row-series.ts) that are sent as one batch. */
+export interface FittedSeries {
+  readonly count: number;
+  readonly isAlwaysCut: boolean;
 }
 
 /**
@@ -138,6 +152,25 @@ export class Pieces {
       this.#openedBytes -= length;
     }
   }
+}
+
+/**
+ * Shortens the series of `length` messages from index `from` on until its piece fits into `roomBytes`. One message always remains; it is
+ * sent as without a series.
+ * @param at where a verified batch of `sizeBytes` starts in `bytes`
+ */
+export function fitSeries(bytes: Uint8Array, at: number, sizeBytes: number, from: number, length: number, roomBytes: number): FittedSeries {
+  const fitsWhole = sizeBytes <= roomBytes;
+  // A compressed batch may be smaller than a short series of it, but the client would decompress all of it for each series.
+  if (fitsWhole && 2 * length > batchCount(bytes, at)) return { count: length, isAlwaysCut: false };
+  // A part is not compressed, so it can be larger than any stored batch. Clients refuse such a batch.
+  const maxBytes = Math.min(roomBytes, DEFAULT_BATCH_LIMITS.maxBatchBytes);
+  let count = 0;
+  for (let partSize = BATCH_HEADER_BYTES; count < length; count++) {
+    partSize += partBytes(bytes, at, from + count, from + count + 1) - BATCH_HEADER_BYTES;
+    if (partSize > maxBytes) break;
+  }
+  return count > 1 ? { count, isAlwaysCut: true } : { count: fitsWhole ? length : 1, isAlwaysCut: false };
 }
 
 const wholeBatch = (sizeBytes: number, messages: number, end: number): Piece => ({

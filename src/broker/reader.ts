@@ -6,14 +6,13 @@ import { LedgerError } from '../protocol/errors.ts';
 import { pullHeadroomBytes } from '../protocol/frame.ts';
 import { referencesBytes } from '../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../protocol/pulled-batch.ts';
-import { batchCount } from '../protocol/record-batch.ts';
 import { tagBloomMatches } from '../protocol/tag-hash.ts';
 import type { BatchFilter } from './batch-filter.ts';
 import { ColdSlots } from './cold-slots.ts';
 import type { BrokerContext } from './context.ts';
 import { type DeliveryRow, decodeRow, ROW_BYTES, WHOLE_BATCH } from './delivery.ts';
 import { isIntactBatchEntry } from './entry-check.ts';
-import { type Piece, Pieces, writePiece } from './pieces.ts';
+import { fitSeries, type Piece, Pieces, writePiece } from './pieces.ts';
 import { RowRuns } from './row-runs.ts';
 import { seriesLength } from './row-series.ts';
 import type { Session } from './session.ts';
@@ -73,6 +72,8 @@ interface Chosen {
   /** Offsets that it covers. With the row of a single message, these are the series that the row begins. */
   readonly count: number;
   readonly logTimeMs: number;
+  /** As in PieceRange. */
+  readonly isAlwaysCut: boolean;
 }
 
 /** A ConsumeQueue unit that stands for a row. */
@@ -168,15 +169,17 @@ export class Reader {
       // Evaluating an SQL filter and decompressing bodies take time, unlike comparing tag hashes. The limit keeps one pull from blocking
       // the event loop.
       if (work > limits.maxFilterWorkBytes) break;
-      const joined = row === null ? 0 : this.#hotSeries(row, units, i, Math.min(length - i, answer.maxSeries(baseOffset, endOffset))) - 1;
-      const choice = { row, position, sizeBytes: entryBytes, baseOffset, count: count + joined, logTimeMs: units.logTimeMs[i] as number };
-      i += joined;
+      const logTimeMs = units.logTimeMs[i] as number;
+      const unit = { row, position, sizeBytes: entryBytes, baseOffset, count, logTimeMs, isAlwaysCut: false };
       if (view === null) {
-        if (!answer.reserve(choice)) break;
-        cold.push(choice);
+        if (!answer.reserve(unit)) break;
+        cold.push(unit);
         if (range.sql !== null) work += entryBytes;
         continue;
       }
+      const rows = row === null ? 1 : this.#hotSeries(row, units, i, Math.min(length - i, answer.maxSeries(baseOffset, endOffset)));
+      const choice = answer.withSeries(unit, view, rows);
+      i += choice.count - count;
       if (range.sql !== null) work += range.sql.work(view, ENTRY_HEADER_BYTES);
       const piece = answer.pieceOf(choice, view, this.#pieces);
       work += piece?.openedBytes ?? 0;
@@ -245,9 +248,10 @@ export class Reader {
         // Rows that were read together are of one entry, but may have been placed at different times.
         const rowAt = (distance: number): DeliveryRow | null =>
           units[i + distance]?.logTimeMs === logTimeMs ? (rows.known(i + distance) ?? null) : null;
-        const joined = seriesLength(row, answer.maxSeries(baseOffset, baseOffset + units.length - i), rowAt) - 1;
-        const choice = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count: count + joined, logTimeMs };
-        i += joined;
+        const length = seriesLength(row, answer.maxSeries(baseOffset, baseOffset + units.length - i), rowAt);
+        const unit = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count, logTimeMs, isAlwaysCut: false };
+        const choice = answer.withSeries(unit, entry, length);
+        i += choice.count - count;
         first ??= choice;
         const piece = answer.pieceOf(choice, entry, this.#pieces);
         work += piece?.openedBytes ?? 0;
@@ -489,16 +493,23 @@ class Answer {
     return Math.min(maxMessages - this.messages, endOffset - baseOffset);
   }
 
+  /** Extends a unit to the series of `length` rows that it begins, as far as there is room. @param entry header included */
+  withSeries(unit: Chosen, entry: Uint8Array, length: number): Chosen {
+    if (length === 1 || unit.row === null) return unit;
+    const storedBytes = unit.sizeBytes - ENTRY_HEADER_BYTES;
+    const roomBytes = this.#range.maxBytes - this.sizeBytes;
+    const { count, isAlwaysCut } = fitSeries(entry, ENTRY_HEADER_BYTES, storedBytes, unit.row.messageIndex, length, roomBytes);
+    return { ...unit, count, isAlwaysCut };
+  }
+
   /** Selects the wanted part of a batch. @param entry header included @returns null when nothing of it is wanted */
-  pieceOf({ row, position, sizeBytes, baseOffset, count }: Chosen, entry: Uint8Array, pieces: Pieces): Piece | null {
+  pieceOf({ row, position, sizeBytes, baseOffset, count, isAlwaysCut }: Chosen, entry: Uint8Array, pieces: Pieces): Piece | null {
     const { offset, endOffset = Number.MAX_SAFE_INTEGER, maxExcess } = this.#range;
     const isSingle = row !== null && row.messageIndex !== WHOLE_BATCH;
     const from = isSingle ? row.messageIndex : Math.max(0, offset - baseOffset);
     const to = isSingle ? from + count : Math.min(count, endOffset - baseOffset);
     const left = this.#range.maxMessages - this.messages;
     const maxMessages = to - from > left * maxExcess ? left : Number.POSITIVE_INFINITY;
-    // A compressed batch may be smaller than a short series of it, but the client would decompress all of it for each series.
-    const isAlwaysCut = isSingle && count > 1 && 2 * count <= batchCount(entry, ENTRY_HEADER_BYTES);
     const range = { from, to, filter: this.#range, maxMessages, isAlwaysCut };
     return pieces.of(entry, ENTRY_HEADER_BYTES, sizeBytes - ENTRY_HEADER_BYTES, position, range);
   }

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { DeliveryRow } from '../../src/broker/delivery.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
@@ -8,6 +9,7 @@ import { compressor } from '../../src/protocol/body-codecs.ts';
 import { decodeBrokerFrame, encodeResponse } from '../../src/protocol/frame.ts';
 import type { PullRequest, PullResponse } from '../../src/protocol/operations/pull.ts';
 import { Op } from '../../src/protocol/operations.ts';
+import { DEFAULT_BATCH_LIMITS } from '../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../src/protocol/record-batch-encoder.ts';
 import { tagHash } from '../../src/protocol/tag-hash.ts';
 import { BrokerHarness } from '../support/fake-broker.ts';
@@ -29,14 +31,25 @@ function batch(first: number, packs: boolean): Uint8Array {
   return encodeBatch(messages, header, 0, 0, COUNT, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes.slice();
 }
 
-/** A queue with two batches, and a member that makes dead letters of its messages. */
-function start(packs: boolean, hotFrom: number) {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+function batchOf(bodies: readonly Uint8Array[], packs: boolean): Uint8Array {
+  const messages = bodies.map((body, i) => ({ body, bornTimeMs: 1, tag: 't'.repeat(1 + (i % 7)) }));
+  const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: 0 };
+  return encodeBatch(messages, header, 0, 0, bodies.length, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes.slice();
+}
+
+/** A queue with two batches or the given ones, and a member that makes dead letters of its messages. */
+function start(packs: boolean, hotFrom: number, batches = [batch(0, packs), batch(COUNT, packs)]) {
+  const broker = new BrokerHarness(
+    { maxPullBytes: 8 << 20 },
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
   broker.ask(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
-  for (const first of [0, COUNT]) broker.sent(session, 'T', 0, batch(first, packs));
+  for (const stored of batches) broker.sent(session, 'T', 0, stored);
   const member = { group: 'g', member: 'm' };
   const { queues } = broker.ask(session, Op.groupJoin, {
     ...member,
@@ -120,6 +133,40 @@ describe.each([
     );
   });
 
+  test.each([
+    ['less', 40],
+    ['more', 100],
+  ])('end at the maxBytes of the pull if they are %s than half of their batch', async (_share, failed) => {
+    const { fail, pull } = start(packs, hotFrom);
+    await fail(range(0, failed));
+    const { counts, nextOffset, bytes } = await pull({ maxBytes: 16_384 });
+    expect([counts, nextOffset]).toEqual([[15], 15]);
+    expect(bytes).toBeLessThanOrEqual(16_384);
+  });
+
+  test('are the same messages for any maxBytes, and only a first message that is too large alone exceeds it', async () => {
+    const message = fc.record({ sizeBytes: fc.oneof(fc.nat(300), fc.nat(3_000)), fails: fc.nat(9).map((n) => n > 0) });
+    const messages = fc.array(message, { minLength: 1, maxLength: 30, size: 'max' });
+    const property = fc.asyncProperty(messages, fc.boolean(), fc.integer({ min: 1, max: 20_000 }), async (sent, isUniform, maxBytes) => {
+      const failed = range(0, sent.length).filter((i) => sent[i]?.fails);
+      fc.pre(failed.length > 0);
+      const bodies = sent.map(({ sizeBytes }, i) => Buffer.alloc(sizeBytes, isUniform ? `${i}` : bodyOf(i)));
+      const { fail, pull } = start(packs, hotFrom, [batchOf(bodies, packs)]);
+      await fail(failed);
+      const got: ReceivedMessage[] = [];
+      while (got.length < failed.length) {
+        const offset = got.length;
+        const { messages, nextOffset, bytes } = await pull({ offset, maxBytes });
+        if (bytes > maxBytes) expect([messages.length, bytes]).toEqual([1, (await pull({ offset, maxBytes, series: false })).bytes]);
+        expect(messages.length).toBeGreaterThan(0);
+        got.push(...messages);
+        expect(nextOffset).toBe(got.length);
+      }
+      expect(got.map(seen)).toEqual((await pull({ series: false })).messages.map(seen));
+    });
+    await fc.assert(property, { numRuns: 30 });
+  });
+
   test('keep their own store times', async () => {
     const { broker, fail, pull } = start(packs, hotFrom);
     await fail([0, 1]);
@@ -135,6 +182,22 @@ describe.each([
       const { messages } = await pull(filter);
       expect(messages.map((message) => [message.offset, message.text()])).toEqual([1, 3, 5].map((i) => [i, bodyOf(i)]));
     }
+  });
+});
+
+// Only the bodies of a compressed batch are limited to maxBatchBytes. A part has a header, an index and properties, too.
+describe.each([
+  ['in memory', Number.NEGATIVE_INFINITY],
+  ['in the files', Number.POSITIVE_INFINITY],
+])('neighbours that are too large for an uncompressed batch, %s', (_name, hotFrom) => {
+  test.each([2, 3])('come in batches that the client accepts: %i messages', async (count) => {
+    const sizeBytes = Math.floor(DEFAULT_BATCH_LIMITS.maxBatchBytes / count) - 1;
+    const bodies = range(0, 2 * count).map((i) => Buffer.alloc(i < count ? sizeBytes : 1, i));
+    const { fail, pull } = start(true, hotFrom, [batchOf(bodies, true)]);
+    await fail(range(0, count));
+    const got: ReceivedMessage[] = [];
+    for (let i = 0; i < count && got.length < count; i++) got.push(...(await pull({ offset: got.length, maxBytes: 8 << 20 })).messages);
+    expect(got.map(({ body }, i) => bodies[i]?.equals(body))).toEqual(Array(count).fill(true));
   });
 });
 
