@@ -12,6 +12,11 @@ const MAX_REQUESTS = 1_024;
 const MAX_SIZE = 4_096;
 /** An outcome in a list counts as this many numbers. That keeps the rows of an entry far below MAX_ROWS, and its apply short. */
 const OUTCOME_SIZE = 4;
+/**
+ * The backlog has room for `maxPendingCommands` requests of this many numbers. Larger requests are refused when the backlog would exceed
+ * that size. Others are limited only by their count, so that long lists cannot block the acknowledgements of other clients.
+ */
+const ORDINARY_SIZE = 64;
 
 /**
  * Proposes commands of which many clients send one each, such as acknowledgements and outcomes of transactions. Those that arrive while
@@ -23,6 +28,8 @@ export class GatheredCommands {
   readonly #commands: PendingCommands;
   #inFlight = 0;
   #waiting: Proposed[] = [];
+  /** Sum of sizeOf() of the waiting commands. */
+  #waitingSize = 0;
 
   constructor(context: BrokerContext, commands: PendingCommands) {
     this.#context = context;
@@ -35,8 +42,16 @@ export class GatheredCommands {
     // Replicas of older releases could not read the shared entry.
     if (this.#context.state.featureLevel < FEATURE_LEVELS.answering) this.#commands.propose(command, done, rows, asked);
     else if (this.#inFlight < MAX_IN_FLIGHT) this.#propose([request]);
-    else if (this.#waiting.length < this.#context.limits.maxPendingCommands) this.#waiting.push(request);
-    else done('BUSY', [], 0, null);
+    else if (this.#hasRoom(sizeOf(command))) {
+      this.#waiting.push(request);
+      this.#waitingSize += sizeOf(command);
+    } else done('BUSY', [], 0, null);
+  }
+
+  #hasRoom(size: number): boolean {
+    const { maxPendingCommands } = this.#context.limits;
+    if (this.#waiting.length >= maxPendingCommands) return false;
+    return size <= ORDINARY_SIZE || this.#waitingSize + size <= maxPendingCommands * ORDINARY_SIZE;
   }
 
   #propose(requests: readonly Proposed[]): void {
@@ -60,8 +75,10 @@ export class GatheredCommands {
 
   #next(): Proposed[] {
     let count = 0;
-    for (let size = 0; count < this.#waiting.length && count < MAX_REQUESTS && size < MAX_SIZE; count++)
+    let size = 0;
+    for (; count < this.#waiting.length && count < MAX_REQUESTS && size < MAX_SIZE; count++)
       size += sizeOf((this.#waiting[count] as Proposed).command);
+    this.#waitingSize -= size;
     return this.#waiting.splice(0, count);
   }
 }

@@ -84,6 +84,23 @@ test('lists of outcomes share entries, none of which gets more rows than it can 
   expect(broker.visible().map(([, byte]) => byte)).toEqual(halves.map((_, i) => i + 1));
 });
 
+test('long lists of outcomes are refused with BUSY before the backlog has its maximum of requests, and acknowledgements are not', () => {
+  // The backlog has room for 32 requests, or for two full lists.
+  const broker = new TransactionBroker({ maxPendingCommands: 32 }, {}, undefined, answering);
+  const { harness, session } = broker;
+  const { ack } = popped(broker);
+  const outcomes = Array(MAX_OUTCOMES).fill({ ...broker.half(), commit: true });
+  // The second round finds an empty backlog again.
+  for (const round of [0, 1]) {
+    const lists = Array.from({ length: 7 }, () => harness.request(session, Op.transactionOutcomes, { producerGroup: GROUP, outcomes }));
+    const acked = ack(round);
+    harness.replica.settle();
+    const accepted = Array(3 + 2).fill({ results: expect.any(Array) });
+    expect(lists.map((id) => session.answers.get(id))).toEqual([...accepted, 'BUSY', 'BUSY']);
+    expect(session.answers.get(acked)).toEqual({ errors: [0] });
+  }
+});
+
 test.each([
   [returning, {}, 'FEATURE_LEVEL'],
   [answering, { acceptsLists: true }, [0]],
