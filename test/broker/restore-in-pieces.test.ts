@@ -1,25 +1,36 @@
 import fc from 'fast-check';
-import { expect, test, vi } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 import { atOnce, Effort } from '../../src/base/in-pieces.ts';
+import { Broker } from '../../src/broker/broker.ts';
 import { type Command, encodeCommand, plainPackr } from '../../src/broker/commands.ts';
+import type { DeliveryRow } from '../../src/broker/delivery.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
+import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../src/broker/limits.ts';
 import { PackedReader } from '../../src/broker/packed-reader.ts';
+import { type AdminHooks, NO_METRICS } from '../../src/broker/ports.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import type { QueueState } from '../../src/broker/topics.ts';
-import { EntryType } from '../../src/replica/types.ts';
+import { ERRORS } from '../../src/protocol/errors.ts';
+import { Op } from '../../src/protocol/operations.ts';
+import { type AppliedEntry, EntryType } from '../../src/replica/types.ts';
 import type { TopicRecord } from '../../src/routing/records.ts';
 import { BrokerHarness } from '../support/fake-broker.ts';
+import { FakeClock } from '../support/fake-clock.ts';
+import { FakeReplica } from '../support/fake-replica.ts';
+import { FakeRoutes } from '../support/fake-routes.ts';
 import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
 const same = (a: Uint8Array, b: Uint8Array): boolean => Buffer.compare(a, b) === 0;
 
-function apply(machine: BrokerStateMachine, command: Command): void {
+function entryOf(machine: BrokerStateMachine, command: Command): AppliedEntry {
   const index = machine.appliedIndex + 1;
   const place = { index, term: 1, position: 4096 * index, logTimeMs: 1_000 + index, topicId: 0, queueId: 0 };
-  machine.apply({ ...place, type: EntryType.command, body: encodeCommand(command) });
+  return { ...place, type: EntryType.command, body: encodeCommand(command) };
 }
+
+const apply = (machine: BrokerStateMachine, command: Command): void => machine.apply(entryOf(machine, command));
 
 /** A state with about `rows` rows in each table. */
 function machineWith(topic: string, rows: number, queues = new MemoryQueues()): BrokerStateMachine {
@@ -47,11 +58,13 @@ function machineWith(topic: string, rows: number, queues = new MemoryQueues()): 
     [2, 0, 0, 1_000, []],
   ]);
   const halves = [bytesOf(each((i) => [i, i, 100, 1, 0, 0, 0, 5, 0, 6])), [topic], each((i) => String(i).padStart(32, '0')).join('')];
-  machine.transactions.unpack([halves, bytesOf(each((i) => [i, 1, 5, 0, 0]))]);
+  machine.transactions.unpack([halves, bytesOf(each((i) => [i * i, 1, 5, i, 0]))]);
   return machine;
 }
 
 const large = machineWith('large', 2_000);
+
+afterEach(() => vi.restoreAllMocks());
 
 test('the old state stays whole between the pieces, and the last step replaces all of it', () => {
   const queues = new MemoryQueues();
@@ -71,11 +84,58 @@ test('the old state stays whole between the pieces, and the last step replaces a
   expect(notified).toEqual(times(2_000, () => 3 * 2_000));
   expect(new Set([...queues.open.values()].map(({ topic }) => topic))).toEqual(new Set(['large']));
   // Counts and indexes that a snapshot does not contain.
-  const derived = ({ producers, kept, carried, transactions, topics }: BrokerStateMachine) => [
+  const derived = ({ producers, kept, carried, transactions, topics, pop, answers }: BrokerStateMachine) => [
     [producers.size, kept.size, carried.nameAt(2 ** 33 + 1_999), topics.named('large')?.id],
-    [transactions.halves.ofGroup('large'), transactions.ended.get(1_999)],
+    [transactions.halves.ofGroup('large'), pop.checkpointCount, answers.size],
+    // Only the older rows of a hash bucket are found through its chain.
+    times(2_000, (i) => transactions.ended.get(i * i)),
   ];
   expect(derived(machine)).toEqual(derived(large));
+  expect(machine.transactions.ended.get(7 * 7)?.offset).toBe(7);
+});
+
+const NO_ROWS = { rows: [], rowPosition: () => 0 };
+
+/** Each adds one row to a table of `machineWith('full', …)`. @returns the error number */
+const ADD_ROW = {
+  maxSentBack: (machine) => {
+    const { epoch } = machine.groups.named('full') as { epoch: number };
+    const command = { type: 'sendBack', group: 'full', member: 'm', topicId: 1, queueId: 0, epoch, messages: [[9, -1, 0]] } as const;
+    const row = { topicId: 1, queueId: 1, position: 4096, sizeBytes: 100, count: 1, tagBloom: 0 } as DeliveryRow;
+    return machine.retries.handle(command, entryOf(machine, command), { rows: [row], rowPosition: () => 8192 }).results[0];
+  },
+  maxReplayMarks: (machine) => {
+    apply(machine, { type: 'retryTopicMake', group: 'full', dead: true });
+    (machine.topics.named('%DLQ%full')?.queues[0] as QueueState).nextOffset = 100;
+    const command = { type: 'deadLetterMark', group: 'full', offsets: [99] } as const;
+    return machine.retries.handle(command, entryOf(machine, command), NO_ROWS).results[0];
+  },
+  maxPopQueues: popFromAnotherGroup,
+  maxPopCheckpoints: popFromAnotherGroup,
+  maxOffsets: (machine) => (machine.groups.setOffset('other', 1, 0, 0) === 'TOO_MANY' ? ERRORS.TOO_MANY.number : 0),
+} satisfies Record<string, (machine: BrokerStateMachine) => number | undefined>;
+
+function popFromAnotherGroup(machine: BrokerStateMachine): number {
+  (machine.topics.queue(1, 0) as QueueState).nextOffset = 1;
+  const command = { type: 'popTake', group: 'other', topicId: 1, queueId: 0, from: 0, count: 1, invisibleMs: 1 } as const;
+  return machine.pop.handle(command, entryOf(machine, command), NO_ROWS).error;
+}
+
+test.each([
+  ['maxSentBack', 20],
+  ['maxReplayMarks', 10],
+  ['maxPopQueues', 10],
+  ['maxPopCheckpoints', 10],
+  ['maxOffsets', 10],
+] as const)('restored rows count towards %s', (limit, rows) => {
+  const snapshot = machineWith('full', 10).snapshot();
+  const errors = [rows, rows + 1].map((max) => {
+    const machine = machineWith('old', 3);
+    machine.restore(snapshot);
+    vi.spyOn(StateLimits as Record<typeof limit, number>, limit, 'get').mockReturnValue(max);
+    return ADD_ROW[limit](machine);
+  });
+  expect(errors).toEqual([ERRORS.TOO_MANY.number, 0]);
 });
 
 test('a snapshot that cannot be read to its end leaves the old state', () => {
@@ -99,10 +159,18 @@ test('a snapshot that is begun after a restore has the producers as they were th
   expect(same(atOnce(pieces), expected)).toBe(true);
 });
 
+const TOPICS = times(500, (i) => `t${i}`);
+const withTopics = (): BrokerHarness => BrokerHarness.ready(Object.fromEntries(TOPICS.map((name) => [name, 1])));
+const routed = (routes: FakeRoutes): number => routes.route(TOPICS).topics.length;
+
+function following(harness = BrokerHarness.ready({})): BrokerHarness {
+  harness.replica.follow(5);
+  return harness;
+}
+
 test('a follower publishes the topics of a restored state over several turns, and none after a newer record', () => {
-  const source = BrokerHarness.ready(Object.fromEntries(times(500, (i) => [`t${i}`, 1])));
-  const follower = BrokerHarness.ready({});
-  follower.replica.follow(5);
+  const source = withTopics();
+  const follower = following();
   const publish = vi.spyOn(follower.routing, 'publishTopic');
   follower.machine.restore(source.machine.snapshot());
   expect(publish.mock.calls.length).toBeLessThan(200);
@@ -111,6 +179,38 @@ test('a follower publishes the topics of a restored state over several turns, an
   follower.clock.runDeferred();
   expect(publish.mock.calls.length).toBe(500);
   expect(publish.mock.calls.filter(([{ name }]) => name === 't499')).toEqual([[record, 1_000]]);
+});
+
+test('a broker that starts on a restored state has published every topic before the first request', () => {
+  const ids = new MemoryIds();
+  const state = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids });
+  state.restore(withTopics().machine.snapshot());
+  const routes = new FakeRoutes('broker-a');
+  const ports = { clock: new FakeClock(), replica: new FakeReplica({ machine: state }), hooks: {} as AdminHooks, metrics: NO_METRICS };
+  new Broker({ clusterId: 'test', brokerName: 'broker-a', state, ids, routes, limits: DEFAULT_BROKER_LIMITS, ...ports });
+  expect(routed(routes)).toBe(500);
+});
+
+test('a replica that wins an election after a restore has published every topic when it is ready', () => {
+  const { machine, replica, broker, routing } = following();
+  machine.restore(withTopics().machine.snapshot());
+  replica.setRole({ role: 'leader', term: 6, leader: replica.id });
+  expect(routed(routing)).toBeLessThan(500);
+  machine.apply({ ...replica.entry(1), index: machine.appliedIndex + 1, term: 6, position: 2 ** 20 });
+  machine.applied();
+  expect([broker.ready, routed(routing)]).toEqual([true, 500]);
+});
+
+test('a second restore deletes a topic whose record from the first one still waits', () => {
+  const source = withTopics();
+  const follower = following();
+  follower.machine.restore(source.machine.snapshot());
+  source.ask(source.session(), Op.topicDelete, { topic: 't499' });
+  source.clock.runDeferred();
+  expect(source.machine.topics.record('t499')).toBeNull();
+  follower.machine.restore(source.machine.snapshot());
+  follower.clock.runDeferred();
+  expect([routed(follower.routing), follower.routing.route(['t499']).topics]).toEqual([499, []]);
 });
 
 test('the reader finds the ends of all kinds of values', () => {
