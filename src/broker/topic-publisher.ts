@@ -21,6 +21,7 @@ export class TopicPublisher {
   /** Records of a restored state that are not published yet, by name, and the index of that state. */
   readonly #waiting = new Map<string, TopicRecord>();
   #restoredIndex = 0;
+  #closed = false;
 
   constructor(clock: Clock, state: BrokerStateMachine, routes: OwnRoutes, brokerName: string) {
     this.#clock = clock;
@@ -40,6 +41,7 @@ export class TopicPublisher {
 
   /** Publishes a restored state, in pieces. Meanwhile some routes are older than the state, as on any follower that is behind. */
   restored(): void {
+    if (this.#closed) return;
     this.finish();
     const { topics, pastTopics, appliedIndex } = this.#state;
     this.#restoredIndex = appliedIndex;
@@ -58,7 +60,9 @@ export class TopicPublisher {
     for (const record of this.#waiting.values()) this.publish(record, this.#restoredIndex);
   }
 
+  /** Also for a restore that is still running: its last step may come after this. */
   close(): void {
+    this.#closed = true;
     this.#waiting.clear();
   }
 

@@ -213,6 +213,18 @@ test('a second restore deletes a topic whose record from the first one still wai
   expect([routed(follower.routing), follower.routing.route(['t499']).topics]).toEqual([499, []]);
 });
 
+test('a closed broker publishes no topics, neither of an earlier restore nor of a later one', () => {
+  const snapshot = withTopics().machine.snapshot();
+  const follower = following();
+  follower.machine.restore(snapshot);
+  follower.broker.close();
+  const publish = vi.spyOn(follower.routing, 'publishTopic');
+  follower.clock.runDeferred();
+  follower.machine.restore(snapshot);
+  follower.clock.runDeferred();
+  expect(publish.mock.calls.length).toBe(0);
+});
+
 test('the reader finds the ends of all kinds of values', () => {
   const length = fc.constantFrom(0, 15, 16, 31, 32, 255, 256, 65_535, 65_536);
   const sized = length.chain((n) => fc.constantFrom<unknown>('x'.repeat(n), Buffer.alloc(n), new Array(n).fill(1)));
