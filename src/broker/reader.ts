@@ -92,6 +92,8 @@ interface Found {
   readonly entry: Uint8Array;
 }
 
+const notHereYet = (offset: number): LedgerError =>
+  new LedgerError('NOT_READY', `this replica does not have offset ${offset} yet; try again`);
 const isWithin = ({ position, sizeBytes }: Chosen, end: number): boolean => position + sizeBytes <= end;
 
 /**
@@ -114,8 +116,8 @@ export class Reader {
 
   /**
    * Returns a promise only when files must be read. It resolves to null when nothing was read because the session is closed or congested.
-   * Rejects with LedgerError REPAIRING (damage), NOT_READY (a gap below a truncation that is not applied yet), TOO_MANY (cold reads),
-   * OFFSET_OUT_OF_RANGE (truncated during the read).
+   * Rejects with LedgerError REPAIRING (damage), NOT_READY (a snapshot is being installed, or a gap below a truncation that is not applied
+   * yet), TOO_MANY (cold reads), OFFSET_OUT_OF_RANGE (truncated during the read).
    */
   read(queue: QueueState, range: ReadRange): ReadResult | Promise<ReadResult | null> {
     const units = this.#units.pop() ?? new Units(UNITS_PER_PULL);
@@ -132,8 +134,18 @@ export class Reader {
     });
   }
 
+  /** Whether the state has a message whose unit or entry is gone: an installation empties the files before it replaces the state. */
+  #lacks(queue: QueueState, offset: number, units: UnitBatch, length: number): boolean {
+    const { replica, state } = this.#context;
+    const position = units.position[0] as number;
+    if (length > 0 && (position >= replica.startPosition() || position < state.startPosition())) return false;
+    // Retention, or the deletion of the topic, may have removed the units while they were read.
+    return offset >= queue.minOffset && offset < queue.nextOffset && state.topics.queue(queue.topic.id, queue.queueId) === queue;
+  }
+
   /** Selects batches within the limits: all from memory, or all from the files. */
   #collect(queue: QueueState, range: ReadRange, units: UnitBatch, length: number): ReadResult | Promise<ReadResult | null> {
+    if (this.#lacks(queue, range.offset, units, length)) return Promise.reject(notHereYet(range.offset));
     const { replica, limits } = this.#context;
     const answer = new Answer(range);
     const cold: Chosen[] = [];
@@ -147,7 +159,7 @@ export class Reader {
         if (i > 0) break;
         // A replica restored from the leader's state has a shorter log than the state says: the truncation that removed the missing
         // messages is an entry that is not applied yet. Until it is, the gap must neither pass for the queue's end nor be skipped.
-        return Promise.reject(new LedgerError('NOT_READY', `this replica does not have offset ${answer.nextOffset} yet; try again`));
+        return Promise.reject(notHereYet(answer.nextOffset));
       }
       const sizeBytes = units.sizeBytes[i] as number;
       if (!tagBloomMatches(units.tagBloom[i] as number, range.tagHashes)) {

@@ -14,7 +14,7 @@ import { ERRORS } from '../../src/protocol/errors.ts';
 import { Op } from '../../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../../src/replica/types.ts';
 import type { TopicRecord } from '../../src/routing/records.ts';
-import { BrokerHarness } from '../support/fake-broker.ts';
+import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { FakeRoutes } from '../support/fake-routes.ts';
@@ -223,6 +223,54 @@ test('a closed broker publishes no topics, neither of an earlier restore nor of 
   follower.machine.restore(snapshot);
   follower.clock.runDeferred();
   expect(publish.mock.calls.length).toBe(0);
+});
+
+test('a follower whose indexes were emptied for a snapshot does not report its messages as missing', async () => {
+  const follower = BrokerHarness.ready();
+  const session = follower.session();
+  follower.sent(session, 'T', 0, makeBatch({ keys: [['k'], ['k'], ['k']] }));
+  following(follower).queues.truncateFrom(0);
+  const requests = [
+    follower.pull(session, { offset: 0, waitMs: 10_000 }),
+    follower.pull(session, { offset: 2, tagHashes: [1] }),
+    follower.request(session, Op.messageGet, { id: '', topic: 'T', queueId: 0, offset: 0 }),
+    follower.request(session, Op.messageQuery, { topic: 'T', key: 'k', fromTimeMs: 0, toTimeMs: 2 ** 50, max: 10 }),
+    follower.request(session, Op.queueRange, { topic: 'T', queueId: 0, timeMs: 1 }),
+  ];
+  const atEnd = follower.pull(session, { offset: 3 });
+  await vi.waitFor(() => expect(requests.every((id) => session.answers.has(id))).toBe(true));
+  expect(requests.map((id) => session.answers.get(id))).toEqual(['NOT_READY', 'NOT_READY', 'NOT_LEADER', 'NOT_LEADER', 'NOT_LEADER']);
+  expect(session.answers.get(atEnd)).toMatchObject({ nextOffset: 3, batches: [] });
+});
+
+// The log is emptied before the indexes. The units of kept messages are in the state, and outlive both.
+test('a follower whose log was emptied for a snapshot does not report its messages as damaged', async () => {
+  const follower = BrokerHarness.ready();
+  const session = follower.session();
+  follower.sent(session, 'T', 0, makeBatch());
+  const { replica } = following(follower);
+  replica.hotFrom = 2 ** 20;
+  replica.startPosition = () => 2 ** 20;
+  replica.readCold = () => Promise.resolve(0);
+  const pull = follower.pull(session, { offset: 0 });
+  await vi.waitFor(() => expect(session.answers.has(pull)).toBe(true));
+  expect([session.answers.get(pull), follower.damaged]).toEqual(['NOT_READY', []]);
+});
+
+test.each([
+  ['is deleted', 'TOPIC_NOT_FOUND'],
+  ['loses its messages to retention', expect.objectContaining({ minOffset: 3, batches: [] })],
+])('a pull that finds no units because its topic %s during the read is not told to wait', async (change, expected) => {
+  const leader = BrokerHarness.ready();
+  const session = leader.session();
+  leader.sent(session, 'T', 0, makeBatch({ count: 3 }));
+  const queue = leader.machine.topics.queue(1, 0) as QueueState;
+  vi.spyOn(queue, 'readUnits').mockResolvedValueOnce(0);
+  const pull = leader.pull(session, { offset: 0 });
+  if (change === 'is deleted') leader.ask(session, Op.topicDelete, { topic: 'T' });
+  else queue.logBegins(3);
+  await vi.waitFor(() => expect(session.answers.has(pull)).toBe(true));
+  expect(session.answers.get(pull)).toEqual(expected);
 });
 
 test('the reader finds the ends of all kinds of values', () => {
