@@ -9,21 +9,27 @@
  */
 import { parseArgs } from 'node:util';
 import { STICKY } from '../src/broker/assignment/types.ts';
+import { Broker } from '../src/broker/broker.ts';
 import { type Command, encodeCommand, plainPackr } from '../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../src/broker/feature-level.ts';
 import type { GroupState, MemberState } from '../src/broker/groups.ts';
-import { StateLimits } from '../src/broker/limits.ts';
+import { DEFAULT_BROKER_LIMITS, StateLimits } from '../src/broker/limits.ts';
 import { OffsetTable } from '../src/broker/offset-table.ts';
+import { type AdminHooks, NO_METRICS } from '../src/broker/ports.ts';
 import { BrokerStateMachine } from '../src/broker/state-machine.ts';
 import { type QueueState, queueKey } from '../src/broker/topics.ts';
+import type { Clock } from '../src/io/clock.ts';
 import { NodeClock } from '../src/io/node/clock.ts';
 import { NodeRandom } from '../src/io/node/random.ts';
 import { ConsumeQueues } from '../src/log/consume-queues.ts';
 import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
 import { Op } from '../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../src/replica/types.ts';
+import { GossipRouting } from '../src/routing/gossip-routing.ts';
 import { consumerLags } from '../src/server/consumer-lag.ts';
 import { BrokerHarness } from '../test/support/fake-broker.ts';
+import { FakeClock } from '../test/support/fake-clock.ts';
+import { FakeReplica } from '../test/support/fake-replica.ts';
 import { MemoryIds, MemoryQueues } from '../test/support/fake-stores.ts';
 import { MemoryDisk } from '../test/support/memory-disk.ts';
 import { median } from './medians.ts';
@@ -163,15 +169,59 @@ async function emptyReplica(): Promise<BrokerStateMachine> {
   return new BrokerStateMachine({ brokerName: 'a', queues, ids: new MemoryIds() });
 }
 
-/** The last piece replaces the state. */
-function restoreOf(state: BrokerStateMachine): Work {
-  const bytes = state.snapshot();
+/** Routes that encode and merge records as those of a replica do. They have no socket. */
+function routingOf(clock: Clock): GossipRouting {
+  const place = { endpoint: 'ws://a:1', admin: 'http://a:3', address: { host: 'a', port: 2 }, machine: 'a' };
+  const status = { perm: 6, role: 'none', term: 0, featureLevel: NEWEST_FEATURE_LEVEL, belowReserve: false, lagging: false } as const;
+  const own = { brokerName: 'a', replicaId: 1, incarnation: '1', priority: 0, ...place, ...status };
+  const cluster = { clusterId: 'bench', secret: '', generation: 1, contacts: () => [], replicas: [] };
+  return new GossipRouting({ clock, random: new NodeRandom(), own, ...cluster });
+}
+
+/**
+ * Restores a snapshot on a follower with a broker and routes. The last piece replaces the state and notifies the broker, and is not ended.
+ * @returns the calls that the broker has deferred; they add further ones
+ */
+async function restore(bytes: Uint8Array, watch: Stopwatch): Promise<{ state: BrokerStateMachine; deferred: (() => void)[] }> {
+  const state = await emptyReplica();
+  const clock = new FakeClock();
+  const deferred: (() => void)[] = [];
+  clock.defer = (resume) => void deferred.push(resume);
+  const ports = { clock, replica: new FakeReplica({ machine: state, memoryBytes: 0 }), ids: new MemoryIds(), routes: routingOf(clock) };
+  const unused = { hooks: {} as AdminHooks, metrics: NO_METRICS };
+  new Broker({ clusterId: 'bench', brokerName: 'a', state, limits: DEFAULT_BROKER_LIMITS, ...ports, ...unused });
+  const pieces = state.restoreInPieces(bytes);
+  watch.begin();
+  let piece = pieces.next();
+  for (; piece.done !== true; piece = pieces.next()) watch.end();
+  watch.end();
+  piece.value();
+  return { state, deferred };
+}
+
+function restoreOf(source: BrokerStateMachine): Work {
+  const bytes = source.snapshot();
   return async (watch) => {
-    const pieces = (await emptyReplica()).restoreInPieces(bytes);
+    await restore(bytes, watch);
+  };
+}
+
+/** The pieces after a restore, in which the broker publishes the topics. If it is elected before them, it publishes all in one. */
+function publishing(isElected: boolean): Work {
+  const bytes = stateWith(StateLimits.maxTopics, 10).snapshot();
+  return async (watch) => {
+    const { state, deferred } = await restore(bytes, new Stopwatch());
     watch.begin();
-    let piece = pieces.next();
-    for (; piece.done !== true; piece = pieces.next()) watch.end();
-    piece.value();
+    if (isElected) {
+      state.onRoleChange({ role: 'leader', term: 1, leader: 1 });
+      state.apply({ ...entryOf(state, { type: 'offsetCommit', commits: [] }), type: EntryType.noop, body: new Uint8Array(4) });
+      state.applied();
+      return;
+    }
+    for (const resume of deferred) {
+      watch.end();
+      resume();
+    }
   };
 }
 
@@ -291,6 +341,8 @@ const STATES: Record<string, () => BrokerStateMachine> = {
 const WORKS: Record<string, () => Work> = {
   ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`snapshot: ${name}`, () => snapshotOf(build())])),
   ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`restore: ${name}`, () => restoreOf(build())])),
+  'routes: a follower publishes 10,000 restored topics': () => publishing(false),
+  'routes: a replica is elected before it has published 10,000 restored topics': () => publishing(true),
   'rebalance: 1,000 members, 4,096 queues': () => rebalance(1, 4_096),
   'rebalance: 1,000 members, 65,535 queues': () => rebalance(1, maxQueuesPerTopic),
   'rebalance: 1,000 members, 1,000 topics of 100 queues': () => rebalance(1_000, 100),
