@@ -4,13 +4,16 @@ import { BLOCK_BYTES } from './layout.ts';
 
 /** The threshold until the disk is measured. */
 export const HOLE_WRITE_BYTES = 32 * 1024;
-/** Bounds of the threshold. They limit the harm of a measurement that other work has disturbed. */
+/** Bounds of the threshold. */
 const LOWEST_BYTES = 8 * 1024;
 const HIGHEST_BYTES = 128 * 1024;
 /** Time between two measurements. Cloud volumes change their speed, for example when their burst credits run out. */
 export const MEASURE_MS = 60_000;
-/** Pairs of writes in a measurement; an odd number has a median. */
-const PAIRS = 9;
+/** Pairs of writes in a measurement. */
+const PAIRS = 15;
+/** A measurement counts only if the middle half of its pairs agree within this factor. Under heavy load they differ by far more. */
+const MAX_SPREAD = 2;
+const ZEROINGS = 3;
 const STRIDE_BYTES = 64 * 1024;
 
 export interface HoleThresholdOptions {
@@ -26,13 +29,15 @@ export interface HoleThresholdOptions {
 /**
  * The size of a write from which a hole ahead of the log is cheaper than zeros. A write into a hole takes longer by the time of an
  * allocation, whatever its size. Zeros cost the time to write as many bytes again. So the threshold is the number of bytes that the disk
- * can zero during one allocation. Both are measured in a temporary file, but only while the log's writes have a size at which it matters.
+ * can zero during one allocation. Both are measured in a temporary file: once after a start, and again while the log's writes have a
+ * size at which it matters.
  */
 export class HoleThreshold {
   bytes: number;
   readonly #options: HoleThresholdOptions;
   readonly #zeros: Uint8Array;
-  #nextMs = 0;
+  /** null: there was no measurement yet. */
+  #nextMs: number | null = null;
   #isMeasured = false;
   #measuring: Promise<void> | null = null;
 
@@ -43,12 +48,13 @@ export class HoleThreshold {
     this.bytes = options.holeWriteBytes ?? HOLE_WRITE_BYTES;
   }
 
-  /** The log needs more space for writes of this average size. Starts a measurement in the background if one is due. */
+  /** The log has prepared enough space, for writes of this average size. Starts a measurement in the background if one is due. */
   consider(averageWriteBytes: number): void {
     const { clock, spareDirectory, holeWriteBytes, onError } = this.#options;
     if (holeWriteBytes !== null || spareDirectory === null) return;
-    if (averageWriteBytes < LOWEST_BYTES || averageWriteBytes >= HIGHEST_BYTES) return;
-    if (this.#measuring !== null || clock.monotonicMs() < this.#nextMs) return;
+    const matters = averageWriteBytes >= LOWEST_BYTES && averageWriteBytes < HIGHEST_BYTES;
+    const isDue = this.#nextMs === null || (matters && clock.monotonicMs() >= this.#nextMs);
+    if (this.#measuring !== null || !isDue) return;
     this.#measuring = this.#measure(spareDirectory)
       .catch((error: unknown) => {
         if (!isOutOfSpace(error)) onError(error as Error);
@@ -69,7 +75,8 @@ export class HoleThreshold {
     await disk.mkdir(directory);
     const file = await disk.open(path, { access: 'readwrite', create: true, durable: true });
     try {
-      const measured = Math.min(HIGHEST_BYTES, Math.max(LOWEST_BYTES, await this.#breakEvenBytes(file)));
+      const measured = await this.#breakEvenBytes(file);
+      if (measured === null) return;
       this.bytes = Math.round(this.#isMeasured ? Math.sqrt(this.bytes * measured) : measured);
       this.#isMeasured = true;
     } finally {
@@ -78,7 +85,8 @@ export class HoleThreshold {
     }
   }
 
-  async #breakEvenBytes(file: DiskFile): Promise<number> {
+  /** @returns null when other work has disturbed the measurement */
+  async #breakEvenBytes(file: DiskFile): Promise<number | null> {
     const { clock } = this.#options;
     const timed = async (bytes: Uint8Array, position: number): Promise<number> => {
       const startedMs = clock.monotonicMs();
@@ -93,8 +101,15 @@ export class HoleThreshold {
       const intoHoleMs = await timed(block, pair * STRIDE_BYTES);
       allocationsMs.push(intoHoleMs - (await timed(block, pair * STRIDE_BYTES)));
     }
-    const zeroingMs = await timed(this.#zeros, PAIRS * STRIDE_BYTES);
-    const allocationMs = allocationsMs.sort((a, b) => a - b)[PAIRS >> 1] as number;
-    return zeroingMs > 0 ? (this.#zeros.length * allocationMs) / zeroingMs : this.bytes;
+    let zeroingMs = Number.POSITIVE_INFINITY;
+    for (let i = 0; i < ZEROINGS; i++)
+      zeroingMs = Math.min(zeroingMs, await timed(this.#zeros, PAIRS * STRIDE_BYTES + i * this.#zeros.length));
+    if (zeroingMs <= 0) return null;
+    allocationsMs.sort((a, b) => a - b);
+    const quartile = (quarter: number): number => {
+      const allocationMs = allocationsMs[(quarter * (PAIRS + 1)) / 4 - 1] as number;
+      return Math.min(HIGHEST_BYTES, Math.max(LOWEST_BYTES, (this.#zeros.length * allocationMs) / zeroingMs));
+    };
+    return quartile(3) <= MAX_SPREAD * quartile(1) ? quartile(2) : null;
   }
 }

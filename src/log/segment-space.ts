@@ -227,8 +227,13 @@ export class SegmentSpace {
 
   async #fill(): Promise<void> {
     for (;;) {
-      const next = this.#isStopped ? null : this.#nextFill();
-      if (next === null) return;
+      if (this.#isStopped) return;
+      const next = this.#nextFill();
+      if (next === null) {
+        // No zeroing competes with a measurement now.
+        if (this.#mayLeaveHoles) this.holeThreshold.consider(this.#averageWriteBytes);
+        return;
+      }
       try {
         if (next.segment === null) await this.create(next.base, true);
         else await this.#extend(next.segment);
@@ -255,7 +260,6 @@ export class SegmentSpace {
     const file = await this.#files.use(segment, true);
     try {
       this.#isDirect = file.alignmentBytes > 1;
-      if (this.#mayLeaveHoles) this.holeThreshold.consider(this.#averageWriteBytes);
       const isHole = this.#leavesHoles;
       const size = Math.min(isHole ? HOLE_BYTES : FILL_WRITE_BYTES, this.#options.segmentBytes - from);
       if (isHole) {

@@ -7,8 +7,9 @@ const KIB = 1024;
 const DIRECTORY = '/data/spare';
 
 /** A disk on which the first write to a place takes `allocationMs` longer. It writes 100 KiB a millisecond. */
-function worldWith(speed: { allocationMs: number }) {
+function worldWith(speed: { allocationMs: number; noiseMs?: number }) {
   const clock = new LeapingClock();
+  const noise = seededRandom(7);
   const written = new Set<string>();
   const disk = new MemoryDisk({
     clock,
@@ -18,7 +19,7 @@ function worldWith(speed: { allocationMs: number }) {
       if (operation !== 'write') return 0;
       const isFirst = !written.has(`${path} ${position}`);
       written.add(`${path} ${position}`);
-      return 0.1 + sizeBytes / (100 * KIB) + (isFirst ? speed.allocationMs : 0);
+      return 0.1 + sizeBytes / (100 * KIB) + (isFirst ? speed.allocationMs : 0) + noise.unit() * (speed.noiseMs ?? 0);
     },
   });
   const errors: Error[] = [];
@@ -44,8 +45,17 @@ describe('the size of a write from which holes are left', () => {
     expect(await disk.list(DIRECTORY)).toEqual([]);
   });
 
-  test.each([4 * KIB, 256 * KIB])('is not measured for writes of %i bytes, which no result would change', async (averageBytes) => {
-    expect(await worldWith({ allocationMs: 5 }).measured(averageBytes)).toBe(HOLE_WRITE_BYTES);
+  test.each([4 * KIB, 256 * KIB])('is measured only once for writes of %i bytes, which no result would change', async (averageBytes) => {
+    const speed = { allocationMs: 5 };
+    const { clock, measured } = worldWith(speed);
+    expect(await measured(averageBytes)).toBe(128 * KIB);
+    speed.allocationMs = 0;
+    await new Promise<void>((resolve) => void clock.setTimer(MEASURE_MS, resolve));
+    expect(await measured(averageBytes)).toBe(128 * KIB);
+  });
+
+  test('stays if other work delays the writes by much more than an allocation takes', async () => {
+    expect(await worldWith({ allocationMs: 0.2, noiseMs: 4 }).measured()).toBe(HOLE_WRITE_BYTES);
   });
 
   test('follows a disk that changes, in steps', async () => {

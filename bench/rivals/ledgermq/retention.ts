@@ -21,9 +21,10 @@ const retentionMib = Number(values['retention-mib']);
 const settings = { retentionBytes: retentionMib * MIB, segmentBytes: Math.max(MIN_SEGMENT_MIB, Math.floor(retentionMib / SEGMENTS)) * MIB };
 const onProgress = (line: string): void => console.error(line);
 
-async function hasDeletedSegments(cluster: LocalCluster): Promise<boolean> {
+/** The lowest start of the replicas' logs. */
+async function startOf(cluster: LocalCluster): Promise<number> {
   const answers = await Promise.all(cluster.admin.map((url) => httpGet(`${url}/metrics`, METRICS_TIMEOUT_MS)));
-  return answers.every((answer) => /^ledgermq_log_start_position_bytes\S* [1-9]/m.test(answer?.text ?? ''));
+  return Math.min(...answers.map((answer) => Number(/^ledgermq_log_start_position_bytes\S* (\d+)/m.exec(answer?.text ?? '')?.[1] ?? 0)));
 }
 
 using scratch = new Scratch(values.dir, 1);
@@ -32,9 +33,13 @@ const result = await scratch.withCluster(settings, onProgress, async (cluster) =
   const load = { brokers, topic: 'bench', mode: 'batch', concurrency: Number(values.batches), producers: 1, sizeBytes: 1024 } as const;
   await ensureTopic(brokers, load.topic, QUEUES);
   onProgress(`sending until every replica deletes segments, above ${retentionMib} MiB`);
-  for (let sentS = 0; !(await hasDeletedSegments(cluster)); sentS += FILL_STEP_S) {
+  // Only the second cut deletes as much as the log writes until the next one, as all later cuts do.
+  for (let sentS = 0, cuts = 0, start = await startOf(cluster); cuts < 2; sentS += FILL_STEP_S) {
     if (sentS >= MAX_FILL_S) throw new Error(`the log has not reached its retention after ${MAX_FILL_S} s; lower RETENTION_MIB`);
     await benchProduce({ ...load, warmupS: 0, seconds: FILL_STEP_S, onProgress: () => undefined });
+    const before = start;
+    start = await startOf(cluster);
+    if (start > before) cuts++;
   }
   return benchProduce({ ...load, warmupS: Number(values.warmup), seconds: Number(values.seconds), onProgress });
 });
