@@ -138,9 +138,9 @@ export const BROKER_CANARIES: readonly Canary[] = [
     name: 'a gap in a sequence is taken',
     breaks: 'what comes after a lost batch is refused until that one has come',
     caughtBy: ['reordered', 'duplicated'],
-    firstSeed: 165,
+    firstSeed: 1,
     seeds: 150,
-    faults: ['kill', 'reset', 'transfer'],
+    faults: ['transfer', 'isolate', 'slowLink'],
     plant: () =>
       patch(
         Producers.prototype,
