@@ -8,7 +8,9 @@ import type { FaultKind } from './fault-plan.ts';
 import { Prng } from './prng.ts';
 import { trySeed } from './run-seeds.ts';
 
-const SEEDS = Number(process.env['LEDGERMQ_REUSE_SEEDS'] ?? 6);
+const SEEDS = Number(process.env['LEDGERMQ_REUSE_SEEDS'] ?? 3);
+const MAX_SEEDS = 20;
+const MIN_TEARS = 10;
 const FAULTS: readonly FaultKind[][] = [[], ['powerLoss'], ['lostEnd'], ['rot'], ['transfer', 'isolate'], ['diskFull']];
 const TEARS_PER_SEED = 6;
 
@@ -21,7 +23,7 @@ function tearReusedWrites(prng: Prng, count: { tears: number }): () => void {
     (original) =>
       function (this: SimDisk, owner: never, path: string, inode: Inode, bytes: Uint8Array, position: number, durable: boolean) {
         const isReused = this.exists(path.replace('/commitlog/', '/raft/reused-')) && path.includes('/commitlog/');
-        if (!isReused || left === 0 || !prng.chance(0.05)) return original.call(this, owner, path, inode, bytes, position, durable);
+        if (!isReused || left === 0 || !prng.chance(0.2)) return original.call(this, owner, path, inode, bytes, position, durable);
         left--;
         count.tears++;
         inode.tear(bytes, position, prng);
@@ -34,13 +36,15 @@ test(
   'all checks hold when writes into reused files are torn',
   async ({ annotate }) => {
     const count = { tears: 0 };
-    for (let seed = 1; seed <= SEEDS; seed++) {
+    // Not every seed lives long enough to reach a reused file.
+    let seed = 1;
+    for (; seed <= SEEDS || (count.tears < MIN_TEARS && seed <= MAX_SEEDS); seed++) {
       const undo = tearReusedWrites(new Prng(seed), count);
       const { failure } = await trySeed(seed, startBroker, undefined, FAULTS[seed % FAULTS.length], ['reuse']).finally(undo);
       expect(failure).toBeNull();
     }
-    await annotate(`${count.tears} torn writes in ${SEEDS} seeds`);
-    expect(count.tears).toBeGreaterThanOrEqual(SEEDS);
+    await annotate(`${count.tears} torn writes in ${seed - 1} seeds`);
+    expect(count.tears).toBeGreaterThanOrEqual(MIN_TEARS);
   },
-  SEEDS * 30_000,
+  Math.max(SEEDS, MAX_SEEDS) * 30_000,
 );
