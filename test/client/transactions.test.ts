@@ -4,8 +4,8 @@ import { producerIdOfLane } from '../../src/client/producing/producer-id.ts';
 import type { Transaction } from '../../src/client/transactions/transaction-producer.ts';
 import type { Message } from '../../src/client/types.ts';
 import { ERRORS, type ErrorCode, type LedgerError } from '../../src/protocol/errors.ts';
-import { MAX_OUTCOMES, type OutcomesRequest } from '../../src/protocol/operations/transactions.ts';
-import { Op } from '../../src/protocol/operations.ts';
+import { MAX_OUTCOMES } from '../../src/protocol/operations/transactions.ts';
+import { Op, type RequestBody } from '../../src/protocol/operations.ts';
 import { ScriptedGroup } from '../support/scripted-broker.ts';
 
 /** Added to a transaction's number to give the offset in the answer to a list, and to a single outcome. */
@@ -21,7 +21,7 @@ async function connected({ queues = 1, acceptsLists = true, ...options }: Setup 
   const group = new ScriptedGroup();
   group.queues = queues;
   const script = {
-    list: ({ outcomes }: OutcomesRequest): object | ErrorCode => ({
+    list: ({ outcomes }: RequestBody<'transactionOutcomes'>): object | ErrorCode => ({
       results: outcomes.flatMap(({ transaction }) => [0, LISTED + transaction]),
     }),
   };

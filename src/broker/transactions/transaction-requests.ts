@@ -108,7 +108,8 @@ export class TransactionRequests implements TransactionsListener {
       session.respond(Op.transactionOutcomes, requestId, { results });
     };
     const command = { type: 'transactionOutcomes', producerGroup: request.producerGroup, transactions, messageIds, outcomes } as const;
-    if (transactions.length === 0) session.refuse(requestId, 'NO_PERMISSION', reason);
+    if (request.outcomes.length === 0) done(null, []);
+    else if (transactions.length === 0) session.refuse(requestId, 'NO_PERMISSION', reason);
     else this.#ends.propose(command, done, rows, { key: null });
   }
 

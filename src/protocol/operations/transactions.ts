@@ -1,6 +1,5 @@
-import { badField, bool, int, list, map, oneOf, optional, textUpTo, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
-import { flat } from './flat.ts';
-import { type BodyCodec, name, operation } from './operation.ts';
+import { bool, int, list, map, oneOf, optional, textUpTo, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
+import { name, operation } from './operation.ts';
 
 /** Maximum number of half messages in one response. */
 export const MAX_LISTED_HALVES = 1_000;
@@ -35,55 +34,20 @@ export const transactionEnd = operation(65, {
 /** Maximum number of outcomes in one request. */
 export const MAX_OUTCOMES = 256;
 
-export interface FinalOutcome extends TransactionRef {
+const finalOutcome = map({
+  ...refFields,
   /** false: rollback. */
-  readonly commit: boolean;
-}
-export interface OutcomesRequest {
-  readonly producerGroup: string;
-  readonly outcomes: readonly FinalOutcome[];
-}
-export interface OutcomesResponse {
-  /** For each outcome: the error number or 0, then the offset of a committed message or −1. */
-  readonly results: readonly number[];
-}
-
-/** [producerGroup, (transaction, messageId, commit)…] */
-const outcomesRequest: BodyCodec<OutcomesRequest> = {
-  encode({ producerGroup, outcomes }) {
-    const wire: unknown[] = [producerGroup];
-    for (const { transaction, messageId, commit } of outcomes) wire.push(transaction, messageId, commit);
-    return wire;
-  },
-  decode(value) {
-    const wire = flat(value, 1, 3, MAX_OUTCOMES);
-    if (wire.length === 1) throw badField('outcomes');
-    const outcomes: FinalOutcome[] = [];
-    for (let at = 1; at < wire.length; at += 3) {
-      outcomes.push({
-        transaction: refFields.transaction(wire[at], 'transaction'),
-        messageId: refFields.messageId(wire[at + 1], 'messageId'),
-        commit: bool(wire[at + 2], 'commit'),
-      });
-    }
-    return { producerGroup: name(wire[0], 'producerGroup'), outcomes };
-  },
-};
-
-/** [(error, offset)…] */
-const outcomesResponse: BodyCodec<OutcomesResponse> = {
-  encode: ({ results }) => results,
-  decode: (value) => ({
-    results: flat(value, 0, 2, MAX_OUTCOMES).map((each, at) => (at % 2 === 0 ? u16(each, 'error') : u53OrNone(each, 'offset'))),
-  }),
-};
+  commit: bool,
+});
+export type FinalOutcome = Value<typeof finalOutcome>;
 
 /** Acts like a transactionEnd for each outcome, in order. Each has its own result. Needs feature level 7. */
 export const transactionOutcomes = operation(69, {
   needs: 'handler',
   answeredBy: 'leader',
-  request: outcomesRequest,
-  response: outcomesResponse,
+  request: map({ producerGroup: name, outcomes: list(finalOutcome, MAX_OUTCOMES) }),
+  /** For each outcome: the error number or 0, then the offset of a committed message or −1. */
+  response: map({ results: list(u53OrNone, 2 * MAX_OUTCOMES) }),
 });
 
 /** Allows the broker to send checks for this producer group over this connection for the next 30 s. */
