@@ -65,6 +65,13 @@ export async function verifyReplicas(
   while (done < toIndex) {
     const answers = await ask(done + 1, Math.min(toIndex, done + STEP_ENTRIES));
     for (const { replicaId, chain } of answers) for (const damage of chain.damages ?? []) damages.push({ ...damage, replicaId });
+    // Retention has cut a replica's log meanwhile, so its slices begin elsewhere.
+    const firstRetained = Math.max(...answers.map(({ chain }) => chain.fromIndex));
+    if (firstRetained > done + 1) {
+      result.fromIndex = firstRetained;
+      done = firstRetained - 1;
+      continue;
+    }
     const difference = logDifference(answers);
     if (difference !== null) return { ...result, identical: false, toIndex: done, digestIndex: null, difference };
     const reached = Math.min(...answers.map((answer) => answer.chain.toIndex));

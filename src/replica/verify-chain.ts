@@ -16,7 +16,26 @@ export async function verifyChain(
   request: VerifyChainRequest,
   damages: () => readonly LogDamage[] = () => [],
 ): Promise<VerifyChainResponse> {
-  const fromIndex = Math.max(request.fromIndex, log.firstIndex);
+  for (;;) {
+    const fromIndex = Math.max(request.fromIndex, log.firstIndex);
+    try {
+      const answer = await hashSlices(log, stateMachine, appliedIndex, { ...request, fromIndex }, damages);
+      if (log.firstIndex <= fromIndex) return answer;
+    } catch (error) {
+      if (log.firstIndex <= fromIndex) throw error;
+    }
+    // Retention has deleted a part of the range meanwhile.
+  }
+}
+
+async function hashSlices(
+  log: Log,
+  stateMachine: StateMachine,
+  appliedIndex: () => number,
+  request: VerifyChainRequest,
+  damages: () => readonly LogDamage[],
+): Promise<VerifyChainResponse> {
+  const { fromIndex } = request;
   const toIndex = Math.min(request.toIndex, log.durableIndex);
   const slices: VerifyChainResponse['slices'][number][] = [];
   const known = new Set(damages());
