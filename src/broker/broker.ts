@@ -1,4 +1,5 @@
 import { AssertionError } from '../base/assert.ts';
+import type { InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import { ADMIN } from '../protocol/access/user.ts';
@@ -382,6 +383,10 @@ export class Broker implements RequestHandler, ApplyListener {
   onRestored(): void {
     this.#topics.restored();
     this.#pulls.waiters.wakeIf(() => true);
+  }
+
+  finishRestored(): InPieces {
+    return this.#topics.finishInPieces();
   }
 
   #roleChanged(role: ReplicaRole): void {

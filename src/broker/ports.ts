@@ -1,3 +1,4 @@
+import type { InPieces } from '../base/in-pieces.ts';
 import type { ConsumeQueue } from '../log/consume-queue-types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import type { HistoryResponse } from '../protocol/operations/history.ts';
@@ -183,4 +184,6 @@ export interface ApplyListener {
   /** The end of a run of applied entries. */
   onApplied(): void;
   onRestored(): void;
+  /** Completes the work that onRestored() has begun. Otherwise a leader's no-op or the next restore completes it in one turn. */
+  finishRestored?(): InPieces;
 }

@@ -288,7 +288,9 @@ export class BrokerStateMachine implements StateMachine {
   }
 
   prepare(entry: AppliedEntry): InPieces | null {
-    return this.#preparation.before(entry);
+    // A leader is ready after its no-op, and its routes must be complete then.
+    const unfinished = entry.type === EntryType.noop ? this.#listener?.finishRestored?.() : undefined;
+    return unfinished?.next().done === false ? unfinished : this.#preparation.before(entry);
   }
 
   apply(entry: AppliedEntry): void {
@@ -450,6 +452,7 @@ export class BrokerStateMachine implements StateMachine {
     const effort = new Effort(this.#options.pieceUs);
     const thawed = yield* thawState(snapshot, new BrokerStateMachine(this.#options).#tables(), this.newestFeatureLevel, effort);
     const covered = yield* restoreQueues(thawed.tables.topics, this.topics, this.#options.queues, effort);
+    yield* this.#listener?.finishRestored?.() ?? [];
     return () => {
       this.#clearTables();
       adoptState(thawed, this.#tables());

@@ -1,4 +1,4 @@
-import { Effort } from '../base/in-pieces.ts';
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import type { TopicRecord } from '../routing/records.ts';
 import type { OwnRoutes } from './ports.ts';
@@ -60,6 +60,11 @@ export class TopicPublisher {
     for (const record of this.#waiting.values()) this.publish(record, this.#restoredIndex);
   }
 
+  /** Like finish(), in pieces. */
+  *finishInPieces(): InPieces {
+    while (this.#publishSome()) yield;
+  }
+
   /** Also for a restore that is still running: its last step may come after this. */
   close(): void {
     this.#closed = true;
@@ -67,11 +72,16 @@ export class TopicPublisher {
   }
 
   #continue(): void {
+    if (this.#publishSome()) this.#clock.defer(() => this.#continue());
+  }
+
+  /** Does one piece. @returns whether records still wait */
+  #publishSome(): boolean {
     const effort = new Effort();
     for (const record of this.#waiting.values()) {
       this.publish(record, this.#restoredIndex);
       if (effort.spend(US_PER_RECORD + US_PER_PLACE * record.placement.length)) break;
     }
-    if (this.#waiting.size > 0) this.#clock.defer(() => this.#continue());
+    return this.#waiting.size > 0;
   }
 }

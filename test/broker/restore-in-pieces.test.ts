@@ -201,6 +201,22 @@ test('a replica that wins an election after a restore has published every topic 
   expect([broker.ready, routed(routing)]).toEqual([true, 500]);
 });
 
+test('the no-op of a leader and a second restore wait in pieces for the topics of a restore', () => {
+  const snapshot = withTopics().machine.snapshot();
+  const elected = following();
+  elected.machine.restore(snapshot);
+  elected.replica.setRole({ role: 'leader', term: 6, leader: elected.replica.id });
+  const noop = { ...elected.replica.entry(1), index: elected.machine.appliedIndex + 1, term: 6, position: 2 ** 20 };
+  const counts = Array.from(elected.machine.prepare(noop) ?? [], () => routed(elected.routing));
+  expect(counts[0]).toBeLessThan(400);
+  expect([routed(elected.routing), elected.machine.prepare(noop)]).toEqual([500, null]);
+
+  const follower = following();
+  follower.machine.restore(snapshot);
+  atOnce(follower.machine.restoreInPieces(snapshot));
+  expect(routed(follower.routing)).toBe(500);
+});
+
 test('a second restore deletes a topic whose record from the first one still waits', () => {
   const source = withTopics();
   const follower = following();
