@@ -30,7 +30,7 @@ const RUN_LENGTH = 8_192;
 
 /** Sorts runs, and then merges them in pairs. */
 export function* sortedInPieces(numbers: Iterable<number>, effort: Effort): InPieces<Float64Array> {
-  let from = new Float64Array(yield* effort.map(numbers, 0.03, (number) => number));
+  let from = new Float64Array(numbers instanceof Float64Array ? numbers : yield* effort.map(numbers, 0.03, (number) => number));
   for (let at = 0; at < from.length; at += RUN_LENGTH) {
     const run = from.subarray(at, at + RUN_LENGTH).sort();
     if (effort.spend(0.1 * run.length)) yield;
@@ -39,8 +39,7 @@ export function* sortedInPieces(numbers: Iterable<number>, effort: Effort): InPi
     const to = new Float64Array(from.length);
     for (let at = 0; at < from.length; at += 2 * width) {
       const both = to.subarray(at, at + 2 * width);
-      merge(from.subarray(at, at + width), from.subarray(at + width, at + 2 * width), both);
-      if (effort.spend(0.01 * both.length)) yield;
+      yield* merge(from.subarray(at, at + width), from.subarray(at + width, at + 2 * width), both, effort);
     }
     from = to;
   }
@@ -48,7 +47,7 @@ export function* sortedInPieces(numbers: Iterable<number>, effort: Effort): InPi
 }
 
 /** @param keys without duplicates @param values one for each key @returns both by ascending key */
-export function* sortedByKey<T>(keys: readonly number[], values: readonly T[], effort: Effort): InPieces<[Float64Array, T[]]> {
+export function* sortedByKey<T>(keys: Float64Array, values: readonly T[], effort: Effort): InPieces<[Float64Array, T[]]> {
   const sortedKeys = yield* sortedInPieces(keys, effort);
   const sorted = new Array<T>(keys.length);
   for (let at = 0; at < keys.length; at++) {
@@ -58,9 +57,10 @@ export function* sortedByKey<T>(keys: readonly number[], values: readonly T[], e
   return [sortedKeys, sorted];
 }
 
-function merge(some: Float64Array, others: Float64Array, into: Float64Array): void {
+function* merge(some: Float64Array, others: Float64Array, into: Float64Array, effort: Effort): InPieces {
   for (let a = 0, b = 0; a + b < into.length; ) {
     const takesOther = a === some.length || (b < others.length && (others[b] as number) < (some[a] as number));
     into[a + b] = (takesOther ? others[b++] : some[a++]) as number;
+    if (effort.spend(0.02)) yield;
   }
 }

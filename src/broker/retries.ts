@@ -16,6 +16,7 @@ import { ownership } from './groups.ts';
 import { StateLimits } from './limits.ts';
 import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
+import { SplitMap } from './split-map.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
 import type { Topics } from './topics.ts';
 import { queueKey, topicIdOf } from './topics.ts';
@@ -55,19 +56,17 @@ const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].numbe
 
 /**
  * Copies a list [group, rows…] for each group. Groups are sorted by name, and rows by their key.
- * @param copyAll the values of a group, in a form that later entries do not change @param rowOf the numbers of a row after its key
+ * @param copyAll the keys and values of a group, in a form that later entries do not change @param rowOf the numbers of a row after its key
  */
 function* copyByGroup<T, C>(
-  groups: ReadonlyMap<string, ReadonlyMap<number, T>>,
+  groups: ReadonlyMap<string, T>,
   effort: Effort,
-  copyAll: (values: Iterable<T>) => InPieces<C[]>,
+  copyAll: (own: T) => InPieces<[Float64Array, C[]]>,
   rowOf: (copy: C) => ArrayLike<number>,
 ): InPieces<FrozenTable> {
   const lists: FrozenTable[] = [];
   for (const group of [...groups.keys()].sort()) {
-    const own = groups.get(group) as ReadonlyMap<number, T>;
-    const copies = yield* copyAll(own.values());
-    const unsorted = [...own.keys()];
+    const [unsorted, copies] = yield* copyAll(groups.get(group) as T);
     lists.push(
       new FrozenTable(function* (out) {
         const [keys, rows] = yield* sortedByKey(unsorted, copies, new Effort());
@@ -102,7 +101,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   #sentBack = new Map<string, Map<number, Set<number>>>();
   #sentBackCount = 0;
   /** By group, then by offset in its dead-letter queue. */
-  #marks = new Map<string, Map<number, ReplayMark>>();
+  #marks = new Map<string, SplitMap<ReplayMark>>();
   #markCount = 0;
 
   constructor(ports: RetryPorts) {
@@ -234,9 +233,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   #note({ group, offsets }: CommandOf<'deadLetterMark'>, logTimeMs: number): CommandResult {
     const queue = this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
     if (queue === undefined) return refused('GROUP_NOT_FOUND');
-    const marks = this.#marks.get(group) ?? new Map<number, ReplayMark>();
+    const marks = this.#marks.get(group) ?? new SplitMap<ReplayMark>();
     this.#marks.set(group, marks);
-    for (const offset of marks.keys()) if (offset < queue.minOffset && marks.delete(offset)) this.#markCount--;
+    this.#markCount -= marks.deleteIf((offset) => offset < queue.minOffset);
     const results = offsets.map((offset) => {
       if (offset < queue.minOffset || offset >= queue.nextOffset) return ERRORS.MESSAGE_NOT_FOUND.number;
       const old = marks.get(offset);
@@ -257,13 +256,11 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    const copySets = (sets: Iterable<Set<number>>): InPieces<number[][]> =>
-      effort.map(
-        sets,
-        ({ size }) => 0.2 + 0.005 * size,
-        (set) => [...set],
-      );
-    const copyMarks = (all: Iterable<ReplayMark>): InPieces<ReplayMark[]> => effort.map(all, 0.03, (mark) => mark);
+    function* copySets(queues: ReadonlyMap<number, Set<number>>): InPieces<[Float64Array, number[][]]> {
+      const costUs = ({ size }: Set<number>): number => 0.2 + 0.005 * size;
+      return [new Float64Array([...queues.keys()]), yield* effort.map(queues.values(), costUs, (set) => [...set])];
+    }
+    const copyMarks = (own: SplitMap<ReplayMark>): InPieces<[Float64Array, ReplayMark[]]> => own.copy(effort);
     const sentBack = yield* copyByGroup(this.#sentBack, effort, copySets, sortedNumbers);
     const marks = yield* copyByGroup(this.#marks, effort, copyMarks, ({ replays, lastReplayMs }) => [replays, lastReplayMs]);
     return FrozenTable.ofList([sentBack, marks]);
@@ -275,7 +272,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       for (const [key, ...offsets] of queues) for (const offset of offsets) this.#remember(group, key as number, offset);
     }
     for (const [group, ...noted] of marks) {
-      const own = this.#marks.get(group) ?? new Map<number, ReplayMark>();
+      const own = this.#marks.get(group) ?? new SplitMap<ReplayMark>();
       this.#marks.set(group, own);
       for (const [offset, replays, lastReplayMs] of noted) own.set(offset, { replays, lastReplayMs });
       this.#markCount += noted.length;

@@ -305,3 +305,22 @@ test('the reader finds the ends of all kinds of values', () => {
     }),
   );
 });
+
+test('a cut searches many carried batches in pieces, and has the same effect without them', () => {
+  const position = 2 ** 33 + 2_000;
+  const [prepared, direct] = times(2, () => {
+    const machine = machineWith('t', 3);
+    const places = times(10_000, (i) => [100 + i, 2 ** 33 + 100 + i, 5]);
+    machine.carried.unpack([bytesOf(places), [], [], bytesOf([[position - 1, position + 1]])]);
+    machine.segments.note(position, 1_000);
+    return machine;
+  }) as [BrokerStateMachine, BrokerStateMachine];
+  const entry = entryOf(prepared, { type: 'cutCarried', position, expired: position, asOf: 1_000 });
+  const before = prepared.carried.size;
+  expect(Array.from(prepared.prepare(entry) ?? [], () => prepared.carried.size).slice(0, 1)).toEqual([before]);
+  for (const machine of [prepared, direct]) machine.apply(entry);
+  const { carried } = prepared;
+  expect([carried.size, carried.nameAt(position - 1), carried.nameAt(position)?.name]).toEqual([8_100, undefined, 2_000]);
+  expect([StateLimits.maxCarried - carried.room - carried.size, carried.isMoved(position + 1)]).toEqual([1, true]);
+  expect(same(prepared.snapshot(), direct.snapshot())).toBe(true);
+});

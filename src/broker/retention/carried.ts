@@ -1,4 +1,4 @@
-import { Effort, type InPieces } from '../../base/in-pieces.ts';
+import { atOnce, Effort, type InPieces } from '../../base/in-pieces.ts';
 import { greatestUpTo, sortedByKey, sortedInPieces } from '../../base/sorted.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
@@ -10,6 +10,7 @@ import { StateLimits } from '../limits.ts';
 import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
+import { SplitMap } from '../split-map.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
 
 /** The parts of the state machine that the table uses. */
@@ -25,6 +26,21 @@ interface Place {
   readonly position: number;
   /** Log time at which it was stored first, ms. */
   readonly storedMs: number;
+}
+
+/** The effect of a cut: the units and batches that it drops, and the bases of removed segments after it. */
+interface Cut {
+  readonly moved: readonly number[];
+  readonly names: readonly number[];
+  readonly places: readonly number[];
+  readonly goneBases: number[];
+}
+
+interface PreparedCut {
+  /** Index of the entry. */
+  readonly index: number;
+  readonly position: number;
+  readonly cut: Cut;
 }
 
 const COLUMNS = 3;
@@ -43,15 +59,17 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   readonly name = 'carried';
   readonly level = FEATURE_LEVELS.carrying;
   readonly #ports: CarriedPorts;
-  #places = new Map<number, Place>();
+  #places = new SplitMap<Place>();
   /** Place → name. */
-  #names = new Map<number, number>();
+  #names = new SplitMap<number>();
   /** Bases of removed segments in which names lie, ascending. */
   #goneBases: number[] = [];
   /** Positions of waiting units that were replaced by units at the log's head. */
-  #moved = new Set<number>();
+  #moved = new SplitMap<true>();
   /** Base of a retained segment → index of the newest entry with a reference into it. */
   #referred = new Map<number, number>();
+  /** Result of the last prepareCut(). Not part of the state. */
+  #prepared: PreparedCut | null = null;
   /** Counts moves since this process started: after a change, places have to be looked up again. Not part of the state. */
   changes = 0;
   /** Called for each new reference while the leader gathers what has to be copied. Not part of the state. */
@@ -76,14 +94,13 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     this.#goneBases = [];
     this.#moved.clear();
     this.#referred.clear();
+    this.#prepared = null;
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    const names = [...this.#places.keys()];
-    const places = [...this.#places.values()];
-    const moved = [...this.#moved];
+    const [names, places] = yield* this.#places.copy(effort);
+    const [moved] = yield* this.#moved.copy(effort);
     const referred = [...this.#referred].sort(([a], [b]) => a - b).flat();
-    if (effort.spend(0.01 * (names.length + moved.length))) yield;
     const sortedLater = (sort: (later: Effort) => InPieces<Float64Array>): FrozenTable =>
       new FrozenTable(function* (out) {
         yield* FrozenTable.ofBytes(yield* sort(new Effort())).write(out);
@@ -102,7 +119,7 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     for (let at = 0; at < numbers.length; at += COLUMNS)
       this.#put(numbers[at] as number, { position: numbers[at + 1] as number, storedMs: numbers[at + 2] as number });
     for (const base of goneBases) this.#goneBases.push(base);
-    for (const position of numbersOf(moved)) this.#moved.add(position);
+    for (const position of numbersOf(moved)) this.#moved.set(position, true);
     for (let at = 0; at < referred.length; at += 2) this.#referred.set(referred[at] as number, referred[at + 1] as number);
   }
 
@@ -154,7 +171,7 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   }
 
   moved(position: number): void {
-    this.#moved.add(position);
+    this.#moved.set(position, true);
     this.changes++;
   }
 
@@ -199,22 +216,43 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   cut(position: number): void {
     if (this.#ports.featureLevel() < this.level) return;
     for (const base of [...this.#referred.keys()]) if (base < position) this.#referred.delete(base);
-    for (const moved of this.#moved) if (moved < position) this.#moved.delete(moved);
-    if (this.size === 0) return;
+    const prepared = this.#prepared;
+    const isPrepared = prepared?.position === position && prepared.index === this.#ports.appliedIndex();
+    const { moved, names, places, goneBases } = isPrepared ? prepared.cut : atOnce(this.#cutAt(position, new Effort()));
+    this.#prepared = null;
+    for (const unit of moved) this.#moved.delete(unit);
+    for (const name of names) this.#places.delete(name);
+    for (const place of places) this.#names.delete(place);
+    this.#goneBases = goneBases;
+  }
+
+  /** Does the search of cut(), which takes 130 ms in a full table. It changes no state. @param index of the entry */
+  *prepareCut(position: number, index: number, effort: Effort): InPieces {
+    this.#prepared = { index, position, cut: yield* this.#cutAt(position, effort) };
+  }
+
+  *#cutAt(position: number, effort: Effort): InPieces<Cut> {
+    const moved: number[] = [];
+    const names: number[] = [];
+    const places: number[] = [];
+    yield* this.#moved.visit(effort, 0.1, (unit) => {
+      if (unit < position) moved.push(unit);
+    });
+    if (this.size === 0) return { moved, names, places, goneBases: this.#goneBases };
     const { startPosition, starts } = this.#ports.segments;
     const bases = [...this.#goneBases, startPosition, ...starts.map((start) => start.position).filter((start) => start < position)];
     const used = new Set<number>();
-    for (const [name, place] of this.#places) {
+    yield* this.#places.visit(effort, 0.25, (name, place) => {
       if (place.position < position) {
-        this.#places.delete(name);
-        this.#names.delete(place.position);
+        names.push(name);
+        places.push(place.position);
       } else if (name < position) used.add(greatestUpTo(bases, name) as number);
-    }
-    this.#goneBases = bases.filter((base) => used.has(base));
+    });
+    return { moved, names, places, goneBases: bases.filter((base) => used.has(base)) };
   }
 }
 
-function* packPlaces(names: readonly number[], places: readonly Place[], effort: Effort): InPieces<Float64Array> {
+function* packPlaces(names: Float64Array, places: readonly Place[], effort: Effort): InPieces<Float64Array> {
   const [sortedNames, sorted] = yield* sortedByKey(names, places, effort);
   const numbers = new Float64Array(COLUMNS * sorted.length);
   for (const [at, { position, storedMs }] of sorted.entries()) {

@@ -1,3 +1,4 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { ERRORS } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -40,6 +41,10 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
     return command.type === 'cut' || command.type === 'cutCarried'
       ? this.#cut(command, entry)
       : { error: ERRORS.UNKNOWN_OPERATION.number, results: [] };
+  }
+
+  prepare(command: CommandsIn<typeof CUT_COMMANDS>, index: number, effort: Effort): InPieces | null {
+    return command.type === 'cut' || command.type === 'cutCarried' ? this.#ports.carried.prepareCut(command.position, index, effort) : null;
   }
 
   #cut(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, { logTimeMs }: AppliedEntry): CommandResult {
