@@ -5,12 +5,17 @@
  *
  * The flags are those of a replica. Without them, collections of the young generation take much longer.
  *
+ * `without_full_gc_ms` leaves out the pieces in which a full collection paused the thread. To see what the work itself costs, make these
+ * pauses rare and leave the collector no steps between them: --initial-old-space-size=3000 --no-incremental-marking.
+ *
  *   node --initial-old-space-size=128 --max-semi-space-size=1 bench/turns.ts [--only REGEXP] [--runs 3]
  */
+import { constants, PerformanceObserver } from 'node:perf_hooks';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { STICKY } from '../src/broker/assignment/types.ts';
 import { Broker } from '../src/broker/broker.ts';
-import { type Command, encodeCommand, plainPackr } from '../src/broker/commands.ts';
+import { type Command, encodeCommand } from '../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../src/broker/feature-level.ts';
 import type { GroupState, MemberState } from '../src/broker/groups.ts';
 import { DEFAULT_BROKER_LIMITS, StateLimits } from '../src/broker/limits.ts';
@@ -23,6 +28,7 @@ import { NodeClock } from '../src/io/node/clock.ts';
 import { NodeRandom } from '../src/io/node/random.ts';
 import { ConsumeQueues } from '../src/log/consume-queues.ts';
 import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
+import { encodePush, encodeResponse } from '../src/protocol/frame.ts';
 import { Op } from '../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../src/replica/types.ts';
 import { GossipRouting } from '../src/routing/gossip-routing.ts';
@@ -44,17 +50,22 @@ const NOW_MS = 1_800_000_000_000;
 /** Splits the processor time of this thread into pieces. */
 class Stopwatch {
   readonly piecesMs: number[] = [];
+  /** Begin and end of each piece, by performance.now(). */
+  readonly spans: [number, number][] = [];
   /** Number of first pieces for which the next entry waits. */
   waitedFor = 0;
   #since = process.threadCpuUsage();
+  #sinceAt = performance.now();
 
   begin(): void {
     this.#since = process.threadCpuUsage();
+    this.#sinceAt = performance.now();
   }
 
   end(): void {
     const { user, system } = process.threadCpuUsage(this.#since);
     this.piecesMs.push((user + system) / 1000);
+    this.spans.push([this.#sinceAt, performance.now()]);
     this.begin();
   }
 }
@@ -206,7 +217,7 @@ function restoreOf(source: BrokerStateMachine): Work {
   };
 }
 
-/** The pieces after a restore, in which the broker publishes the topics. If it is elected before them, it publishes all in one. */
+/** The pieces after a restore, in which the broker publishes the topics. If it is elected before them, its no-op waits for them. */
 function publishing(isElected: boolean): Work {
   const bytes = stateWith(StateLimits.maxTopics, 10).snapshot();
   return async (watch) => {
@@ -214,7 +225,9 @@ function publishing(isElected: boolean): Work {
     watch.begin();
     if (isElected) {
       state.onRoleChange({ role: 'leader', term: 1, leader: 1 });
-      state.apply({ ...entryOf(state, { type: 'offsetCommit', commits: [] }), type: EntryType.noop, body: new Uint8Array(4) });
+      const noop = { ...entryOf(state, { type: 'offsetCommit', commits: [] }), type: EntryType.noop, body: new Uint8Array(4) };
+      prepare(state, noop, watch);
+      state.apply(noop);
       state.applied();
       return;
     }
@@ -244,7 +257,7 @@ function telling(topics: number, queues: number): Work {
   for (const member of leader.machine.groups.named('large')?.members.keys() ?? []) {
     const session = leader.session();
     leader.request(session, Op.groupHeartbeat, { group: 'large', member, epoch: leader.machine.groups.named('large')?.epoch ?? 0 });
-    session.push = (_kind, body) => void plainPackr.pack(body);
+    session.push = (kind, body) => void encodePush(kind, body);
   }
   return (watch, run) => {
     if (run % 2 === 0) join('a-newcomer');
@@ -257,6 +270,20 @@ function telling(topics: number, queues: number): Work {
       watch.end();
       resume();
     }
+  };
+}
+
+/** The leader builds and encodes the response to the join of a group's first member. */
+function answering(topics: number, queues: number): Work {
+  const leader = BrokerHarness.ready(Object.fromEntries(times(topics, (i) => [`t${i}`, queues])));
+  const request = { member: 'first', topics: [...leader.machine.topics.names()], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  const applied = leader.machine.applied.bind(leader.machine);
+  return (watch, run) => {
+    leader.machine.applied = () => {
+      watch.begin();
+      applied();
+    };
+    encodeResponse(Op.groupJoin, 1, leader.ask(leader.session(), Op.groupJoin, { ...request, group: `group-${run}` }));
   };
 }
 
@@ -313,6 +340,11 @@ const STATES: Record<string, () => BrokerStateMachine> = {
     filled(({ retries }) =>
       retries.unpack([[], times(10, (i) => [`group-${i}`, ...scattered(StateLimits.maxReplayMarks / 10).map((at) => [at, 1, NOW_MS])])]),
     ),
+  '1,000,000 replayed dead letters of one group': () =>
+    filled(({ retries }) => {
+      const marks = scattered(StateLimits.maxReplayMarks).map((at) => [at / 4_096, 1, NOW_MS]);
+      retries.unpack([[], [(['group'] as unknown[]).concat(marks)]]);
+    }),
   '500,000 carried batches': () =>
     filled(({ carried }) =>
       carried.unpack([bytesOf(scattered(StateLimits.maxCarried).map((at) => [at, 2 ** 40 + at, NOW_MS])), [], [], bytesOf([])]),
@@ -355,16 +387,14 @@ const WORKS: Record<string, () => Work> = {
     return (watch, run) => apply(state, { type: 'groupJoin', group: `group-${run}`, strategy: 'sticky', ...member }, watch);
   },
   'leader: tells 1,000 members of 1,000 topics of 100 queues': () => telling(1_000, 100),
-  'leader: answers the first member of 1,000 topics of 100 queues': () => {
-    const leader = BrokerHarness.ready(Object.fromEntries(times(1_000, (i) => [`t${i}`, 100])));
-    const request = { member: 'first', topics: [...leader.machine.topics.names()], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
-    const applied = leader.machine.applied.bind(leader.machine);
+  'leader: answers the first member of 65,535 queues': () => answering(1, maxQueuesPerTopic),
+  'leader: answers the first member of 1,000 topics of 100 queues': () => answering(1_000, 100),
+  'cut: 500,000 carried batches, of which each cut drops 16,384': () => {
+    const state = (STATES['500,000 carried batches'] as () => BrokerStateMachine)();
     return (watch, run) => {
-      leader.machine.applied = () => {
-        watch.begin();
-        applied();
-      };
-      plainPackr.pack(leader.ask(leader.session(), Op.groupJoin, { ...request, group: `group-${run}` }));
+      const position = 2 ** 40 + (run + 1) * 2 ** 26;
+      state.segments.note(position, NOW_MS);
+      apply(state, { type: 'cut', position }, watch);
     };
   },
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
@@ -386,21 +416,34 @@ const WORKS: Record<string, () => Work> = {
   },
 };
 
+/** When the full collections began, by performance.now(). */
+const fullGcsAt: number[] = [];
+new PerformanceObserver((list) => {
+  for (const entry of list.getEntries()) {
+    const { detail } = entry as unknown as { detail: { kind: number } };
+    if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR) fullGcsAt.push(entry.startTime);
+  }
+}).observe({ entryTypes: ['gc'] });
+const hasFullGc = ([from, to]: [number, number]): boolean => fullGcsAt.some((at) => at >= from && at <= to);
+
 for (const [name, build] of Object.entries(WORKS)) {
   if (!new RegExp(values.only).test(name)) continue;
   const work = build();
   const watches: Stopwatch[] = [];
   for (let run = 0; run < runs; run++) {
-    await new Promise((resolve) => setImmediate(resolve));
+    await nextTurn();
     const watch = new Stopwatch();
     await work(watch, run);
     watch.end();
     watches.push(watch);
   }
+  // Node records a collection in the next turn, and notifies observers in the one after it.
+  for (let turn = 0; turn < 3; turn++) await nextTurn();
   const of = (figure: (watch: Stopwatch) => number): number => Math.round(median(watches.map(figure)));
   const line = {
     work: name,
     longest_ms: of(({ piecesMs }) => Math.max(...piecesMs)),
+    without_full_gc_ms: of(({ piecesMs, spans }) => Math.max(0, ...piecesMs.filter((_, at) => !hasFullGc(spans[at] as [number, number])))),
     last_ms: of(({ piecesMs }) => piecesMs.at(-1) ?? 0),
     entries_wait_ms: of(({ piecesMs, waitedFor }) => sum(piecesMs.slice(0, waitedFor))),
     total_ms: of(({ piecesMs }) => sum(piecesMs)),
