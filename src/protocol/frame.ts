@@ -9,7 +9,7 @@ import { int, MAX_TEXT, text, u16, u32 } from './schema.ts';
 
 /** Size of the field at the start of a frame that holds the header's size. */
 export const FRAME_PREFIX_BYTES = 4;
-/** Limit for a frame's header: an assignment of 65,536 queues with long names still fits. */
+/** Limit for a frame's header: an assignment of 65,536 queues fits if their topics' names have about 50 bytes or fewer. */
 export const MAX_HEADER_BYTES = 4 * 1024 * 1024;
 
 /** A decoded request. `switch (request.op)` narrows `body`. */

@@ -44,15 +44,21 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
   }
 
   prepare(command: CommandsIn<typeof CUT_COMMANDS>, index: number, effort: Effort): InPieces | null {
-    return command.type === 'cut' || command.type === 'cutCarried' ? this.#ports.carried.prepareCut(command.position, index, effort) : null;
+    if (command.type !== 'cut' && command.type !== 'cutCarried') return null;
+    const { carried, segments } = this.#ports;
+    // A cut that will be refused, or was made already, needs no scan.
+    return this.#isAllowed(command) && segments.isStart(command.position) ? carried.prepareCut(command.position, index, effort) : null;
+  }
+
+  #isAllowed(command: CommandOf<'cut'> | CommandOf<'cutCarried'>): boolean {
+    return command.type === 'cut' ? this.mayCut(command.position) : this.#ports.carried.mayCut(command.position, command.asOf);
   }
 
   #cut(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, { logTimeMs }: AppliedEntry): CommandResult {
     const { segments, carried, held, kept, waitIn } = this.#ports;
     const { position } = command;
-    const allowed = command.type === 'cut' ? this.mayCut(position) : carried.mayCut(position, command.asOf);
     // The log before `position` was referred to after the proposal.
-    if (!allowed) return { error: ERRORS.NOT_READY.number, results: [] };
+    if (!this.#isAllowed(command)) return { error: ERRORS.NOT_READY.number, results: [] };
     // A second proposal of the same cut, or one of an earlier leader, finds nothing to do.
     if (segments.isStart(position)) {
       carried.cut(position);
