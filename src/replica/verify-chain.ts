@@ -20,11 +20,11 @@ export async function verifyChain(
     const fromIndex = Math.max(request.fromIndex, log.firstIndex);
     try {
       const answer = await hashSlices(log, stateMachine, appliedIndex, { ...request, fromIndex }, damages);
-      if (log.firstIndex <= fromIndex) return answer;
+      if (log.firstIndex <= answer.toIndex + 1) return answer;
     } catch (error) {
       if (log.firstIndex <= fromIndex) throw error;
     }
-    // Retention has deleted a part of the range meanwhile.
+    // Retention has deleted entries of the range before they were hashed.
   }
 }
 

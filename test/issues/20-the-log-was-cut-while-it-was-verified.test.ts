@@ -37,3 +37,13 @@ test.each(['before it is asked', 'while it hashes'])('one replica cuts its log %
   expect(logs[1].firstIndex).toBeGreaterThan(1);
   expect(result).toMatchObject({ identical: true, fromIndex: logs[1].firstIndex, toIndex: ENTRIES });
 });
+
+test('a cut of entries that are hashed already changes no answer', async () => {
+  const log = await coldLog();
+  const hashRange = log.hashRange.bind(log);
+  log.hashRange = (from, to) => hashRange(from, to).finally(() => log.cutTo(2 * SEGMENT_BYTES));
+  expect(await verifyChain(log, state, () => ENTRIES, { fromIndex: 1, toIndex: ENTRIES })).toMatchObject({
+    fromIndex: 1,
+    toIndex: ENTRIES,
+  });
+});
