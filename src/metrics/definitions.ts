@@ -227,7 +227,7 @@ export const METRICS = {
   ledgermq_log_hole_threshold_bytes: gauge(
     'bytes',
     [],
-    'Average size of a write from which the log writes into holes of its file instead of zeroing ahead. It follows the measured speed of the disk.',
+    'If writes are larger than this on average, the log leaves holes ahead instead of zeros. Exactly 32768 until the disk was measured without disturbance.',
   ),
   ledgermq_log_reused_bytes_total: counter(
     'bytes',
