@@ -19,7 +19,13 @@ const NEEDS_MORE = [
   ['test/k8s/cluster', 'needs root, iproute2, nftables, Go and Python'],
 ] as const;
 /** `npm cit` is to be over in 15 minutes on two cores: these run by their names, with -t, and in .ci/run. */
-const TAKE_MINUTES = ['test/upgrade', 'test/e2e/storage.test.ts'];
+const TAKE_MINUTES = [
+  'test/upgrade',
+  'test/e2e/storage.test.ts',
+  'test/e2e/bounds.test.ts',
+  'test/sim/seeds-1.test.ts',
+  'test/sim/reuse.test.ts',
+];
 const isWholeRun = process.argv.slice(2).every((word) => word === 'run');
 const withAll = process.env['LEDGERMQ_CI'] === '1';
 if (!withAll) {

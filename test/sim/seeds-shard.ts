@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
 import { firstFailure } from './seed-process.ts';
 
-/** Seeds of `npm test`; the two shards run side by side, one on each core. */
+/** Seeds of both shards. `npm test` runs the first shard, and .ci/run both. */
 const SEEDS = 350;
 export const SHARDS = 2;
 /** Allows for a slow, busy machine. The seeds take three minutes. */
