@@ -9,8 +9,10 @@ import { type Segment, type SegmentFiles, segmentAt } from './segment-files.ts';
 import { type SegmentReuse, SpareSegments } from './spare-segments.ts';
 import type { FlushMode } from './types.ts';
 
-/** Size of the writes that zero a file ahead of the log. It is small, so that a group's write does not wait long for one of them. */
+/** Size of the writes that zero a file while the log's end is close. */
 const FILL_WRITE_BYTES = 1024 * 1024;
+/** Their size otherwise. A group's write waits for the zeros that the disk is writing, so this size decides about the p99 of small writes. */
+const GENTLE_FILL_WRITE_BYTES = 128 * 1024;
 /** Zeroing pauses after this many bytes, unless the log's end is close. */
 const FILL_SLICE_BYTES = 8 * 1024 * 1024;
 const FILL_PAUSE_MS = 5;
@@ -110,7 +112,7 @@ export class SegmentSpace {
         // demand() may have been called after #fill() last checked and before it ended.
         this.demand();
       });
-    } else if (this.#tail + FILL_SLICE_BYTES > this.#filledEnd()) {
+    } else if (this.#isEndClose) {
       this.#wake?.();
     }
   }
@@ -203,6 +205,11 @@ export class SegmentSpace {
     return last === undefined ? 0 : last.base + last.filledBytes;
   }
 
+  /** Whether the log may soon reach the end of the prepared space. */
+  get #isEndClose(): boolean {
+    return this.#tail + FILL_SLICE_BYTES > this.#filledEnd();
+  }
+
   /** Below the reserve space is allocated before it is used, so that writes cannot fail because the disk is full. */
   get #mayLeaveHoles(): boolean {
     return this.#isDirect && !this.diskFull && this.#owedZeroBytes <= 0;
@@ -251,7 +258,7 @@ export class SegmentSpace {
         await this.#pause(FULL_RETRY_MS, false);
         continue;
       }
-      if (this.#tail + FILL_SLICE_BYTES <= this.#filledEnd()) await this.#pause(FILL_PAUSE_MS, true);
+      if (!this.#isEndClose) await this.#pause(FILL_PAUSE_MS, true);
     }
   }
 
@@ -261,7 +268,8 @@ export class SegmentSpace {
     try {
       this.#isDirect = file.alignmentBytes > 1;
       const isHole = this.#leavesHoles;
-      const size = Math.min(isHole ? HOLE_BYTES : FILL_WRITE_BYTES, this.#options.segmentBytes - from);
+      const zeroBytes = this.#isEndClose ? FILL_WRITE_BYTES : GENTLE_FILL_WRITE_BYTES;
+      const size = Math.min(isHole ? HOLE_BYTES : zeroBytes, this.#options.segmentBytes - from);
       if (isHole) {
         // Removes the partial last block of a file that was shortened within a block.
         if ((await file.sizeBytes()) > from) await file.truncate(from);

@@ -285,6 +285,22 @@ describe('CommitLog', () => {
     await opened.log.close();
   });
 
+  test('zeros that are not needed soon are written in small pieces, so that no group waits long for the disk', async () => {
+    const world = newDisk();
+    const opened = await openLog(world, { segmentBytes: 64 * 1024 * 1024 });
+    const sizes: number[] = [];
+    world.disk.fault = (operation) => {
+      if (operation.bytes !== null && readU32(operation.bytes, 0) === 0) sizes.push(operation.bytes.length);
+      return null;
+    };
+    for (let i = 0; i < 500; i++) await appendDurable(opened, i, 8000);
+    await new Promise((resolve) => world.clock.setTimer(5000, () => resolve(undefined)));
+    expect(sizes[0]).toBe(1024 * 1024);
+    expect(new Set(sizes.slice(10))).toEqual(new Set([128 * 1024]));
+    expect(opened.log.zeroedBytes - opened.log.endPosition).toBeGreaterThan(15 * 1024 * 1024);
+    await opened.log.close();
+  });
+
   test('a full disk in a hole is not poison: the write is repeated when there is room, and leaves nothing behind it', async () => {
     const { world, opened } = await logInHole();
     let refused = 0;
