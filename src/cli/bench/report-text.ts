@@ -4,7 +4,7 @@ import { percent } from './judgement.ts';
 import type { DiskLimit } from './limits.ts';
 import type { BenchResult } from './load.ts';
 import { plot } from './plot.ts';
-import { MESSAGE_BYTES, type Report, type Row } from './report.ts';
+import { MESSAGE_BYTES, type Report, type Row, type Watched } from './report.ts';
 
 const DURABLE_WRITES: Readonly<Record<DurableMode, string>> = {
   direct: 'O_DIRECT and O_DSYNC',
@@ -14,6 +14,8 @@ const DURABLE_WRITES: Readonly<Record<DurableMode, string>> = {
 const IN_MEMORY: ReadonlySet<string | null> = new Set(['tmpfs', 'ramfs']);
 /** Interrupts and the kernel's own threads stay below this share of the cores. */
 const DISTURBED = 0.2;
+/** A machine that stands still for this share of the time has these pauses in its p99. */
+const PAUSED = 0.01;
 /** A row may pass the disk's limit a little, because it waits for two replicas of three. */
 const ABOVE_LIMIT = 1.2;
 const UNKNOWN = '-';
@@ -104,18 +106,23 @@ ${rows.map(({ name, evidence }) => `  ${name}: ${evidence}.\n`).join('')}`;
 function curveText({ curve, rows }: Report): string {
   const peak = rows.at(-1) as Row;
   const points = [...curve, peak];
-  const line = (point: BenchResult): string[] => [
+  const line = (point: Watched): string[] => [
     peak.msgs_per_s === 0 ? UNKNOWN : `${percent(point.msgs_per_s / peak.msgs_per_s)} of the peak`,
     ...figures(point),
+    shown(point.usage.cpu),
+    shown(point.usage.cpu_stolen),
   ];
   return `Latency against throughput, from send() to the handler: o p50, x p99, * both
 ${plot(points)}
-${table([['', 'messages/s', 'p50 ms', 'p99 ms'], ...points.map(line)])}`;
+${table([['', 'messages/s', 'p50 ms', 'p99 ms', 'cores busy', 'stolen'], ...points.map(line)])}\
+  Stolen: the share of the time in which a hypervisor withheld the cores.
+`;
 }
 
 /** What makes the figures less than they seem. */
 export function warningsOf({ machine, settings, rows, curve }: Report): string[] {
   const others = Math.max(...rows.map(({ usage }) => usage.cpu_others ?? 0));
+  const stolen = Math.max(...[...rows, ...curve].map(({ usage }) => usage.cpu_stolen ?? 0));
   const errors = [...rows, ...curve].reduce((sum, result) => sum + result.errors, 0);
   const isAboveLimit = rows.some(({ msgs_per_s: rate, limit_msgs_per_s: { disk } }) => disk !== null && rate > ABOVE_LIMIT * disk);
   const lacksCounters = rows.some(({ usage }) => usage.io_wait === null || usage.busiest_loop === null || usage.written_bytes === null);
@@ -127,6 +134,10 @@ export function warningsOf({ machine, settings, rows, curve }: Report): string[]
     ],
     [settings.flush !== 'sync', `With flush ${settings.flush}, acknowledgements do not wait for the disk.`],
     [others >= DISTURBED, `Other programs or virtual machines took up to ${percent(others)} of the cores. Repeat on an idle machine.`],
+    [
+      stolen >= PAUSED,
+      `A hypervisor withheld the cores for up to ${percent(stolen)} of the time. The p99 of such a row includes its pauses.`,
+    ],
     [isAboveLimit, "A row is faster than the disk's limit: the speed of the disk changes. Repeat with more --seconds."],
     [
       machine.cores < machine.host_cores,

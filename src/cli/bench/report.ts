@@ -31,10 +31,14 @@ const SENDING: Work = { writes: 'large_writes', hops: 3, passes: 4 };
 const CONSUMING: Work = { writes: null, hops: 1, passes: 2 };
 const END_TO_END: Work = { writes: 'large_writes', hops: 4, passes: 5 };
 
-export interface Row extends BenchResult, Judgement {
+/** A result, and what the machine did meanwhile. */
+export interface Watched extends BenchResult {
+  readonly usage: Usage;
+}
+
+export interface Row extends Watched, Judgement {
   readonly name: string;
   readonly limit_msgs_per_s: Ceilings;
-  readonly usage: Usage;
   /** Bytes that a replica wrote to its disk for each acknowledged byte of a body. */
   readonly written_per_byte: number | null;
 }
@@ -46,7 +50,7 @@ export interface Report {
   readonly limits: Limits;
   readonly rows: readonly Row[];
   /** End to end at rising shares of the last row's rate. */
-  readonly curve: readonly BenchResult[];
+  readonly curve: readonly Watched[];
 }
 
 export interface ReportOptions {
@@ -73,7 +77,7 @@ export async function measureReport({ parent, seconds, onProgress }: ReportOptio
       await run.consume('consuming', 'batch'),
     ];
     const peak = await run.peak('end to end');
-    const curve: BenchResult[] = [];
+    const curve: Watched[] = [];
     for (const share of CURVE) curve.push(await run.paced(Math.max(1, Math.round(share * peak.msgs_per_s))));
     return { machine, settings, limits, rows: [...rows, peak], curve };
   });
@@ -115,10 +119,12 @@ class Run {
     return this.#row(name, END_TO_END, (watch) => benchEndToEnd({ ...load, group: load.topic, rate: 0, inFlight: IN_FLIGHT, watch }));
   }
 
-  async paced(rate: number): Promise<BenchResult> {
+  async paced(rate: number): Promise<Watched> {
     this.#options.onProgress(`end to end at ${rate} messages/s`);
     const load = await this.#load(`paced-${this.#topics++}`, this.#options.seconds * 0.75);
-    return benchEndToEnd({ ...load, warmupS: load.warmupS / 2, group: load.topic, rate, inFlight: PACED_IN_FLIGHT });
+    return this.#watch((watch) =>
+      benchEndToEnd({ ...load, warmupS: load.warmupS / 2, group: load.topic, rate, inFlight: PACED_IN_FLIGHT, watch }),
+    );
   }
 
   /** Indents the progress of a measurement below its name. */
@@ -130,15 +136,19 @@ class Run {
     return { brokers, topic, sizeBytes: MESSAGE_BYTES, warmupS: seconds * 0.4, seconds, onProgress: this.#onDetail };
   }
 
-  async #row(name: string, work: Work, measure: (watch: Watch) => Promise<BenchResult>): Promise<Row> {
-    this.#options.onProgress(name);
+  async #watch(measure: (watch: Watch) => Promise<BenchResult>): Promise<Watched> {
     const pids = this.#cluster.pids.filter((pid) => pid !== null);
     const { promise: watched, resolve } = Promise.withResolvers<Usage>();
     const result = await measure(() => {
       const before = takeSample(pids);
       return () => resolve(usageBetween(before, takeSample(pids)));
     });
-    const usage = await watched;
+    return { ...result, usage: await watched };
+  }
+
+  async #row(name: string, work: Work, measure: (watch: Watch) => Promise<BenchResult>): Promise<Row> {
+    this.#options.onProgress(name);
+    const { usage, ...result } = await this.#watch(measure);
     const ceilings = ceilingsOf(work, this.#limits, this.#machine.cores, MESSAGE_BYTES);
     const acknowledgedBytes = work.writes === null ? 0 : result.msgs_per_s * result.seconds * MESSAGE_BYTES;
     return {

@@ -12,6 +12,7 @@ export interface Sample {
   readonly busyMs: number;
   readonly totalMs: number;
   readonly ioWaitMs: number | null;
+  readonly stolenMs: number | null;
   /** CPU time of the load and the replicas, with all their threads. */
   readonly ownMs: number | null;
   /** CPU time of the event loop of the load, and of each replica. */
@@ -26,6 +27,8 @@ export interface Usage {
   readonly cpu: number | null;
   /** The part of `cpu` that went to other programs, interrupts and other virtual machines. */
   readonly cpu_others: number | null;
+  /** The part of `cpu_others` in which a hypervisor withheld a core that had work. */
+  readonly cpu_stolen: number | null;
   /** Share of the time of all cores in which they were idle while a thread waited for the disk. */
   readonly io_wait: number | null;
   /** The busiest event loop, and its share of one core. */
@@ -48,7 +51,7 @@ export function takeSample(replicaPids: readonly number[], read: (path: string) 
 }
 
 export function usageBetween(before: Sample, after: Sample): Usage {
-  const grown = (counter: 'busyMs' | 'ioWaitMs' | 'ownMs' | 'writtenBytes'): number | null =>
+  const grown = (counter: 'busyMs' | 'ioWaitMs' | 'stolenMs' | 'ownMs' | 'writtenBytes'): number | null =>
     before[counter] === null || after[counter] === null ? null : after[counter] - before[counter];
   const totalMs = after.totalMs - before.totalMs;
   const share = (ms: number | null): number | null => (ms === null || totalMs <= 0 ? null : shareOf(ms, totalMs));
@@ -57,6 +60,7 @@ export function usageBetween(before: Sample, after: Sample): Usage {
   return {
     cpu: share(busyMs),
     cpu_others: share(ownMs === null ? null : busyMs - ownMs),
+    cpu_stolen: share(grown('stolenMs')),
     io_wait: share(grown('ioWaitMs')),
     busiest_loop: busiestLoop(before, after),
     written_bytes: grown('writtenBytes'),
@@ -76,16 +80,16 @@ function shareOf(part: number, whole: number): number {
 }
 
 /** Without /proc/stat, Node knows how busy the cores are, but not whether idle ones wait for the disk. */
-function machineTimes(stat: string | null): Pick<Sample, 'busyMs' | 'totalMs' | 'ioWaitMs'> {
+function machineTimes(stat: string | null): Pick<Sample, 'busyMs' | 'totalMs' | 'ioWaitMs' | 'stolenMs'> {
   // user, nice, system, idle, iowait, irq, softirq, steal
   const ticks = /^cpu +((?:\d+ ){7}\d+)/.exec(stat ?? '')?.[1];
   if (ticks === undefined) {
     const busyMs = sum(cpus().map(({ times }) => times.user + times.nice + times.sys + times.irq));
-    return { busyMs, totalMs: busyMs + sum(cpus().map(({ times }) => times.idle)), ioWaitMs: null };
+    return { busyMs, totalMs: busyMs + sum(cpus().map(({ times }) => times.idle)), ioWaitMs: null, stolenMs: null };
   }
   const timesMs = ticks.split(' ').map((count) => Number(count) * TICK_MS);
-  const [, , , idleMs = 0, ioWaitMs = 0] = timesMs;
-  return { busyMs: sum(timesMs) - idleMs - ioWaitMs, totalMs: sum(timesMs), ioWaitMs };
+  const [, , , idleMs = 0, ioWaitMs = 0, , , stolenMs = 0] = timesMs;
+  return { busyMs: sum(timesMs) - idleMs - ioWaitMs, totalMs: sum(timesMs), ioWaitMs, stolenMs };
 }
 
 /** User and system time from a `stat` file; NaN without one. The name in brackets may contain spaces and brackets. */

@@ -4,8 +4,15 @@ import type { Limits } from '../../../src/cli/bench/limits.ts';
 import type { Usage } from '../../../src/cli/bench/usage.ts';
 
 const CEILINGS: Ceilings = { disk: 100_000, network: 500_000, processor: 1_000_000 };
-const CALM: Usage = { cpu: 0.4, cpu_others: 0, io_wait: 0.02, busiest_loop: { of: 'replica', cpu: 0.3 }, written_bytes: 1500 };
-const WITHOUT_PROC: Usage = { cpu: 0.4, cpu_others: null, io_wait: null, busiest_loop: null, written_bytes: null };
+const CALM: Usage = {
+  cpu: 0.4,
+  cpu_others: 0,
+  cpu_stolen: 0,
+  io_wait: 0.02,
+  busiest_loop: { of: 'replica', cpu: 0.3 },
+  written_bytes: 1500,
+};
+const WITHOUT_PROC: Usage = { cpu: 0.4, cpu_others: null, cpu_stolen: null, io_wait: null, busiest_loop: null, written_bytes: null };
 
 describe('the limits of a row', () => {
   const limits: Limits = {

@@ -31,7 +31,7 @@ describe('a short report', () => {
     const { large_writes: large, small_writes: small, loopback_mb_per_s: loopback, core_mb_per_s: core } = report.limits;
     for (const rate of [large.holes_mb_per_s, large.written_mb_per_s, small.holes_mb_per_s, small.written_mb_per_s, loopback, core])
       expect(rate).toBeGreaterThan(0);
-    if (process.platform === 'linux') for (const { usage } of report.rows) expect(usage.busiest_loop).not.toBeNull();
+    if (process.platform === 'linux') for (const { usage } of [...report.rows, ...report.curve]) expect(usage.busiest_loop).not.toBeNull();
   });
 
   test('names each row with its evidence in the text', () => {
@@ -41,11 +41,18 @@ describe('a short report', () => {
   });
 
   test('warns of what falsifies the figures, and of nothing else', () => {
-    const usage = { cpu: 0.9, cpu_others: 0.05, io_wait: 0, busiest_loop: { of: 'load', cpu: 0.5 }, written_bytes: 1 } as const;
+    const usage = {
+      cpu: 0.9,
+      cpu_others: 0.05,
+      cpu_stolen: 0.005,
+      io_wait: 0,
+      busiest_loop: { of: 'load', cpu: 0.5 },
+      written_bytes: 1,
+    } as const;
     const row: Row = { ...(report.rows[0] as Row), msgs_per_s: 100, limit_msgs_per_s: { disk: 100, network: 900, processor: 900 }, usage };
     const machine = { ...report.machine, cores: 2, host_cores: 2, file_system: 'ext4' };
     const sound: Report = { ...report, machine, rows: [row], curve: [] };
-    const blind = { ...usage, cpu_others: null, io_wait: null, busiest_loop: null, written_bytes: null };
+    const blind = { ...usage, cpu_others: null, cpu_stolen: null, io_wait: null, busiest_loop: null, written_bytes: null };
     const cases: [Partial<Report>, string][] = [
       [{ machine: { ...machine, file_system: 'tmpfs' } }, 'is in memory'],
       [{ machine: { ...machine, host_cores: 8 } }, '2 of 8 cores'],
@@ -53,6 +60,7 @@ describe('a short report', () => {
       [{ rows: [{ ...row, errors: 3 }] }, '3 messages failed'],
       [{ rows: [{ ...row, msgs_per_s: 200 }] }, 'the speed of the disk changes'],
       [{ rows: [{ ...row, usage: { ...usage, cpu_others: 0.5 } }] }, '50% of the cores'],
+      [{ curve: [{ ...row, usage: { ...usage, cpu_stolen: 0.04 } }] }, 'withheld the cores for up to 4%'],
       [{ rows: [{ ...row, usage: blind }] }, '/proc'],
     ];
     expect(warningsOf(sound)).toEqual([]);

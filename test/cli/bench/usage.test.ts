@@ -8,7 +8,7 @@ const REPLICAS = [process.pid + 1, process.pid + 2];
 function sampleAfter(seconds: number): Sample {
   const stat = (ticks: number): string => `1 (a) b) S 1 1 1 0 -1 0 0 0 0 0 ${(ticks - 1) * seconds} ${seconds} 7 7 20 0`;
   const files: Record<string, string> = {
-    stat: `cpu  ${[80, 0, 40, 20, 40, 0, 10, 10, 5, 0].map((ticks) => ticks * seconds).join(' ')}\ncpu0 1 1 1 1 1 1 1 1 0 0\n`,
+    stat: `cpu  ${[80, 0, 40, 20, 40, 0, 5, 15, 5, 0].map((ticks) => ticks * seconds).join(' ')}\ncpu0 1 1 1 1 1 1 1 1 0 0\n`,
     [`${process.pid}/stat`]: stat(20),
     [`${process.pid}/task/${process.pid}/stat`]: stat(15),
   };
@@ -24,6 +24,7 @@ test('usage is the growth of the counters in /proc', () => {
   expect(usageBetween(sampleAfter(3), sampleAfter(5))).toEqual({
     cpu: 0.7,
     cpu_others: 0.1,
+    cpu_stolen: 0.075,
     io_wait: 0.2,
     busiest_loop: { of: 'replica', cpu: 0.4 },
     written_bytes: 3000,
@@ -33,7 +34,14 @@ test('usage is the growth of the counters in /proc', () => {
 test('without /proc only the use of the cores is known', () => {
   const before = takeSample(REPLICAS, () => null);
   const after = { ...before, atMs: before.atMs + 1000, busyMs: before.busyMs + 500, totalMs: before.totalMs + 2000 };
-  expect(usageBetween(before, after)).toEqual({ cpu: 0.25, cpu_others: null, io_wait: null, busiest_loop: null, written_bytes: null });
+  expect(usageBetween(before, after)).toEqual({
+    cpu: 0.25,
+    cpu_others: null,
+    cpu_stolen: null,
+    io_wait: null,
+    busiest_loop: null,
+    written_bytes: null,
+  });
   expect(usageBetween(before, before).cpu).toBeNull();
 });
 
