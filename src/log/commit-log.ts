@@ -115,7 +115,16 @@ export class CommitLog implements Log {
       onError: (error) => this.#poison(error),
       writtenEnd: end.endPosition,
     });
-    this.#reader = new CommitLogReader({ store, hot: this.#hot, index, clock: options.clock, segmentBytes, counts: this.counts, allocate });
+    this.#reader = new CommitLogReader({
+      store,
+      hot: this.#hot,
+      index,
+      clock: options.clock,
+      segmentBytes,
+      counts: this.counts,
+      durableIndex: () => this.#durableIndex,
+      allocate,
+    });
   }
 
   /**
@@ -323,6 +332,7 @@ export class CommitLog implements Log {
     this.#commit.dropFrom(index, group.position);
     this.#hot.truncate(group.position);
     this.#index.truncateFrom(index);
+    this.#reader.entriesRemoved();
     this.#lastChecksum = before.checksum;
     this.#lastLogTimeMs = before.logTimeMs;
     const { endPosition, lastTerm } = this;
@@ -353,6 +363,7 @@ export class CommitLog implements Log {
       const { index, previousChecksum } = known?.position === head ? known : await this.#boundaryBefore(head);
       this.#startChecksum = previousChecksum;
       this.#index.cutTo(index, this.termAt(index), head);
+      this.#reader.entriesRemoved();
       await this.#store.removeBefore(base);
       await this.#outlines?.removeBefore(base);
     });
@@ -370,6 +381,7 @@ export class CommitLog implements Log {
     this.#chain.clear();
     this.#hot.truncate(0);
     this.#index.reset(start.index, start.term, start.position);
+    this.#reader.entriesRemoved();
     this.#startChecksum = start.previousChecksum;
     this.#lastChecksum = start.previousChecksum;
     this.#lastLogTimeMs = 0;
@@ -413,17 +425,13 @@ export class CommitLog implements Log {
     return this.#reader.hotGroups(firstIndex, lastIndex, maxBytes);
   }
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun> {
-    return this.#reader.coldGroups(firstIndex, this.#inFiles(lastIndex), maxBytes);
+    return this.#reader.coldGroups(firstIndex, lastIndex, maxBytes);
   }
   visitHot(fromIndex: number, toIndex: number, visit: (entry: EntryView) => void): number {
     return this.#reader.visitHot(fromIndex, toIndex, visit);
   }
   visitCold(fromIndex: number, toIndex: number, visit: (entry: EntryView) => void): Promise<number> {
-    return this.#reader.visitCold(fromIndex, this.#inFiles(toIndex), visit);
-  }
-  /** Limits a cold read to the durable end. After it the files have zeros, or truncated groups that are not zeroed yet but look valid. */
-  #inFiles(index: number): number {
-    return Math.min(index, this.#durableIndex);
+    return this.#reader.visitCold(fromIndex, toIndex, visit);
   }
   hashRange(fromIndex: number, toIndex: number): Promise<{ crc: number; groups: number; sizeBytes: number }> {
     return this.#reader.hashRange(fromIndex, toIndex);

@@ -26,6 +26,7 @@ export interface CommitLogReaderOptions {
   readonly clock: Clock;
   readonly segmentBytes: number;
   readonly counts: LogCounts;
+  durableIndex(): number;
   /** Allocates memory that is never freed. */
   allocate(sizeBytes: number): Uint8Array;
 }
@@ -36,12 +37,18 @@ export class CommitLogReader {
   readonly #view = newEntryView();
   readonly #free: Uint8Array[] = [];
   #buffers = 0;
+  #removals = 0;
   /** See Log.onDamage. */
   onDamage: ((damage: LogCorrupt) => Promise<void>) | null = null;
   readonly #waiting: ((buffer: Uint8Array) => void)[] = [];
 
   constructor(options: CommitLogReaderOptions) {
     this.#options = options;
+  }
+
+  /** Entries were cut, truncated or replaced. Reads that are under way may find their bytes gone, which is no damage. */
+  entriesRemoved(): void {
+    this.#removals++;
   }
 
   /** Header of the hot group at `position`, or null. */
@@ -60,10 +67,12 @@ export class CommitLogReader {
   /** Runs a read, and repeats it after damage that it found was repaired. Damaged bytes are never returned. */
   async #mended<T>(read: () => Promise<T>): Promise<T> {
     for (;;) {
+      const removals = this.#removals;
       try {
         return await read();
       } catch (error) {
         if (!(error instanceof LogCorrupt)) throw error;
+        if (removals !== this.#removals) continue;
         this.#options.counts.corruptions++;
         if (this.onDamage === null) throw error;
         await this.onDamage(error);
@@ -148,15 +157,15 @@ export class CommitLogReader {
     return runs;
   }
 
-  /** @param lastIndex at most the durable index */
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun> {
     return this.#mended(() => this.#coldGroups(firstIndex, lastIndex, maxBytes));
   }
 
-  async #coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun> {
-    assert(firstIndex <= lastIndex, `no entries ${firstIndex}…${lastIndex} in the files`);
-    const first = await this.#find(firstIndex);
-    if (first === null) throw new RangeError(`index ${firstIndex} is not in the log`);
+  async #coldGroups(firstIndex: number, wantedIndex: number, maxBytes: number): Promise<GroupRun> {
+    // After the durable end the files have zeros, or truncated groups that are not zeroed yet but look valid.
+    const lastIndex = Math.min(wantedIndex, this.#options.durableIndex());
+    const first = firstIndex <= lastIndex ? await this.#find(firstIndex) : null;
+    if (first === null) throw new RangeError(`index ${firstIndex} is not in the files of the log`);
     const buffer = await this.#takeBuffer();
     try {
       const into = buffer.subarray(0, Math.min(buffer.length, Math.max(maxBytes, first.sizeBytes)));

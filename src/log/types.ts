@@ -344,7 +344,7 @@ export interface Log {
   hotGroups(firstIndex: number, lastIndex: number, maxBytes: number): GroupRun[] | null;
   /**
    * Like hotGroups(), but reads from the files and verifies. `firstIndex` must be durable; the result ends at durableIndex. Waits for a
-   * free buffer of the pool. Rejects with LogCorrupt when the bytes are damaged.
+   * free buffer of the pool. Rejects with LogCorrupt when the bytes are damaged, and with RangeError when `firstIndex` was removed.
    */
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun>;
   /** Visits the entries fromIndex…toIndex as far as they are hot. @returns the last index visited, fromIndex - 1 when none was hot */
