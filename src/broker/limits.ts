@@ -59,7 +59,7 @@ export const StateLimits = {
   /** Cancelled messages whose delayed batches are not due yet; beyond: TOO_MANY. */
   maxCancelledMessages: 100_000,
   /**
-   * Copied batches that rows in queues refer to, and moved timers whose old units are not cut yet, ≈ 150 bytes each; beyond, nothing more
+   * Copied batches that rows in queues refer to, and moved timers whose old units are not cut yet, ≈ 50 bytes each; beyond, nothing more
    * is copied, and the log is not cut.
    */
   maxCarried: 500_000,

@@ -1,6 +1,7 @@
 import { assert } from '../base/assert.ts';
 import { Effort, type InPieces } from '../base/in-pieces.ts';
 import { sortedByKey, sortedNumbers } from '../base/sorted.ts';
+import { SortedRows } from '../base/sorted-rows.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { dlqTopicOf, retryTopicOf } from '../protocol/names.ts';
@@ -16,7 +17,6 @@ import { ownership } from './groups.ts';
 import { StateLimits } from './limits.ts';
 import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
-import { SplitMap } from './split-map.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
 import type { Topics } from './topics.ts';
 import { queueKey, topicIdOf } from './topics.ts';
@@ -39,10 +39,9 @@ export interface RetryPorts {
   groupChanged(group: string): void;
 }
 
-interface ReplayMark {
-  readonly replays: number;
-  readonly lastReplayMs: number;
-}
+/** Columns of a replay mark: the offset of the dead letter, how often it was replayed, and the log time in ms of the last replay. */
+const [OFFSET, REPLAYS, LAST_REPLAY_MS] = [0, 1, 2];
+const MARK_COLUMNS = 3;
 
 /** [group, [key of a queue, offsets…]…] and [group, [offset, replays, last replay]…] */
 type PackedRetries = readonly [
@@ -54,34 +53,46 @@ const OK = 0;
 const NONE: readonly number[] = [];
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: NONE });
 
-/**
- * Copies a list [group, rows…] for each group. Groups are sorted by name, and rows by their key.
- * @param copyAll the keys and values of a group, in a form that later entries do not change @param rowOf the numbers of a row after its key
- */
-function* copyByGroup<T, C>(
+/** Copies a list [group, rows…] for each group, sorted by name. */
+function* copyByGroup<T>(
   groups: ReadonlyMap<string, T>,
   effort: Effort,
-  copyAll: (own: T) => InPieces<[Float64Array, C[]]>,
-  rowOf: (copy: C) => ArrayLike<number>,
+  copy: (group: string, own: T, effort: Effort) => InPieces<FrozenTable>,
 ): InPieces<FrozenTable> {
   const lists: FrozenTable[] = [];
   for (const group of [...groups.keys()].sort()) {
-    const [unsorted, copies] = yield* copyAll(groups.get(group) as T);
-    lists.push(
-      new FrozenTable(function* (out) {
-        const [keys, rows] = yield* sortedByKey(unsorted, copies, new Effort());
-        out.list(1 + rows.length);
-        out.value(group);
-        for (const [at, copy] of rows.entries()) {
-          const row = [keys[at], ...Array.from(rowOf(copy))];
-          out.value(row, 2 * row.length);
-          if (out.endsPiece()) yield;
-        }
-      }),
-    );
+    lists.push(yield* copy(group, groups.get(group) as T, effort));
     if (effort.spend(1)) yield;
   }
   return FrozenTable.ofList(lists);
+}
+
+function* copySentBack(group: string, queues: ReadonlyMap<number, Set<number>>, effort: Effort): InPieces<FrozenTable> {
+  const unsorted = new Float64Array([...queues.keys()]);
+  const costUs = ({ size }: Set<number>): number => 0.2 + 0.005 * size;
+  const copies = yield* effort.map(queues.values(), costUs, (set) => [...set]);
+  return new FrozenTable(function* (out) {
+    const [keys, rows] = yield* sortedByKey(unsorted, copies, new Effort());
+    out.list(1 + rows.length);
+    out.value(group);
+    for (const [at, offsets] of rows.entries()) {
+      const row = [keys[at], ...Array.from(sortedNumbers(offsets))];
+      out.value(row, 2 * row.length);
+      if (out.endsPiece()) yield;
+    }
+  });
+}
+
+function* copyMarks(group: string, marks: SortedRows, effort: Effort): InPieces<FrozenTable> {
+  const numbers = yield* marks.copy(effort);
+  return new FrozenTable(function* (out) {
+    out.list(1 + numbers.length / MARK_COLUMNS);
+    out.value(group);
+    for (let at = 0; at < numbers.length; at += MARK_COLUMNS) {
+      out.value([numbers[at + OFFSET], numbers[at + REPLAYS], numbers[at + LAST_REPLAY_MS]], 2 * MARK_COLUMNS);
+      if (out.endsPiece()) yield;
+    }
+  });
 }
 
 /**
@@ -101,7 +112,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   #sentBack = new Map<string, Map<number, Set<number>>>();
   #sentBackCount = 0;
   /** By group, then by offset in its dead-letter queue. */
-  #marks = new Map<string, SplitMap<ReplayMark>>();
+  #marks = new Map<string, SortedRows>();
   #markCount = 0;
 
   constructor(ports: RetryPorts) {
@@ -117,13 +128,11 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
    * one response.
    */
   marks(group: string, from: number, to: number): { readonly offset: number; readonly replays: number; readonly lastReplayMs: number }[] {
-    const found: { offset: number; replays: number; lastReplayMs: number }[] = [];
-    const marks = this.#marks.get(group);
-    for (let offset = from; marks !== undefined && offset < Math.min(to, from + MAX_LIST); offset++) {
-      const mark = marks.get(offset);
-      if (mark !== undefined) found.push({ offset, ...mark });
-    }
-    return found;
+    return Array.from(this.#marks.get(group)?.between(from, Math.min(to, from + MAX_LIST)) ?? [], (mark) => ({
+      offset: mark[OFFSET] as number,
+      replays: mark[REPLAYS] as number,
+      lastReplayMs: mark[LAST_REPLAY_MS] as number,
+    }));
   }
 
   handle(command: CommandsIn<typeof RETRY_COMMANDS>, entry: AppliedEntry, rows: PlacedRows): CommandResult {
@@ -233,15 +242,15 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   #note({ group, offsets }: CommandOf<'deadLetterMark'>, logTimeMs: number): CommandResult {
     const queue = this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
     if (queue === undefined) return refused('GROUP_NOT_FOUND');
-    const marks = this.#marks.get(group) ?? new SplitMap<ReplayMark>();
+    const marks = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
     this.#marks.set(group, marks);
-    this.#markCount -= marks.deleteIf((offset) => offset < queue.minOffset);
+    this.#markCount -= marks.deleteBelow(queue.minOffset);
     const results = offsets.map((offset) => {
       if (offset < queue.minOffset || offset >= queue.nextOffset) return ERRORS.MESSAGE_NOT_FOUND.number;
-      const old = marks.get(offset);
-      if (old === undefined && this.#markCount >= StateLimits.maxReplayMarks) return ERRORS.TOO_MANY.number;
-      if (old === undefined) this.#markCount++;
-      marks.set(offset, { replays: (old?.replays ?? 0) + 1, lastReplayMs: logTimeMs });
+      const replays = marks.get(offset, REPLAYS);
+      if (replays === undefined && this.#markCount >= StateLimits.maxReplayMarks) return ERRORS.TOO_MANY.number;
+      if (replays === undefined) this.#markCount++;
+      marks.set([offset, (replays ?? 0) + 1, logTimeMs]);
       return OK;
     });
     if (marks.size === 0) this.#marks.delete(group);
@@ -256,13 +265,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    function* copySets(queues: ReadonlyMap<number, Set<number>>): InPieces<[Float64Array, number[][]]> {
-      const costUs = ({ size }: Set<number>): number => 0.2 + 0.005 * size;
-      return [new Float64Array([...queues.keys()]), yield* effort.map(queues.values(), costUs, (set) => [...set])];
-    }
-    const copyMarks = (own: SplitMap<ReplayMark>): InPieces<[Float64Array, ReplayMark[]]> => own.copy(effort);
-    const sentBack = yield* copyByGroup(this.#sentBack, effort, copySets, sortedNumbers);
-    const marks = yield* copyByGroup(this.#marks, effort, copyMarks, ({ replays, lastReplayMs }) => [replays, lastReplayMs]);
+    const sentBack = yield* copyByGroup(this.#sentBack, effort, copySentBack);
+    const marks = yield* copyByGroup(this.#marks, effort, copyMarks);
     return FrozenTable.ofList([sentBack, marks]);
   }
 
@@ -272,9 +276,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       for (const [key, ...offsets] of queues) for (const offset of offsets) this.#remember(group, key as number, offset);
     }
     for (const [group, ...noted] of marks) {
-      const own = this.#marks.get(group) ?? new SplitMap<ReplayMark>();
+      const own = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
       this.#marks.set(group, own);
-      for (const [offset, replays, lastReplayMs] of noted) own.set(offset, { replays, lastReplayMs });
+      for (const mark of noted) own.set(mark);
       this.#markCount += noted.length;
     }
   }

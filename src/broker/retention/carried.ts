@@ -1,5 +1,6 @@
 import { atOnce, Effort, type InPieces } from '../../base/in-pieces.ts';
-import { greatestUpTo, sortedByKey, sortedInPieces } from '../../base/sorted.ts';
+import { greatestUpTo } from '../../base/sorted.ts';
+import { SortedRows } from '../../base/sorted-rows.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -10,7 +11,6 @@ import { StateLimits } from '../limits.ts';
 import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
-import { SplitMap } from '../split-map.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
 
 /** The parts of the state machine that the table uses. */
@@ -21,18 +21,9 @@ export interface CarriedPorts {
   appliedIndex(): number;
 }
 
-/** Where a batch is that was stored first at another position. */
-interface Place {
-  readonly position: number;
-  /** Log time at which it was stored first, ms. */
-  readonly storedMs: number;
-}
-
-/** The effect of a cut: the units and batches that it drops, and the bases of removed segments after it. */
+/** The batches that remain after a cut, and the bases of the removed segments in which their names lie. */
 interface Cut {
-  readonly moved: readonly number[];
-  readonly names: readonly number[];
-  readonly places: readonly number[];
+  readonly places: SortedRows;
   readonly goneBases: number[];
 }
 
@@ -43,6 +34,8 @@ interface PreparedCut {
   readonly cut: Cut;
 }
 
+/** Columns of a batch: its name, the position of its copy, and the log time in ms at which it was stored first. */
+const [NAME, PLACE, STORED_MS] = [0, 1, 2];
 const COLUMNS = 3;
 const FIELDS = 3;
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: [] });
@@ -59,13 +52,13 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   readonly name = 'carried';
   readonly level = FEATURE_LEVELS.carrying;
   readonly #ports: CarriedPorts;
-  #places = new SplitMap<Place>();
-  /** Place → name. */
-  #names = new SplitMap<number>();
+  #places = new SortedRows(COLUMNS);
+  /** Rows [place, name]. */
+  #names = new SortedRows(2);
   /** Bases of removed segments in which names lie, ascending. */
   #goneBases: number[] = [];
   /** Positions of waiting units that were replaced by units at the log's head. */
-  #moved = new SplitMap<true>();
+  #moved = new SortedRows(1);
   /** Base of a retained segment → index of the newest entry with a reference into it. */
   #referred = new Map<number, number>();
   /** Result of the last prepareCut(). Not part of the state. */
@@ -89,27 +82,20 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   }
 
   clear(): void {
-    this.#places.clear();
-    this.#names.clear();
+    this.#places = new SortedRows(COLUMNS);
+    this.#names = new SortedRows(2);
     this.#goneBases = [];
-    this.#moved.clear();
+    this.#moved = new SortedRows(1);
     this.#referred.clear();
     this.#prepared = null;
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    const [names, places] = yield* this.#places.copy(effort);
-    const [moved] = yield* this.#moved.copy(effort);
-    const referred = [...this.#referred].sort(([a], [b]) => a - b).flat();
-    const sortedLater = (sort: (later: Effort) => InPieces<Float64Array>): FrozenTable =>
-      new FrozenTable(function* (out) {
-        yield* FrozenTable.ofBytes(yield* sort(new Effort())).write(out);
-      });
     return FrozenTable.ofList([
-      sortedLater((later) => packPlaces(names, places, later)),
+      FrozenTable.ofBytes(yield* this.#places.copy(effort)),
       FrozenTable.of(this.#goneBases),
-      FrozenTable.of(referred),
-      sortedLater((later) => sortedInPieces(moved, later)),
+      FrozenTable.of([...this.#referred].sort(([a], [b]) => a - b).flat()),
+      FrozenTable.ofBytes(yield* this.#moved.copy(effort)),
     ]);
   }
 
@@ -117,9 +103,9 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     const [bytes, goneBases, referred, moved] = packed as [Uint8Array, number[], number[], Uint8Array];
     const numbers = numbersOf(bytes);
     for (let at = 0; at < numbers.length; at += COLUMNS)
-      this.#put(numbers[at] as number, { position: numbers[at + 1] as number, storedMs: numbers[at + 2] as number });
+      this.#put(numbers[at + NAME] as number, numbers[at + PLACE] as number, numbers[at + STORED_MS] as number);
     for (const base of goneBases) this.#goneBases.push(base);
-    for (const position of numbersOf(moved)) this.#moved.set(position, true);
+    for (const position of numbersOf(moved)) this.#moved.set([position]);
     for (let at = 0; at < referred.length; at += 2) this.#referred.set(referred[at] as number, referred[at + 1] as number);
   }
 
@@ -142,13 +128,13 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
 
   /** Where the batch with a name is. If that is before the log's start, it has been removed. */
   placeOf(name: number): number {
-    return this.#places.get(name)?.position ?? name;
+    return this.#places.get(name, PLACE) ?? name;
   }
 
   /** The name of the batch whose copy is at `place`; undefined if there is a newer copy, or nothing refers to this one. */
   nameAt(place: number): { readonly name: number; readonly storedMs: number } | undefined {
-    const name = this.#names.get(place);
-    return name === undefined ? undefined : { name, storedMs: (this.#places.get(name) as Place).storedMs };
+    const name = this.#names.get(place, 1);
+    return name === undefined ? undefined : { name, storedMs: this.#places.get(name, STORED_MS) as number };
   }
 
   /** Base of the segment in which a name lies; also of a removed one, as long as the table has a batch from it. */
@@ -171,7 +157,7 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
   }
 
   moved(position: number): void {
-    this.#moved.set(position, true);
+    this.#moved.set([position]);
     this.changes++;
   }
 
@@ -191,16 +177,16 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     for (let at = 0; at < batches.length; at += FIELDS) {
       const [name, position, storedMs] = batches.slice(at, at + FIELDS) as [number, number, number];
       // Skips copies that a late leader made, if the log has been cut after them.
-      if (name < position && position >= startPosition && position < entry.position) this.#put(name, { position, storedMs });
+      if (name < position && position >= startPosition && position < entry.position) this.#put(name, position, storedMs);
     }
     return { error: 0, results: [] };
   }
 
-  #put(name: number, place: Place): void {
-    const before = this.#places.get(name);
-    if (before !== undefined) this.#names.delete(before.position);
-    this.#places.set(name, place);
-    this.#names.set(place.position, name);
+  #put(name: number, place: number, storedMs: number): void {
+    const before = this.#places.get(name, PLACE);
+    if (before !== undefined) this.#names.delete(before);
+    this.#places.set([name, place, storedMs]);
+    this.#names.set([place, name]);
     this.changes++;
   }
 
@@ -218,48 +204,38 @@ export class Carried implements LargeStateTable, CommandHandler<typeof CARRY_COM
     for (const base of [...this.#referred.keys()]) if (base < position) this.#referred.delete(base);
     const prepared = this.#prepared;
     const isPrepared = prepared?.position === position && prepared.index === this.#ports.appliedIndex();
-    const { moved, names, places, goneBases } = isPrepared ? prepared.cut : atOnce(this.#cutAt(position, new Effort()));
+    const { places, goneBases } = isPrepared ? prepared.cut : atOnce(this.#cutAt(position, new Effort()));
     this.#prepared = null;
-    for (const unit of moved) this.#moved.delete(unit);
-    for (const name of names) this.#places.delete(name);
-    for (const place of places) this.#names.delete(place);
+    this.#moved.deleteBelow(position);
+    this.#names.deleteBelow(position);
+    this.#places = places;
     this.#goneBases = goneBases;
   }
 
-  /** Does the search of cut(), which takes 130 ms in a full table. It changes no state. @param index of the entry */
+  /**
+   * Collects the batches that a cut leaves, so that cut() need only exchange the table: the dropped ones lie anywhere among the names. It
+   * changes no state.
+   * @param index of the entry
+   */
   *prepareCut(position: number, index: number, effort: Effort): InPieces {
     this.#prepared = { index, position, cut: yield* this.#cutAt(position, effort) };
   }
 
   *#cutAt(position: number, effort: Effort): InPieces<Cut> {
-    const moved: number[] = [];
-    const names: number[] = [];
-    const places: number[] = [];
-    yield* this.#moved.visit(effort, 0.1, (unit) => {
-      if (unit < position) moved.push(unit);
-    });
-    if (this.size === 0) return { moved, names, places, goneBases: this.#goneBases };
+    const places = new SortedRows(COLUMNS);
+    if (this.size === 0) return { places, goneBases: this.#goneBases };
     const { startPosition, starts } = this.#ports.segments;
     const bases = [...this.#goneBases, startPosition, ...starts.map((start) => start.position).filter((start) => start < position)];
     const used = new Set<number>();
-    yield* this.#places.visit(effort, 0.25, (name, place) => {
-      if (place.position < position) {
-        names.push(name);
-        places.push(place.position);
-      } else if (name < position) used.add(greatestUpTo(bases, name) as number);
-    });
-    return { moved, names, places, goneBases: bases.filter((base) => used.has(base)) };
+    for (const row of this.#places.between(-Infinity, Infinity)) {
+      if (effort.spend(0.25)) yield;
+      if ((row[PLACE] as number) < position) continue;
+      places.set(row);
+      const name = row[NAME] as number;
+      if (name < position) used.add(greatestUpTo(bases, name) as number);
+    }
+    return { places, goneBases: bases.filter((base) => used.has(base)) };
   }
-}
-
-function* packPlaces(names: Float64Array, places: readonly Place[], effort: Effort): InPieces<Float64Array> {
-  const [sortedNames, sorted] = yield* sortedByKey(names, places, effort);
-  const numbers = new Float64Array(COLUMNS * sorted.length);
-  for (const [at, { position, storedMs }] of sorted.entries()) {
-    numbers.set([sortedNames[at] as number, position, storedMs], COLUMNS * at);
-    if (effort.spend(0.2)) yield;
-  }
-  return numbers;
 }
 
 /** Copies the bytes, since they may begin at any address, and numbers have to begin at a multiple of 8. */

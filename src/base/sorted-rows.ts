@@ -1,0 +1,170 @@
+import type { Effort, InPieces } from './in-pieces.ts';
+
+/** Inserting a row moves the later rows of its page, and a million rows are a few thousand pages. */
+const PAGE_ROWS = 512;
+/** The first page begins this small and doubles: there can be many tables with a few rows. */
+const FIRST_ROWS = 2;
+/** Cost of copying a number into fresh memory. */
+const US_PER_NUMBER = 0.01;
+
+/** Neighbouring rows, at least one. */
+interface Page {
+  numbers: Float64Array;
+  /** How many of the numbers are in use. */
+  length: number;
+}
+
+/**
+ * A table of rows of numbers, sorted by their first column, the key. It is made for up to a few million rows. As entries of a Map, these
+ * would be millions of objects, which every full garbage collection has to mark. Here they are in typed arrays of at most PAGE_ROWS rows,
+ * outside the heap, and no change copies more than one of them.
+ */
+export class SortedRows {
+  readonly #columns: number;
+  readonly #pages: Page[] = [];
+  #size = 0;
+
+  /** @param columns including the key */
+  constructor(columns: number) {
+    this.#columns = columns;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  has(key: number): boolean {
+    return this.get(key, 0) !== undefined;
+  }
+
+  /** @returns undefined if no row has the key */
+  get(key: number, column: number): number | undefined {
+    const page = this.#pages[this.#pageOf(key)];
+    if (page === undefined) return undefined;
+    const at = this.#firstFrom(page, key);
+    return hasKeyAt(page, at, key) ? page.numbers[at + column] : undefined;
+  }
+
+  /** Adds a row, or replaces the one with its key. */
+  set(row: ArrayLike<number>): void {
+    const key = row[0] as number;
+    const index = this.#pageOf(key);
+    const page = this.#pages[index];
+    if (page === undefined) {
+      this.#insert(this.#addPage(0, FIRST_ROWS), 0, row);
+      return;
+    }
+    const at = this.#firstFrom(page, key);
+    if (hasKeyAt(page, at, key)) page.numbers.set(row, at);
+    else if (page.length < PAGE_ROWS * this.#columns) this.#insert(page, at, row);
+    // Keys mostly arrive in ascending order. Splitting the last page would leave every page half empty.
+    else if (at === page.length && index === this.#pages.length - 1) this.#insert(this.#addPage(index + 1, PAGE_ROWS), 0, row);
+    else {
+      this.#split(index);
+      this.set(row);
+    }
+  }
+
+  delete(key: number): void {
+    const index = this.#pageOf(key);
+    const page = this.#pages[index];
+    if (page === undefined) return;
+    const at = this.#firstFrom(page, key);
+    if (hasKeyAt(page, at, key)) this.#remove(index, at, at + this.#columns);
+  }
+
+  /** Deletes the rows with smaller keys, without a step for each. @returns their number */
+  deleteBelow(key: number): number {
+    const before = this.#size;
+    for (const { length } of this.#pages.splice(0, this.#pageOf(key))) this.#size -= length / this.#columns;
+    const first = this.#pages[0];
+    if (first !== undefined) this.#remove(0, 0, this.#firstFrom(first, key));
+    return before - this.#size;
+  }
+
+  /** The rows with keys from `from` to before `to`, ascending. Each is valid until the next one. The table must not change meanwhile. */
+  *between(from: number, to: number): Generator<Float64Array, void, void> {
+    const row = new Float64Array(this.#columns);
+    for (const page of this.#pages.slice(this.#pageOf(from))) {
+      for (let at = this.#firstFrom(page, from); at < page.length; at += row.length) {
+        if ((page.numbers[at] as number) >= to) return;
+        for (let column = 0; column < row.length; column++) row[column] = page.numbers[at + column] as number;
+        yield row;
+      }
+    }
+  }
+
+  /** The table must not change between the pieces. @returns all rows one after the other, ascending */
+  *copy(effort: Effort): InPieces<Float64Array> {
+    const all = new Float64Array(this.#size * this.#columns);
+    let at = 0;
+    for (const { numbers, length } of this.#pages) {
+      all.set(numbers.subarray(0, length), at);
+      at += length;
+      if (effort.spend(US_PER_NUMBER * length)) yield;
+    }
+    return all;
+  }
+
+  /** Index of the page in which a key belongs: the last one that begins at or below it, or else 0. */
+  #pageOf(key: number): number {
+    let low = 0;
+    let high = this.#pages.length - 1;
+    while (low < high) {
+      const middle = (low + high + 1) >> 1;
+      if (((this.#pages[middle] as Page).numbers[0] as number) <= key) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+
+  /** Where in the page the first row with this key or a greater one begins; the page's length if there is none. */
+  #firstFrom({ numbers, length }: Page, key: number): number {
+    let low = 0;
+    let high = length / this.#columns;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((numbers[middle * this.#columns] as number) < key) low = middle + 1;
+      else high = middle;
+    }
+    return low * this.#columns;
+  }
+
+  /** The caller must put a row into the page. */
+  #addPage(index: number, rows: number): Page {
+    const page = { numbers: new Float64Array(rows * this.#columns), length: 0 };
+    this.#pages.splice(index, 0, page);
+    return page;
+  }
+
+  #split(index: number): void {
+    const lower = this.#pages[index] as Page;
+    const upper = this.#addPage(index + 1, PAGE_ROWS);
+    lower.length /= 2;
+    upper.length = lower.length;
+    upper.numbers.set(lower.numbers.subarray(lower.length));
+  }
+
+  #insert(page: Page, at: number, row: ArrayLike<number>): void {
+    if (page.length === page.numbers.length) {
+      const larger = new Float64Array(2 * page.length);
+      larger.set(page.numbers);
+      page.numbers = larger;
+    }
+    if (at < page.length) page.numbers.copyWithin(at + this.#columns, at, page.length);
+    for (let column = 0; column < this.#columns; column++) page.numbers[at + column] = row[column] as number;
+    page.length += this.#columns;
+    this.#size++;
+  }
+
+  #remove(index: number, from: number, to: number): void {
+    const page = this.#pages[index] as Page;
+    page.numbers.copyWithin(from, to, page.length);
+    page.length -= to - from;
+    this.#size -= (to - from) / this.#columns;
+    if (page.length === 0) this.#pages.splice(index, 1);
+  }
+}
+
+/** The numbers after a page's length are stale. */
+const hasKeyAt = ({ numbers, length }: Page, at: number, key: number): boolean => at < length && numbers[at] === key;
