@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../io/clock.ts';
-import { packUser, type UserRecord, unpackUser } from '../protocol/access/user.ts';
+import { type UserRecord, unpackUser } from '../protocol/access/user.ts';
 import { AntiEntropy, type AntiEntropyPorts } from './anti-entropy.ts';
 import { type ByteReader, type ByteWriter, MalformedBytes } from './byte-cursor.ts';
 import { type DatagramType, DatagramType as Type } from './datagram.ts';
@@ -13,8 +13,9 @@ export interface SharedUsers {
   readonly users: {
     /** Raised with each change. */
     readonly version: number;
-    all(): readonly UserRecord[];
-    record(name: string): UserRecord | undefined;
+    names(): readonly string[];
+    /** The packed form as JSON: equal records have equal bytes in every release. It is the same object until the user changes. */
+    encoded(name: string): Uint8Array | undefined;
   };
   /** Whether all replicas of the group can store users, and this one has those that the group had before it started. */
   accepts(): boolean;
@@ -49,7 +50,7 @@ export interface UserExchangePorts extends Omit<AntiEntropyPorts, 'begin' | 'ite
 export class UserExchange {
   readonly #fingerprints = new Fingerprints();
   /** The records that the fingerprints are made of. */
-  readonly #known = new Map<string, UserRecord>();
+  readonly #known = new Map<string, Uint8Array>();
   readonly #antiEntropy: AntiEntropy;
   readonly #hasSecret: boolean;
   readonly #clock: Clock;
@@ -67,8 +68,8 @@ export class UserExchange {
       ...ports,
       begin: (type, to) => ports.begin(TYPES[type], to),
       itemsOf: (name) => {
-        const user = this.#shared?.users.record(name);
-        return user === undefined ? [] : piecesOf({ kind: ItemKind.user, bytes: encodeUser(user) });
+        const bytes = this.#shared?.users.encoded(name);
+        return bytes === undefined ? [] : piecesOf({ kind: ItemKind.user, bytes });
       },
     });
   }
@@ -118,31 +119,27 @@ export class UserExchange {
   #isOpenTo(to: Destination): boolean {
     if (!this.#hasSecret || !to.readsEncrypted || this.#shared?.accepts() !== true) return false;
     const { users } = this.#shared;
-    if (users.version !== this.#version) this.#renew(users.all());
+    if (users.version !== this.#version) this.#renew(users);
     this.#version = users.version;
     return true;
   }
 
-  #renew(users: readonly UserRecord[]): void {
-    for (const user of users) {
-      if (this.#known.get(user.name) === user) continue;
-      this.#known.set(user.name, user);
-      this.#fingerprints.set(user.name, encodeUser(user), 0);
+  #renew(users: SharedUsers['users']): void {
+    const names = users.names();
+    for (const name of names) {
+      const bytes = users.encoded(name) as Uint8Array;
+      if (this.#known.get(name) === bytes) continue;
+      this.#known.set(name, bytes);
+      this.#fingerprints.set(name, bytes, 0);
     }
-    if (this.#known.size === users.length) return;
+    if (this.#known.size === names.length) return;
     // The state was replaced by that of a snapshot.
-    const names = new Set(users.map(({ name }) => name));
     for (const name of this.#known.keys()) {
-      if (names.has(name)) continue;
+      if (users.encoded(name) !== undefined) continue;
       this.#known.delete(name);
       this.#fingerprints.delete(name);
     }
   }
-}
-
-/** JSON: equal records have equal bytes in every release. */
-function encodeUser(user: UserRecord): Uint8Array {
-  return Buffer.from(JSON.stringify(packUser(user)));
 }
 
 function decodeUser(bytes: Uint8Array): UserRecord {

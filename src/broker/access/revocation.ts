@@ -39,8 +39,11 @@ export class Revocation {
 
   /** The record of a user was replaced. */
   changed(name: string): void {
+    const sessions = this.#byUser.get(name);
+    // A restore reports every user, and looking one up decodes its record.
+    if (sessions === undefined) return;
     const user = this.#accounts.get(name);
-    for (const session of [...(this.#byUser.get(name) ?? [])]) {
+    for (const session of [...sessions]) {
       this.#access.forget(session);
       if (session.identity !== null && isStillValid(session.identity, user)) for (const held of this.#held) held.recheck(session);
       else session.end('AUTHENTICATION_FAILED', `user ${JSON.stringify(name)} ${reasonOf(session, user)}`);

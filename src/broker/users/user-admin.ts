@@ -13,8 +13,9 @@ import { requester, type Session } from '../session.ts';
 
 /** Highest version that a client may set: each later change needs one more. */
 const MAX_PUT_VERSION = 2 ** 52;
-/** Records in one answer, of at most 8 KiB each. */
+/** An answer ends after this many records, or once they have this many bytes: each is decoded, hashed and packed in the same turn. */
 const PAGE = 256;
+const PAGE_BYTES = 128 * 1024;
 
 const TOO_MANY_USERS = `the cluster has ${StateLimits.maxUsers} users, which is the maximum, with the deleted ones: create the user under the name of a deleted one, or let programs share a user`;
 
@@ -74,11 +75,17 @@ export class UserAdmin {
 
   list(session: Session, requestId: number, { name, after, keys }: RequestBody<'userList'>): void {
     const { users } = this.#context.state;
-    const one = users.record(name);
-    const found = name === '' ? users.all().filter((user) => user.name > after) : one === undefined ? [] : [one];
+    const found = name === '' ? users.names().filter((each) => each > after) : users.encoded(name) === undefined ? [] : [name];
+    const page: ListedUser[] = [];
+    let pageBytes = 0;
+    for (const each of found.slice(0, PAGE)) {
+      page.push(listed(users.record(each) as UserRecord, keys));
+      pageBytes += (users.encoded(each) as Uint8Array).length;
+      if (pageBytes >= PAGE_BYTES) break;
+    }
     session.respond(Op.userList, requestId, {
-      users: found.slice(0, PAGE).map((user) => listed(user, keys)),
-      more: found.length > PAGE,
+      users: page,
+      more: found.length > page.length,
       admin: this.#accounts.haveAdmin,
       passwordKey: this.#accounts.passwordKey,
     });

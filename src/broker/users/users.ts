@@ -1,5 +1,5 @@
 import type { Effort, InPieces } from '../../base/in-pieces.ts';
-import { type PackedUser, packUser, type UserRecord, unpackUser } from '../../protocol/access/user.ts';
+import { type PackedUser, type UserRecord, unpackUser } from '../../protocol/access/user.ts';
 import { isSameUser, winsOver } from '../../protocol/access/user-versions.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -9,6 +9,7 @@ import { StateLimits } from '../limits.ts';
 import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
+import { StoredUser } from './stored-user.ts';
 
 /**
  * The users of the cluster, as this broker group has applied them. Records of deleted users stay for ever: a group that was down would
@@ -17,7 +18,7 @@ import type { CommandHandler, CommandResult, LargeStateTable } from '../state-ta
 export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMANDS> {
   readonly name = 'users';
   readonly level = FEATURE_LEVELS.answering;
-  #records = new Map<string, UserRecord>();
+  #records = new Map<string, StoredUser>();
   #version = 0;
   /** Called after each applied change, and for every user after a snapshot was restored. */
   onChange: ((name: string) => void) | null = null;
@@ -32,20 +33,37 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
     return this.#records.size;
   }
 
-  /** @returns undefined for a deleted user too */
+  /**
+   * For logins and permissions. Returns the same object until the user changes, so that callers can cache what they derive from it.
+   * @returns undefined for a deleted user too
+   */
   get(name: string): UserRecord | undefined {
-    const record = this.#records.get(name);
+    const record = this.#records.get(name)?.retainedRecord();
     return record?.deleted === true ? undefined : record;
   }
 
-  /** Deleted users have a record too. */
+  /** Deleted users have a record too. Each call may decode it again. */
   record(name: string): UserRecord | undefined {
-    return this.#records.get(name);
+    return this.#records.get(name)?.record();
   }
 
-  /** All records, with those of deleted users, sorted by name. */
+  /** The record as JSON. It is the same object until the user changes. */
+  encoded(name: string): Uint8Array | undefined {
+    return this.#records.get(name)?.bytes;
+  }
+
+  /** Sorted, with those of deleted users. */
+  names(): string[] {
+    return [...this.#records.keys()].sort();
+  }
+
+  /** All records, with those of deleted users, sorted by name. Decoding a full table takes too long for one turn of the event loop. */
   all(): UserRecord[] {
-    return [...this.#records.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return this.#sorted().map((user) => user.record());
+  }
+
+  #sorted(): StoredUser[] {
+    return this.names().map((name) => this.#records.get(name) as StoredUser);
   }
 
   handle({ user, repairs }: CommandsIn<typeof USER_COMMANDS>): CommandResult {
@@ -54,13 +72,13 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
   }
 
   #put(user: UserRecord, repairs: boolean): ErrorCode | null {
-    const old = this.#records.get(user.name);
+    const old = this.record(user.name);
     if (old === undefined) {
       if (this.#records.size >= StateLimits.maxUsers) return 'TOO_MANY';
     } else if (repairs) {
       if (!winsOver(user, old)) return null;
     } else if (user.version <= old.version) return isSameUser(user, old) ? null : 'USER_CONFLICT';
-    this.#records.set(user.name, user);
+    this.#records.set(user.name, new StoredUser(user));
     this.#changed(user.name);
     return null;
   }
@@ -77,12 +95,12 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
 
   /** Records are replaced, never changed, so they are packed later. */
   *freeze(effort: Effort): InPieces<FrozenTable> {
-    const users = this.all();
+    const users = this.#sorted();
     if (effort.spend(0.5 * users.length)) yield;
     return new FrozenTable(function* (out) {
       out.list(users.length);
       for (const user of users) {
-        out.value(packUser(user), 32 + 16 * user.permissions.length);
+        out.value(user.packed(), 32 + user.bytes.length / 2);
         if (out.endsPiece()) yield;
       }
     });
@@ -91,7 +109,7 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
   unpack(packed: unknown): void {
     for (const each of packed as PackedUser[]) {
       const user = unpackUser(each);
-      this.#records.set(user.name, user);
+      this.#records.set(user.name, new StoredUser(user));
     }
   }
 

@@ -1,6 +1,6 @@
 import { LedgerError } from '../errors.ts';
 import { bool, int, list, map, oneOf, optional, textUpTo, u53, type Value } from '../schema.ts';
-import { checkedPermissions, permissions } from './permissions.ts';
+import { checkedPermissions, type Permission, permissions } from './permissions.ts';
 import { MAX_ITERATIONS, MIN_ITERATIONS } from './scram.ts';
 import { isSealed } from './sealed-password.ts';
 
@@ -107,25 +107,27 @@ export function packUser(user: UserRecord): PackedUser {
 export function unpackUser(packed: unknown): UserRecord {
   if (!Array.isArray(packed) || !Array.isArray(packed[6]) || !Array.isArray(packed[8]))
     throw new LedgerError('BAD_REQUEST', 'the record of a user is malformed');
-  const [name, version, isSuper, enabled, salt, iterations, passwords, dnsNames, entries, deleted] = packed as unknown as PackedUser;
-  return userRecord(
-    {
-      name,
-      version,
-      type: isSuper ? 'super' : 'normal',
-      enabled,
-      salt,
-      iterations,
-      passwords: passwords.map(([storedKey, serverKey, sealed]) => ({ storedKey, serverKey, ...(sealed === undefined ? {} : { sealed }) })),
-      dnsNames,
-      permissions: entries.map(([resource, actions, sources, deny]) => ({
-        resource,
-        actions: String(actions).split(','),
-        sources,
-        effect: deny ? 'Deny' : 'Allow',
-      })),
-      deleted,
-    },
-    'user',
-  );
+  return userRecord(recordOf(packed as unknown as PackedUser), 'user');
+}
+
+/** Like unpackUser() for a result of packUser(), which needs no checks. */
+export function recordOf(packed: PackedUser): UserRecord {
+  const [name, version, isSuper, enabled, salt, iterations, passwords, dnsNames, entries, deleted] = packed;
+  return {
+    name,
+    version,
+    type: isSuper ? 'super' : 'normal',
+    enabled,
+    salt,
+    iterations,
+    passwords: passwords.map(([storedKey, serverKey, sealed]) => ({ storedKey, serverKey, ...(sealed === undefined ? {} : { sealed }) })),
+    dnsNames,
+    permissions: entries.map(([resource, actions, sources, deny]) => ({
+      resource,
+      actions: String(actions).split(',') as Permission['actions'],
+      sources,
+      effect: deny ? 'Deny' : 'Allow',
+    })),
+    deleted,
+  };
 }

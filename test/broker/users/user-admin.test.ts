@@ -47,6 +47,18 @@ describe('requests about users', () => {
     expect([...first.users, ...second.users].map(({ user }) => user.name)).toEqual(names);
   });
 
+  test('pages of large records are shorter, and the last one says that no more follow', () => {
+    const { put, list } = start();
+    const permission = { actions: ['Pub'], sources: [], effect: 'Allow' } as const;
+    const permissions = Array.from({ length: 200 }, (_, i) => ({ resource: `Topic:orders-${i}`, ...permission }));
+    const names = Array.from({ length: 30 }, (_, i) => `u${1_000 + i}`);
+    for (const name of names) put(userOf(name, { permissions }));
+    const first = list();
+    const second = list('', false, first.users.at(-1)?.user.name);
+    expect([first.more, second.more]).toEqual([true, false]);
+    expect([...first.users, ...second.users].map(({ user }) => user.name)).toEqual(names);
+  });
+
   test('stored passwords stay without the client knowing their keys', () => {
     const { broker, put } = start();
     put(BILLING);

@@ -1,0 +1,96 @@
+import fc from 'fast-check';
+import { afterEach, expect, test, vi } from 'vitest';
+import { atOnce, Effort } from '../../../src/base/in-pieces.ts';
+import { plainPackr } from '../../../src/broker/commands.ts';
+import { PackedReader } from '../../../src/broker/packed-reader.ts';
+import { PackedWriter } from '../../../src/broker/packed-writer.ts';
+import { StoredUser } from '../../../src/broker/users/stored-user.ts';
+import { Users } from '../../../src/broker/users/users.ts';
+import type { Permission } from '../../../src/protocol/access/permissions.ts';
+import { packUser, type UserRecord } from '../../../src/protocol/access/user.ts';
+import { isSameUser, winsOver } from '../../../src/protocol/access/user-versions.ts';
+import { ERRORS } from '../../../src/protocol/errors.ts';
+import { BrokerHarness } from '../../support/fake-broker.ts';
+import { userOf } from '../../support/users.ts';
+
+const NAMES = ['a', 'B', 'ab', 'z'];
+/** With characters that JSON escapes, and those of two to four bytes. */
+const text = fc.string({ unit: fc.constantFrom('a', '*', '"', '\\', '\n', '\0', 'ü', '\u2028', '😀'), maxLength: 20 });
+const permission: fc.Arbitrary<Permission> = fc.record(
+  {
+    resource: text,
+    actions: fc.subarray<Permission['actions'][number]>(['Pub', 'Sub', 'All'], { minLength: 1 }),
+    sources: fc.array(text, { maxLength: 2 }),
+    effect: fc.constantFrom('Allow', 'Deny'),
+  },
+  { noNullPrototype: true },
+);
+const password = fc.record({ storedKey: text, serverKey: text, sealed: text }, { requiredKeys: ['storedKey', 'serverKey'] });
+const user: fc.Arbitrary<UserRecord> = fc.record({
+  name: fc.constantFrom(...NAMES),
+  version: fc.constantFrom(1, 2, 3, 2 ** 52),
+  type: fc.constantFrom('super', 'normal'),
+  enabled: fc.boolean(),
+  salt: text,
+  iterations: fc.constantFrom(0, 16_384),
+  passwords: fc.array(password, { maxLength: 2 }),
+  dnsNames: fc.array(text, { maxLength: 2 }),
+  permissions: fc.array(permission, { maxLength: 20 }),
+  deleted: fc.boolean(),
+});
+
+function bytesOf(users: Users): Uint8Array {
+  const out = new PackedWriter();
+  atOnce(atOnce(users.freeze(new Effort())).write(out));
+  return atOnce(out.finish());
+}
+
+function restored(bytes: Uint8Array): Users {
+  const users = new Users();
+  atOnce(users.thaw(new PackedReader(bytes, new Effort())));
+  return users;
+}
+
+afterEach(() => vi.restoreAllMocks());
+
+test('changes and restores give the records, results and bytes of a plain Map', () => {
+  fc.assert(
+    fc.property(fc.array(fc.tuple(user, fc.boolean(), fc.boolean()), { minLength: 5, maxLength: 15 }), (changes) => {
+      let users = new Users();
+      const model = new Map<string, UserRecord>();
+      for (const [record, repairs, restores] of changes) {
+        const old = model.get(record.name);
+        const wins = old === undefined || (repairs ? winsOver(record, old) : record.version > old.version);
+        if (wins) model.set(record.name, record);
+        // The digest takes the results.
+        const error = wins || repairs || isSameUser(record, old) ? 0 : ERRORS.USER_CONFLICT.number;
+        expect(users.handle({ type: 'userPut', user: packUser(record), repairs })).toEqual({ error, results: [] });
+        const sorted = [...model.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+        expect(Buffer.compare(bytesOf(users), plainPackr.pack(sorted.map(packUser)))).toBe(0);
+        if (restores) users = restored(bytesOf(users));
+        expect(users.all()).toEqual(sorted);
+        const now = model.get(record.name) as UserRecord;
+        expect(users.get(record.name)).toEqual(now.deleted ? undefined : now);
+        expect(Buffer.from(users.encoded(record.name) as Uint8Array).toString()).toBe(JSON.stringify(packUser(now)));
+      }
+    }),
+    { numRuns: 40 },
+  );
+});
+
+test('logins get the same object until the user changes, and other readers leave no record in memory', () => {
+  const users = new Users();
+  users.unpack([packUser(userOf('a'))]);
+  expect(users.record('a')).not.toBe(users.record('a'));
+  expect(users.get('a')).toBe(users.get('a'));
+  users.handle({ type: 'userPut', user: packUser(userOf('a', { version: 2 })), repairs: false });
+  expect(users.get('a')?.version).toBe(2);
+});
+
+test('the notice of a restore decodes no user without a session', () => {
+  const { users } = BrokerHarness.ready().machine;
+  users.unpack(NAMES.map((name) => packUser(userOf(name))));
+  const packed = vi.spyOn(StoredUser.prototype, 'packed');
+  users.restored();
+  expect(packed).not.toHaveBeenCalled();
+});
