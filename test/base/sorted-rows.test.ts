@@ -44,7 +44,7 @@ test.each([1, 3])('a table of %i columns has the rows that a Map has after the s
         expect(probes.filter(differs)).toEqual([]);
       });
     }),
-    { numRuns: 40 },
+    { numRuns: 40, endOnFailure: true },
   );
 });
 

@@ -74,7 +74,7 @@ test('changes and restores give the records, results and bytes of a plain Map', 
         expect(Buffer.from(users.encoded(record.name) as Uint8Array).toString()).toBe(JSON.stringify(packUser(now)));
       }
     }),
-    { numRuns: 40 },
+    { numRuns: 40, endOnFailure: true },
   );
 });
 
