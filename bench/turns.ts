@@ -31,7 +31,11 @@ import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
 import { encodePush, encodeResponse } from '../src/protocol/frame.ts';
 import { Op } from '../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../src/replica/types.ts';
+import { ByteReader } from '../src/routing/byte-cursor.ts';
+import { DatagramType } from '../src/routing/datagram.ts';
 import { GossipRouting } from '../src/routing/gossip-routing.ts';
+import type { Destination } from '../src/routing/records.ts';
+import { UserExchange, type UserExchangePorts } from '../src/routing/user-exchange.ts';
 import { consumerLags } from '../src/server/consumer-lag.ts';
 import { BrokerHarness } from '../test/support/fake-broker.ts';
 import { FakeClock } from '../test/support/fake-clock.ts';
@@ -298,6 +302,11 @@ const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.fr
 /** Positions in no particular order. */
 const scattered = (count: number): number[] => times(count, (i) => 4_096 * (1 + ((i * 7_919) % count)));
 
+function fillUsers({ users }: BrokerStateMachine): void {
+  const permissions = times(100, (i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
+  users.unpack(times(StateLimits.maxUsers, (i) => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]));
+}
+
 function lags(state: BrokerStateMachine): Work {
   return (watch) => {
     const clock = new NodeClock();
@@ -346,20 +355,17 @@ const STATES: Record<string, () => BrokerStateMachine> = {
       retries.unpack([[], [(['group'] as unknown[]).concat(marks)]]);
     }),
   '500,000 carried batches': () =>
-    filled(({ carried }) =>
-      carried.unpack([bytesOf(scattered(StateLimits.maxCarried).map((at) => [at, 2 ** 40 + at, NOW_MS])), [], [], bytesOf([])]),
-    ),
+    filled(({ carried }) => {
+      const batches = scattered(StateLimits.maxCarried).map((name, i) => [name, 2 ** 40 + 4_096 * i, NOW_MS]);
+      carried.unpack([bytesOf(batches), [], [], bytesOf([])]);
+    }),
   '262,144 kept batches': () =>
     filled(({ kept }) =>
       kept.unpack([[queueKey(1, 0), bytesOf(times(StateLimits.maxKeptUnits, (i) => [i, 1, 4_096 * i, 4_096 * i, 100, 0, NOW_MS]))]]),
     ),
   '100,000 cancelled messages': () =>
     filled(({ timers }) => timers.cancelled.unpack(scattered(StateLimits.maxCancelledMessages).map((at) => [at, [0]]))),
-  '10,000 users with 100 permissions each': () =>
-    filled(({ users }) => {
-      const permissions = times(100, (i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
-      users.unpack(times(StateLimits.maxUsers, (i) => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]));
-    }),
+  '10,000 users with 100 permissions each': () => filled(fillUsers),
   'answers of 65,536 clients': () =>
     filled(({ answers }) => answers.unpack(times(StateLimits.maxAnsweredClients, (i) => [i, 0, 0, NOW_MS, [[1, i, [], [], null]]]))),
   '100,000 open and 100,000 ended transactions': () =>
@@ -395,6 +401,41 @@ const WORKS: Record<string, () => Work> = {
       const position = 2 ** 40 + (run + 1) * 2 ** 26;
       state.segments.note(position, NOW_MS);
       apply(state, { type: 'cut', position }, watch);
+    };
+  },
+  'cut: 500,000 carried batches, of which a cut drops 262,144': () => {
+    const bytes = (STATES['500,000 carried batches'] as () => BrokerStateMachine)().snapshot();
+    return async (watch) => {
+      const { state } = await restore(bytes, new Stopwatch());
+      const position = 2 ** 40 + 2 ** 30;
+      state.segments.note(position, NOW_MS);
+      watch.begin();
+      apply(state, { type: 'cut', position }, watch);
+    };
+  },
+  'replay: 1,000 marks beside 1,000,000 replayed dead letters of one group': () => {
+    const state = (STATES['1,000,000 replayed dead letters of one group'] as () => BrokerStateMachine)();
+    state.groups.setOffset('group', 1, 0, 0);
+    apply(state, { type: 'retryTopicMake', group: 'group', dead: true });
+    const letters = state.topics.named('%DLQ%group')?.queues[0] as QueueState;
+    letters.nextOffset = 2 * StateLimits.maxReplayMarks;
+    return (_, run) => {
+      letters.logMinOffset += 100_000;
+      apply(state, { type: 'deadLetterMark', group: 'group', offsets: times(1_000, (i) => letters.nextOffset - 1_000 * run - i - 1) });
+    };
+  },
+  'users: a page of the list of 10,000 users with 100 permissions each': () => {
+    const leader = BrokerHarness.ready();
+    fillUsers(leader.machine);
+    return () => encodeResponse(Op.userList, 1, leader.ask(leader.session(), Op.userList, { name: '', after: '', keys: false }));
+  },
+  'users: gossip first compares 10,000 users with 100 permissions each': () => {
+    const { users } = filled(fillUsers);
+    const ports = { stranger: () => null } as UserExchangePorts;
+    return () => {
+      const exchange = new UserExchange(new FakeClock(), true, ports);
+      exchange.share({ users, accepts: () => true, heard: () => undefined });
+      exchange.receive(DatagramType.userEqual, new ByteReader(new Uint8Array(0)), { readsEncrypted: true } as Destination);
     };
   },
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
