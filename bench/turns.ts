@@ -432,10 +432,17 @@ const WORKS: Record<string, () => Work> = {
   'users: gossip first compares 10,000 users with 100 permissions each': () => {
     const { users } = filled(fillUsers);
     const ports = { stranger: () => null } as UserExchangePorts;
-    return () => {
-      const exchange = new UserExchange(new FakeClock(), true, ports);
+    return (watch) => {
+      const clock = new FakeClock();
+      const deferred: (() => void)[] = [];
+      clock.defer = (resume) => void deferred.push(resume);
+      const exchange = new UserExchange(clock, true, ports);
       exchange.share({ users, accepts: () => true, heard: () => undefined });
       exchange.receive(DatagramType.userEqual, new ByteReader(new Uint8Array(0)), { readsEncrypted: true } as Destination);
+      for (const resume of deferred) {
+        watch.end();
+        resume();
+      }
     };
   },
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),

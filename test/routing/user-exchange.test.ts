@@ -2,8 +2,12 @@ import { describe, expect, test } from 'vitest';
 import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import { packUser, type UserRecord } from '../../src/protocol/access/user.ts';
 import { Op } from '../../src/protocol/operations.ts';
+import { ByteWriter } from '../../src/routing/byte-cursor.ts';
 import { DatagramType } from '../../src/routing/datagram.ts';
+import type { Destination } from '../../src/routing/records.ts';
+import { UserExchange, type UserExchangePorts } from '../../src/routing/user-exchange.ts';
 import { BrokerHarness } from '../support/fake-broker.ts';
+import { FakeClock } from '../support/fake-clock.ts';
 import { userOf } from '../support/users.ts';
 import { cluster, type Node, type NodeOptions, SeededRandom, settle, World } from './world.ts';
 
@@ -77,6 +81,40 @@ describe('users in gossip', () => {
     expect(records(groups, 'billing')).toEqual([LARGE, LARGE, LARGE]);
     expect(records(groups, 'gone').map((user) => user?.deleted)).toEqual([true, true, true]);
     expect(records(groups, 'audit').every((user) => user !== undefined)).toBe(true);
+  });
+
+  test('many users are fingerprinted over several turns, and not compared before all of them and their changes are', () => {
+    const records = new Map(Array.from({ length: 3000 }, (_, i) => [`user-${i}`, new Uint8Array(4000).fill(i)]));
+    const users = { version: 1, names: () => [...records.keys()], encoded: (name: string) => records.get(name) };
+    const open = () => {
+      const clock = new FakeClock();
+      const turns: (() => void)[] = [];
+      clock.defer = (resume) => void turns.push(resume);
+      const summaries: string[] = [];
+      const exchange = new UserExchange(clock, true, {
+        stranger: () => null,
+        begin: () => new ByteWriter(1400),
+        send: (writer: ByteWriter) => summaries.push(writer.written.join()),
+      } as unknown as UserExchangePorts);
+      exchange.share({ users, accepts: () => true, heard: () => undefined });
+      return { turns, summaries, begin: () => exchange.begin({ readsEncrypted: true } as Destination) };
+    };
+    const [changed, fresh] = [open(), open()];
+    changed.begin();
+    records.set('user-0', new Uint8Array(1)).delete('user-1');
+    records.delete('user-2999');
+    users.version++;
+    fresh.begin();
+    for (const { turns, summaries, begin } of [changed, fresh]) {
+      for (const turn of turns) {
+        begin();
+        turn();
+      }
+      expect([turns.length > 2, summaries]).toEqual([true, []]);
+      begin();
+    }
+    expect(fresh.summaries).toHaveLength(1);
+    expect(changed.summaries).toEqual(fresh.summaries);
   });
 
   test('nothing about users is sent without a secret', () => {
