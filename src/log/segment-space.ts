@@ -268,7 +268,8 @@ export class SegmentSpace {
     try {
       this.#isDirect = file.alignmentBytes > 1;
       const isHole = this.#leavesHoles;
-      const zeroBytes = this.#isEndClose ? FILL_WRITE_BYTES : GENTLE_FILL_WRITE_BYTES;
+      // With asynchronous flush no group waits for the zeros, and each piece costs a sync.
+      const zeroBytes = this.#isEndClose || this.#options.flush === 'async' ? FILL_WRITE_BYTES : GENTLE_FILL_WRITE_BYTES;
       const size = Math.min(isHole ? HOLE_BYTES : zeroBytes, this.#options.segmentBytes - from);
       if (isHole) {
         // Removes the partial last block of a file that was shortened within a block.
