@@ -18,7 +18,8 @@ const SPACE = 0x20;
  * @param into is emptied first; a hash equal to that of the previous message is added once
  */
 export function batchKeyHashes(bytes: Uint8Array, at: number, into: number[]): void {
-  into.length = 0;
+  // Setting the length is a call into V8's runtime, even if it does not change.
+  if (into.length > 0) into.length = 0;
   let further = MAX_FURTHER_KEYS;
   const end = unitAt(at, batchCount(bytes, at));
   for (let unit = unitAt(at, 0); unit < end; unit += INDEX_UNIT_BYTES) {

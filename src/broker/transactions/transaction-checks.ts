@@ -15,6 +15,8 @@ const MAX_GATHERED = 1_000;
 const RETRY_MS = 1_000;
 /** Checks that found no member are pushed to the next one that is heard of: at most so many at each of its heartbeats. */
 const MAX_PUSHED_AT_ONCE = 256;
+/** Maximum number of transactions that share a deadline. It bounds the turn in which the open ones get their own. */
+const MAX_RECENT = 4_096;
 
 class HalfDeadline implements Deadline {
   readonly transaction: number;
@@ -41,8 +43,13 @@ export class TransactionChecks {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #sessions: ProducerSessions;
-  /** By transaction: one for each half message, while this replica leads. */
+  /** By transaction: one for each half message that is not in #recent, while this replica leads. */
   readonly #deadlines = new Map<number, HalfDeadline>();
+  /** The newest transactions, ended ones included. Most end long before their first check, and so never need a deadline of their own. */
+  #recent: number[] = [];
+  /** Log time of the earliest check among them, for which #recentDeadline is set. */
+  #recentCheckMs = Number.POSITIVE_INFINITY;
+  readonly #recentDeadline = new HalfDeadline(-1, () => this.#scheduleRecent());
   #due: number[] = [];
   /** By transaction: the connection that was asked last and has not answered. */
   readonly #asked = new Map<number, Session>();
@@ -57,20 +64,46 @@ export class TransactionChecks {
   }
 
   becameReady(): void {
-    for (const half of this.#context.state.transactions.halves.all()) this.schedule(half);
+    for (const half of this.#context.state.transactions.halves.all()) this.#schedule(half);
   }
 
   leadershipLost(): void {
     for (const deadline of this.#deadlines.values()) this.#context.deadlines.remove(deadline);
     this.#deadlines.clear();
+    this.#takeRecent();
     this.#due = [];
     this.#asked.clear();
     this.#askedOf.clear();
     this.#unheard.clear();
   }
 
+  /** Schedules the first check of a half message. */
+  stored({ transaction, nextCheckMs }: HalfMessage): void {
+    if (this.#recent.push(transaction) === MAX_RECENT) this.#scheduleRecent();
+    else if (nextCheckMs < this.#recentCheckMs) {
+      this.#recentCheckMs = nextCheckMs;
+      this.#context.deadlines.set(this.#recentDeadline, Math.max(0, nextCheckMs - this.#context.replica.logTimeMs()));
+    }
+  }
+
+  #scheduleRecent(): void {
+    const { halves } = this.#context.state.transactions;
+    for (const transaction of this.#takeRecent()) {
+      const half = halves.get(transaction);
+      if (half !== undefined) this.#schedule(half);
+    }
+  }
+
+  #takeRecent(): readonly number[] {
+    const recent = this.#recent;
+    this.#recent = [];
+    this.#recentCheckMs = Number.POSITIVE_INFINITY;
+    this.#context.deadlines.remove(this.#recentDeadline);
+    return recent;
+  }
+
   /** Deadlines are in monotonic time, the schedule is in log time. A deadline that fires too early by log time is set again. */
-  schedule({ transaction, nextCheckMs }: HalfMessage, atLeastMs = 0): void {
+  #schedule({ transaction, nextCheckMs }: HalfMessage, atLeastMs = 0): void {
     const deadline = this.#deadlines.get(transaction) ?? new HalfDeadline(transaction, (due) => this.#isDue(due));
     this.#deadlines.set(transaction, deadline);
     this.#context.deadlines.set(deadline, Math.max(atLeastMs, nextCheckMs - this.#context.replica.logTimeMs()));
@@ -78,7 +111,9 @@ export class TransactionChecks {
 
   ended({ transaction, producerGroup }: HalfMessage): void {
     const deadline = this.#deadlines.get(transaction);
-    if (deadline !== undefined) this.#context.deadlines.remove(deadline);
+    // Without a deadline of its own, it was never checked.
+    if (deadline === undefined) return;
+    this.#context.deadlines.remove(deadline);
     this.#deadlines.delete(transaction);
     this.#forgetAsked(transaction);
     this.#forgetUnheard(producerGroup, transaction);
@@ -124,7 +159,7 @@ export class TransactionChecks {
     for (const transaction of due) {
       const half = state.transactions.halves.get(transaction);
       if (half === undefined || !this.#deadlines.has(transaction)) continue;
-      if (half.nextCheckMs > replica.logTimeMs()) this.schedule(half, 1);
+      if (half.nextCheckMs > replica.logTimeMs()) this.#schedule(half, 1);
       else if (half.checks < max) checks.push(half);
       else expired.push(half);
     }
@@ -171,7 +206,7 @@ export class TransactionChecks {
   /** Schedules the next check from the state, unless the transaction has ended. */
   #again(transaction: number, applied: boolean): void {
     const half = this.#context.state.transactions.halves.get(transaction);
-    if (half !== undefined && this.#deadlines.has(transaction)) this.schedule(half, applied ? 0 : RETRY_MS);
+    if (half !== undefined && this.#deadlines.has(transaction)) this.#schedule(half, applied ? 0 : RETRY_MS);
   }
 
   #ask(transaction: number): void {

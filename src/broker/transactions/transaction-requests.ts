@@ -82,15 +82,18 @@ export class TransactionRequests implements TransactionsListener {
     const rows: DeliveryRow[] = [];
     const denied: number[] = [];
     let reason = '';
+    // The outcomes of a list are usually of one topic.
+    let allowedTopicId = -1;
     request.outcomes.forEach(({ transaction, messageId, commit }, i) => {
       const found = state.transactions.halves.get(transaction);
       const half = found?.messageId === messageId ? found : undefined;
-      const denial = half === undefined ? null : this.#refusal(session, 'transactionOutcomes', half);
+      const denial = half === undefined || half.topicId === allowedTopicId ? null : this.#refusal(session, 'transactionOutcomes', half);
       if (denial !== null) {
         reason = denial;
         denied.push(i);
         return;
       }
+      if (half !== undefined) allowedTopicId = half.topicId;
       transactions.push(transaction);
       messageIds.push(messageId);
       if (commit && half !== undefined) {
@@ -189,7 +192,7 @@ export class TransactionRequests implements TransactionsListener {
   // ---- events at apply -------------------------------------------------------------------------------------------------
 
   onHalf(half: HalfMessage): void {
-    if (this.#context.leadership.ready) this.#checks.schedule(half);
+    if (this.#context.leadership.ready) this.#checks.stored(half);
   }
 
   onHalfEnded(half: HalfMessage, how: Ended, logTimeMs: number): void {

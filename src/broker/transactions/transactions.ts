@@ -16,7 +16,7 @@ import type { SettingName } from '../settings.ts';
 import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics.ts';
 import { Ended, EndedTransactions, proofOf } from './ended-transactions.ts';
-import { readHalf } from './half-batch.ts';
+import { halfMessageId, readHalf } from './half-batch.ts';
 import { type HalfMessage, HalfMessages, type PackedHalves } from './half-messages.ts';
 
 const NO_OFFSET = -1;
@@ -114,7 +114,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   defer(_flag: number, { body, position, logTimeMs }: AppliedEntry, { topic, queueId }: QueueState): number {
     const header = readHalf(body);
     if (typeof header === 'string') return ERRORS[header].number;
-    const { producerGroup, messageId, checkImmunityMs } = header;
+    const { producerGroup, checkImmunityMs } = header;
     if (!this.halves.hasRoomFor(producerGroup)) return ERRORS.TOO_MANY.number;
     // Creates the topic early: the leader needs its id to propose discarded messages.
     this.#ports.topics.internal(DISCARDED_HALVES_TOPIC, 1);
@@ -127,7 +127,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       queueId,
       tagBloom: tagBloom(body, 0),
       producerGroup,
-      messageId,
+      messageId: halfMessageId(body),
       storedMs: logTimeMs,
       checks: 0,
       nextCheckMs: logTimeMs + waitMs,
@@ -140,8 +140,11 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   handle(command: CommandsIn<typeof TRANSACTION_COMMANDS>, entry: AppliedEntry, rows: PlacedRows): CommandResult {
     this.ended.expire(entry.logTimeMs);
     switch (command.type) {
-      case 'transactionEnd':
-        return this.#end(command, entry, rows, 0);
+      case 'transactionEnd': {
+        const { transaction, messageId, producerGroup, commit } = command;
+        const ended = this.#end(transaction, messageId, producerGroup, commit, entry, rows, 0);
+        return typeof ended === 'number' ? done(ended) : refused(ended);
+      }
       case 'transactionOutcomes':
         return this.#endAll(command, entry, rows);
       case 'transactionChecks':
@@ -158,41 +161,46 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const { producerGroup, transactions, messageIds, outcomes } = command;
     const results: number[] = [];
     let nextRow = 0;
-    transactions.forEach((transaction, i) => {
-      const end = { transaction, messageId: messageIds[i] as string, producerGroup, commit: outcomes[i] !== Outcome.rollback };
-      const ended = this.#end(end, entry, rows, outcomes[i] === Outcome.commitWithRow ? nextRow++ : null);
-      results.push(ended.error, ended.results[0] ?? NO_OFFSET);
-    });
+    for (let i = 0; i < transactions.length; i++) {
+      const commit = outcomes[i] !== Outcome.rollback;
+      const rowAt = outcomes[i] === Outcome.commitWithRow ? nextRow++ : null;
+      const ended = this.#end(transactions[i] as number, messageIds[i] as string, producerGroup, commit, entry, rows, rowAt);
+      if (typeof ended === 'number') results.push(0, ended);
+      else results.push(ERRORS[ended].number, NO_OFFSET);
+    }
     return { error: 0, results };
   }
 
-  /** @param rowAt index of the commit's row, if it has one @returns the offset of the committed message, or −1 */
+  /** @param rowAt index of the commit's row, if it has one @returns the offset of the committed message, −1, or why it is refused */
   #end(
-    { transaction, messageId, producerGroup, commit }: Omit<CommandOf<'transactionEnd'>, 'type'>,
+    transaction: number,
+    messageId: string,
+    producerGroup: string,
+    commit: boolean,
     entry: AppliedEntry,
     rows: PlacedRows,
     rowAt: number | null,
-  ): CommandResult {
+  ): number | ErrorCode {
     const half = this.halves.get(transaction);
     if (half === undefined) return this.#endedBefore(transaction, proofOf(messageId, producerGroup), commit);
-    if (half.messageId !== messageId || half.producerGroup !== producerGroup) return refused('TRANSACTION_NOT_FOUND');
+    if (half.messageId !== messageId || half.producerGroup !== producerGroup) return 'TRANSACTION_NOT_FOUND';
     if (!commit) {
       this.#finish(half, Ended.rolledBack, NO_OFFSET, entry.logTimeMs);
-      return done(NO_OFFSET);
+      return NO_OFFSET;
     }
     const row = rowAt === null ? undefined : rows.rows[rowAt];
     // The message was moved within the log after the proposal: the client has to try again.
-    if (rowAt === null || row?.position !== half.position) return refused('NOT_READY');
+    if (rowAt === null || row?.position !== half.position) return 'NOT_READY';
     const offset = this.#ports.placeRow(row, rows.rowPosition(rowAt), entry.logTimeMs);
     this.#finish(half, Ended.committed, offset, entry.logTimeMs);
-    return done(offset);
+    return offset;
   }
 
-  #endedBefore(transaction: number, proof: number, commit: boolean): CommandResult {
+  #endedBefore(transaction: number, proof: number, commit: boolean): number | ErrorCode {
     const ended = this.ended.get(transaction);
-    if (ended === undefined || ended.proof !== proof) return refused('TRANSACTION_NOT_FOUND');
-    if (ended.how === Ended.gone) return commit ? refused('TOPIC_NOT_FOUND') : done(NO_OFFSET);
-    return commit === (ended.how === Ended.committed) ? done(ended.offset) : refused('TRANSACTION_CONFLICT');
+    if (ended === undefined || ended.proof !== proof) return 'TRANSACTION_NOT_FOUND';
+    if (ended.how === Ended.gone) return commit ? 'TOPIC_NOT_FOUND' : NO_OFFSET;
+    return commit === (ended.how === Ended.committed) ? ended.offset : 'TRANSACTION_CONFLICT';
   }
 
   /** @returns for each transaction 1 if its producer group is to be asked, else 0 */

@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Deadlines } from '../../../src/broker/deadlines.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { DISCARDED_HALVES_TOPIC } from '../../../src/protocol/names.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -128,6 +129,16 @@ describe('half messages and their outcomes', () => {
     expect(refused({ half: 'no good' })).toBe(ERRORS.BAD_NAME.number);
     expect(refused({ producerId: 0 })).toBe(ERRORS.BAD_REQUEST.number);
     expect(broker.half({ producerId: 5 })).toMatchObject({ producerGroup: GROUP });
+  });
+
+  test('each half message has its own producer group, also after one with a similar name', () => {
+    const broker = new TransactionBroker();
+    const groups = ['ab', 'ab', 'ac', 'a', 'abc', 'bbc', 'ab'];
+    for (const half of groups) broker.half({ half });
+    expect([...broker.harness.machine.transactions.halves.all()].map(({ producerGroup }) => producerGroup)).toEqual(groups);
+    expect(['a ', 'a ', ''].map((half) => broker.sendHalf({ half }).ack[0])).toEqual(
+      [ERRORS.BAD_NAME, ERRORS.BAD_NAME, ERRORS.BAD_REQUEST].map(({ number }) => number),
+    );
   });
 
   test('its topic is deleted: a commit is told so, a rollback is done', () => {
@@ -286,6 +297,40 @@ describe('checks', () => {
     broker.end(halves[1] as never, 'rollback');
     broker.pass(100_000);
     expect(member.pushes).toEqual([]);
+  });
+
+  test('a short first wait counts after a long one, and the long one still does', () => {
+    const broker = new TransactionBroker();
+    const member = broker.harness.session();
+    broker.heartbeat(member);
+    const [late, early] = [broker.half({ immunity: '9' }), broker.half({ immunity: '2' })];
+    const asked = (): number[] => broker.checksOf(member).map(({ transaction }) => transaction);
+    broker.pass(2_000);
+    expect(asked()).toEqual([early.transaction]);
+    const next = broker.half({ immunity: '3' });
+    broker.pass(3_000);
+    expect(asked()).toEqual([early.transaction, next.transaction]);
+    broker.pass(4_000);
+    expect(asked()).toEqual([early.transaction, next.transaction, late.transaction]);
+  });
+
+  test('transactions that end in time share a deadline; all open ones among thousands are asked for', () => {
+    const broker = new TransactionBroker();
+    const member = broker.harness.session();
+    broker.heartbeat(member);
+    const set = vi.spyOn(Deadlines.prototype, 'set');
+    onTestFinished(() => set.mockRestore());
+    // The 4,096th fills the list of those that share a deadline.
+    const open = [0, 4_095, 4_096].map((i) => ({ i, transaction: -1 }));
+    for (let i = 0; i <= 4_096; i++) {
+      const half = broker.half();
+      const kept = open.find((each) => each.i === i);
+      if (kept === undefined) broker.end(half, 'rollback');
+      else kept.transaction = half.transaction;
+    }
+    expect(set.mock.calls.length).toBeLessThan(10);
+    broker.pass(6_000);
+    expect(new Set(broker.checksOf(member).map(({ transaction }) => transaction))).toEqual(new Set(open.map((each) => each.transaction)));
   });
 
   test('a new leader goes on where the old one was: the same times, the same counts', () => {
