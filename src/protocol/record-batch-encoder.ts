@@ -80,8 +80,8 @@ function propertiesBound(message: BatchMessage): number {
   if (properties === undefined) return bound;
   if (properties instanceof Uint8Array) return bound + properties.length;
   for (let i = 0; i < properties.length; i++) {
-    const [name, value] = properties[i] as readonly [string, string];
-    bound += propertyBound(name, value);
+    const property = properties[i] as readonly [string, string];
+    bound += propertyBound(property[0], property[1]);
   }
   return bound;
 }
@@ -279,8 +279,8 @@ function writeProperties(target: Buffer, start: number, message: BatchMessage): 
     return at + properties.length - start;
   }
   for (let i = 0; i < properties.length; i++) {
-    const [name, value] = properties[i] as readonly [string, string];
-    at += writeProperty(target, at, name, value);
+    const property = properties[i] as readonly [string, string];
+    at += writeProperty(target, at, property[0], property[1]);
   }
   return at - start;
 }

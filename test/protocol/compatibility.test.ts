@@ -17,7 +17,7 @@ function withLater(value: unknown): unknown {
 /** @returns the value after encoding and decoding */
 const wired = (value: unknown): unknown => unpack(Uint8Array.from(pack(value)));
 
-type Codecs = Readonly<Record<number, { decode(wire: unknown): unknown }>>;
+type Codecs = Readonly<Record<number, { encode(body: unknown): unknown; decode(wire: unknown): unknown }>>;
 // Flat bodies grow by elements of the header.
 const control = Object.values(OPERATIONS).filter(({ number }) => number !== Op.send && number !== Op.pull);
 const CONTROL_REQUESTS: Codecs = Object.fromEntries(control.map(({ number, request }) => [number, request]));
@@ -28,7 +28,7 @@ const cases = (codecs: Codecs): [string, number][] => Object.keys(codecs).map((o
 describe('newer and older releases on the wire', () => {
   test.each(cases(CONTROL_REQUESTS))('a newer client may say more in %s', (_, op) => {
     const body = (REQUESTS as Readonly<Record<number, unknown>>)[op];
-    expect(CONTROL_REQUESTS[op]?.decode(wired(withLater(body)))).toEqual(body);
+    expect(CONTROL_REQUESTS[op]?.decode(wired(withLater(CONTROL_REQUESTS[op]?.encode(body))))).toEqual(body);
   });
 
   test.each(cases(CONTROL_RESPONSES))('a newer broker may say more in its answer to %s', (_, op) => {

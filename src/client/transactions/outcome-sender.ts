@@ -68,8 +68,7 @@ export class OutcomeSender {
   }
 
   #sendList(brokerName: string, outcomes: readonly Waiting[], deadlineAt: number): void {
-    const sent = outcomes.map(({ transaction, messageId, commit }) => ({ transaction, messageId, commit }));
-    this.#core.askLeader(brokerName, Op.transactionOutcomes, { producerGroup: this.#producerGroup, outcomes: sent }, this.#timeoutMs).then(
+    this.#core.askLeader(brokerName, Op.transactionOutcomes, { producerGroup: this.#producerGroup, outcomes }, this.#timeoutMs).then(
       ({ body }) => this.#answered(outcomes, body.results, deadlineAt),
       (error: LedgerError) => this.#failed(outcomes, error, deadlineAt),
     );

@@ -11,7 +11,7 @@ import { callable, milliseconds, text, whole } from '../options/field.ts';
 import { PRODUCER_FIELDS } from '../options/producer-fields.ts';
 import { Shape } from '../options/shape.ts';
 import { PRODUCER_DEFAULTS, type ProducerOptions } from '../options.ts';
-import { ProducerCore } from '../producing/producer-core.ts';
+import { ProducerCore, type SendDetails } from '../producing/producer-core.ts';
 import { producerSettings } from '../producing/producer-settings.ts';
 import type { JsonMessage, Message, SendResult } from '../types.ts';
 import { OutcomeSender } from './outcome-sender.ts';
@@ -119,6 +119,8 @@ export class TransactionProducer {
   readonly #heartbeats: ProducerHeartbeats;
   readonly #checker: TransactionChecker;
   readonly #outcomes: OutcomeSender;
+  /** Shared by all half messages without options. */
+  readonly #plainHalf: SendDetails;
   #closing: Promise<void> | null = null;
 
   /** @throws LedgerError BAD_NAME */
@@ -128,6 +130,7 @@ export class TransactionProducer {
     checkGroupName(group);
     this.#core = core;
     this.#options = options;
+    this.#plainHalf = { properties: [[Property.producerGroup, group]], isHalf: true };
     this.#producer = new ProducerCore(core.io, core.router, producerSettings(producing), core.tracing);
     this.#heartbeats = new ProducerHeartbeats(core, group);
     this.#outcomes = new OutcomeSender(core, group, this.#heartbeats, this.#endTimeoutMs);
@@ -163,8 +166,8 @@ export class TransactionProducer {
    * @throws LedgerError as Producer.send(): after OUTCOME_UNKNOWN the message may be stored, and the broker asks for the outcome;
    * FEATURE_LEVEL; TOO_MANY if the group has too many open transactions
    */
-  async begin(message: Message | JsonMessage, options: TransactionOptions = {}): Promise<Transaction> {
-    const half = await this.#producer.sendWith(message, { properties: this.#properties(options), isHalf: true });
+  async begin(message: Message | JsonMessage, options?: TransactionOptions): Promise<Transaction> {
+    const half = await this.#producer.sendWith(message, options === undefined ? this.#plainHalf : this.#halfWith(options));
     // The message was stored, but the broker has forgotten its number. This cannot happen with at most 8 batches in flight.
     if (half.offset === null)
       throw new LedgerError(
@@ -184,7 +187,7 @@ export class TransactionProducer {
   async sendInTransaction(
     message: Message | JsonMessage,
     executeLocalTransaction: (transaction: Transaction) => Promise<TransactionOutcome>,
-    options: TransactionOptions = {},
+    options?: TransactionOptions,
   ): Promise<TransactionSendResult> {
     // Must be checked before begin(): otherwise a half message would be stored without a transaction that could end it.
     executor.read(executeLocalTransaction, 'executeLocalTransaction');
@@ -219,9 +222,9 @@ export class TransactionProducer {
     this.#checker.pushed(brokerName, push);
   }
 
-  #properties(options: TransactionOptions): [string, string][] {
+  #halfWith(options: TransactionOptions): SendDetails {
     const { checkImmunityTimeInSeconds: seconds } = TRANSACTION_OPTIONS.read(options);
-    const group: [string, string] = [Property.producerGroup, this.group];
-    return seconds === undefined ? [group] : [group, [Property.checkImmunitySeconds, String(seconds)]];
+    if (seconds === undefined) return this.#plainHalf;
+    return { properties: [...this.#plainHalf.properties, [Property.checkImmunitySeconds, String(seconds)]], isHalf: true };
   }
 }

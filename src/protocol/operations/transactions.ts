@@ -1,13 +1,15 @@
-import { bool, int, list, map, oneOf, optional, textUpTo, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
-import { name, operation } from './operation.ts';
+import { bool, int, list, map, oneOf, optional, type Schema, textUpTo, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
+import { flat } from './flat.ts';
+import { type BodyCodec, name, operation } from './operation.ts';
 
 /** Maximum number of half messages in one response. */
 export const MAX_LISTED_HALVES = 1_000;
 
+const messageId = textUpTo(32);
 const refFields = {
   /** Position of the half message's entry. A half message is acknowledged with it in place of an offset. */
   transaction: u53,
-  messageId: textUpTo(32),
+  messageId,
 };
 const transactionRef = map(refFields);
 export type TransactionRef = Value<typeof transactionRef>;
@@ -34,18 +36,42 @@ export const transactionEnd = operation(65, {
 /** Maximum number of outcomes in one request. */
 export const MAX_OUTCOMES = 256;
 
-const finalOutcome = map({
-  ...refFields,
+export interface FinalOutcome extends TransactionRef {
   /** false: rollback. */
-  commit: bool,
-});
-export type FinalOutcome = Value<typeof finalOutcome>;
+  readonly commit: boolean;
+}
+
+const OUTCOME_FIELDS = 3;
+
+/** [(transaction, messageId, commit)…] */
+const flatOutcomes: Schema<readonly FinalOutcome[]> = (value) => {
+  const wire = flat(value, 0, OUTCOME_FIELDS, MAX_OUTCOMES);
+  const outcomes: FinalOutcome[] = [];
+  for (let at = 0; at < wire.length; at += OUTCOME_FIELDS) {
+    outcomes.push({
+      transaction: u53(wire[at], 'transaction'),
+      messageId: messageId(wire[at + 1], 'messageId'),
+      commit: bool(wire[at + 2], 'commit'),
+    });
+  }
+  return outcomes;
+};
+const outcomesBody = map({ producerGroup: name, outcomes: flatOutcomes });
+
+const outcomesRequest: BodyCodec<Value<typeof outcomesBody>> = {
+  encode({ producerGroup, outcomes }) {
+    const wire: (number | string | boolean)[] = [];
+    for (const each of outcomes) wire.push(each.transaction, each.messageId, each.commit);
+    return { producerGroup, outcomes: wire };
+  },
+  decode: (wire) => outcomesBody(wire, 'body'),
+};
 
 /** Acts like a transactionEnd for each outcome, in order. Each has its own result. Needs feature level 7. */
 export const transactionOutcomes = operation(69, {
   needs: 'handler',
   answeredBy: 'leader',
-  request: map({ producerGroup: name, outcomes: list(finalOutcome, MAX_OUTCOMES) }),
+  request: outcomesRequest,
   /** For each outcome: the error number or 0, then the offset of a committed message or −1. */
   response: map({ results: list(u53OrNone, 2 * MAX_OUTCOMES) }),
 });
