@@ -145,6 +145,13 @@ describe('half messages in flight', () => {
     expect(await settled(all, 5_000)).not.toContain('pending');
   });
 
+  test('a burst leaves in frames of at most 128, without waiting for answers', async () => {
+    const { group, settled, beginning, bodiesOf } = await connected({ queues: 8 });
+    group.script = () => 'swallow';
+    await settled(beginning(300));
+    expect((bodiesOf(Op.send) as RequestBody<'send'>[]).map(({ parts }) => parts.length)).toEqual([128, 128, 44]);
+  });
+
   test('a further producer id is used only when the others are full', async () => {
     const { group, begun } = await connected({ queues: 2 });
     const ids = (): number => new Set(group.sent.map(({ producerId }) => producerId)).size;

@@ -10,6 +10,7 @@ import { BATCH_HEADER_BYTES } from '../../protocol/record-batch.ts';
 import { type EncodedBatch, encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { backoffMs } from '../backoff.ts';
 import type { BufferPool } from '../buffer-pool.ts';
+import { HALF } from '../delay.ts';
 import type { ClientIo, Link } from '../link.ts';
 import { ROUTE_WAIT_MS, type Router } from '../router.ts';
 import { BodyCompression } from './body-compression.ts';
@@ -26,6 +27,12 @@ import { SendWindow } from './send-window.ts';
  */
 const MAX_SHARED_FRAME_BYTES = 512 * 1024;
 const MAX_COPIED_BATCH_BYTES = 32 * 1024;
+/**
+ * Transactions that leave in one turn are answered together, and then take each further step together: client, leader, followers and disks
+ * would work one after the other. With the rest in later turns, the leader works on some while the client and the disks work on others.
+ * A lower limit costs more in write groups than it gains.
+ */
+const MAX_HALVES_PER_TURN = 128;
 /**
  * One-way sends get no answers that could limit them. Above this, they wait in the producer's buffer; when that is full, sends fail with
  * BUSY.
@@ -141,11 +148,18 @@ export class GroupSender {
     const now = this.#context.io.clock.monotonicMs();
     let lingerLeftMs = Number.POSITIVE_INFINITY;
     let frame = this.#newFrame(link, now);
+    let halves = 0;
     for (const queue of this.#dirty) {
       if (!this.#sendOneWay(link, queue)) lingerLeftMs = Math.min(lingerLeftMs, ONE_WAY_RETRY_MS);
       let sent = false;
       while (queue.hasNext(lingerMs, now)) {
+        if (halves === MAX_HALVES_PER_TURN) {
+          if (frame.parts.length > 0) this.#send(frame);
+          this.#context.scheduleFlush();
+          return lingerLeftMs;
+        }
         const batch = queue.next() as OutBatch;
+        if (batch.deferral === HALF) halves++;
         const alone = batch.sizeBytes > MAX_COPIED_BATCH_BYTES;
         const full = frame.sizeBytes + batch.sizeBytes > MAX_SHARED_FRAME_BYTES || frame.parts.length === MAX_SEND_PARTS;
         if (frame.parts.length > 0 && (alone || full)) {
