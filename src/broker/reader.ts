@@ -8,6 +8,7 @@ import { referencesBytes } from '../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../protocol/pulled-batch.ts';
 import { tagBloomMatches } from '../protocol/tag-hash.ts';
 import type { BatchFilter } from './batch-filter.ts';
+import { BatchOutlines } from './batch-outlines.ts';
 import { ColdSlots } from './cold-slots.ts';
 import type { BrokerContext } from './context.ts';
 import { type DeliveryRow, decodeRow, ROW_BYTES, WHOLE_BATCH } from './delivery.ts';
@@ -103,6 +104,7 @@ const isWithin = ({ position, sizeBytes }: Chosen, end: number): boolean => posi
 export class Reader {
   readonly #context: BrokerContext;
   readonly #pieces = new Pieces();
+  readonly #outlines = new BatchOutlines((at, size) => this.#context.replica.readHot(at, size)?.slice() ?? this.readBytes(at, size));
   readonly #units: UnitBatch[] = [];
   readonly #coldSlots: ColdSlots;
   /** Responses from the hot tail and from segment files so far. */
@@ -228,7 +230,7 @@ export class Reader {
 
   /**
    * Rows refer to entries anywhere in the log, so each entry is read separately, as many as the limits allow. Many rows often refer to the
-   * same entry, which is then read once.
+   * same entry, which is then read once. A message that comes without others of its batch is read alone if the batch has an outline.
    */
   #readColdRows(queue: QueueState, range: ReadRange, units: readonly ColdRow[]): Promise<ReadResult | null> {
     return this.#inColdSlot(range, async () => {
@@ -237,14 +239,15 @@ export class Reader {
       const rows = new RowRuns(this, (i) => units[i]?.position);
       const entries = new Map<number, Uint8Array>();
       let work = 0;
+      let reads = 0;
       for (let i = 0; i < units.length; i++) {
         const { baseOffset, count, logTimeMs, tagBloom } = units[i] as ColdRow;
-        if (answer.isFull || work > SPAN_BYTES || rows.reads + entries.size >= MAX_ROW_READS) break;
+        if (answer.isFull || work > SPAN_BYTES || rows.reads + reads >= MAX_ROW_READS) break;
         if (!tagBloomMatches(tagBloom, range.tagHashes)) {
           answer.passOver(baseOffset + count, 0);
           continue;
         }
-        const row = rows.known(i) ?? (await rows.read(i));
+        let row = rows.known(i) ?? (await rows.read(i));
         const place = this.#placeOf(row.position);
         // Retention removed the entry that the row refers to. The message is skipped, like one below minOffset.
         if (place < this.#context.state.startPosition()) {
@@ -253,8 +256,13 @@ export class Reader {
         }
         let entry = entries.get(place);
         if (entry === undefined) {
-          entry = await this.#entryOf(row, place);
-          entries.set(place, entry);
+          const isAlone = row.messageIndex !== WHOLE_BATCH && rows.known(i + 1)?.position !== row.position;
+          const single = isAlone ? await this.#outlines.single(place, row.messageIndex) : null;
+          entry = single ?? (await this.#entryOf(row, place));
+          if (single !== null) row = { ...row, messageIndex: 0, sizeBytes: single.length };
+          else entries.set(place, entry);
+          if (single === null && isAlone) this.#outlines.note(place, entry);
+          reads++;
           work += entry.length;
         }
         // Rows that were read together are of one entry, but may have been placed at different times.

@@ -1,10 +1,12 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
+import { BatchOutlines } from '../../src/broker/batch-outlines.ts';
 import type { DeliveryRow } from '../../src/broker/delivery.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import { seriesLength } from '../../src/broker/row-series.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../src/client/message.ts';
+import { ENTRY_HEADER_BYTES } from '../../src/log/layout.ts';
 import { compressor } from '../../src/protocol/body-codecs.ts';
 import { decodeBrokerFrame, encodeResponse } from '../../src/protocol/frame.ts';
 import type { PullRequest, PullResponse } from '../../src/protocol/operations/pull.ts';
@@ -85,7 +87,7 @@ function start(packs: boolean, hotFrom: number, batches = [batch(0, packs), batc
     });
     return { counts: body.batches.map(({ reference }) => reference?.count ?? 1), messages, nextOffset: body.nextOffset, bytes: raw.length };
   };
-  return { broker, fail, pull };
+  return { broker, session, until, fail, pull };
 }
 
 const seen = (message: ReceivedMessage): unknown => {
@@ -225,3 +227,50 @@ test.each(['position', 'messageIndex', 'attempts', 'originTopicId', 'originQueue
     expect(seriesLength(FIRST, 10, rowAt)).toBe(3);
   },
 );
+
+describe('messages that failed in scattered order, in the files', () => {
+  const COLD = Number.POSITIVE_INFINITY;
+  /** The two batches take turns. The first two messages cause the outlines. */
+  const SCATTERED = [7, 150, 99, 100, 0, 199, 42, 131];
+
+  async function scattered(packs: boolean, hotFrom = COLD) {
+    const started = start(packs, hotFrom);
+    await started.fail(SCATTERED);
+    await started.pull({ maxMessages: 2 });
+    const reads = vi.spyOn(started.broker.replica, 'readCold');
+    return { ...started, readBytes: () => reads.mock.calls.reduce((sum, [into]) => sum + into.length, 0) };
+  }
+
+  test.each([false, true])('are the same as from memory, with and without a filter; compressed: %s', async (packs) => {
+    const [cold, hot] = [await scattered(packs), await scattered(packs, Number.NEGATIVE_INFINITY)];
+    const { messages } = await cold.pull();
+    expect(messages.map((message) => [message.origin?.offset, message.text()])).toEqual(SCATTERED.map((i) => [i, bodyOf(i)]));
+    for (const request of [{}, { series: false }, { tagHashes: [tagHash('odd')] }, { filter: "TAGS = 'even'" }])
+      expect((await cold.pull(request)).messages.map(seen)).toEqual((await hot.pull(request)).messages.map(seen));
+  });
+
+  test('are read without the rest of their batch', async () => {
+    const { pull, readBytes } = await scattered(false);
+    expect((await pull({ offset: 2 })).messages).toHaveLength(6);
+    expect(readBytes()).toBeLessThan(7 * BODY_BYTES);
+  });
+
+  test('are not served if the body was damaged after its batch was verified', async () => {
+    const { broker, session, until } = await scattered(false);
+    const { log } = broker.replica;
+    log[Buffer.from(log.buffer, log.byteOffset, log.length).indexOf(bodyOf(42)) + BODY_BYTES - 1] = 0;
+    const id = broker.pull(session, { topic: DLQ.topic, offset: SCATTERED.indexOf(42) });
+    await until(() => session.answers.has(id));
+    expect(session.answers.get(id)).toBe('REPAIRING');
+  });
+
+  test('the oldest outlines are dropped at the limit of their memory', async () => {
+    const entry = Buffer.concat([new Uint8Array(ENTRY_HEADER_BYTES), batch(0, false)]);
+    const read = (position: number, sizeBytes: number): Uint8Array => entry.subarray(position % entry.length).subarray(0, sizeBytes);
+    // An outline has about 5 KB.
+    const outlines = new BatchOutlines(read, 12_000);
+    for (const i of range(0, 4)) outlines.note(i * entry.length, entry);
+    const singles = await Promise.all(range(0, 4).map((i) => outlines.single(i * entry.length, 3)));
+    expect(singles.map((single) => single !== null)).toEqual([false, false, true, true]);
+  });
+});
