@@ -89,7 +89,7 @@ export interface ClientOptions {
    * A silent connection is pinged after this time and closed after twice this time. Default 5 s. Lower it to detect frozen brokers sooner.
    */
   readonly keepAliveMs?: number;
-  /** Maximum size of a frame from a broker. Default 16 MiB. */
+  /** Maximum size of a frame from a broker. Default 64 MiB: the largest assignment of queues has 37 MB. */
   readonly maxFrameBytes?: number;
   /**
    * The module `@opentelemetry/api`, or false for no tracing. Default: messages are traced if that package is installed and a tracer
@@ -115,7 +115,7 @@ export const CLIENT_DEFAULTS = {
   reconnectBackoffFactor: 2,
   reconnectBackoffCapMs: 1_000,
   keepAliveMs: 5_000,
-  maxFrameBytes: 16 * 1024 * 1024,
+  maxFrameBytes: 64 * 1024 * 1024,
 } as const;
 
 /** Options of a producer. Fields that end in `Ms` are in milliseconds, fields that end in `Bytes` in bytes. */

@@ -9,8 +9,8 @@ import { int, MAX_TEXT, text, u16, u32 } from './schema.ts';
 
 /** Size of the field at the start of a frame that holds the header's size. */
 export const FRAME_PREFIX_BYTES = 4;
-/** Limit for a frame's header: an assignment of 65,536 queues fits if their topics' names have about 50 bytes or fewer. */
-export const MAX_HEADER_BYTES = 4 * 1024 * 1024;
+/** Limit for the header of a request. Headers from a broker grow with its state, so only the client's maxFrameBytes limits them. */
+const MAX_REQUEST_HEADER_BYTES = 4 * 1024 * 1024;
 
 /** A decoded request. `switch (request.op)` narrows `body`. */
 export type Request = {
@@ -149,11 +149,11 @@ interface Parts {
 }
 
 /** @throws LedgerError BAD_REQUEST. `raw` is a view of `frame`. */
-function split(frame: Uint8Array): Parts {
+function split(frame: Uint8Array, maxHeaderBytes = frame.length): Parts {
   if (frame.length < FRAME_PREFIX_BYTES) throw new LedgerError('BAD_REQUEST', 'the frame is shorter than its prefix');
   const headerBytes = readU32(frame, 0);
   const rawAt = FRAME_PREFIX_BYTES + headerBytes;
-  if (headerBytes > MAX_HEADER_BYTES || rawAt > frame.length)
+  if (headerBytes > maxHeaderBytes || rawAt > frame.length)
     throw new LedgerError('BAD_REQUEST', 'the frame header is larger than the frame or the limit');
   const header = unpack(frame.subarray(FRAME_PREFIX_BYTES, rawAt));
   // Further elements come from a newer version and are ignored.
@@ -174,7 +174,7 @@ export interface BadRequest {
  * @throws LedgerError BAD_REQUEST when the frame itself is malformed: the connection must be closed
  */
 export function decodeRequest(frame: Uint8Array): Request | BadRequest {
-  const { header, raw } = split(frame);
+  const { header, raw } = split(frame, MAX_REQUEST_HEADER_BYTES);
   const op = opNumber(header[0], 'op');
   const requestId = u32(header[1], 'requestId');
   const deadlineMs = u32(header[2], 'deadlineMs');

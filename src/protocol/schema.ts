@@ -58,6 +58,11 @@ export function list<T>(item: Schema<T>, max = MAX_LIST): Schema<readonly T[]> {
   };
 }
 
+/** A list in a frame from a broker that may have an element for each of its queues, which can be more than MAX_LIST. */
+export function longList<T>(item: Schema<T>): Schema<readonly T[]> {
+  return list(item, Number.POSITIVE_INFINITY);
+}
+
 export function nullable<T>(inner: Schema<T>): Schema<T | null> {
   return (value, name) => (value === null ? null : inner(value, name));
 }

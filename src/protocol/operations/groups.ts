@@ -1,5 +1,5 @@
 import { ALLOCATE_STRATEGIES } from '../allocate-strategies.ts';
-import { bool, list, map, nullable, oneOf, optional, text, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
+import { bool, list, longList, map, nullable, oneOf, optional, text, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -37,9 +37,9 @@ export const assignment = map({
   /** Raised at each change. For queues that changed their owner, older epochs are rejected. */
   epoch: u53,
   /** All queues that the member currently owns, those in `revoking` included. */
-  queues: list(assignedQueue),
+  queues: longList(assignedQueue),
   /** Queues that another member is to get: this member finishes its messages, then sends groupRelease with the final offset. */
-  revoking: list(queue),
+  revoking: longList(queue),
   /** In the response to a join with `begin`: every queue of the group has a committed offset. */
   placed: optional(bool),
 });
@@ -147,7 +147,7 @@ const groupDescription = map({
   /** How queues are assigned; `broadcasting`: every member reads all of them. */
   strategy: optional(strategy),
   members: list(map({ member: name, address: text, topics: list(name) })),
-  queues: list(groupQueue),
+  queues: longList(groupQueue),
 });
 export type GroupDescription = Value<typeof groupDescription>;
 export const groupDescribe = operation(35, {
@@ -169,7 +169,7 @@ export const groupResetOffset = operation(36, {
 const groupLagResponse = map({
   /** Current log time of the broker group, from which ages are computed. */
   logTimeMs: u53,
-  queues: list(
+  queues: longList(
     map({
       ...groupQueueFields,
       /** Log time of the oldest message that is not committed; −1 = there is none, or it could not be read. */
