@@ -309,6 +309,8 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   drained(session: Session): void {
+    // Assignments come first: the answers to pulls may congest the session again.
+    this.#groups.drained(session);
     this.#pulls.drained(session);
   }
 

@@ -2,13 +2,7 @@ import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { errorCodeOf } from '../protocol/errors.ts';
 import { noTopicText } from '../protocol/names.ts';
-import type {
-  Assignment,
-  GroupBegin,
-  GroupHeartbeatRequest,
-  GroupJoinRequest,
-  GroupReleaseRequest,
-} from '../protocol/operations/groups.ts';
+import type { GroupBegin, GroupHeartbeatRequest, GroupJoinRequest, GroupReleaseRequest } from '../protocol/operations/groups.ts';
 import { Op, PushKind, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { refuseUnlessReady, refuseWith } from './answers.ts';
@@ -18,14 +12,13 @@ import type { BrokerContext } from './context.ts';
 import type { Deadline } from './deadlines.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
-import type { OwnedQueue } from './group-rebalance.ts';
 import { GroupRevocations, RETRY_MS } from './group-revocations.ts';
 import { GroupStarts } from './group-starts.ts';
 import type { GroupState } from './groups.ts';
+import { MemberAssignments } from './member-assignments.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { AbandonedPops } from './pop/abandoned-pops.ts';
 import type { Session } from './session.ts';
-import { queueKey } from './topics.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;
@@ -66,6 +59,7 @@ export class GroupSessions {
   readonly #commands: PendingCommands;
   readonly #abandonedPops: AbandonedPops;
   readonly #starts: GroupStarts;
+  readonly #assignments: MemberAssignments;
   readonly #memberships = new Map<string, Map<string, Membership>>();
   /** Finds the members of a closed connection without a search through all members. */
   readonly #bySession = new Map<Session, Set<Membership>>();
@@ -80,6 +74,7 @@ export class GroupSessions {
     this.#abandonedPops = abandonedPops;
     this.#revocations = new GroupRevocations(context, commands);
     this.#starts = new GroupStarts(context, commands);
+    this.#assignments = new MemberAssignments(context.state);
   }
 
   join(session: Session, requestId: number, request: GroupJoinRequest): void {
@@ -116,42 +111,40 @@ export class GroupSessions {
     const { group, topics } = command;
     const arrivedMs = this.#context.clock.monotonicMs();
     const isNew = this.#context.state.groups.named(group) === undefined;
-    this.#commands.propose(command, (error, _, index) => {
+    this.#commands.propose(command, (error) => {
       if (error !== null) {
         session.refuse(requestId, error, this.#refusalText(error, group, topics));
         return;
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
-      if (begin === null || this.#starts.areKnown(group)) this.#joined(session, requestId, command, index, begin !== null);
+      if (begin === null || this.#starts.areKnown(group)) this.#joined(session, requestId, command, begin !== null);
       else
         this.#starts.place(group, begin).then(
-          (placed) => this.#joined(session, requestId, command, index, placed),
+          (placed) => this.#joined(session, requestId, command, placed),
           (refused: unknown) => refuseWith(session, requestId, refused),
         );
     });
   }
 
   /** @param placed whether the group has an offset in every owned queue */
-  #joined(
-    session: Session,
-    requestId: number,
-    command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
-    index: number,
-    placed: boolean,
-  ): void {
-    const { group, member, sessionTimeoutMs } = command;
+  #joined(session: Session, requestId: number, command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>, placed: boolean): void {
+    const { member, sessionTimeoutMs } = command;
     if (refuseUnlessReady(this.#context, session, requestId)) return;
-    const assignment = this.#assignment(group, member);
+    const group = this.#context.state.groups.named(command.group);
+    const joinIndex = group?.members.get(member)?.joinIndex;
     // The member left or expired while the start offsets were committed.
-    if (assignment === null) {
+    if (group === undefined || joinIndex === undefined) {
       session.refuse(requestId, 'UNKNOWN_MEMBER');
       return;
     }
-    const joinIndex = this.#context.state.groups.named(group)?.members.get(member)?.joinIndex ?? index;
-    const membership = this.#membership(group, member, joinIndex, sessionTimeoutMs);
+    const membership = this.#membership(group.name, member, joinIndex, sessionTimeoutMs);
     this.#heard(membership, session);
-    membership.toldEpoch = assignment.epoch;
-    session.respond(Op.groupJoin, requestId, placed ? { ...assignment, placed } : assignment);
+    membership.toldEpoch = group.epoch;
+    const { build } = this.#assignments.of(group, member);
+    session.respondInPieces(Op.groupJoin, requestId, function* (effort) {
+      const assignment = yield* build(effort);
+      return placed ? { ...assignment, placed } : assignment;
+    });
   }
 
   /** Sessions of the group members that are connected to this replica. */
@@ -164,20 +157,27 @@ export class GroupSessions {
   heartbeat(session: Session, requestId: number, request: GroupHeartbeatRequest): void {
     const refusal = this.#context.leadership.refusal();
     const { groups, featureLevel } = this.#context.state;
-    const member = groups.named(request.group)?.members.get(request.member);
+    const group = groups.named(request.group);
+    const member = group?.members.get(request.member);
     // The member joined before the feature level allowed retries. UNKNOWN_MEMBER makes it join again, and it keeps its queues.
     const outgrown = request.retries === true && member?.retries === false && featureLevel >= FEATURE_LEVELS.messaging;
-    if (refusal !== null || member === undefined || outgrown) {
+    if (refusal !== null || group === undefined || member === undefined || outgrown) {
       session.refuse(requestId, refusal ?? 'UNKNOWN_MEMBER');
       return;
     }
     const membership = this.#membership(request.group, request.member, member.joinIndex, member.sessionTimeoutMs);
     this.#heard(membership, session);
-    const epoch = groups.named(request.group)?.epoch ?? 0;
-    // An assignment costs a pass over all queues of the group, and most heartbeats need none.
-    const news = epoch === request.epoch ? null : this.#assignment(request.group, request.member);
-    membership.toldEpoch = epoch;
-    session.respond(Op.groupHeartbeat, requestId, { assignment: news });
+    // The assignment that the member lacks may be the very frame that congests its session. drained() sends it otherwise.
+    if (group.epoch === request.epoch || session.congested) {
+      membership.toldEpoch = request.epoch;
+      session.respond(Op.groupHeartbeat, requestId, { assignment: null });
+      return;
+    }
+    membership.toldEpoch = group.epoch;
+    const { build } = this.#assignments.of(group, request.member);
+    session.respondInPieces(Op.groupHeartbeat, requestId, function* (effort) {
+      return { assignment: yield* build(effort) };
+    });
   }
 
   leave(session: Session, requestId: number, request: RequestBody<'groupLeave'>): void {
@@ -224,6 +224,14 @@ export class GroupSessions {
       if (membership.dueMs - now > closeGraceMs) this.#context.deadlines.set(membership, closeGraceMs);
     }
     this.#bySession.delete(session);
+  }
+
+  /** Pushes the assignments that changed while the session was congested. Each member gets only the newest. */
+  drained(session: Session): void {
+    for (const { group, toldEpoch } of this.#bySession.get(session) ?? []) {
+      if (toldEpoch !== this.#context.state.groups.named(group)?.epoch) this.#changed.add(group);
+    }
+    this.runApplied();
   }
 
   /** Called from apply. The members are notified after the run of entries. */
@@ -280,17 +288,15 @@ export class GroupSessions {
 
   /** Starts the timeouts of members that have none, and pushes changed assignments. */
   *#tellMembers(group: GroupState, effort: Effort): InPieces {
-    // One pass over the queues for all members: 1,000 passes over 65,535 queues would take a second.
-    let owned: { readonly epoch: number; readonly byOwner: Map<string, OwnedQueue[]> } | undefined;
     for (const member of group.members.values()) {
       const membership = this.#membership(group.name, member.name, member.joinIndex, member.sessionTimeoutMs);
       let queues = 0;
-      if (membership.session?.closed === false && membership.toldEpoch !== group.epoch) {
-        if (owned?.epoch !== group.epoch) owned = { epoch: group.epoch, byOwner: Map.groupBy(group.owned.values(), ({ owner }) => owner) };
-        const assignment = this.#assignment(group.name, member.name, owned.byOwner.get(member.name) ?? []) as Assignment;
-        membership.toldEpoch = assignment.epoch;
-        membership.session.push(PushKind.assignment, assignment);
-        queues = assignment.queues.length;
+      const { session } = membership;
+      if (session?.closed === false && !session.congested && membership.toldEpoch !== group.epoch) {
+        const { queueCount, build } = this.#assignments.of(group, member.name);
+        membership.toldEpoch = group.epoch;
+        session.pushInPieces(PushKind.assignment, build);
+        queues = queueCount;
       }
       if (effort.spend(5 + 0.5 * queues)) yield;
     }
@@ -349,26 +355,6 @@ export class GroupSessions {
     const members = this.#memberships.get(membership.group);
     members?.delete(membership.member);
     if (members?.size === 0) this.#memberships.delete(membership.group);
-  }
-
-  #assignment(groupName: string, member: string, owned?: readonly OwnedQueue[]): Assignment | null {
-    const group = this.#context.state.groups.named(groupName);
-    if (group?.members.has(member) !== true) return null;
-    const mine = owned ?? [...group.owned.values()].filter(({ owner }) => owner === member);
-    const topicOf = (topicId: number): string => this.#context.state.topics.withId(topicId)?.name ?? '';
-    return {
-      group: groupName,
-      member,
-      epoch: group.epoch,
-      queues: mine.map(({ topicId, queueId, ownerEpoch: epoch }) => {
-        const key = queueKey(topicId, queueId);
-        const committedOffset = group.offsets.get(key) ?? -1;
-        const silentOwners = this.#context.state.groups.silences.owners(groupName, key, committedOffset);
-        const queue = { topic: topicOf(topicId), queueId, committedOffset, epoch };
-        return silentOwners === 0 ? queue : { ...queue, silentOwners };
-      }),
-      revoking: mine.filter(({ target }) => target !== member).map(({ topicId, queueId }) => ({ topic: topicOf(topicId), queueId })),
-    };
   }
 }
 

@@ -2,10 +2,11 @@ import { UnitBatch } from '../log/consume-queue-types.ts';
 import { type ErrorCode, errorCodeOf, LedgerError } from '../protocol/errors.ts';
 import { isRetryTopic } from '../protocol/names.ts';
 import type { GroupBegin } from '../protocol/operations/groups.ts';
+import { MAX_OFFSETS_PER_COMMIT } from '../protocol/operations/offsets.ts';
 import type { GatheredCommit, QueueOffset } from './commands/groups.ts';
 import type { BrokerContext } from './context.ts';
 import type { OwnedQueue } from './group-rebalance.ts';
-import { MAX_OFFSETS_PER_COMMIT } from './offset-commits.ts';
+import type { GroupState } from './groups.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { QueueState } from './topics.ts';
 import { queueIdOf, queueKey, topicIdOf } from './topics.ts';
@@ -53,6 +54,8 @@ export class GroupStarts {
   readonly #commands: PendingCommands;
   /** Last run of each group. Its joins are handled one after the other: in parallel, they could find different ends of a queue. */
   readonly #placing = new Map<string, Promise<boolean>>();
+  /** Epoch at which the group had begun in every owned queue. After a failover, each member's join would otherwise check all queues. */
+  readonly #placedAt = new WeakMap<GroupState, number>();
 
   constructor(context: BrokerContext, commands: PendingCommands) {
     this.#context = context;
@@ -61,7 +64,7 @@ export class GroupStarts {
 
   /** Whether the group has begun in every owned queue, and no start offsets are being committed. */
   areKnown(groupName: string): boolean {
-    return !this.#placing.has(groupName) && this.#unplaced(groupName).length === 0;
+    return !this.#placing.has(groupName) && this.#unplaced(groupName, 1).length === 0;
   }
 
   /**
@@ -139,9 +142,17 @@ export class GroupStarts {
     return known;
   }
 
-  #unplaced(groupName: string): OwnedQueue[] {
+  /** @param max the search ends when it has found this many */
+  #unplaced(groupName: string, max = Number.POSITIVE_INFINITY): OwnedQueue[] {
     const { groups } = this.#context.state;
-    const owned = [...(groups.named(groupName)?.owned ?? [])];
-    return owned.filter(([key, { owner }]) => owner !== '' && !groups.hasBegun(groupName, key)).map(([, queue]) => queue);
+    const group = groups.named(groupName);
+    if (group === undefined || this.#placedAt.get(group) === group.epoch) return [];
+    const unplaced: OwnedQueue[] = [];
+    for (const queue of group.owned.values()) {
+      if (queue.owner !== '' && !groups.hasBegun(groupName, queueKey(queue.topicId, queue.queueId))) unplaced.push(queue);
+      if (unplaced.length >= max) break;
+    }
+    if (unplaced.length === 0) this.#placedAt.set(group, group.epoch);
+    return unplaced;
   }
 }

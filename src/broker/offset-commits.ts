@@ -1,6 +1,7 @@
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
 import { checkGroupName } from '../protocol/names.ts';
+import { MAX_OFFSETS_PER_COMMIT } from '../protocol/operations/offsets.ts';
 import { Op, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import type { GatheredCommit } from './commands/groups.ts';
@@ -19,9 +20,6 @@ interface WaitingCommit {
   /** For each offset of the request: its index in the commit, or, negated, the error that it already has. */
   readonly places: readonly number[];
 }
-
-/** Maximum number of offsets in one request. */
-export const MAX_OFFSETS_PER_COMMIT = 10_000;
 
 function commitRefusal({ group, member, offsets, epoch }: RequestBody<'offsetCommit'>): ErrorCode | null {
   if (offsets.length > MAX_OFFSETS_PER_COMMIT || !Number.isSafeInteger(epoch)) return 'BAD_REQUEST';

@@ -1,7 +1,11 @@
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import type { Request } from '../protocol/frame.ts';
 import type { Pushes, PushKindNumber, RequestBody, RequestOp, ResponseBody, Responses } from '../protocol/operations.ts';
 import type { Identity } from './access/identity.ts';
+
+/** A body that may be large, or the work that builds it. The first piece of that work runs during the call, the others in later turns. */
+export type LargeBody<T> = T | ((effort: Effort) => InPieces<T>);
 
 /**
  * One connected client as the broker sees it. The gateway implements it. The broker responds through it at any time and in any order,
@@ -19,7 +23,10 @@ export interface Session {
   readonly address: string;
   /** The logged-in user; null without a login. */
   readonly identity: Identity | null;
-  /** The client reads more slowly than data is queued for it: pulls must wait until RequestHandler.drained(). */
+  /**
+   * The client reads more slowly than data is queued for it, or a large frame is being encoded: pulls and assignments must wait until
+   * RequestHandler.drained().
+   */
   readonly congested: boolean;
   readonly closed: boolean;
   /**
@@ -28,6 +35,11 @@ export interface Session {
    *   needs), so that nothing is copied. The memory must not change until the frame is sent: pass memory that is not reused
    */
   respond<O extends Exclude<RequestOp, 10>>(op: O, requestId: number, body: Responses[O], raw?: Uint8Array, headroomBytes?: number): void;
+  /**
+   * Like respond(), but a large frame is built and encoded over several turns of the event loop. Later frames of this session wait for it.
+   * The body must not change afterwards.
+   */
+  respondInPieces<O extends Exclude<RequestOp, 10 | 11>>(op: O, requestId: number, body: LargeBody<Responses[O]>): void;
   /** Answers with an error, sends included (the whole request failed). */
   refuse(requestId: number, code: ErrorCode, detail?: string): void;
   /**
@@ -38,6 +50,8 @@ export interface Session {
   /** Answers a send of several parts: error, baseOffset, logTimeMs for each, flat and in order. `results` is read only during the call. */
   sendAckParts(requestId: number, results: ArrayLike<number>): void;
   push<K extends PushKindNumber>(kind: K, body: Pushes[K]): void;
+  /** See respondInPieces(). */
+  pushInPieces<K extends PushKindNumber>(kind: K, body: LargeBody<Pushes[K]>): void;
   /** Tells the client the reason and closes the connection. Its further requests are ignored. */
   end(code: ErrorCode, detail: string): void;
 }

@@ -1,8 +1,10 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Identity } from '../broker/access/identity.ts';
-import type { Session } from '../broker/session.ts';
+import type { LargeBody, Session } from '../broker/session.ts';
 import type { FrameConnection } from '../io/net.ts';
 import { ERRORS, type ErrorCode } from '../protocol/errors.ts';
-import { encodePush, encodeRefusal, encodeResponse } from '../protocol/frame.ts';
+import { encodePush, encodeRefusal, encodeResponse, pushHeader, responseHeader } from '../protocol/frame.ts';
+import { encodeFrameInPieces } from '../protocol/frame-in-pieces.ts';
 import {
   type Op,
   type Pushes,
@@ -15,6 +17,7 @@ import {
 import { SendAckWriter } from '../protocol/send-acks.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Traffic } from './traffic.ts';
+import { type FrameTurns, UnfinishedFrames } from './unfinished-frames.ts';
 
 /**
  * Stands for the raw bytes of a pull, which has none. A pull may wait for a long time, so a stopping broker refuses it instead of waiting.
@@ -25,6 +28,7 @@ export const HELD = -1;
 export interface SessionOwner {
   readonly limits: GatewayLimits;
   readonly traffic: Traffic;
+  readonly frameTurns: FrameTurns;
   /** The session has queued acknowledgements: call flushAcks() at the end of this turn. Called once per turn. */
   acksWaiting(session: ClientSession): void;
   drained(session: ClientSession): void;
@@ -51,6 +55,7 @@ export class ClientSession implements Session {
   #pendingRawBytes = 0;
   #paused = false;
   readonly #acks = new SendAckWriter();
+  readonly #frames: UnfinishedFrames;
   #congested = false;
   #sentBytes = 0;
   /** Values at the last call of isStuck(). */
@@ -71,10 +76,11 @@ export class ClientSession implements Session {
     this.identity = identity;
     this.#connection = connection;
     this.#owner = owner;
+    this.#frames = new UnfinishedFrames(owner.frameTurns, (frame) => this.#write(frame), this.#onEncoded);
   }
 
   get congested(): boolean {
-    return this.#congested;
+    return this.#congested || this.#frames.count > 0;
   }
   get closed(): boolean {
     return this.#closed;
@@ -91,8 +97,9 @@ export class ClientSession implements Session {
     this.#looked = { queuedBytes, takenBytes };
     return stuck;
   }
+  /** Unanswered requests and unfinished frames. */
   get pending(): number {
-    return this.#pending.size;
+    return this.#pending.size + this.#frames.count;
   }
   get paused(): boolean {
     return this.#paused;
@@ -124,6 +131,18 @@ export class ClientSession implements Session {
     this.#owner.answered(this);
   }
 
+  respondInPieces<O extends Exclude<RequestOp, typeof Op.send | typeof Op.pull>>(
+    op: O,
+    requestId: number,
+    body: LargeBody<Responses[O]>,
+  ): void {
+    if (!this.#pending.has(requestId)) return;
+    // Settled afterwards: if the first piece throws, the broker refuses the request.
+    this.#sendInPieces(frameOf(body, (built) => responseHeader(op, requestId, built)));
+    this.#settle(requestId);
+    this.#owner.answered(this);
+  }
+
   refuse(requestId: number, code: ErrorCode, detail?: string): void {
     if (!this.#settle(requestId)) return;
     this.#owner.traffic.errorCode(code);
@@ -149,8 +168,13 @@ export class ClientSession implements Session {
     if (!this.#closed) this.#send(encodePush(kind, body));
   }
 
+  pushInPieces<K extends PushKindNumber>(kind: K, body: LargeBody<Pushes[K]>): void {
+    if (!this.#closed) this.#sendInPieces(frameOf(body, (built) => pushHeader(kind, built)));
+  }
+
   end(code: ErrorCode, detail: string): void {
     if (this.isEnding) return;
+    this.#frames.finish();
     this.push(PushKind.goAway, { error: ERRORS[code].number, detail });
     this.isEnding = true;
     this.#connection.close();
@@ -177,6 +201,7 @@ export class ClientSession implements Session {
   /** The connection is gone. */
   markClosed(): void {
     this.#closed = true;
+    this.#frames.clear();
     this.#pending.clear();
     this.#pendingRawBytes = 0;
   }
@@ -212,7 +237,19 @@ export class ClientSession implements Session {
     return true;
   }
 
+  #sendInPieces(encoding: InPieces<Uint8Array>): void {
+    const first = encoding.next();
+    if (first.done === true) this.#send(first.value);
+    else this.#frames.add(encoding);
+  }
+
   #send(frame: Uint8Array): void {
+    // The bound of #write() also applies to the frames that wait for an unfinished one.
+    if (this.#frames.waitingBytes > 2 * this.#owner.limits.maxConnectionBufferBytes) this.#connection.destroy();
+    else this.#frames.send(frame);
+  }
+
+  #write(frame: Uint8Array): void {
     if (this.#closed) return;
     const connection = this.#connection;
     const bound = this.#owner.limits.maxConnectionBufferBytes;
@@ -237,6 +274,16 @@ export class ClientSession implements Session {
     if (!this.#congested || this.#closed) return;
     if (this.#connection.bufferedBytes > this.#owner.limits.maxConnectionBufferBytes / 2) return;
     this.#congested = false;
-    this.#owner.drained(this);
+    if (!this.congested) this.#owner.drained(this);
   };
+
+  readonly #onEncoded = (): void => {
+    this.#owner.answered(this);
+    if (!this.congested && !this.#closed) this.#owner.drained(this);
+  };
+}
+
+function* frameOf<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): InPieces<Uint8Array> {
+  const effort = new Effort();
+  return yield* encodeFrameInPieces(headerOf(typeof body === 'function' ? yield* body(effort) : body), effort);
 }

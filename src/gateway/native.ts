@@ -10,6 +10,7 @@ import { ClientSession, HELD, type SessionOwner } from './client-session.ts';
 import { ConnectionShares } from './connection-shares.ts';
 import { DEFAULT_GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { Traffic } from './traffic.ts';
+import { FrameTurns } from './unfinished-frames.ts';
 
 export interface NativeGatewayOptions {
   readonly clock: Clock;
@@ -76,6 +77,7 @@ export class NativeGateway {
     this.#owner = {
       limits: this.#limits,
       traffic: this.traffic,
+      frameTurns: new FrameTurns(options.clock),
       acksWaiting: (session) => {
         this.#ackers.push(session);
         if (this.#ackers.length === 1) options.clock.defer(this.#flushAcks);

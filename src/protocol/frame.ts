@@ -116,6 +116,11 @@ function pushPullOptions(header: unknown[], { suggested, series, filter }: Reque
   else if (flags !== 0) header.push(flags);
 }
 
+/** Header of a response, without the optional elements of a pull's. */
+export function responseHeader<O extends Answered>(op: O, requestId: number, body: Responses[O]): unknown[] {
+  return [Op.response, requestId, 0, (operationOf(op) as Operation<O, Requests[O], Responses[O]>).response.encode(body)];
+}
+
 export function encodeResponse<O extends Answered>(
   op: O,
   requestId: number,
@@ -123,7 +128,7 @@ export function encodeResponse<O extends Answered>(
   raw?: Uint8Array,
   headroomBytes?: number,
 ): Uint8Array {
-  const header = [Op.response, requestId, 0, (operationOf(op) as Operation<O, Requests[O], Responses[O]>).response.encode(body)];
+  const header = responseHeader(op, requestId, body);
   if (op === Op.pull) {
     const { suggest = 0, batches } = body as Responses[typeof Op.pull];
     const references = encodeReferences(batches);
@@ -139,8 +144,12 @@ export function encodeRefusal(requestId: number, code: ErrorCode, detail: string
   return encodeFrame([Op.response, requestId, ERRORS[code].number, detail.slice(0, MAX_TEXT)]);
 }
 
+export function pushHeader<K extends PushKindNumber>(kind: K, body: Pushes[K]): unknown[] {
+  return [Op.push, 0, kind, PUSHES[kind].encode(body)];
+}
+
 export function encodePush<K extends PushKindNumber>(kind: K, body: Pushes[K]): Uint8Array {
-  return encodeFrame([Op.push, 0, kind, PUSHES[kind].encode(body)]);
+  return encodeFrame(pushHeader(kind, body));
 }
 
 interface Parts {

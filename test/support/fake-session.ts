@@ -1,9 +1,12 @@
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
 import type { Identity } from '../../src/broker/access/identity.ts';
-import type { Session } from '../../src/broker/session.ts';
+import type { LargeBody, Session } from '../../src/broker/session.ts';
 import type { ErrorCode } from '../../src/protocol/errors.ts';
 import type { Pushes, PushKindNumber, RequestOp, Responses } from '../../src/protocol/operations.ts';
 
 let lastId = 0;
+
+const built = <T extends object>(body: LargeBody<T>): T => (typeof body === 'function' ? atOnce(body(new Effort())) : body);
 
 /** A client session that records everything the broker sends. */
 export class FakeSession implements Session {
@@ -34,6 +37,9 @@ export class FakeSession implements Session {
     this.#answer(requestId, body);
     if (raw !== undefined) this.raws.set(requestId, raw.subarray(headroomBytes));
   }
+  respondInPieces<O extends Exclude<RequestOp, 10 | 11>>(op: O, requestId: number, body: LargeBody<Responses[O]>): void {
+    this.respond(op, requestId, built(body));
+  }
   refuse(requestId: number, code: ErrorCode, detail?: string): void {
     this.#answer(requestId, code);
     if (detail !== undefined) this.details.set(requestId, detail);
@@ -49,5 +55,8 @@ export class FakeSession implements Session {
   }
   push<K extends PushKindNumber>(_kind: K, body: Pushes[K]): void {
     this.pushes.push(body);
+  }
+  pushInPieces<K extends PushKindNumber>(kind: K, body: LargeBody<Pushes[K]>): void {
+    this.push(kind, built(body));
   }
 }

@@ -1,6 +1,9 @@
 import { bool, list, map, optional, u16, u53, u53OrNone } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
+/** Maximum number of offsets in one request. */
+export const MAX_OFFSETS_PER_COMMIT = 10_000;
+
 export const offsetCommit = operation(12, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',

@@ -1,0 +1,111 @@
+import { atOnce, type InPieces } from '../base/in-pieces.ts';
+import type { Clock } from '../io/clock.ts';
+
+/** Each unfinished frame may hold megabytes. If a client asks for more at a time, the oldest is finished in one turn. */
+export const MAX_UNFINISHED_FRAMES = 8;
+
+/** Does one piece in each turn of the event loop, for all sessions together. They take turns. */
+export class FrameTurns {
+  readonly #clock: Clock;
+  readonly #busy = new Set<UnfinishedFrames>();
+  #isDeferred = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add(frames: UnfinishedFrames): void {
+    this.#busy.add(frames);
+    if (this.#isDeferred) return;
+    this.#isDeferred = true;
+    this.#clock.defer(this.#turn);
+  }
+
+  readonly #turn = (): void => {
+    this.#isDeferred = false;
+    const [first] = this.#busy;
+    if (first === undefined) return;
+    this.#busy.delete(first);
+    first.continue();
+    if (first.count > 0) this.#busy.add(first);
+    const [next] = this.#busy;
+    if (next !== undefined) this.add(next);
+  };
+}
+
+interface Unfinished {
+  readonly rest: InPieces<Uint8Array>;
+  /** Whole frames that follow this one. */
+  readonly behind: Uint8Array[];
+}
+
+/** The frames of one session that are encoded in pieces, and the frames that wait behind them. All are sent in the order of their calls. */
+export class UnfinishedFrames {
+  readonly #turns: FrameTurns;
+  readonly #send: (frame: Uint8Array) => void;
+  readonly #onEmpty: () => void;
+  #unfinished: Unfinished[] = [];
+  #waitingBytes = 0;
+
+  /** @param onEmpty called when a piece has sent the last frame */
+  constructor(turns: FrameTurns, send: (frame: Uint8Array) => void, onEmpty: () => void) {
+    this.#turns = turns;
+    this.#send = send;
+    this.#onEmpty = onEmpty;
+  }
+
+  get count(): number {
+    return this.#unfinished.length;
+  }
+
+  /** Size of the whole frames that wait. */
+  get waitingBytes(): number {
+    return this.#waitingBytes;
+  }
+
+  /** @param rest the pieces that encode the frame */
+  add(rest: InPieces<Uint8Array>): void {
+    this.#unfinished.push({ rest, behind: [] });
+    this.#turns.add(this);
+    if (this.count > MAX_UNFINISHED_FRAMES) this.#finishOldest();
+  }
+
+  /** Sends a whole frame, at once if no frame is unfinished. */
+  send(frame: Uint8Array): void {
+    if (this.#unfinished.length === 0) {
+      this.#send(frame);
+      return;
+    }
+    (this.#unfinished.at(-1) as Unfinished).behind.push(frame);
+    this.#waitingBytes += frame.length;
+  }
+
+  /** Does one piece. */
+  continue(): void {
+    const piece = this.#unfinished[0]?.rest.next();
+    if (piece?.done !== true) return;
+    this.#sendOldest(piece.value);
+    if (this.count === 0) this.#onEmpty();
+  }
+
+  /** Sends all frames in this turn. */
+  finish(): void {
+    while (this.count > 0) this.#finishOldest();
+  }
+
+  /** Drops all frames. */
+  clear(): void {
+    this.#unfinished = [];
+    this.#waitingBytes = 0;
+  }
+
+  #finishOldest(): void {
+    this.#sendOldest(atOnce((this.#unfinished[0] as Unfinished).rest));
+  }
+
+  #sendOldest(frame: Uint8Array): void {
+    const { behind } = this.#unfinished.shift() as Unfinished;
+    for (const { length } of behind) this.#waitingBytes -= length;
+    for (const each of [frame, ...behind]) this.#send(each);
+  }
+}
