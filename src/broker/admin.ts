@@ -7,7 +7,8 @@ import { checkNewTopicName, checkUserGroupName } from '../protocol/names.ts';
 import type { VerifyChainRequest } from '../protocol/operations/replicas.ts';
 import type { TopicRoute } from '../protocol/operations/routes.ts';
 import { ReplicationMode } from '../protocol/operations/send.ts';
-import { Op, type RequestBody } from '../protocol/operations.ts';
+import type { TopicDescription } from '../protocol/operations/topics.ts';
+import { Op, type RequestBody, type ResponseBody } from '../protocol/operations.ts';
 import { isPerm } from '../protocol/perm.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { MAX_REPLICAS } from '../raft/quorum.ts';
@@ -47,6 +48,7 @@ const PART_QUEUES = 2_000;
 /** Cost limit of one part of a list, in queues whose lag is added up. Encoding a consumer group costs as much as GROUP_COST queues. */
 const PART_LAGS = 8_000;
 const GROUP_COST = 8;
+const US_PER_GROUP = 1;
 
 /** @returns how many of the items are in the first part, at least one */
 function partOf<T>(items: readonly T[], costOf: (item: T) => number, maxCost: number): number {
@@ -255,10 +257,10 @@ export class Admin {
     const end = from === undefined ? seen.length : partOf(seen, ({ queues }) => queues.length, PART_QUEUES);
     const next = seen[end]?.id;
     const mark = GROUP_MARKS[this.#context.state.setting('groupMark')] ?? 'open';
-    session.respond(Op.topicList, requestId, {
-      topics: seen.slice(0, end).map(topicDescription),
-      ...(next === undefined ? {} : { next }),
-      ...(mark === 'open' ? {} : { mark }),
+    session.respondInPieces(Op.topicList, requestId, function* (effort) {
+      const described: TopicDescription[] = [];
+      for (const topic of seen.slice(0, end)) described.push(yield* topicDescription(topic, effort));
+      return { topics: described, ...(next === undefined ? {} : { next }), ...(mark === 'open' ? {} : { mark }) };
     });
   }
 
@@ -268,28 +270,30 @@ export class Admin {
     const costOf = ({ offsets, owned }: GroupState): number => GROUP_COST + Math.max(offsets.size, owned.size);
     const end = from === undefined ? seen.length : partOf(seen, costOf, PART_LAGS);
     const next = seen[end]?.name;
-    const groups = seen.slice(0, end).map((group) => ({
-      group: group.name,
-      epoch: group.epoch,
-      members: group.members.size,
-      lag: groupLag(group, state),
-    }));
-    session.respond(Op.groupList, requestId, { groups, ...(next === undefined ? {} : { next }) });
+    session.respondInPieces(Op.groupList, requestId, function* (effort) {
+      const groups: ResponseBody<'groupList'>['groups'][number][] = [];
+      for (const group of seen.slice(0, end)) {
+        groups.push({ group: group.name, epoch: group.epoch, members: group.members.size, lag: yield* groupLag(group, state, effort) });
+        if (effort.spend(US_PER_GROUP)) yield;
+      }
+      return { groups, ...(next === undefined ? {} : { next }) };
+    });
   }
 
   groupDescribe(session: Session, requestId: number, name: string): void {
-    const group = this.#context.state.groups.named(name);
+    const { state } = this.#context;
+    const group = state.groups.named(name);
     if (group === undefined) session.refuse(requestId, 'GROUP_NOT_FOUND');
-    else session.respond(Op.groupDescribe, requestId, groupDescription(group, this.#context.state));
+    else session.respondInPieces(Op.groupDescribe, requestId, (effort) => groupDescription(group, state, effort));
   }
 
   groupLag(session: Session, requestId: number, { group: name, topic }: RequestBody<'groupLag'>): void {
-    const { state, replica } = this.#context;
+    const { state, replica, clock } = this.#context;
     const group = state.groups.named(name);
     if (group === undefined) session.refuse(requestId, 'GROUP_NOT_FOUND');
     else {
-      groupLagOf(group, topic, state, replica.logTimeMs()).then(
-        (lag) => session.respond(Op.groupLag, requestId, lag),
+      groupLagOf(group, topic, state, replica.logTimeMs(), clock).then(
+        (lag) => session.respondInPieces(Op.groupLag, requestId, lag),
         (error: unknown) => refuseWith(session, requestId, error),
       );
     }

@@ -1,6 +1,8 @@
+import { Effort } from '../base/in-pieces.ts';
+import type { Clock } from '../io/clock.ts';
 import { UnitBatch } from '../log/consume-queue-types.ts';
 import type { GroupLagResponse } from '../protocol/operations/groups.ts';
-import { groupDescription } from './describe.ts';
+import { groupQueue, queueKeysOf, US_PER_GROUP_QUEUE } from './describe.ts';
 import type { GroupState } from './groups.ts';
 import type { BrokerStateMachine } from './state-machine.ts';
 import type { QueueState } from './topics.ts';
@@ -24,12 +26,21 @@ export async function groupLagOf(
   topic: string,
   state: BrokerStateMachine,
   logTimeMs: number,
+  clock: Clock,
 ): Promise<GroupLagResponse> {
   const units = new UnitBatch(1);
-  const described = groupDescription(group, state).queues.filter((queue) => topic === '' || queue.topic === topic);
+  const effort = new Effort();
+  const nextTurn = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
+  const sorting = queueKeysOf(group, effort);
+  let keys = sorting.next();
+  for (; keys.done !== true; keys = sorting.next()) await nextTurn();
   let lookups = 0;
   const queues: GroupLagResponse['queues'][number][] = [];
-  for (const { topic: name, queueId, owner, committedOffset, maxOffset, lag } of described) {
+  for (const key of keys.value) {
+    if (effort.spend(US_PER_GROUP_QUEUE)) await nextTurn();
+    const described = groupQueue(group, key, state);
+    if (described === null || (topic !== '' && described.topic !== topic)) continue;
+    const { topic: name, queueId, owner, committedOffset, maxOffset, lag } = described;
     const queue = lag > 0 ? state.topics.named(name)?.queues[queueId] : undefined;
     const oldest = queue === undefined || ++lookups > MAX_AGE_LOOKUPS ? null : await oldestTimeMs(queue, committedOffset, units);
     queues.push({ topic: name, queueId, owner, committedOffset, maxOffset, lag, oldestTimeMs: oldest ?? -1 });

@@ -60,7 +60,7 @@ function handlersOf(services: Services, { access, metrics }: BrokerContext): Han
   const { produce, pulls, quotas, retentions, routes, searches, sendBacks, transactions, users } = services;
   return {
     ping: (session, id) => session.respond(Op.ping, id, {}),
-    route: (session, id, { topics }) => session.respond(Op.route, id, routes.asked(session, topics)),
+    route: (session, id, { topics }) => session.respondInPieces(Op.route, id, routes.asked(session, topics)),
     send: (session, id, body, _key, raw) => produce.send(session, id, body, raw),
     pull: (session, id, body) => pulls.pull(session, id, body),
     offsetCommit: (session, id, body, key) => commits.commit(session, id, body, key),

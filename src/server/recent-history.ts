@@ -1,3 +1,4 @@
+import { Effort } from '../base/in-pieces.ts';
 import { groupLag } from '../broker/describe.ts';
 import type { HistorySource } from '../broker/ports.ts';
 import type { BrokerStateMachine } from '../broker/state-machine.ts';
@@ -104,7 +105,10 @@ export class RecentHistory implements HistorySource {
     if (before.size > 0 || this.#stored.size === 0) this.#add('all', step, all / seconds);
     for (const group of state.groups.all()) {
       await pause();
-      this.#add(`group ${group.name}`, step, groupLag(group, state));
+      const summing = groupLag(group, state, new Effort());
+      let lag = summing.next();
+      for (; lag.done !== true; lag = summing.next()) await pause();
+      this.#add(`group ${group.name}`, step, lag.value);
     }
     // Deleted topics and groups.
     for (const [name, series] of this.#series) if (step - series.step >= HISTORY_VALUES) this.#series.delete(name);

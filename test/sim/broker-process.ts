@@ -1,3 +1,4 @@
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
 import { topicDescription } from '../../src/broker/describe.ts';
 import { FIRST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import { LARGEST_GROUP_BYTES } from '../../src/log/group-codec.ts';
@@ -32,7 +33,7 @@ export async function startWith(
     featureLevel: () => server.stateMachine?.featureLevel ?? FIRST_FEATURE_LEVEL,
     logTimeMs: () => server.replica?.logTimeMs() ?? 0,
     minOffset: (topic, queueId) => server.stateMachine?.topics.named(topic)?.queues[queueId]?.minOffset ?? 0,
-    topics: () => server.stateMachine?.topics.public().map(topicDescription) ?? [],
+    topics: () => server.stateMachine?.topics.public().map((topic) => atOnce(topicDescription(topic, new Effort()))) ?? [],
     quotas: () => server.stateMachine?.quotas.all() ?? [],
     users: () => server.stateMachine?.users.all() ?? [],
     transfer: (target) => server.replica?.transfer(target) ?? Promise.resolve(),

@@ -1,0 +1,75 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test, vi } from 'vitest';
+import { Effort } from '../../src/base/in-pieces.ts';
+import { groupDescription, groupLag } from '../../src/broker/describe.ts';
+import type { GroupState } from '../../src/broker/groups.ts';
+import type { QueueState } from '../../src/broker/topics.ts';
+import type { Assignment, GroupLagResponse } from '../../src/protocol/operations/groups.ts';
+import { Op } from '../../src/protocol/operations.ts';
+import { BrokerHarness } from '../support/fake-broker.ts';
+
+const QUEUES = 12_000;
+const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
+
+/** Each queue has two messages. The group owns those of T, and has consumed one message in each even queue of T, and in U. */
+function withGroup(): { leader: BrokerHarness; group: GroupState } {
+  const leader = BrokerHarness.ready({ T: QUEUES, U: 1 });
+  const { topics, groups } = leader.machine;
+  leader.join(leader.session(), 'g', 'm');
+  for (const queue of topics.all().flatMap(({ queues }): QueueState[] => queues)) {
+    queue.nextOffset = 2;
+    if (queue.queueId % 2 === 0) groups.setOffset('g', queue.topic.id, queue.queueId, 1);
+  }
+  leader.clock.runDeferred();
+  return { leader, group: groups.named('g') as GroupState };
+}
+
+test('a large group is described in pieces, each queue once and in order, also if one gets its first offset meanwhile', () => {
+  const { leader, group } = withGroup();
+  const pieces = groupDescription(group, leader.machine, new Effort());
+  let count = 0;
+  let piece = pieces.next();
+  for (; piece.done !== true; piece = pieces.next()) leader.machine.groups.setOffset('g', 1, 1 + 2 * count++, 1);
+  expect(count).toBeGreaterThan(3);
+  expect(piece.value.queues.map(({ queueId }) => queueId)).toEqual([...numbers(QUEUES), 0]);
+});
+
+test('the lag of a large group is summed in pieces', () => {
+  const { leader, group } = withGroup();
+  const pieces = groupLag(group, leader.machine, new Effort(500));
+  let count = 0;
+  let piece = pieces.next();
+  for (; piece.done !== true; piece = pieces.next()) count++;
+  expect([count > 5, piece.value]).toEqual([true, 1.5 * QUEUES + 1]);
+});
+
+test('the backlog of a large group is read over several turns', async () => {
+  const { leader } = withGroup();
+  const defer = vi.spyOn(leader.clock, 'defer').mockImplementation((resume) => resume());
+  const session = leader.session();
+  const id = leader.request(session, Op.groupLag, { group: 'g', topic: 'T' });
+  await nextTurn();
+  expect(defer.mock.calls.length).toBeGreaterThan(3);
+  expect((session.answers.get(id) as GroupLagResponse).queues.map(({ lag }) => lag)).toEqual(numbers(QUEUES).map((i) => 1 + (i % 2)));
+});
+
+test('the answer to a member that joins again costs no pass over the queues, until the group changes', async () => {
+  const leader = BrokerHarness.ready({ T: 300 });
+  const join = async (): Promise<Assignment> => {
+    const session = leader.session();
+    const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+    const id = leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } });
+    while (!session.answers.has(id)) {
+      leader.replica.settle();
+      await nextTurn();
+    }
+    return session.answers.get(id) as Assignment;
+  };
+  await join();
+  const passes = vi.spyOn((leader.machine.groups.named('g') as GroupState).owned, 'values');
+  expect((await join()).queues.length).toBe(300);
+  // The one pass is that for the timeouts of revocations, which is done in pieces.
+  expect(passes.mock.calls.length).toBe(1);
+  leader.ask(leader.session(), Op.topicUpdate, { topic: 'T', queues: 301, perm: -1, replication: -1 });
+  expect((await join()).queues.map(({ committedOffset }) => committedOffset)).toEqual(new Array(301).fill(0));
+});

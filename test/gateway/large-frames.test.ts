@@ -1,0 +1,167 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test, vi } from 'vitest';
+import type { Session } from '../../src/broker/session.ts';
+import type { GatewayLimits } from '../../src/gateway/limits.ts';
+import { NativeGateway } from '../../src/gateway/native.ts';
+import { MAX_UNFINISHED_FRAMES } from '../../src/gateway/unfinished-frames.ts';
+import { decodeBrokerFrame, encodeRequest } from '../../src/protocol/frame.ts';
+import type { Assignment } from '../../src/protocol/operations/groups.ts';
+import { Op, type RequestOp, type Requests } from '../../src/protocol/operations.ts';
+import { BrokerHarness } from '../support/fake-broker.ts';
+import { FakeClock, FakeNet } from './fake-world.ts';
+
+const QUEUES = 12_000;
+const JOIN = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+
+/** A leader behind a gateway. Only turns of the gateway's own clock continue its frames. */
+async function world(limits: Partial<GatewayLimits> = {}) {
+  const leader = BrokerHarness.ready({ T: QUEUES });
+  const clock = new FakeClock();
+  const net = new FakeNet();
+  const opened = vi.spyOn(leader.broker, 'opened');
+  const gateway = await NativeGateway.listen({ clock, net, handler: leader.broker, host: '', port: 0, limits });
+  const settle = (): void => {
+    leader.replica.settle();
+    leader.clock.runDeferred();
+  };
+  const client = () => {
+    const connection = net.connect();
+    const ops: RequestOp[] = [];
+    const ask = <O extends RequestOp>(op: O, body: Requests[O]): void => {
+      connection.receive(encodeRequest(op, ops.push(op), 0, body));
+      settle();
+    };
+    /** The bodies that were sent since the last call. */
+    const read = (): unknown[] =>
+      connection.sent.splice(0).map((bytes) => {
+        const frame = decodeBrokerFrame(bytes, (id) => ops[id - 1]);
+        return frame.kind === 'push' ? frame.push.body : frame.kind === 'response' ? frame.body : frame;
+      });
+    ask(Op.hello, { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: '' });
+    read();
+    return { connection, ask, read, session: opened.mock.lastCall?.[0] as Session };
+  };
+  /** @returns how many turns it took */
+  const finish = (): number => {
+    let turns = 0;
+    for (; gateway.counts().pendingRequests > 0; turns++) {
+      clock.endTurn();
+      settle();
+    }
+    return turns;
+  };
+  return { leader, clock, gateway, client, finish, epoch: () => leader.machine.groups.named('g')?.epoch };
+}
+
+const shapeOf = (body: unknown): number[] => {
+  const { epoch, queues, revoking } = body as Assignment;
+  return [epoch, queues.length, revoking.length];
+};
+
+test('a large assignment takes many turns; later frames of its session follow it, and other sessions do not wait', async () => {
+  const { client, finish, epoch } = await world();
+  const [member, other] = [client(), client()];
+  member.ask(Op.groupJoin, JOIN);
+  for (const { ask } of [member, other]) ask(Op.ping, {});
+  expect([member.read(), other.read()]).toEqual([[], [{}]]);
+  expect(finish()).toBeGreaterThan(4);
+  const [assignment, ...rest] = member.read();
+  expect([shapeOf(assignment), rest]).toEqual([[epoch(), QUEUES, 0], [{}]]);
+});
+
+test('an assignment has the queues of its epoch, and of the changes during its pieces the member gets only the last', async () => {
+  const { leader, client, finish, epoch } = await world();
+  const member = client();
+  member.ask(Op.groupJoin, JOIN);
+  const first = epoch();
+  for (const name of ['n', 'o']) {
+    leader.join(leader.session(), 'g', name);
+    leader.clock.runDeferred();
+  }
+  finish();
+  const revoked = [...(leader.machine.groups.named('g')?.owned.values() ?? [])].filter(({ target }) => target !== 'm');
+  expect(revoked.length).toBeGreaterThan(QUEUES / 2);
+  expect(member.read().map(shapeOf)).toEqual([
+    [first, QUEUES, 0],
+    [epoch(), QUEUES, revoked.length],
+  ]);
+});
+
+test('a member that comes back on a congested connection gets its assignment once, when that has drained', async () => {
+  const { leader, client, finish, epoch } = await world();
+  leader.join(leader.session(), 'g', 'm');
+  const member = client();
+  member.ask(Op.groupDescribe, { group: 'g' });
+  for (let i = 0; i < 2; i++) member.ask(Op.groupHeartbeat, { group: 'g', member: 'm', epoch: 0 });
+  finish();
+  const [, first, second, ...pushes] = member.read();
+  expect([first, second, pushes.map(shapeOf)]).toEqual([{ assignment: null }, { assignment: null }, [[epoch(), QUEUES, 0]]]);
+});
+
+test('a pull waits for an unfinished frame, and is answered after it', async () => {
+  const { client, finish } = await world();
+  const member = client();
+  member.ask(Op.groupJoin, JOIN);
+  const wishes = { maxBytes: 1, maxMessages: 1, waitMs: 0, tagHashes: [] };
+  member.ask(Op.pull, { topic: 'T', queueId: 0, offset: 0, group: '', member: '', epoch: 0, ...wishes });
+  finish();
+  expect(member.read()[1]).toMatchObject({ batches: [] });
+});
+
+test('all sessions together get one piece in a turn', async () => {
+  const turnsFor = async (sessions: number): Promise<number> => {
+    const { client, finish } = await world();
+    for (let i = 0; i < sessions; i++) client().ask(Op.topicList, { topics: [] });
+    return finish();
+  };
+  const one = await turnsFor(1);
+  expect([one > 2, await turnsFor(3)]).toEqual([true, 3 * one]);
+});
+
+test('a session has a bounded number of unfinished frames', async () => {
+  const { client } = await world();
+  const { ask, connection } = client();
+  for (let i = 0; i < MAX_UNFINISHED_FRAMES + 2; i++) ask(Op.topicList, { topics: [] });
+  expect(connection.sent.length).toBe(2);
+});
+
+test('frames that wait behind an unfinished one count against the bound of the connection', async () => {
+  const { client, clock } = await world({ maxConnectionBufferBytes: 100 });
+  const { ask, connection, session } = client();
+  ask(Op.topicList, { topics: [] });
+  for (let i = 0; i < 30; i++) ask(Op.ping, {});
+  clock.endTurn();
+  expect([connection.closed, connection.sent.length, session.congested]).toEqual([true, 0, false]);
+});
+
+test('a session that is ended gets its unfinished frames before the reason', async () => {
+  const { client } = await world();
+  const { ask, read, session } = client();
+  ask(Op.topicList, { topics: [] });
+  session.end('NO_PERMISSION', 'why');
+  expect(read()).toMatchObject([{ topics: [{ topic: 'T' }] }, { detail: 'why' }]);
+});
+
+test('a stopping gateway closes a connection when its unfinished frames are sent', async () => {
+  const { client, gateway, finish } = await world();
+  const { ask, read, connection } = client();
+  ask(Op.topicList, { topics: [] });
+  void gateway.drain(10_000);
+  await nextTurn();
+  expect(connection.closing).toBe(false);
+  finish();
+  await nextTurn();
+  expect([connection.closing, read().length]).toEqual([true, 2]);
+});
+
+test('a request whose answer cannot be built is refused', async () => {
+  const { leader, client } = await world();
+  const { ask, read } = client();
+  leader.ask(leader.session(), Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  leader.join(leader.session(), 'g', 'm', ['U']);
+  vi.spyOn(leader.machine.topics, 'queue').mockImplementation(() => {
+    throw new Error('defect');
+  });
+  ask(Op.groupDescribe, { group: 'g' });
+  expect(read()).toMatchObject([{ kind: 'error' }]);
+});
