@@ -41,6 +41,8 @@ export class GroupSession {
   readonly #events: GroupSessionEvents;
   readonly #forget: () => void;
   #epoch = 0;
+  /** The last assignment that was applied while a join was in flight, and the connection to the leader at that time. */
+  #takenInJoin: { readonly assignment: Assignment; readonly link: Link | null; readonly generation: number } | null = null;
   #placed = false;
   #joinedAt: Link | null = null;
   #joinedGeneration = 0;
@@ -93,6 +95,10 @@ export class GroupSession {
   take(assignment: Assignment): void {
     if (this.#closed || assignment.epoch < this.#epoch) return;
     this.#epoch = assignment.epoch;
+    if (this.#joining) {
+      const link = this.#core.router.leader(this.brokerName);
+      this.#takenInJoin = { assignment, link, generation: link?.generation ?? 0 };
+    }
     this.#events.assigned(this, assignment);
   }
 
@@ -130,7 +136,7 @@ export class GroupSession {
       // The response to a join is always current, even if the group was created again with a lower epoch.
       this.#epoch = 0;
       this.#placed = body.placed === true;
-      this.take(body);
+      this.take(this.#newerThan(body) ?? body);
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
       delayMs = REJOIN_DELAY_MS;
@@ -140,7 +146,18 @@ export class GroupSession {
     this.#answer.resolve();
     if (delayMs > 0) await this.#core.sleep(delayMs);
     this.#joining = false;
+    this.#takenInJoin = null;
     if (this.#joinAgain) this.join();
+  }
+
+  /**
+   * A push that follows the response to a join in the same read of the socket is applied before that response, which waits for a promise.
+   * Epochs are compared only within one connection: a group that was created again may have lower ones.
+   */
+  #newerThan(response: Assignment): Assignment | null {
+    if (this.#takenInJoin === null) return null;
+    const { assignment, link, generation } = this.#takenInJoin;
+    return link === this.#joinedAt && generation === this.#joinedGeneration && assignment.epoch > response.epoch ? assignment : null;
   }
 
   #routeChanged(): void {

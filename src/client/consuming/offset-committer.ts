@@ -1,5 +1,6 @@
 import type { Timer } from '../../io/clock.ts';
 import { errorCodeOf } from '../../protocol/errors.ts';
+import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ProcessQueue } from './process-queue.ts';
@@ -29,7 +30,7 @@ interface Round {
 }
 
 /**
- * Commits changed offsets every interval, with one request for each leader and epoch. Each broker group has its own round in
+ * Commits changed offsets every interval, with one request for each leader and epoch, or several if one is too small. Each broker group has its own round in
  * flight: a group without a leader must not delay the commits of the others.
  */
 export class OffsetCommitter implements OffsetKeeper {
@@ -91,6 +92,7 @@ export class OffsetCommitter implements OffsetKeeper {
   }
 
   #rounds(brokerName: string): Round[] {
+    const full: Round[] = [];
     const rounds = new Map<number, Round>();
     for (const queue of this.#queues.values()) {
       if (queue.queue.brokerName !== brokerName) continue;
@@ -101,8 +103,11 @@ export class OffsetCommitter implements OffsetKeeper {
       rounds.set(queue.epoch, round);
       round.queues.push(queue);
       round.offsets.push(offset);
+      if (round.queues.length < MAX_OFFSETS_PER_COMMIT) continue;
+      full.push(round);
+      rounds.delete(queue.epoch);
     }
-    return [...rounds.values()];
+    return [...full, ...rounds.values()];
   }
 
   async #send({ brokerName, epoch, queues, offsets }: Round, timeoutMs: number): Promise<void> {
