@@ -111,7 +111,7 @@ export interface BrokerGauges {
 /**
  * Serves client requests from the replicated state. Its own data is in memory only and is lost when the process ends.
  * Create it after recovery has restored the state machine and before the replica starts: from then on the state machine
- * notifies it of every applied entry.
+ * notifies it of every applied entry. Complete finishRestored() before the first client connects, so that it finds every topic.
  */
 export class Broker implements RequestHandler, ApplyListener {
   /** Null: clients cannot log in. */
@@ -218,8 +218,6 @@ export class Broker implements RequestHandler, ApplyListener {
     state.users.onChange = (name) => this.#revocation.changed(name);
     state.listen(this, (role) => this.#roleChanged(role));
     this.onRestored();
-    // The first client must find every topic.
-    this.#topics.finish();
     this.#roleChanged(replica.role());
   }
 

@@ -181,13 +181,15 @@ test('a follower publishes the topics of a restored state over several turns, an
   expect(publish.mock.calls.filter(([{ name }]) => name === 't499')).toEqual([[record, 1_000]]);
 });
 
-test('a broker that starts on a restored state has published every topic before the first request', () => {
+test('a broker that starts on a restored state publishes its topics in pieces, and all of them in finishRestored()', () => {
   const ids = new MemoryIds();
   const state = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids });
   state.restore(withTopics().machine.snapshot());
   const routes = new FakeRoutes('broker-a');
   const ports = { clock: new FakeClock(), replica: new FakeReplica({ machine: state }), hooks: {} as AdminHooks, metrics: NO_METRICS };
-  new Broker({ clusterId: 'test', brokerName: 'broker-a', state, ids, routes, limits: DEFAULT_BROKER_LIMITS, ...ports });
+  const broker = new Broker({ clusterId: 'test', brokerName: 'broker-a', state, ids, routes, limits: DEFAULT_BROKER_LIMITS, ...ports });
+  expect(routed(routes)).toBeLessThan(200);
+  expect([...broker.finishRestored()].length).toBeGreaterThan(2);
   expect(routed(routes)).toBe(500);
 });
 
