@@ -1,8 +1,10 @@
-import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
+import { collectDefaultMetrics, Registry } from 'prom-client';
 import { assert } from '../base/assert.ts';
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import type { BucketCounts } from './bucket-counts.ts';
-import { METRIC_NAMES, type MetricDefinition, type MetricName, metricOf } from './definitions.ts';
+import { METRIC_NAMES, type MetricName, metricOf } from './definitions.ts';
+import { labelText, metricText, type Series } from './text-format.ts';
 
 /** Reports one series: its value and its label values in the order of the definition. */
 export type EmitValue = (value: number, ...labels: readonly string[]) => void;
@@ -21,6 +23,15 @@ const MISNAMED = ['nodejs_active_handles_total', 'nodejs_active_requests_total',
 const LOOP_DELAY_INTERVAL_MS = 10;
 /** Maximum number of series per metric. Further ones are left out, so that the size of a scrape is bounded. */
 export const MAX_SERIES_PER_METRIC = 20_000;
+const LEFT_OUT = 'ledgermq_metrics_left_out_series';
+/** Cost of reading a series from its source. */
+const US_PER_SERIES = 0.3;
+
+/** The series of one metric, and the number of further ones that are left out. */
+interface Reading {
+  readonly series: readonly Series[];
+  readonly leftOut: number;
+}
 
 /**
  * Metrics that are read at each scrape.
@@ -29,35 +40,26 @@ export const MAX_SERIES_PER_METRIC = 20_000;
  * for an addition, and the series of a deleted topic disappear as soon as its source stops reporting them.
  */
 export class MetricsRegistry {
+  /** Has only the metrics of the process: prom-client writes all series in one turn of the event loop, 10 µs for each. */
   readonly #registry = new Registry();
+  readonly #commonLabels: string;
   readonly #sources = new Map<MetricName, ((emit: EmitValue) => void)[]>();
   readonly #process: Clock | null;
   readonly #histogramSources = new Map<MetricName, ((emit: EmitHistogram) => void)[]>();
-  /**
-   * Series left out of the current scrape. Metrics are read one after the other, in the order of the table, in one turn of the event loop.
-   */
-  #leftOut = 0;
 
   /** @param process clock of a real process, which adds process_* and nodejs_* (memory, event loop); null: without them */
   constructor(identity: MetricsIdentity, process: Clock | null = null) {
-    this.#registry.setDefaultLabels({
-      node_type: 'broker',
-      cluster: identity.cluster,
-      node_id: identity.brokerName,
-      replica_id: String(identity.replicaId),
-    });
-    for (const name of METRIC_NAMES) {
-      const definition = metricOf(name);
-      this.#define(name, definition);
-      const { deprecatedName } = definition;
-      if (deprecatedName !== undefined) this.#define(name, { ...definition, help: `Deprecated, use ${name}.` }, deprecatedName);
-    }
+    const { cluster, brokerName, replicaId } = identity;
+    const common = { node_type: 'broker', cluster, node_id: brokerName, replica_id: String(replicaId) };
+    this.#registry.setDefaultLabels(common);
+    this.#commonLabels = Object.entries(common)
+      .map(([name, value]) => labelText(name, value))
+      .join(',');
     this.#process = process;
     if (process !== null) {
       collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: LOOP_DELAY_INTERVAL_MS });
       for (const name of MISNAMED) this.#registry.removeSingleMetric(name);
     }
-    this.value('ledgermq_metrics_left_out_series', () => this.#leftOut);
   }
 
   /** Registers a source of a counter or gauge. Several sources of one metric must report different series. */
@@ -79,115 +81,64 @@ export class MetricsRegistry {
 
   /** Defined metrics that have no source. */
   withoutSource(): MetricName[] {
-    return METRIC_NAMES.filter((name) => !this.#sources.has(name) && !this.#histogramSources.has(name));
+    return METRIC_NAMES.filter((name) => name !== LEFT_OUT && !this.#sources.has(name) && !this.#histogramSources.has(name));
   }
 
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
-  /** Returns all metrics in Prometheus' text format. */
+  /** Returns all metrics in Prometheus' text format. Many series take several turns of the event loop. */
   async scrape(): Promise<string> {
     // Reading the event loop's delays resets them. A scrape right after a stall could run before the timer that measures the stall, and the
     // stall would never be reported. That timer is due within its interval, so first wait slightly longer than that.
     await new Promise<void>((resolve) =>
       this.#process === null ? resolve() : this.#process.setTimer(LOOP_DELAY_INTERVAL_MS + 1, resolve),
     );
-    this.#leftOut = 0;
-    return this.#registry.metrics();
+    const ofProcess = this.#registry.metrics();
+    const clock = this.#process;
+    const pieces = this.#text(new Effort());
+    let piece = pieces.next();
+    for (; piece.done !== true; piece = pieces.next()) if (clock !== null) await new Promise<void>((resolve) => clock.defer(resolve));
+    return piece.value + (await ofProcess);
   }
 
-  /** @param shownAs name on the page; the series are those of `name` */
-  #define(name: MetricName, definition: MetricDefinition, shownAs: string = name): void {
-    const options = { name: shownAs, help: definition.help, labelNames: [...definition.labels], registers: [this.#registry] };
-    const sources = this.#sources;
-    const leftOut = (): void => {
-      this.#leftOut++;
+  *#text(effort: Effort): InPieces<string> {
+    // Metrics without labels are read in one turn. Alerts combine them, for example a digest and its index.
+    const readings = new Map(METRIC_NAMES.filter((name) => metricOf(name).labels.length === 0).map((name) => [name, this.#read(name)]));
+    let text = '';
+    let leftOut = 0;
+    for (const name of METRIC_NAMES) {
+      if (name === LEFT_OUT) continue;
+      const reading = readings.get(name) ?? this.#read(name);
+      leftOut += reading.leftOut;
+      if (effort.spend(US_PER_SERIES * (reading.series.length + reading.leftOut))) yield;
+      text += yield* this.#textOf(name, reading.series, effort);
+    }
+    return text + (yield* this.#textOf(LEFT_OUT, [{ labels: [], value: leftOut }], effort));
+  }
+
+  /** The text of a metric, also under its deprecated name. */
+  *#textOf(name: MetricName, series: readonly Series[], effort: Effort): InPieces<string> {
+    const definition = metricOf(name);
+    const text = `${yield* metricText(name, definition, series, this.#commonLabels, effort)}\n`;
+    if (definition.deprecatedName === undefined) return text;
+    const deprecated = { ...definition, help: `Deprecated, use ${name}.` };
+    return `${text}${yield* metricText(definition.deprecatedName, deprecated, series, this.#commonLabels, effort)}\n`;
+  }
+
+  #read(name: MetricName): Reading {
+    const labelCount = metricOf(name).labels.length;
+    const series: Series[] = [];
+    let leftOut = 0;
+    const add = (value: Series['value'], labels: readonly string[]): void => {
+      assert(labels.length === labelCount, 'one value a label');
+      if (series.length < MAX_SERIES_PER_METRIC) series.push({ labels, value });
+      else leftOut++;
     };
-    if (definition.type === 'histogram') {
-      new SampledHistogram(options, definition, () => this.#histogramSources.get(name) ?? [], leftOut);
-    } else if (definition.type === 'counter') {
-      const metric: Counter = new Counter({
-        ...options,
-        collect: () => readInto(metric, definition, sources.get(name), (labels, value) => metric.inc(labels, value), leftOut),
-      });
-    } else {
-      const metric: Gauge = new Gauge({
-        ...options,
-        collect: () => readInto(metric, definition, sources.get(name), (labels, value) => metric.set(labels, value), leftOut),
-      });
+    for (const read of this.#sources.get(name) ?? []) read((value, ...labels) => add(value, labels));
+    for (const read of this.#histogramSources.get(name) ?? []) {
+      // The source continues to count while the text is written.
+      read(({ bounds, counts, sum, count }, ...labels) => add({ bounds, counts: counts.slice(), sum, count }, labels));
     }
-  }
-}
-
-function labelsOf(definition: MetricDefinition, values: readonly string[]): Record<string, string> {
-  assert(values.length === definition.labels.length, 'one value a label');
-  return Object.fromEntries(definition.labels.map((label, at) => [label, values[at] as string]));
-}
-
-function readInto(
-  metric: { remove(labels: Record<string, string>): void; reset(): void },
-  definition: MetricDefinition,
-  sources: readonly ((emit: EmitValue) => void)[] | undefined,
-  put: (labels: Record<string, string>, value: number) => void,
-  leftOut: () => void,
-): void {
-  metric.reset();
-  // After a reset, prom-client shows a metric without labels as 0. Remove it, so that a metric that no source reports has no value.
-  if (definition.labels.length === 0) metric.remove({});
-  let series = 0;
-  for (const read of sources ?? []) {
-    read((value, ...labels) => {
-      if (++series <= MAX_SERIES_PER_METRIC) put(labelsOf(definition, labels), value);
-      else leftOut();
-    });
-  }
-}
-
-/** prom-client's histograms count by themselves. This one shows the counts of its sources. */
-class SampledHistogram extends Histogram {
-  readonly #name: string;
-  readonly #definition: MetricDefinition;
-  readonly #sources: () => readonly ((emit: EmitHistogram) => void)[];
-  readonly #leftOut: () => void;
-
-  constructor(
-    options: { name: string; help: string; labelNames: string[]; registers: Registry[] },
-    definition: MetricDefinition,
-    sources: () => readonly ((emit: EmitHistogram) => void)[],
-    leftOut: () => void,
-  ) {
-    super({ ...options, buckets: [...(definition.buckets ?? [])] });
-    this.#name = options.name;
-    this.#definition = definition;
-    this.#sources = sources;
-    this.#leftOut = leftOut;
-  }
-
-  override get(): ReturnType<Histogram['get']> {
-    const values: { metricName: string; labels: Record<string, string | number>; value: number }[] = [];
-    let series = 0;
-    for (const read of this.#sources()) {
-      read((counts, ...labelValues) => {
-        if (++series > MAX_SERIES_PER_METRIC) {
-          this.#leftOut();
-          return;
-        }
-        const labels = labelsOf(this.#definition, labelValues);
-        let cumulative = 0;
-        counts.bounds.forEach((bound, at) => {
-          cumulative += counts.counts[at] as number;
-          values.push({ metricName: `${this.#name}_bucket`, labels: { ...labels, le: bound }, value: cumulative });
-        });
-        values.push({ metricName: `${this.#name}_bucket`, labels: { ...labels, le: '+Inf' }, value: counts.count });
-        values.push({ metricName: `${this.#name}_sum`, labels, value: counts.sum });
-        values.push({ metricName: `${this.#name}_count`, labels, value: counts.count });
-      });
-    }
-    const shown = { name: this.#name, help: this.#definition.help, type: 'histogram', values, aggregator: 'sum' };
-    return Promise.resolve(shown as unknown as Awaited<ReturnType<Histogram['get']>>);
-  }
-
-  /** prom-client calls this method to create the text format. */
-  getForPromString(): ReturnType<Histogram['get']> {
-    return this.get();
+    return { series, leftOut };
   }
 }

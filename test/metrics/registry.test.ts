@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { NodeClock } from '../../src/io/node/clock.ts';
 import { BucketCounts } from '../../src/metrics/bucket-counts.ts';
 import { METRIC_NAMES, metricOf } from '../../src/metrics/definitions.ts';
@@ -146,6 +146,36 @@ describe('metrics', () => {
     // What is not there is said, once a scrape.
     expect(text).toContain(`ledgermq_metrics_left_out_series{${BASE}} 10\n`);
     expect(await metrics.scrape()).toContain(`ledgermq_metrics_left_out_series{${BASE}} 10\n`);
+  });
+
+  test('label values are escaped, and counters with the same labels are added', async () => {
+    const metrics = new MetricsRegistry(identity);
+    for (const count of [2, 3]) metrics.source('ledgermq_gateway_errors_total', (emit) => emit(count, 'a"b\\c\nd'));
+    metrics.value('ledgermq_raft_term', () => Number.POSITIVE_INFINITY);
+    const text = await metrics.scrape();
+    expect(text.match(/^ledgermq_gateway_errors_total\{\w+=(.*)$/m)?.[1]).toBe(`"a\\"b\\\\c\\nd",${BASE}} 5`);
+    expect(text).toContain(`ledgermq_raft_term{${BASE}} +Inf\n`);
+  });
+
+  test('many series take many turns, but metrics without labels and each histogram show one moment', async () => {
+    const clock = new NodeClock();
+    const counts = new BucketCounts([1]);
+    const defer = vi.spyOn(clock, 'defer').mockImplementation((resume) => {
+      counts.observe(1);
+      resume();
+    });
+    const metrics = new MetricsRegistry(identity, clock);
+    const gauges = METRIC_NAMES.filter((name) => metricOf(name).type === 'gauge' && metricOf(name).labels.length === 0);
+    const plain = gauges.filter((name) => name !== 'ledgermq_metrics_left_out_series');
+    for (const name of plain) metrics.value(name, () => counts.count);
+    metrics.histogram('rocketmq_message_size', (emit) => {
+      for (let at = 0; at < 5_000; at++) emit(counts, `t${at}`, 'normal', 'false');
+    });
+    const text = await metrics.scrape();
+    expect(defer.mock.calls.length).toBeGreaterThan(5);
+    for (const name of plain) expect(text).toContain(`${name}{${BASE}} 0\n`);
+    const values = Array.from(text.matchAll(/^rocketmq_message_size_\w+\{.*\} (\d+)$/gm), ([, value]) => value);
+    expect([values.length, new Set(values).size]).toEqual([20_000, 1]);
   });
 
   test('a label too few is a broken program', async () => {
