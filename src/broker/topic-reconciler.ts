@@ -1,3 +1,4 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { ClusterGossip } from '../routing/gossip-port.ts';
 import type { AppliedTopic, TopicRecord } from '../routing/records.ts';
 import type { BrokerContext } from './context.ts';
@@ -10,6 +11,7 @@ export type ClusterTopics = Pick<ClusterGossip, 'onTopic' | 'appliedTopics' | 'a
 
 /** Interval at which all topics are checked again. This repairs proposals that were rejected or lost. */
 const PASS_MS = 5_000;
+const US_PER_RECORD = 0.7;
 /** Maximum number of proposals in flight; the rest waits for the next pass. */
 const MAX_PROPOSED = 256;
 /** Number of conflicts remembered as reported. Above it they are all forgotten, and reported again. */
@@ -60,6 +62,8 @@ export class TopicReconciler implements Deadline {
   readonly #forget: () => void;
   readonly #proposed = new Set<string>();
   readonly #reported = new Set<string>();
+  /** The rest of a pass over all records, which a later turn continues. */
+  #pass: InPieces | null = null;
   dueMs = 0;
   slot = -1;
 
@@ -78,17 +82,39 @@ export class TopicReconciler implements Deadline {
   leadershipLost(): void {
     this.#context.deadlines.remove(this);
     this.#proposed.clear();
+    this.#pass = null;
   }
 
   close(): void {
     this.#forget();
+    this.#pass = null;
   }
 
   due(): void {
     if (!this.#context.leadership.ready) return;
     this.#context.deadlines.set(this, PASS_MS);
-    for (const applied of this.#cluster.allAppliedTopics()) this.#heard(applied);
-    for (const gone of this.#context.state.topics.allGone()) this.#endTombstone(gone);
+    if (this.#pass !== null) return;
+    this.#pass = this.#checkAll(new Effort());
+    this.#continue(this.#pass);
+  }
+
+  #continue(pass: InPieces): void {
+    if (this.#pass !== pass) return;
+    if (pass.next().done !== true) this.#context.clock.defer(() => this.#continue(pass));
+    else if (this.#pass === pass) this.#pass = null;
+  }
+
+  *#checkAll(effort: Effort): InPieces {
+    for (const applied of this.#cluster.allAppliedTopics()) {
+      this.#heard(applied);
+      if (effort.spend(US_PER_RECORD)) yield;
+    }
+    const { topics } = this.#context.state;
+    for (const gone of topics.allGone()) {
+      // The tombstone may have been dropped or replaced between the pieces.
+      if (topics.gone(gone.name) === gone) this.#endTombstone(gone);
+      if (effort.spend(US_PER_RECORD)) yield;
+    }
   }
 
   #heard({ brokerName, record }: AppliedTopic): void {

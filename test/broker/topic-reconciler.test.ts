@@ -9,6 +9,7 @@ import type { AppliedTopic, TopicRecord } from '../../src/routing/records.ts';
 import { resolveTopic } from '../../src/routing/topic-routes.ts';
 import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
 import { FakeRoutes } from '../support/fake-routes.ts';
+import { ORDERS, reconcilerOf } from '../support/heard-topics.ts';
 import { SeededRandom } from '../support/scripted-broker.ts';
 
 /** Stands in for gossip between the groups. A group that is cut off neither sends nor receives. */
@@ -380,4 +381,22 @@ describe('topics over several broker groups', () => {
     expect(heardOf(base, base, { ...base, incarnation: 2 }, 'a')).toBe('conflict');
     expect(heardOf(gone, gone, { ...base, incarnation: 2 }, 'a')).toBe(null);
   });
+});
+
+test.each([
+  ['reaches the last one', 'due', 1],
+  ['ends with the leadership', 'leadershipLost', 0],
+  ['ends when the broker closes', 'close', 0],
+] as const)('a pass over many records takes several turns, and %s', (_, call, expected) => {
+  const elsewhere = { ...ORDERS, placement: [{ brokerName: 'b', queues: 1 }] };
+  const records = [...Array.from({ length: 6_000 }, (_, i) => ({ ...elsewhere, name: `t${i}` })), ORDERS];
+  const deferred: (() => void)[] = [];
+  const { machine } = new BrokerHarness();
+  const applied = records.map((record) => ({ brokerName: 'b', logIndex: 1, record }));
+  const { reconciler, proposed } = reconcilerOf(machine, 'a', applied, (resume) => void deferred.push(resume));
+  reconciler.becameReady();
+  reconciler[call]();
+  expect([proposed.length, deferred.length]).toEqual([0, 1]);
+  for (const resume of deferred) resume();
+  expect(proposed.length).toBe(expected);
 });

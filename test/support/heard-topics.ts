@@ -20,20 +20,28 @@ export const ORDERS: TopicRecord = {
 
 /** Commands that a new leader of the group proposes. @param state of the group @param applied topics that it knows through gossip */
 export function proposedOnHearing(state: object, brokerName: string, applied: readonly AppliedTopic[]): object[] {
+  const { reconciler, proposed } = reconcilerOf(state, brokerName, applied, (resume) => resume());
+  reconciler.becameReady();
+  return proposed;
+}
+
+/** The reconciler of a ready leader, and the commands that it proposes. */
+export function reconcilerOf(state: object, brokerName: string, applied: readonly AppliedTopic[], defer: (resume: () => void) => void) {
   const proposed: object[] = [];
   const context = {
+    clock: { defer },
     leadership: { ready: true },
     deadlines: { set: () => undefined, remove: () => undefined },
     state,
     metrics: { event: () => undefined },
   } as unknown as BrokerContext;
   const commands = { propose: (command: object) => void proposed.push(command) } as unknown as PendingCommands;
+  const byName = Map.groupBy(applied, ({ record }) => record.name);
   const cluster = {
     onTopic: () => () => undefined,
-    appliedTopics: (topic: string) => applied.filter(({ record }) => record.name === topic),
+    appliedTopics: (topic: string) => byName.get(topic) ?? [],
     allAppliedTopics: () => applied,
     forgetsDeleted: () => false,
   };
-  new TopicReconciler(context, commands, cluster, brokerName).becameReady();
-  return proposed;
+  return { reconciler: new TopicReconciler(context, commands, cluster, brokerName), proposed };
 }
