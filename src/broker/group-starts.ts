@@ -83,7 +83,10 @@ export class GroupStarts {
   async #place(groupName: string, begin: GroupBegin): Promise<boolean> {
     const known = this.#lastKnown(groupName);
     for (let tries = 0; tries < MAX_TRIES; tries++) {
+      const isLong = this.#isLongSearch(groupName);
       const unplaced = this.#unplaced(groupName);
+      // What follows, a commit or the answer to the join, is as much work as the search, and gets a turn of its own.
+      if (isLong) await new Promise<void>((resolve) => this.#context.clock.defer(resolve));
       if (unplaced.length === 0) return true;
       for (let from = 0; from < unplaced.length; from += MAX_OFFSETS_PER_COMMIT) {
         const offsets = await this.#offsets(groupName, unplaced.slice(from, from + MAX_OFFSETS_PER_COMMIT), begin, known);
@@ -140,6 +143,11 @@ export class GroupStarts {
     for (const key of group.offsets.keys())
       if (!group.preset.has(key)) known.set(topicIdOf(key), Math.max(queueIdOf(key), known.get(topicIdOf(key)) ?? 0));
     return known;
+  }
+
+  #isLongSearch(groupName: string): boolean {
+    const group = this.#context.state.groups.named(groupName);
+    return group !== undefined && group.owned.size > MAX_OFFSETS_PER_COMMIT && this.#placedAt.get(group) !== group.epoch;
   }
 
   /** @param max the search ends when it has found this many */

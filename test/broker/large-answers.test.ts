@@ -73,3 +73,24 @@ test('the answer to a member that joins again costs no pass over the queues, unt
   leader.ask(leader.session(), Op.topicUpdate, { topic: 'T', queues: 301, perm: -1, replication: -1 });
   expect((await join()).queues.map(({ committedOffset }) => committedOffset)).toEqual(new Array(301).fill(0));
 });
+
+test('the search for start offsets in a large group has its own turns, before the commits and before the answer', async () => {
+  const leader = BrokerHarness.ready({ T: QUEUES });
+  const session = leader.session();
+  const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  const id = leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } });
+  const progress: unknown[] = [];
+  for (let turn = 0; turn < 3; turn++) {
+    for (let commit = 0; commit < 4; commit++) {
+      leader.replica.settle();
+      await nextTurn();
+    }
+    progress.push([leader.machine.groups.named('g')?.offsets.size, session.answers.has(id)]);
+    leader.clock.runDeferred();
+  }
+  expect(progress).toEqual([
+    [0, false],
+    [QUEUES, false],
+    [QUEUES, true],
+  ]);
+});
