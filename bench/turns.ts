@@ -22,14 +22,19 @@ import { DEFAULT_BROKER_LIMITS, StateLimits } from '../src/broker/limits.ts';
 import { OffsetTable } from '../src/broker/offset-table.ts';
 import { type AdminHooks, NO_METRICS } from '../src/broker/ports.ts';
 import { BrokerStateMachine } from '../src/broker/state-machine.ts';
-import { type QueueState, queueKey } from '../src/broker/topics.ts';
+import { type QueueState, queueKey, recordOf } from '../src/broker/topics.ts';
+import { resolveConfig } from '../src/config.ts';
+import { NativeGateway } from '../src/gateway/native.ts';
 import type { Clock } from '../src/io/clock.ts';
 import { NodeClock } from '../src/io/node/clock.ts';
+import { nodeIo } from '../src/io/node/io.ts';
 import { NodeRandom } from '../src/io/node/random.ts';
 import { ConsumeQueues } from '../src/log/consume-queues.ts';
 import type { AllocateStrategy } from '../src/protocol/allocate-strategies.ts';
-import { encodePush, encodeResponse } from '../src/protocol/frame.ts';
-import { Op } from '../src/protocol/operations.ts';
+import { encodePush, encodeRequest } from '../src/protocol/frame.ts';
+import { MAX_TOPIC_CHARACTERS } from '../src/protocol/names.ts';
+import type { GroupBegin, GroupJoinRequest } from '../src/protocol/operations/groups.ts';
+import { Op, type RequestOp, type Requests } from '../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../src/replica/types.ts';
 import { ByteReader } from '../src/routing/byte-cursor.ts';
 import { DatagramType } from '../src/routing/datagram.ts';
@@ -37,10 +42,13 @@ import { GossipRouting } from '../src/routing/gossip-routing.ts';
 import type { Destination } from '../src/routing/records.ts';
 import { UserExchange, type UserExchangePorts } from '../src/routing/user-exchange.ts';
 import { consumerLags } from '../src/server/consumer-lag.ts';
+import { ServerMetrics } from '../src/server/server-metrics.ts';
+import { FakeNet } from '../test/gateway/fake-world.ts';
 import { BrokerHarness } from '../test/support/fake-broker.ts';
 import { FakeClock } from '../test/support/fake-clock.ts';
 import { FakeReplica } from '../test/support/fake-replica.ts';
 import { MemoryIds, MemoryQueues } from '../test/support/fake-stores.ts';
+import { reconcilerOf } from '../test/support/heard-topics.ts';
 import { MemoryDisk } from '../test/support/memory-disk.ts';
 import { median } from './medians.ts';
 
@@ -151,16 +159,21 @@ function withOffsets(state: BrokerStateMachine, groups: number, each: number): B
   return state;
 }
 
-/** Adds the group `large` with all members but one, and lets one of them join. @returns the join of any member */
-function withMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string, watch?: Stopwatch) => void {
+/** Adds the group `large` with all members but one, and no queues yet. @returns the command for the join of any member */
+function addMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string) => Command {
   const topics = [...state.topics.names()].sort();
   const wishes = { address: '10.0.0.1:5000', topics, sessionTimeoutMs: 10_000, zone: '', queues: [], retries: true, filterHash: 0 };
   const members = times(maxMembersPerGroup - 1, (i): MemberState => ({ name: `member-${i}`, joinIndex: 1, ...wishes }));
   const plan = { ...STICKY, strategy };
   const empty: Pick<GroupState, 'owned' | 'offsets' | 'preset'> = { owned: new Map(), offsets: new OffsetTable(), preset: new Set() };
   state.groups.restore({ name: 'large', epoch: 1, plan, members: new Map(members.map((one) => [one.name, one])), usedMs: 0, ...empty });
-  const join = (member: string, watch?: Stopwatch): void =>
-    apply(state, { type: 'groupJoinBy', group: 'large', member, ...wishes, ...plan }, watch);
+  return (member) => ({ type: 'groupJoinBy', group: 'large', member, ...wishes, ...plan });
+}
+
+/** Adds the group `large`, and lets one of its members join. @returns the join of any member */
+function withMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string, watch?: Stopwatch) => void {
+  const commandOf = addMembers(state, strategy);
+  const join = (member: string, watch?: Stopwatch): void => apply(state, commandOf(member), watch);
   join('member-0');
   return join;
 }
@@ -193,18 +206,23 @@ function routingOf(clock: Clock): GossipRouting {
   return new GossipRouting({ clock, random: new NodeRandom(), own, ...cluster });
 }
 
+/** A follower's broker with routes. @param deferred receives the calls that it defers */
+function brokerOf(state: BrokerStateMachine, deferred: (() => void)[]): Broker {
+  const clock = new FakeClock();
+  clock.defer = (resume) => void deferred.push(resume);
+  const ports = { clock, replica: new FakeReplica({ machine: state, memoryBytes: 0 }), ids: new MemoryIds(), routes: routingOf(clock) };
+  const unused = { hooks: {} as AdminHooks, metrics: NO_METRICS };
+  return new Broker({ clusterId: 'bench', brokerName: 'a', state, limits: DEFAULT_BROKER_LIMITS, ...ports, ...unused });
+}
+
 /**
  * Restores a snapshot on a follower with a broker and routes. The last piece replaces the state and notifies the broker, and is not ended.
  * @returns the calls that the broker has deferred; they add further ones
  */
 async function restore(bytes: Uint8Array, watch: Stopwatch): Promise<{ state: BrokerStateMachine; deferred: (() => void)[] }> {
   const state = await emptyReplica();
-  const clock = new FakeClock();
   const deferred: (() => void)[] = [];
-  clock.defer = (resume) => void deferred.push(resume);
-  const ports = { clock, replica: new FakeReplica({ machine: state, memoryBytes: 0 }), ids: new MemoryIds(), routes: routingOf(clock) };
-  const unused = { hooks: {} as AdminHooks, metrics: NO_METRICS };
-  new Broker({ clusterId: 'bench', brokerName: 'a', state, limits: DEFAULT_BROKER_LIMITS, ...ports, ...unused });
+  brokerOf(state, deferred);
   const pieces = state.restoreInPieces(bytes);
   watch.begin();
   let piece = pieces.next();
@@ -238,6 +256,21 @@ function publishing(isElected: boolean): Work {
     for (const resume of deferred) {
       watch.end();
       resume();
+    }
+  };
+}
+
+/** A replica has recovered its state and makes its broker. It opens its client port when the topics are published. */
+function starting(): Work {
+  const bytes = stateWith(StateLimits.maxTopics, 10).snapshot();
+  return async (watch) => {
+    const state = await emptyReplica();
+    state.restore(bytes);
+    const deferred: (() => void)[] = [];
+    watch.begin();
+    for (const _ of brokerOf(state, deferred).finishRestored()) {
+      deferred.shift()?.();
+      watch.end();
     }
   };
 }
@@ -277,18 +310,70 @@ function telling(topics: number, queues: number): Work {
   };
 }
 
-/** The leader builds and encodes the response to the join of a group's first member. */
-function answering(topics: number, queues: number): Work {
-  const leader = BrokerHarness.ready(Object.fromEntries(times(topics, (i) => [`t${i}`, queues])));
-  const request = { member: 'first', topics: [...leader.machine.topics.names()], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+function leaderOf(topics: number, queues: number, prefix = 't'): BrokerHarness {
+  const leader = BrokerHarness.ready(Object.fromEntries(times(topics, (i) => [`${prefix}${i}`, queues])));
+  leader.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }));
+  leader.replica.settle();
+  return leader;
+}
+
+/** A leader whose group `large` has 1,000 members of 1,000 topics, and an offset in each of the 100,000 queues. */
+function leaderOfLargeGroup(): BrokerHarness {
+  const leader = leaderOf(1_000, 100);
+  const { machine } = leader;
+  addMembers(machine, 'averagely');
+  leader.ask(leader.session(), Op.groupJoin, joinOf(leader, 'large', 'member-0'));
+  for (const { topic, queueId } of queuesOf(machine)) machine.groups.setOffset('large', topic.id, queueId, 0);
+  leader.clock.runDeferred();
+  return leader;
+}
+
+/**
+ * A client sends requests through the gateway, in one turn, and the leader answers them. Preparing and applying their entries is left out:
+ * other cases measure that.
+ */
+function answering<O extends RequestOp>(leader: BrokerHarness, op: O, bodiesOf: (run: number) => Requests[O][]): Work {
+  const net = new FakeNet();
+  const listening = NativeGateway.listen({ clock: leader.clock, net, handler: leader.broker, host: '', port: 0 });
   const applied = leader.machine.applied.bind(leader.machine);
-  return (watch, run) => {
+  return async (watch, run) => {
+    const gateway = await listening;
+    const connection = net.connect();
+    connection.send = (_, onFlushed) => void (onFlushed && deferred.push(onFlushed));
+    connection.receive(encodeRequest(Op.hello, 1, 0, { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: '' }));
+    const frames = bodiesOf(run).map((body, i) => encodeRequest(op, 2 + i, 0, body));
+    const deferred: (() => void)[] = [];
+    leader.clock.defer = (resume) => void deferred.push(resume);
     leader.machine.applied = () => {
       watch.begin();
       applied();
+      watch.end();
     };
-    encodeResponse(Op.groupJoin, 1, leader.ask(leader.session(), Op.groupJoin, { ...request, group: `group-${run}` }));
+    watch.begin();
+    for (const frame of frames) connection.receive(frame);
+    watch.end();
+    do {
+      leader.replica.settle();
+      await nextTurn();
+      watch.end();
+      for (const resume of deferred.splice(0)) {
+        resume();
+        watch.end();
+      }
+    } while (deferred.length > 0 || gateway.counts().pendingRequests > 0);
   };
+}
+
+const joinOf = (leader: BrokerHarness, group: string, member: string): GroupJoinRequest => ({
+  group,
+  member,
+  topics: [...leader.machine.topics.names()],
+  strategy: 'averagely',
+  sessionTimeoutMs: 10_000,
+});
+
+function answeringFirstMember(leader: BrokerHarness, begin: { begin?: GroupBegin } = {}): Work {
+  return answering(leader, Op.groupJoin, (run) => [{ ...joinOf(leader, `group-${run}`, 'first'), ...begin }]);
 }
 
 /** A state in which `fill` has made one table large. */
@@ -307,18 +392,59 @@ function fillUsers({ users }: BrokerStateMachine): void {
   users.unpack(times(StateLimits.maxUsers, (i) => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]));
 }
 
+/** A clock whose deferred calls end a piece. */
+function clockOf(watch: Stopwatch): Clock {
+  const clock = new NodeClock();
+  const defer = clock.defer.bind(clock);
+  clock.defer = (resume) => {
+    watch.end();
+    defer(() => {
+      watch.begin();
+      resume();
+    });
+  };
+  return clock;
+}
+
 function lags(state: BrokerStateMachine): Work {
+  return (watch) => consumerLags(state, clockOf(watch));
+}
+
+/** Each topic has received messages, and two groups have consumed them. The last piece encodes the page, as the admin port does. */
+function scraping(topics: number): Work {
+  const { machine, broker } = leaderOf(topics, 1);
+  return async (watch) => {
+    const io = { ...nodeIo(), clock: clockOf(watch) };
+    const metrics = new ServerMetrics(resolveConfig({ flags: {} }), io, () => undefined);
+    metrics.watch({ state: 'running', missing: [], recovered: null, stateMachine: machine, replica: null, broker, gateway: null });
+    for (const { id, name } of machine.topics.public()) {
+      metrics.broker.messagesIn(name, 1, 100);
+      for (const group of ['a', 'b']) {
+        machine.groups.setOffset(group, id, 0, 0);
+        metrics.broker.messagesOut(name, group, 1, 100);
+      }
+    }
+    watch.begin();
+    const page = await metrics.scrape();
+    watch.end();
+    Buffer.from(page);
+  };
+}
+
+/** The leader compares its topics with the records that it knows through gossip, as it does every 5 s. */
+function reconciling(): Work {
+  const state = stateWith(StateLimits.maxTopics, 1);
+  const records = state.topics.public().map(recordOf);
+  const applied = times(10, (i) => records.map((record) => ({ brokerName: `b${i}`, logIndex: 1, record: { ...record } }))).flat();
   return (watch) => {
-    const clock = new NodeClock();
-    const defer = clock.defer.bind(clock);
-    clock.defer = (resume) => {
+    const deferred: (() => void)[] = [];
+    const { reconciler } = reconcilerOf(state, 'a', applied, (resume) => void deferred.push(resume));
+    watch.begin();
+    reconciler.due();
+    for (const resume of deferred) {
       watch.end();
-      defer(() => {
-        watch.begin();
-        resume();
-      });
-    };
-    return consumerLags(state, clock);
+      resume();
+    }
   };
 }
 
@@ -379,6 +505,7 @@ const STATES: Record<string, () => BrokerStateMachine> = {
 const WORKS: Record<string, () => Work> = {
   ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`snapshot: ${name}`, () => snapshotOf(build())])),
   ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`restore: ${name}`, () => restoreOf(build())])),
+  'routes: a replica starts with 10,000 topics': starting,
   'routes: a follower publishes 10,000 restored topics': () => publishing(false),
   'routes: a replica is elected before it has published 10,000 restored topics': () => publishing(true),
   'rebalance: 1,000 members, 4,096 queues': () => rebalance(1, 4_096),
@@ -393,8 +520,33 @@ const WORKS: Record<string, () => Work> = {
     return (watch, run) => apply(state, { type: 'groupJoin', group: `group-${run}`, strategy: 'sticky', ...member }, watch);
   },
   'leader: tells 1,000 members of 1,000 topics of 100 queues': () => telling(1_000, 100),
-  'leader: answers the first member of 65,535 queues': () => answering(1, maxQueuesPerTopic),
-  'leader: answers the first member of 1,000 topics of 100 queues': () => answering(1_000, 100),
+  'leader: answers the first member of 65,535 queues': () => answeringFirstMember(leaderOf(1, maxQueuesPerTopic)),
+  'leader: answers the first member of 1,000 topics of 100 queues': () => answeringFirstMember(leaderOf(1_000, 100)),
+  'leader: answers the first member of 100,000 queues with the longest names': () =>
+    answeringFirstMember(leaderOf(10, 10_000, 't'.repeat(MAX_TOPIC_CHARACTERS - 1))),
+  'leader: answers the first member of 100,000 queues after it has committed their start offsets': () =>
+    answeringFirstMember(leaderOf(1_000, 100), { begin: { from: 'last', timeMs: 0 } }),
+  'leader: answers 20 of 1,000 members that join again at once, 100,000 queues': () => {
+    const leader = leaderOfLargeGroup();
+    const begin = { from: 'first', timeMs: 0 } as const;
+    return answering(leader, Op.groupJoin, () => times(20, (i) => ({ ...joinOf(leader, 'large', `member-${i}`), begin })));
+  },
+  'answer: description of a group with 1,000 members and 100,000 queues': () =>
+    answering(leaderOfLargeGroup(), Op.groupDescribe, () => [{ group: 'large' }]),
+  'answer: lag of a group with 100,000 queues': () => answering(leaderOfLargeGroup(), Op.groupLag, () => [{ group: 'large', topic: '' }]),
+  'answer: list with a group of 100,000 queues': () => answering(leaderOfLargeGroup(), Op.groupList, () => [{ from: '' }]),
+  'answer: list with a topic of 65,535 queues': () =>
+    answering(leaderOf(1, maxQueuesPerTopic), Op.topicList, () => [{ topics: [], from: 0 }]),
+  'answer: list of 10,000 topics at once': () => answering(leaderOf(10_000, 10), Op.topicList, () => [{ topics: [] }]),
+  'answer: list of 50,000 groups at once': () => {
+    const leader = leaderOf(100, 10);
+    withOffsets(leader.machine, 50_000, maxOffsets / 50_000);
+    return answering(leader, Op.groupList, () => [{}]);
+  },
+  'answer: routes of 10,000 topics': () => {
+    const leader = leaderOf(10_000, 10);
+    return answering(leader, Op.route, () => [{ topics: [...leader.machine.topics.names()] }]);
+  },
   'cut: 500,000 carried batches, of which each cut drops 16,384': () => {
     const state = (STATES['500,000 carried batches'] as () => BrokerStateMachine)();
     return (watch, run) => {
@@ -447,6 +599,9 @@ const WORKS: Record<string, () => Work> = {
   },
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
   'lag metrics: 1,000,000 offsets in 50,000 groups': () => lags(withOffsets(stateWith(1, 1_000), 50_000, maxOffsets / 50_000)),
+  'scrape: 1,000 busy topics': () => scraping(1_000),
+  'scrape: 10,000 busy topics': () => scraping(StateLimits.maxTopics),
+  'routes: the leader checks 100,000 records of other broker groups': reconciling,
   'topic: creation with 65,535 queues': () => async (watch) => {
     const state = await emptyReplica();
     watch.begin();
@@ -457,6 +612,11 @@ const WORKS: Record<string, () => Work> = {
     const member = { member: 'only', address: '', topics: ['t0'], sessionTimeoutMs: 10_000 };
     for (let i = 0; i < 10_000; i++) apply(state, { type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member });
     return (watch, run) => apply(state, { type: 'topicUpdate', name: 't0', queues: 9 + run, perm: -1, replication: -1 }, watch);
+  },
+  'topic: deletion of 65,535 queues with 1,000,000 offsets': () => (watch) => {
+    const state = withOffsets(stateWith(1, maxQueuesPerTopic), 15, maxQueuesPerTopic);
+    watch.begin();
+    apply(state, { type: 'topicDelete', name: 't0' }, watch);
   },
   'topic: deletion beside 1,000,000 offsets': () => {
     const state = withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100);

@@ -89,7 +89,7 @@ export interface ClientOptions {
    * A silent connection is pinged after this time and closed after twice this time. Default 5 s. Lower it to detect frozen brokers sooner.
    */
   readonly keepAliveMs?: number;
-  /** Maximum size of a frame from a broker. Default 64 MiB: the largest assignment of queues has 37 MB. */
+  /** Maximum size of a frame from a broker. Default 64 MiB: the largest assignment of queues has 36 MB. */
   readonly maxFrameBytes?: number;
   /**
    * The module `@opentelemetry/api`, or false for no tracing. Default: messages are traced if that package is installed and a tracer
