@@ -14,7 +14,7 @@ export interface CoreState {
   others: readonly ReplicaId[];
   readonly log: GroupIndex;
   readonly outbox: Outbox;
-  /** Monotonic ms of the last tick. */
+  /** Monotonic ms of the last tick() or setTime(). */
   nowMs: number;
   term: number;
   votedFor: ReplicaId;

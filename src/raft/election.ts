@@ -38,6 +38,10 @@ export class Election {
     this.#core = core;
   }
 
+  get dueMs(): number {
+    return this.#deadlineMs;
+  }
+
   get isDue(): boolean {
     return this.#core.nowMs >= this.#deadlineMs;
   }

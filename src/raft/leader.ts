@@ -95,11 +95,24 @@ export class Leader {
     return 'ok';
   }
 
+  /** The earliest of the deadlines that tick() checks. */
+  get dueMs(): number {
+    const { config, storedIndex, log } = this.#core;
+    let dueMs = Math.min(this.#heartbeatAtMs, this.#quorumHeardMs(Number.POSITIVE_INFINITY) + config.electionTimeoutMs);
+    if (storedIndex !== log.lastIndex) dueMs = Math.min(dueMs, this.#storedSeenMs + config.electionTimeoutMs);
+    return this.#transferTo === 0 ? dueMs : Math.min(dueMs, this.#transferDeadlineMs);
+  }
+
   quorumFresh(nowMs: number): boolean {
+    return this.#quorumHeardMs(nowMs) > nowMs - this.#core.config.electionTimeoutMs;
+  }
+
+  /** Time since which a quorum was heard, if this replica counts as heard at `ownMs`. */
+  #quorumHeardMs(ownMs: number): number {
     const { config, quorum } = this.#core;
     for (const peer of this.#peers) this.#scratch[peer.id] = peer.lastContactMs;
-    this.#scratch[config.id] = nowMs;
-    return quorum.reached(this.#scratch) > nowMs - config.electionTimeoutMs;
+    this.#scratch[config.id] = ownMs;
+    return quorum.reached(this.#scratch);
   }
 
   /** Bytes in the log that are not committed yet. */
@@ -120,6 +133,8 @@ export class Leader {
 
   propose(group: GroupMeta): boolean {
     assert(group.term === this.#core.term, `proposal of term ${group.term} in term ${this.#core.term}`);
+    // The wait for an idle disk begins with this group, however long ago the last tick was.
+    if (this.#core.storedIndex === this.#core.log.lastIndex) this.#storedSeenMs = this.#core.nowMs;
     // No limits are checked here: the CommitLog already holds the group. canPropose() checks them before a group is created.
     this.#core.log.append(group);
     if (group.membership !== undefined) {

@@ -37,8 +37,9 @@ import type {
  *
  *  1. Start: recover the log (everything in `log` is on stable storage), the hard state and an index that is known to be
  *     committed (that of the restored state). Construct, then `tick` before anything else.
- *  2. Call `tick` first in every turn, with a monotonic clock, and at least every heartbeatIntervalMs / 2. After a pause of the
- *     process, `tick` comes before the queued messages: then a paused leader steps down before it counts old responses.
+ *  2. Call `tick` first in every turn, with a monotonic clock, and when `dueMs` has come, which any call may change. After a pause of
+ *     the process, `tick` comes before the queued messages: then a paused leader steps down before it counts old responses. A turn
+ *     that only proposes, transfers or steps down may begin with `setTime` instead.
  *  3. After each turn's events call `takeEffects` once, and carry out the effects in the order of the loop below. `roleChange` comes
  *     before `messages` and `commitIndex`: a replaced leader must fail its pending proposals before it applies another leader's entries.
  *  4. `hardState` must be durable before any message of the same or a later `takeEffects` is sent. Writes to the log and to the
@@ -164,10 +165,19 @@ export class Raft implements RaftCore {
     return this.#leading?.mayChangeMembership ?? false;
   }
 
-  tick(nowMs: number): void {
+  get dueMs(): number {
+    return this.#leading === null ? this.#election.dueMs : this.#leading.dueMs;
+  }
+
+  setTime(nowMs: number): void {
     const core = this.#core;
     if (this.#ticked && nowMs < core.nowMs) assert(false, `the monotonic clock went back from ${core.nowMs} to ${nowMs}`);
     core.nowMs = nowMs;
+  }
+
+  tick(nowMs: number): void {
+    const core = this.#core;
+    this.setTime(nowMs);
     if (!this.#ticked) {
       this.#ticked = true;
       // A single voter needs no other votes, so it campaigns without waiting for a timeout.

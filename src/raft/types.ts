@@ -238,8 +238,12 @@ export interface RaftCore {
   readonly uncommittedBytes: number;
   /** Target of the leadership transfer in progress, else 0. */
   readonly transferTarget: ReplicaId;
-  /** Sets the current monotonic time. Must be the first call of a turn, because all other calls use this time. */
+  /** Monotonic time before which tick() has no effect. Valid after the first tick, until the next call. */
+  readonly dueMs: number;
+  /** Sets the current monotonic time and does what is due. Must be the first call of a turn, because all other calls use this time. */
   tick(nowMs: number): void;
+  /** Sets the time without doing what is due, so the role stays. Not enough before step() or stored(). */
+  setTime(nowMs: number): void;
   step(message: Message): void;
   /**
    * Leader: adds `group`, which starts at lastIndex + 1 and has the current term. Checks no limits: ask canPropose() before.

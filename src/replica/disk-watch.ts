@@ -16,9 +16,20 @@ export class DiskWatch {
     this.#patienceMs = patienceMs;
   }
 
-  /** Groups were given to the disk. */
-  given(nowMs: number): void {
-    if (this.#sinceMs === 0 && this.#waits) this.#sinceMs = nowMs;
+  /** Monotonic time after which changed() reports a stuck disk. */
+  get dueMs(): number {
+    return this.#sinceMs === 0 || this.#stuck ? Number.POSITIVE_INFINITY : this.#sinceMs + this.#patienceMs;
+  }
+
+  get isStuck(): boolean {
+    return this.#stuck;
+  }
+
+  /** Groups were given to the disk. @returns whether a wait has begun */
+  given(nowMs: number): boolean {
+    if (this.#sinceMs !== 0 || !this.#waits) return false;
+    this.#sinceMs = nowMs;
+    return true;
   }
 
   /** The disk has stored something. */

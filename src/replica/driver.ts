@@ -18,6 +18,8 @@ export interface DriverPorts {
   reads(reads: Effects['reads']): void;
   roleChanged(change: NonNullable<Effects['roleChange']>): void;
   install(install: NonNullable<Effects['install']>): void;
+  /** All effects are carried out. The core's `dueMs` may have changed. */
+  ran?(): void;
   /** The log rejected entries that the core has accepted: this replica cannot continue. */
   failed(error: unknown): void;
 }
@@ -61,6 +63,7 @@ export class RaftDriver {
     } finally {
       this.#running = false;
     }
+    this.#ports.ran?.();
   }
 
   step(message: Message): void {

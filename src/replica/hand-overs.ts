@@ -65,6 +65,11 @@ export class HandOvers {
     this.#watch.heard(peer, health, this.#ports.clock.monotonicMs());
   }
 
+  /** Monotonic time before which due() checks nothing. */
+  get dueMs(): number {
+    return this.#ports.raft.role === 'leader' ? this.#watch.dueMs : Number.POSITIVE_INFINITY;
+  }
+
   /** @returns a transfer to a better leader, because of a full disk, a wrong clock or a higher priority; null: none is due */
   due(nowMs: number): HandOver | null {
     const { raft, logClock, health } = this.#ports;

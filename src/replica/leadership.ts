@@ -92,6 +92,10 @@ export class LeadershipWatch {
     this.#wanted = null;
   }
 
+  get dueMs(): number {
+    return this.#checkAtMs;
+  }
+
   isDue(nowMs: number): boolean {
     if (nowMs < this.#checkAtMs) return false;
     this.#checkAtMs = nowMs + CHECK_INTERVAL_MS;

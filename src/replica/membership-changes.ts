@@ -19,6 +19,8 @@ export interface MembershipChangesPorts {
   mayChange(): boolean;
   /** Appends the entry. @returns false when that is not possible at the moment */
   propose(membership: GroupMembership): boolean;
+  /** An operator's request has begun to wait for a tick. */
+  wished?(): void;
   /** The current membership is an operator's decision (`raft recover`) that is not in the log yet. */
   readonly forced: boolean;
   /** The forced membership is committed in the log. */
@@ -69,6 +71,15 @@ export class MembershipChanges {
   /** Resolves when the replica is no member, also if it never was one. Rejects like add(). */
   remove(replicaId: ReplicaId): Promise<void> {
     return this.#wish(replicaId, null);
+  }
+
+  /** A change is requested or under way, and its next step needs a tick. */
+  get isBusy(): boolean {
+    const { raft } = this.#ports;
+    if (this.#wishes.length > 0) return true;
+    if (raft.role !== 'leader') return false;
+    const { outgoing, learners, replacing } = raft.membership as GroupMembership;
+    return this.#forced !== null || outgoing !== null || learners.length + replacing.length + this.#strangeSince.size > 0;
   }
 
   /** Call it on every tick, in any role. */
@@ -123,6 +134,7 @@ export class MembershipChanges {
     const outcome = Promise.withResolvers<void>();
     this.#wishes.push({ replicaId, added, outcome });
     this.#settle();
+    this.#ports.wished?.();
     return outcome.promise;
   }
 

@@ -4,14 +4,13 @@ import type { RaftStatus, VerifyChainRequest, VerifyChainResponse } from '../pro
 import type { Effects, ReplicaId } from '../raft/types.ts';
 import { AppendStreams } from './append-streams.ts';
 import { Applier } from './applier.ts';
-import { DiskWatch } from './disk-watch.ts';
 import { RaftDriver } from './driver.ts';
 import { DurableState } from './durable-state.ts';
 import { HandOvers } from './hand-overs.ts';
 import { InSyncWaiters } from './in-sync.ts';
 import type { HandOverReason, PeerHealth } from './leadership.ts';
 import { LogClock } from './log-clock.ts';
-import { lostVoters, MajorityLoss } from './majority-loss.ts';
+import { lostVoters } from './majority-loss.ts';
 import type { GroupMembership, Member } from './membership.ts';
 import { MembershipChanges } from './membership-changes.ts';
 import { Proposer } from './proposer.ts';
@@ -21,6 +20,7 @@ import type { ReplicaCounts, ReplicaPorts } from './replica-ports.ts';
 import { SnapshotInstaller, SnapshotSender } from './snapshot-transfer.ts';
 import { Snapshots } from './snapshots.ts';
 import { EntryType, type ProposeRefusal, type ReplicaApi, type ReplicaRole } from './types.ts';
+import { Upkeep } from './upkeep.ts';
 import { verifyChain } from './verify-chain.ts';
 
 /** Body of a no-op entry: only its own checksum, which is 0 for zero bytes. */
@@ -50,14 +50,13 @@ export class Replica implements ReplicaApi {
   readonly #handOvers: HandOvers;
   readonly otherDisks = (): ReturnType<HandOvers['disks']> => this.#handOvers.disks();
   readonly #changes: MembershipChanges;
-  readonly #majorityLoss: MajorityLoss | null;
+  readonly #upkeep: Upkeep;
   #membership: GroupMembership;
   #wasInStep = false;
   readonly #refused: Record<ProposeRefusal, number> = { notLeader: 0, tooManyUncommitted: 0, diskFull: 0, poisoned: 0 };
   #leaderChanges = 0;
   #knownLeader = 0;
   #role: ReplicaRole = { role: 'follower', term: 0, leader: 0 };
-  readonly #disk: DiskWatch;
   /** This replica leads, but has not yet appended the no-op that opens its term. */
   #noopDue = false;
   #failed = false;
@@ -68,7 +67,6 @@ export class Replica implements ReplicaApi {
     this.#ports = ports;
     const { clock, log, raft, links, electionTimeoutMs } = ports;
     this.#durable = new DurableState(ports.hardState, (error) => this.fail(error));
-    this.#disk = new DiskWatch(log, ports.electionTimeoutMs);
     this.#logClock = new LogClock(clock);
     this.#handOvers = new HandOvers({ clock, raft, logClock: this.#logClock, electionTimeoutMs, health: () => this.health() });
     this.#barriers = new ReadBarriers(clock, (context) => {
@@ -146,7 +144,9 @@ export class Replica implements ReplicaApi {
       canPropose: (sizeBytes) => raft.canPropose(sizeBytes),
       logTimeMs: () => this.#logClock.nowMs(),
       closed: ({ meta }, membership) => {
-        this.#disk.given(clock.monotonicMs());
+        const nowMs = clock.monotonicMs();
+        this.#upkeep.diskGiven(nowMs);
+        raft.setTime(nowMs);
         const accepted = raft.propose(membership === null ? meta : { ...meta, membership });
         assert(accepted, `the core refused the group at ${meta.firstIndex} that the log holds`);
         this.#driver.run();
@@ -159,6 +159,7 @@ export class Replica implements ReplicaApi {
       raft,
       mayChange: () => !this.#noopDue && (ports.mayChangeMembership?.() ?? false),
       propose: (membership) => typeof this.#proposer.proposeMembership(membership) === 'number',
+      wished: () => this.#upkeep.ticker.update(),
       forced: ports.forced ?? false,
       forcedIsKept: () => void ports.onForced?.().catch((error: unknown) => this.fail(error)),
       electionTimeoutMs,
@@ -166,10 +167,6 @@ export class Replica implements ReplicaApi {
       reach: ({ replicaId, host, port }) => links.reach({ replicaId, host, port: port + 1 }),
       onEvent: ports.onEvent,
     });
-    this.#majorityLoss =
-      ports.majorityLoss === undefined
-        ? null
-        : new MajorityLoss({ id: ports.id, identity: (id) => links.identityOf(id), ...ports.majorityLoss });
     this.#driver = new RaftDriver({
       raft,
       log,
@@ -187,7 +184,24 @@ export class Replica implements ReplicaApi {
       },
       roleChanged: (change) => this.#roleChanged(change),
       install: (install) => this.#installer.begin(install),
+      ran: () => this.#upkeep.ticker.update(),
       failed: (error) => this.fail(error),
+    });
+    this.#upkeep = new Upkeep(ports, {
+      driver: this.#driver,
+      handOvers: this.#handOvers,
+      logClock: this.#logClock,
+      changes: this.#changes,
+      installer: this.#installer,
+      role: () => this.#role,
+      isWaiting: () => this.#noopDue || this.#inSync.size > 0,
+      retry: () => {
+        if (this.#noopDue) this.#layNoop();
+        this.#checkInSync();
+      },
+      endTerm: () => this.#endTerm(),
+      handOver: ({ to, reason }) => this.handOver(to, reason),
+      watchMembership: () => this.#watchMembership(),
     });
   }
 
@@ -223,7 +237,7 @@ export class Replica implements ReplicaApi {
         let fault = null;
         this.#receive(() => {
           fault = this.#driver.stepAppend(message, bytes);
-          this.#disk.given(this.#ports.clock.monotonicMs());
+          this.#upkeep.diskGiven(this.#ports.clock.monotonicMs());
         }, message.term);
         if (fault !== null) this.#ports.onEvent('append refused', { from: message.from, fault });
         return fault === null;
@@ -247,7 +261,7 @@ export class Replica implements ReplicaApi {
       },
     };
     if (this.voteFloor > 0) raft.setVoteFloor(this.voteFloor, this.voteFloorTerm);
-    this.#tick();
+    this.#upkeep.ticker.tick();
   }
 
   // ---- for the broker (ReplicaApi) -----------------------------------------------------------------------------------
@@ -290,6 +304,7 @@ export class Replica implements ReplicaApi {
     if (this.#role.role !== 'leader') done(false);
     else if (!this.#inSync.add(index, done)) done(false);
     else this.#checkInSync();
+    this.#upkeep.ticker.update();
   }
 
   quorumIsFresh(): boolean {
@@ -348,8 +363,7 @@ export class Replica implements ReplicaApi {
     const to = target !== 0 ? target : this.#handOvers.best();
     if (to === 0) throw new LedgerError('BAD_REQUEST', 'no follower can take over the leadership now: none is connected and up to date');
     if (to === this.id) return;
-    this.#proposer.flush();
-    if (!raft.transferLeadership(to))
+    if (!this.#beginTransfer(to))
       throw new LedgerError('BAD_REQUEST', `replica ${to} cannot take over the leadership: it is not a voting follower that is connected`);
     this.#driver.run();
     await this.#handOvers.commanded(to, this.#ports.tickMs);
@@ -379,8 +393,7 @@ export class Replica implements ReplicaApi {
   /** Starts a leadership transfer. @returns false: this replica does not lead (any more), or a transfer is under way */
   handOver(to: ReplicaId, reason: HandOverReason | 'balance'): boolean {
     if (this.#ports.raft.role !== 'leader' || this.#stopped || this.#failed) return false;
-    this.#proposer.flush();
-    if (!this.#ports.raft.transferLeadership(to)) return false;
+    if (!this.#beginTransfer(to)) return false;
     this.#handOvers.counts[reason]++;
     this.#ports.onEvent('leadership handed over', { to, reason });
     this.#driver.run();
@@ -451,7 +464,7 @@ export class Replica implements ReplicaApi {
     const nowMs = this.#ports.clock.monotonicMs();
     // Tick first: a leader that was paused must step down before its own disk counts towards a quorum.
     raft.tick(nowMs);
-    this.#disk.stored(nowMs);
+    this.#upkeep.diskStored(nowMs);
     this.#durable.noteDurableEnd(log.syncedPosition);
     if (this.voteFloor > 0 && lastIndex >= this.voteFloor) this.#setVoteFloor(0, 0);
     this.#watchMembership();
@@ -471,6 +484,7 @@ export class Replica implements ReplicaApi {
       this.#driver.run();
     }
     this.#failed = true;
+    this.#upkeep.ticker.stop();
     this.#applier.stop();
     this.#barriers.failAll();
     this.#inSync.failAll();
@@ -480,6 +494,7 @@ export class Replica implements ReplicaApi {
   /** Clean stop. Skipping it loses nothing, but the next recovery takes longer. */
   async stop(): Promise<void> {
     this.#stopped = true;
+    this.#upkeep.ticker.stop();
     this.#applier.stop();
     this.#streams.stop();
     this.#proposer.reset();
@@ -494,23 +509,11 @@ export class Replica implements ReplicaApi {
 
   // ---- internal ----------------------------------------------------------------------------------------------------------
 
-  #tick(): void {
-    if (this.#stopped || this.#failed) return;
-    const { clock, raft, tickMs } = this.#ports;
-    const nowMs = clock.monotonicMs();
-    this.#watchDisk(nowMs);
-    raft.tick(nowMs);
-    this.#driver.run();
-    if (this.#noopDue) this.#layNoop();
-    this.#checkInSync();
-    const handOver = this.#handOvers.due(nowMs);
-    if (handOver !== null) this.handOver(handOver.to, handOver.reason);
-    if (this.#role.role === 'leader') this.#logClock.nowMs();
-    this.#changes.tick(nowMs);
-    this.#installer.tick(nowMs);
-    this.#majorityLoss?.tick(this.membership(), this.#role.leader, nowMs);
-    this.#watchMembership();
-    clock.setTimer(tickMs, () => this.#tick());
+  #beginTransfer(to: ReplicaId): boolean {
+    const { raft, clock } = this.#ports;
+    this.#proposer.flush();
+    raft.setTime(clock.monotonicMs());
+    return raft.transferLeadership(to);
   }
 
   /** Sets the vote floor; index 0 lifts it. Without a floor the log's membership is known to be the newest, so it is reported again. */
@@ -518,18 +521,6 @@ export class Replica implements ReplicaApi {
     this.#ports.raft.setVoteFloor(index === 0 ? null : index, term);
     this.#durable.saveVoteFloor(index, term);
     if (index === 0) this.#watchMembership(true);
-  }
-
-  /** A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. */
-  #watchDisk(nowMs: number): void {
-    const { raft, onEvent } = this.#ports;
-    const waitingMs = this.#disk.changed(nowMs);
-    if (waitingMs === 0) raft.allowCampaign();
-    else if (waitingMs !== null) {
-      onEvent('disk stuck', { waitingMs: Math.round(waitingMs) });
-      this.#endTerm();
-      raft.stepDown();
-    }
   }
 
   /** Reports a changed membership. Appends and truncations can change it, so this runs after each of them. */

@@ -162,6 +162,8 @@ export class SnapshotInstaller {
   readonly #ports: InstallerPorts;
   #receiving: Receiving | null = null;
   #work: Promise<void> = Promise.resolve();
+  /** Unfinished steps in #work. */
+  #steps = 0;
   /** Bytes of the slices that wait for the disk. */
   #unwrittenBytes = 0;
   /** Bytes of the transfer at the last tick that saw progress. */
@@ -173,6 +175,11 @@ export class SnapshotInstaller {
 
   constructor(ports: InstallerPorts) {
     this.#ports = ports;
+  }
+
+  /** A transfer or an installation is under way. It needs ticks, which also carry out the effects that it leaves in Raft. */
+  get isBusy(): boolean {
+    return this.#steps > 0 || this.#receiving !== null;
   }
 
   begin(install: NonNullable<Effects['install']>): void {
@@ -314,11 +321,13 @@ export class SnapshotInstaller {
   }
 
   #run(work: () => Promise<void>): void {
+    this.#steps++;
     this.#work = this.#work
       .then(() => (this.#stopped ? undefined : work()))
       .catch((error: unknown) => {
         if (!this.#stopped) this.#ports.failed(error);
-      });
+      })
+      .finally(() => this.#steps--);
   }
 }
 

@@ -259,7 +259,24 @@ class World {
 
   passTime(byMs: number): void {
     this.nowMs += byMs;
-    for (const replica of this.alive) if (this.random() < 0.9) replica.tick(this.nowMs);
+    for (const replica of this.alive) {
+      if (this.random() >= 0.9) continue;
+      this.#checkDeadline(replica);
+      replica.tick(this.nowMs);
+    }
+  }
+
+  /** A driver that sleeps until `dueMs` misses nothing: the latest tick before it has no effect. */
+  #checkDeadline(replica: Replica): void {
+    const { raft } = replica;
+    replica.carryOut();
+    expect(raft.dueMs).toBeLessThanOrEqual(replica.nowMs + 2 * replica.config.electionTimeoutMs);
+    const earlyMs = Math.min(this.nowMs, raft.dueMs - 0.001);
+    if (earlyMs < replica.nowMs) return;
+    const { role, term, transferTarget } = raft;
+    raft.tick(earlyMs);
+    const { messages } = raft.takeEffects();
+    expect([raft.role, raft.term, raft.transferTarget, messages]).toEqual([role, term, transferTarget, []]);
   }
 
   #withAlive(act: (replica: Replica) => void): void {

@@ -52,7 +52,8 @@ test('a replica that is removed while it is being added stays away: the later wi
   group.start(4, [1, 2, 3, 4]);
   await group.run(500);
   const added = outcome(leaderOf(group)?.addReplica({ replicaId: 4, host: 'r4', port: 7460 }));
-  for (let waited = 0; waited < 100 && leaderOf(group)?.membership().learners.length === 0; waited++) await group.run(20);
+  // The leader's next tick may promote the learner, and can come within milliseconds.
+  for (let waited = 0; waited < 2000 && leaderOf(group)?.membership().learners.length === 0; waited++) await group.pass(1);
   expect(leaderOf(group)?.membership().learners).toEqual([4]);
   const removed = outcome(leaderOf(group)?.removeReplica(4));
   await group.run(5000);

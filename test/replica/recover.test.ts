@@ -485,11 +485,13 @@ describe('installation of a state from the leader', () => {
     };
     for (let second = 0; second < 30; second++) {
       if (second < 5) expect(answers()).toEqual([]);
+      if (second < 5) expect(installer.isBusy).toBe(true);
       await at.clock.run(1000);
       installer.tick(at.clock.monotonicMs());
     }
     await at.clock.run(100);
     expect(answers().at(-1)).toMatchObject({ type: 'appendResponse', to: 3, success: true });
+    expect(installer.isBusy).toBe(false);
     expect(failures).toEqual([]);
   });
 
