@@ -153,7 +153,7 @@ export class BrokerGroup {
     };
     try {
       const handle = await this.#startBroker(io, replica.config, ended, (name, fields) => {
-        this.#scheduler.say(process.name, `${name} ${JSON.stringify(fields)}`);
+        if (this.#scheduler.trace.verbose) this.#scheduler.say(process.name, `${name} ${JSON.stringify(fields)}`);
         if (name === 'directory set aside') this.#setAside(replica);
         else if (name === 'derived file damaged') this.#damageFound(replica, fields);
       });

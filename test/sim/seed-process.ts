@@ -18,7 +18,8 @@ export const WORKERS = 2;
 
 /** Starts a script of this folder with V8 set up for simulations. */
 export function forkSimulation(script: string, args: readonly string[]): ChildProcess {
-  return fork(join(import.meta.dirname, script), args, { execArgv: COLLECTOR });
+  const execArgv = [...COLLECTOR, '--import', new URL('compile-cache.ts', import.meta.url).href];
+  return fork(join(import.meta.dirname, script), args, { execArgv });
 }
 
 export interface SeedProcess {
