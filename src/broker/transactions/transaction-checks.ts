@@ -47,8 +47,7 @@ export class TransactionChecks {
   readonly #deadlines = new Map<number, HalfDeadline>();
   /** The newest transactions, ended ones included. Most end long before their first check, and so never need a deadline of their own. */
   #recent: number[] = [];
-  /** Log time of the earliest check among them, for which #recentDeadline is set. */
-  #recentCheckMs = Number.POSITIVE_INFINITY;
+  /** Set for the earliest check among them. */
   readonly #recentDeadline = new HalfDeadline(-1, () => this.#scheduleRecent());
   #due: number[] = [];
   /** By transaction: the connection that was asked last and has not answered. */
@@ -79,11 +78,15 @@ export class TransactionChecks {
 
   /** Schedules the first check of a half message. */
   stored({ transaction, nextCheckMs }: HalfMessage): void {
-    if (this.#recent.push(transaction) === MAX_RECENT) this.#scheduleRecent();
-    else if (nextCheckMs < this.#recentCheckMs) {
-      this.#recentCheckMs = nextCheckMs;
-      this.#context.deadlines.set(this.#recentDeadline, Math.max(0, nextCheckMs - this.#context.replica.logTimeMs()));
+    if (this.#recent.push(transaction) === MAX_RECENT) {
+      this.#scheduleRecent();
+      return;
     }
+    const { clock, deadlines, replica } = this.#context;
+    // Compared in monotonic time, because log time may have jumped since the deadline was set.
+    const delayMs = Math.max(0, nextCheckMs - replica.logTimeMs());
+    if (this.#recentDeadline.slot < 0 || clock.monotonicMs() + delayMs < this.#recentDeadline.dueMs)
+      deadlines.set(this.#recentDeadline, delayMs);
   }
 
   #scheduleRecent(): void {
@@ -97,7 +100,6 @@ export class TransactionChecks {
   #takeRecent(): readonly number[] {
     const recent = this.#recent;
     this.#recent = [];
-    this.#recentCheckMs = Number.POSITIVE_INFINITY;
     this.#context.deadlines.remove(this.#recentDeadline);
     return recent;
   }

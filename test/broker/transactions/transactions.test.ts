@@ -314,6 +314,17 @@ describe('checks', () => {
     expect(asked()).toEqual([early.transaction, next.transaction, late.transaction]);
   });
 
+  test('a short first wait counts after log time has jumped past a long one', () => {
+    const broker = new TransactionBroker();
+    const member = broker.harness.session();
+    broker.end(broker.half({ immunity: '600' }), 'rollback');
+    broker.harness.replica.passTime(600_000);
+    broker.heartbeat(member);
+    const { transaction } = broker.half({ immunity: '2' });
+    broker.pass(2_000);
+    expect(broker.checksOf(member)).toMatchObject([{ transaction }]);
+  });
+
   test('transactions that end in time share a deadline; all open ones among thousands are asked for', () => {
     const broker = new TransactionBroker();
     const member = broker.harness.session();
