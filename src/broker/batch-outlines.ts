@@ -5,12 +5,14 @@ import { bodiesWithin, partBytes, writePart } from '../protocol/batch-part.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { batchCodec, batchCount, Codec, Unit, unitAt } from '../protocol/record-batch.ts';
 
-/** A smaller entry is read whole for little more than the cost of one read. */
-const MIN_ENTRY_BYTES = 32 * 1024;
+/** A read costs about as much as reading and verifying this many more bytes. A smaller entry is always read whole. */
+export const READ_COST_BYTES = 32 * 1024;
 /** An outline is kept only if its entry is at least this many times as large. */
 const MIN_SAVING = 4;
-/** Enough for the batches of 450,000 messages without properties. */
+/** Enough for the batches of 400,000 messages without properties. */
 const MAX_BYTES = 16 * 1024 * 1024;
+/** Memory of an outline's objects. */
+const OVERHEAD_BYTES = 450;
 
 /** What is needed to cut a message out of a batch entry, except for its body. */
 interface Outline {
@@ -20,7 +22,7 @@ interface Outline {
   readonly checksums: Uint32Array;
 }
 
-const sizeOf = ({ head, checksums }: Outline): number => head.length + checksums.byteLength;
+const sizeOf = ({ head, checksums }: Outline): number => OVERHEAD_BYTES + head.length + checksums.byteLength;
 const bodyAtOf = (entry: Uint8Array, index: number): number => readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyAt);
 const bodyBytesOf = (entry: Uint8Array, index: number): number => readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyBytes);
 
@@ -43,7 +45,7 @@ export class BatchOutlines {
 
   /** Keeps the outline of a committed batch entry if that is worth its memory. @param entry verified, header included */
   note(position: number, entry: Uint8Array): void {
-    if (entry.length < MIN_ENTRY_BYTES || batchCodec(entry, ENTRY_HEADER_BYTES) !== Codec.none || this.#outlines.has(position)) return;
+    if (entry.length < READ_COST_BYTES || batchCodec(entry, ENTRY_HEADER_BYTES) !== Codec.none || this.#outlines.has(position)) return;
     const headBytes = bodiesWithin(entry, ENTRY_HEADER_BYTES).at;
     const count = batchCount(entry, ENTRY_HEADER_BYTES);
     if (count < MIN_SAVING || headBytes * MIN_SAVING > entry.length) return;

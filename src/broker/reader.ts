@@ -8,7 +8,7 @@ import { referencesBytes } from '../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../protocol/pulled-batch.ts';
 import { tagBloomMatches } from '../protocol/tag-hash.ts';
 import type { BatchFilter } from './batch-filter.ts';
-import { BatchOutlines } from './batch-outlines.ts';
+import { BatchOutlines, READ_COST_BYTES } from './batch-outlines.ts';
 import { ColdSlots } from './cold-slots.ts';
 import type { BrokerContext } from './context.ts';
 import { type DeliveryRow, decodeRow, ROW_BYTES, WHOLE_BATCH } from './delivery.ts';
@@ -257,7 +257,8 @@ export class Reader {
         let entry = entries.get(place);
         if (entry === undefined) {
           const isAlone = row.messageIndex !== WHOLE_BATCH && rows.known(i + 1)?.position !== row.position;
-          const single = isAlone ? await this.#outlines.single(place, row.messageIndex) : null;
+          const isFew = isAlone && rows.countOf(row.position) * READ_COST_BYTES < row.sizeBytes;
+          const single = isFew ? await this.#outlines.single(place, row.messageIndex) : null;
           entry = single ?? (await this.#entryOf(row, place));
           if (single !== null) row = { ...row, messageIndex: 0, sizeBytes: single.length };
           else entries.set(place, entry);

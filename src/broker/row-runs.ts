@@ -14,6 +14,8 @@ export class RowRuns {
   readonly #positionOf: (unit: number) => number | undefined;
   #firstUnit = 0;
   #rows: readonly DeliveryRow[] = [];
+  /** By position of a batch: how many of the rows refer to it. Counted at the first use. */
+  #counts: Map<number, number> | null = null;
   reads = 0;
 
   /** @param positionOf position of the row of the unit with this index; undefined if there is no such unit, or it has no row */
@@ -27,6 +29,15 @@ export class RowRuns {
     return unit < this.#firstUnit ? undefined : this.#rows[unit - this.#firstUnit];
   }
 
+  /** How many rows of the last read refer to the batch at this position. */
+  countOf(position: number): number {
+    if (this.#counts === null) {
+      this.#counts = new Map();
+      for (const row of this.#rows) this.#counts.set(row.position, (this.#counts.get(row.position) ?? 0) + 1);
+    }
+    return this.#counts.get(position) ?? 0;
+  }
+
   /** Reads the row of a unit, and the adjacent ones of the next units. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
   async read(unit: number): Promise<DeliveryRow> {
     const position = this.#positionOf(unit) as number;
@@ -35,6 +46,7 @@ export class RowRuns {
     this.reads++;
     this.#rows = await this.#source.rows(position, count);
     this.#firstUnit = unit;
+    this.#counts = null;
     return this.#rows[0] as DeliveryRow;
   }
 }

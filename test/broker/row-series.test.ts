@@ -255,6 +255,15 @@ describe('messages that failed in scattered order, in the files', () => {
     expect(readBytes()).toBeLessThan(7 * BODY_BYTES);
   });
 
+  test('are read with their batch if one pull has many of its messages', async () => {
+    const { broker, fail, pull } = start(false, COLD);
+    await fail(range(0, COUNT).flatMap((i) => [i, COUNT + i]));
+    await pull({ maxMessages: 2 });
+    const reads = vi.spyOn(broker.replica, 'readCold');
+    await pull();
+    expect(reads).toHaveBeenCalledTimes(3);
+  });
+
   test('are not served if the body was damaged after its batch was verified', async () => {
     const { broker, session, until } = await scattered(false);
     const { log } = broker.replica;
