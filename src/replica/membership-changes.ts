@@ -217,7 +217,9 @@ export class MembershipChanges {
    * acknowledged entries.
    */
   #replaced(now: GroupMembership, nowMs: number): GroupMembership | null {
-    for (const id of [...now.voters, ...now.learners]) {
+    const ids = [...now.voters, ...now.learners];
+    for (const id of this.#strangeSince.keys()) if (!ids.includes(id)) this.#strangeSince.delete(id);
+    for (const id of ids) {
       if (id === this.#ports.id || this.#ports.identity(id) === null || this.#is(now, id)) {
         this.#strangeSince.delete(id);
         continue;
