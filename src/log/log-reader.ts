@@ -158,6 +158,7 @@ export class CommitLogReader {
   }
 
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun> {
+    assert(firstIndex <= Math.min(lastIndex, this.#options.durableIndex()), `no entries ${firstIndex}…${lastIndex} in the files`);
     return this.#mended(() => this.#coldGroups(firstIndex, lastIndex, maxBytes));
   }
 
