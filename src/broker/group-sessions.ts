@@ -166,10 +166,11 @@ export class GroupSessions {
       return;
     }
     const membership = this.#membership(request.group, request.member, member.joinIndex, member.sessionTimeoutMs);
+    const isSameSession = membership.session === session;
     this.#heard(membership, session);
     // The assignment that the member lacks may be the very frame that congests its session. drained() sends it otherwise.
     if (group.epoch === request.epoch || session.congested) {
-      membership.toldEpoch = request.epoch;
+      if (group.epoch === request.epoch || !isSameSession) membership.toldEpoch = request.epoch;
       session.respond(Op.groupHeartbeat, requestId, { assignment: null });
       return;
     }
@@ -228,10 +229,10 @@ export class GroupSessions {
 
   /** Pushes the assignments that changed while the session was congested. Each member gets only the newest. */
   drained(session: Session): void {
-    for (const { group, toldEpoch } of this.#bySession.get(session) ?? []) {
-      if (toldEpoch !== this.#context.state.groups.named(group)?.epoch) this.#changed.add(group);
+    for (const membership of this.#bySession.get(session) ?? []) {
+      const group = this.#context.state.groups.named(membership.group);
+      if (group?.members.has(membership.member) === true) this.#tell(group, membership);
     }
-    this.runApplied();
   }
 
   /** Called from apply. The members are notified after the run of entries. */
@@ -290,16 +291,18 @@ export class GroupSessions {
   *#tellMembers(group: GroupState, effort: Effort): InPieces {
     for (const member of group.members.values()) {
       const membership = this.#membership(group.name, member.name, member.joinIndex, member.sessionTimeoutMs);
-      let queues = 0;
-      const { session } = membership;
-      if (session?.closed === false && !session.congested && membership.toldEpoch !== group.epoch) {
-        const { queueCount, build } = this.#assignments.of(group, member.name);
-        membership.toldEpoch = group.epoch;
-        session.pushInPieces(PushKind.assignment, build);
-        queues = queueCount;
-      }
-      if (effort.spend(5 + 0.5 * queues)) yield;
+      if (effort.spend(5 + 0.5 * this.#tell(group, membership))) yield;
     }
+  }
+
+  /** Pushes the assignment if the member lacks it and can take it now. @returns the number of queues that were pushed */
+  #tell(group: GroupState, membership: Membership): number {
+    const { session } = membership;
+    if (session?.closed !== false || session.congested || membership.toldEpoch === group.epoch) return 0;
+    const { queueCount, build } = this.#assignments.of(group, membership.member);
+    membership.toldEpoch = group.epoch;
+    session.pushInPieces(PushKind.assignment, build);
+    return queueCount;
   }
 
   #expired(membership: Membership): void {

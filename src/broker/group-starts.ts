@@ -87,7 +87,8 @@ export class GroupStarts {
       const unplaced = this.#unplaced(groupName);
       // What follows, a commit or the answer to the join, is as much work as the search, and gets a turn of its own.
       if (isLong) await new Promise<void>((resolve) => this.#context.clock.defer(resolve));
-      if (unplaced.length === 0) return true;
+      // Owners may have changed in that turn. If not, the group is known to be placed, and this costs nothing.
+      if (unplaced.length === 0 && this.#unplaced(groupName, 1).length === 0) return true;
       for (let from = 0; from < unplaced.length; from += MAX_OFFSETS_PER_COMMIT) {
         const offsets = await this.#offsets(groupName, unplaced.slice(from, from + MAX_OFFSETS_PER_COMMIT), begin, known);
         if ((await this.#commit(groupName, offsets)).includes('TOO_MANY')) return false;

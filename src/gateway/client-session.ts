@@ -1,3 +1,4 @@
+import { AssertionError } from '../base/assert.ts';
 import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Identity } from '../broker/access/identity.ts';
 import type { LargeBody, Session } from '../broker/session.ts';
@@ -23,6 +24,7 @@ import { type FrameTurns, UnfinishedFrames } from './unfinished-frames.ts';
  * Stands for the raw bytes of a pull, which has none. A pull may wait for a long time, so a stopping broker refuses it instead of waiting.
  */
 export const HELD = -1;
+const NO_FRAME = new Uint8Array(0);
 
 /** Callbacks from a session to its gateway. */
 export interface SessionOwner {
@@ -32,6 +34,8 @@ export interface SessionOwner {
   /** The session has queued acknowledgements: call flushAcks() at the end of this turn. Called once per turn. */
   acksWaiting(session: ClientSession): void;
   drained(session: ClientSession): void;
+  /** A frame could not be built, and the connection is being closed. */
+  failed(session: ClientSession, error: unknown): void;
   /** A request was answered; drain() waits for this. */
   answered(session: ClientSession): void;
 }
@@ -240,7 +244,19 @@ export class ClientSession implements Session {
   #sendInPieces(encoding: InPieces<Uint8Array>): void {
     const first = encoding.next();
     if (first.done === true) this.#send(first.value);
-    else this.#frames.add(encoding);
+    else this.#frames.add(this.#guarded(encoding));
+  }
+
+  /** A broken invariant ends the process. Any other error ends only this connection: its request can no longer be refused. */
+  *#guarded(encoding: InPieces<Uint8Array>): InPieces<Uint8Array> {
+    try {
+      return yield* encoding;
+    } catch (error) {
+      if (error instanceof AssertionError) throw error;
+      this.#owner.failed(this, error);
+      this.#connection.destroy();
+      return NO_FRAME;
+    }
   }
 
   #send(frame: Uint8Array): void {
@@ -250,7 +266,7 @@ export class ClientSession implements Session {
   }
 
   #write(frame: Uint8Array): void {
-    if (this.#closed) return;
+    if (this.#closed || frame === NO_FRAME) return;
     const connection = this.#connection;
     const bound = this.#owner.limits.maxConnectionBufferBytes;
     const queuedBytes = connection.bufferedBytes;

@@ -78,6 +78,7 @@ export class NativeGateway {
       limits: this.#limits,
       traffic: this.traffic,
       frameTurns: new FrameTurns(options.clock),
+      failed: (session, error) => options.onRefused?.('INTERNAL', session.address, `cannot build a frame: ${String(error)}`),
       acksWaiting: (session) => {
         this.#ackers.push(session);
         if (this.#ackers.length === 1) options.clock.defer(this.#flushAcks);

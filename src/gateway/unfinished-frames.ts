@@ -4,7 +4,10 @@ import type { Clock } from '../io/clock.ts';
 /** Each unfinished frame may hold megabytes. If a client asks for more at a time, the oldest is finished in one turn. */
 export const MAX_UNFINISHED_FRAMES = 8;
 
-/** Does one piece in each turn of the event loop, for all sessions together. They take turns. */
+/**
+ * Does one piece in each turn of the event loop, for all sessions together. They take turns by whole frames: by pieces, all frames would be
+ * in memory together, and each would take as long as all.
+ */
 export class FrameTurns {
   readonly #clock: Clock;
   readonly #busy = new Set<UnfinishedFrames>();
@@ -25,9 +28,10 @@ export class FrameTurns {
     this.#isDeferred = false;
     const [first] = this.#busy;
     if (first === undefined) return;
-    this.#busy.delete(first);
-    first.continue();
-    if (first.count > 0) this.#busy.add(first);
+    if (first.continue()) {
+      this.#busy.delete(first);
+      if (first.count > 0) this.#busy.add(first);
+    }
     const [next] = this.#busy;
     if (next !== undefined) this.add(next);
   };
@@ -80,12 +84,14 @@ export class UnfinishedFrames {
     this.#waitingBytes += frame.length;
   }
 
-  /** Does one piece. */
-  continue(): void {
+  /** Does one piece. @returns false if its frame needs more */
+  continue(): boolean {
     const piece = this.#unfinished[0]?.rest.next();
-    if (piece?.done !== true) return;
+    if (piece === undefined) return true;
+    if (piece.done !== true) return false;
     this.#sendOldest(piece.value);
     if (this.count === 0) this.#onEmpty();
+    return true;
   }
 
   /** Sends all frames in this turn. */
@@ -104,7 +110,8 @@ export class UnfinishedFrames {
   }
 
   #sendOldest(frame: Uint8Array): void {
-    const { behind } = this.#unfinished.shift() as Unfinished;
+    // The last piece may have closed the connection, which drops all frames.
+    const behind = this.#unfinished.shift()?.behind ?? [];
     for (const { length } of behind) this.#waitingBytes -= length;
     for (const each of [frame, ...behind]) this.#send(each);
   }

@@ -6,7 +6,7 @@ import { NativeGateway } from '../../src/gateway/native.ts';
 import { MAX_UNFINISHED_FRAMES } from '../../src/gateway/unfinished-frames.ts';
 import { decodeBrokerFrame, encodeRequest } from '../../src/protocol/frame.ts';
 import type { Assignment } from '../../src/protocol/operations/groups.ts';
-import { Op, type RequestOp, type Requests } from '../../src/protocol/operations.ts';
+import { Op, PushKind, type RequestOp, type Requests } from '../../src/protocol/operations.ts';
 import { BrokerHarness } from '../support/fake-broker.ts';
 import { FakeClock, FakeNet } from './fake-world.ts';
 
@@ -116,6 +116,60 @@ test('all sessions together get one piece in a turn', async () => {
   };
   const one = await turnsFor(1);
   expect([one > 2, await turnsFor(3)]).toEqual([true, 3 * one]);
+});
+
+test('frames of several sessions are finished one after the other, so that few are in memory at a time', async () => {
+  const { client, clock } = await world();
+  const clients = [client(), client(), client()];
+  for (const { ask } of clients) ask(Op.topicList, { topics: [] });
+  const turns = clients.map(({ connection }) => {
+    let count = 0;
+    for (; connection.sent.length === 0; count++) clock.endTurn();
+    return count;
+  });
+  expect(new Set(turns).size).toBe(1);
+});
+
+test('a heartbeat during the push of an assignment does not cause a second push', async () => {
+  const { leader, client, finish, epoch } = await world();
+  const member = client();
+  member.ask(Op.groupJoin, JOIN);
+  finish();
+  member.read();
+  const known = epoch() as number;
+  leader.join(leader.session(), 'g', 'n');
+  leader.clock.runDeferred();
+  member.ask(Op.groupHeartbeat, { group: 'g', member: 'm', epoch: known });
+  finish();
+  expect(member.read()).toMatchObject([{ epoch: epoch() }, { assignment: null }]);
+});
+
+test('a session that has drained gets its assignment at once, also while others are told in pieces', async () => {
+  const { leader, client, clock, epoch } = await world();
+  const member = client();
+  member.ask(Op.groupJoin, JOIN);
+  const pushes = vi.spyOn(member.session, 'pushInPieces');
+  leader.join(leader.session(), 'g', 'n');
+  leader.join(leader.session(), 'other', 'a');
+  leader.clock.runDeferred();
+  // The telling of the other group stops after the first member.
+  leader.clock.defer = () => undefined;
+  leader.join(leader.session(), 'other', 'b');
+  while (member.connection.sent.length === 0) clock.endTurn();
+  expect(pushes).toHaveBeenCalledOnce();
+  while (member.session.congested) clock.endTurn();
+  expect(member.read().at(-1)).toMatchObject({ epoch: epoch() });
+});
+
+test('a defect in a later piece closes only that connection', async () => {
+  const { client, clock } = await world();
+  const [{ connection, session }, other] = [client(), client()];
+  session.pushInPieces(PushKind.assignment, function* () {
+    yield;
+    throw new Error('defect');
+  });
+  clock.endTurn();
+  expect([connection.closed, connection.sent, other.connection.closed]).toEqual([true, [], false]);
 });
 
 test('a session has a bounded number of unfinished frames', async () => {
