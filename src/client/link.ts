@@ -29,7 +29,10 @@ export interface LinkOptions {
   readonly reconnect: BackoffOptions;
   readonly keepAliveMs: number;
   readonly maxFrameBytes: number;
-  /** Maximum number of unanswered requests of a link; further ones fail with BUSY. */
+  /**
+   * Maximum number of unanswered pulls of a link, and of its other unanswered requests; further ones fail with BUSY. They are counted
+   * separately, so that waiting pulls cannot displace heartbeats and commits.
+   */
   readonly maxPendingRequests: number;
 }
 
@@ -73,6 +76,7 @@ export class Link {
   readonly #waiting = new Set<() => void>();
   #connection: FrameConnection | null = null;
   #hello: ResponseBody<'hello'> | null = null;
+  #pendingPulls = 0;
   #nextRequestId = 1;
   #generation = 0;
   #failedDials = 0;
@@ -166,8 +170,13 @@ export class Link {
       answer(new LedgerError('CONNECTION_LOST', `${this.endpoint}: ${this.#trouble}`), null, NO_BYTES);
       return;
     }
-    if (this.#pending.size >= this.#options.maxPendingRequests) {
-      answer(new LedgerError('BUSY', 'too many requests on this connection are not answered yet; try again'), null, NO_BYTES);
+    const most = this.#options.maxPendingRequests;
+    if ((op === Op.pull ? this.#pendingPulls : this.#pending.size - this.#pendingPulls) >= most) {
+      const detail =
+        op === Op.pull
+          ? `this client has ${most} unanswered pulls at ${this.endpoint}, the maximum, and needs one for each queue: divide the queues among more clients`
+          : 'too many requests on this connection are not answered yet; try again';
+      answer(new LedgerError('BUSY', detail), null, NO_BYTES);
       return;
     }
     this.#sendRequest(op, body, deadlineMs, answer as Pending['answer'], raw, headroomBytes, key);
@@ -273,6 +282,7 @@ export class Link {
     const requestId = this.#takeRequestId();
     const deadlineAt = this.#io.clock.monotonicMs() + deadlineMs;
     this.#pending.set(requestId, { op, answer, deadlineAt });
+    if (op === Op.pull) this.#pendingPulls++;
     if (deadlineAt < this.#sweepAt) this.#armSweep(deadlineAt);
     this.#connection?.send(encodeRequest(op, requestId, Math.min(Math.ceil(deadlineMs), MAX_DEADLINE_MS), body, raw, headroomBytes, key));
   }
@@ -316,8 +326,13 @@ export class Link {
     const pending = this.#pending.get(requestId);
     // The answer came after the deadline, at which the request has already failed.
     if (pending === undefined) return;
-    this.#pending.delete(requestId);
+    this.#forget(requestId, pending);
     pending.answer(error, body, raw);
+  }
+
+  #forget(requestId: number, { op }: Pending): void {
+    this.#pending.delete(requestId);
+    if (op === Op.pull) this.#pendingPulls--;
   }
 
   /** @param error for pending requests */
@@ -335,6 +350,7 @@ export class Link {
     this.#sweepAt = Number.POSITIVE_INFINITY;
     const pending = [...this.#pending.values()];
     this.#pending.clear();
+    this.#pendingPulls = 0;
     if (!this.#closed) this.#redialLater();
     for (const { answer } of pending) answer(error, null, NO_BYTES);
     this.#wake();
@@ -408,7 +424,7 @@ export class Link {
     let next = Number.POSITIVE_INFINITY;
     for (const [requestId, pending] of this.#pending) {
       if (pending.deadlineAt <= now) {
-        this.#pending.delete(requestId);
+        this.#forget(requestId, pending);
         late.push(pending);
       } else if (pending.deadlineAt < next) next = pending.deadlineAt;
     }

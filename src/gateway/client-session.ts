@@ -54,8 +54,9 @@ export class ClientSession implements Session {
   readonly identity: Identity | null;
   readonly #connection: FrameConnection;
   readonly #owner: SessionOwner;
-  /** Unanswered requests → their raw bytes; HELD for pulls. At most maxConnectionRequests. */
+  /** Unanswered requests → their raw bytes; HELD for pulls. admit() bounds their number. */
   readonly #pending = new Map<number, number>();
+  #pendingPulls = 0;
   #pendingRawBytes = 0;
   #paused = false;
   readonly #acks = new SendAckWriter();
@@ -109,13 +110,29 @@ export class ClientSession implements Session {
     return this.#paused;
   }
 
-  /** Registers a request. @param rawBytes HELD for a pull. @returns why it is refused, or null */
+  /** Whether the pull that was admitted last may wait for messages. */
+  get mayPullWait(): boolean {
+    return this.#pendingPulls <= this.#owner.limits.maxConnectionRequests;
+  }
+
+  /**
+   * Registers a request. Pulls are counted separately, so that they cannot displace heartbeats and commits. Only half of them may wait:
+   * otherwise idle queues would leave no room for the pulls of further queues.
+   * @param rawBytes HELD for a pull
+   * @returns why it is refused, or null
+   */
   admit(requestId: number, rawBytes: number): ErrorCode | null {
     // The client could not distinguish two answers with the same id.
     if (this.#pending.has(requestId)) return 'BAD_REQUEST';
-    if (this.#pending.size >= this.#owner.limits.maxConnectionRequests) return 'TOO_MANY';
+    const { maxConnectionRequests } = this.#owner.limits;
+    const isFull =
+      rawBytes === HELD
+        ? this.#pendingPulls >= 2 * maxConnectionRequests
+        : this.#pending.size - this.#pendingPulls >= maxConnectionRequests;
+    if (isFull) return 'TOO_MANY';
     this.#pending.set(requestId, rawBytes);
-    if (rawBytes !== HELD) this.#pendingRawBytes += rawBytes;
+    if (rawBytes === HELD) this.#pendingPulls++;
+    else this.#pendingRawBytes += rawBytes;
     if (!this.#paused && this.#pendingRawBytes > this.#owner.limits.sendWindowBytes) {
       this.#paused = true;
       this.#connection.pause();
@@ -207,6 +224,7 @@ export class ClientSession implements Session {
     this.#closed = true;
     this.#frames.clear();
     this.#pending.clear();
+    this.#pendingPulls = 0;
     this.#pendingRawBytes = 0;
   }
 
@@ -232,7 +250,8 @@ export class ClientSession implements Session {
     const rawBytes = this.#pending.get(requestId);
     if (rawBytes === undefined) return false;
     this.#pending.delete(requestId);
-    if (rawBytes !== HELD) this.#pendingRawBytes -= rawBytes;
+    if (rawBytes === HELD) this.#pendingPulls--;
+    else this.#pendingRawBytes -= rawBytes;
     // Resume only at half the window: resuming at each answer would read one frame at a time.
     if (this.#paused && this.#pendingRawBytes <= this.#owner.limits.sendWindowBytes / 2) {
       this.#paused = false;

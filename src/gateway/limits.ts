@@ -6,7 +6,10 @@ export interface GatewayLimits {
   readonly maxConnections: number;
   /** A larger frame closes its connection. */
   readonly maxFrameBytes: number;
-  /** Unanswered requests of one connection; further ones are refused with TOO_MANY. */
+  /**
+   * Unanswered requests of one connection, without pulls; further ones are refused with TOO_MANY. As many pulls may wait for messages.
+   * Further pulls do not wait, and are refused beyond twice this value.
+   */
   readonly maxConnectionRequests: number;
   /** Raw bytes of unanswered sends of one connection. Above it, the connection is not read until some are answered. */
   readonly sendWindowBytes: number;

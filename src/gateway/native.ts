@@ -348,15 +348,14 @@ export class NativeGateway {
     const refusal = session.admit(requestId, request.op === Op.pull ? HELD : request.raw.length);
     if (refusal === 'BAD_REQUEST') throw new LedgerError('BAD_REQUEST', 'the request id belongs to a request that is not answered yet');
     if (refusal !== null) {
-      if (!oneWay)
-        session.refuseUnadmitted(
-          requestId,
-          refusal,
-          `the connection has ${this.#limits.maxConnectionRequests} unanswered requests, the maximum`,
-        );
+      const most = this.#limits.maxConnectionRequests;
+      const unanswered = request.op === Op.pull ? `${2 * most} unanswered pulls` : `${most} unanswered requests`;
+      if (!oneWay) session.refuseUnadmitted(requestId, refusal, `the connection has ${unanswered}, the maximum`);
       return;
     }
-    this.#options.handler.request(session, request);
+    // Clients pause after an early empty answer and pull again, so these queues are polled.
+    const isPolled = request.op === Op.pull && !session.mayPullWait;
+    this.#options.handler.request(session, isPolled ? { ...request, body: { ...request.body, waitMs: 0 } } : request);
     if (oneWay) session.settleOneWay(requestId);
   }
 

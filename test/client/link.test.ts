@@ -134,6 +134,39 @@ describe('a connection to a healthy broker stays open', () => {
   });
 });
 
+test.each(['an answer', 'the deadline', 'a lost connection'] as const)(
+  'unanswered pulls leave room for other requests, and %s frees their own',
+  async (end) => {
+    const pulls: [FrameConnection, number][] = [];
+    const onFrame: FrameHandlers['onFrame'] = (connection, frame) => {
+      const request = decodeRequest(frame);
+      if ('error' in request || request.op === Op.hello) answerOnlyHello(connection, frame);
+      else if (request.op === Op.pull) pulls.push([connection, request.requestId]);
+      else connection.send(encodeResponse(Op.ping, request.requestId, {}));
+    };
+    const listener = await nodeIo().net.listenFrames('127.0.0.1', 0, 1e7, () => ({ onFrame, onClose: () => {} }));
+    closers.push(() => listener.close());
+    const clock = new FakeClock();
+    const link = linkTo(`ws://127.0.0.1:${listener.port}`, { ...nodeIo(), clock }, () => {});
+    await new Promise((resolve) => link.whenReady(1, resolve));
+    const body = { topic: 't', queueId: 0, offset: 0, maxBytes: 1, maxMessages: 1, waitMs: 1, group: '', member: '', epoch: 0 };
+    const pull = () => new Promise((resolve) => link.request(Op.pull, { ...body, tagHashes: [] }, 1, (error) => resolve(error?.message)));
+    const ping = () => new Promise((resolve) => link.request(Op.ping, {}, 1e6, resolve));
+    const [first] = Array.from({ length: 100 }, pull);
+    expect(await ping()).toBe(null);
+    expect(await pull()).toMatch(/BUSY.*100 unanswered pulls.*more clients/);
+    const [connection, requestId] = pulls[0] as [FrameConnection, number];
+    if (end === 'an answer') connection.send(encodeRefusal(requestId, 'NOT_LEADER'));
+    else if (end === 'the deadline') clock.advance(1);
+    else connection.destroy();
+    await first;
+    if (end === 'a lost connection') clock.advance(10);
+    await new Promise((resolve) => link.whenReady(1, resolve));
+    void pull();
+    expect([await ping(), pulls.length]).toEqual([null, 101]);
+  },
+);
+
 describe('a connection to a broker that says nothing', () => {
   test('is closed, although a real socket takes each ping', async () => {
     const io = nodeIo();

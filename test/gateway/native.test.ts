@@ -281,6 +281,21 @@ describe('native gateway: flow control', () => {
     expect(broker.requests.map((request) => request.requestId)).toEqual([2, 3, 4]);
   });
 
+  test('pulls have their own bound: beyond it they do not wait, and beyond twice that they are refused', async () => {
+    const { client, broker } = await world({ maxConnectionRequests: 2 });
+    const connection = client();
+    read(connection);
+    const body = { topic: 't', queueId: 0, offset: 0, maxBytes: 1, maxMessages: 1, group: '', member: '', epoch: 0, tagHashes: [] };
+    const pull = (id: number): void => connection.receive(encodeRequest(Op.pull, id, 0, { ...body, waitMs: 500 }));
+    for (const id of [2, 3, 4, 5, 6]) pull(id);
+    for (const id of [7, 8, 9]) connection.receive(encodeRequest(Op.ping, id, 0, {}));
+    expect(read(connection)).toMatchObject([6, 9].map((requestId) => ({ kind: 'error', requestId, error: ERRORS.TOO_MANY.number })));
+    for (const id of [2, 4, 5]) broker.last.refuse(id, 'NOT_LEADER');
+    for (const id of [10, 11]) pull(id);
+    const waits = broker.requests.map((request) => (request.op === Op.pull ? request.body.waitMs : 'ping'));
+    expect(waits).toEqual([500, 500, 0, 0, 'ping', 'ping', 500, 0]);
+  });
+
   test('a slow reader is congested, drained when it has read, destroyed when far beyond', async () => {
     const { client, broker } = await world({ maxConnectionBufferBytes: 1_000 });
     const connection = client();
