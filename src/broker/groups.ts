@@ -11,6 +11,7 @@ import type { CommandOf } from './commands.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { type OwnedQueue, Rebalance, sharesOf } from './group-rebalance.ts';
 import { StateLimits } from './limits.ts';
+import { applyDrop, type OffsetDrop, offsetDrops } from './offset-drops.ts';
 import { OffsetTable } from './offset-table.ts';
 import { Silences } from './silences.ts';
 import type { TopicState, Topics } from './topics.ts';
@@ -38,13 +39,13 @@ export interface GroupState {
   readonly members: Map<string, MemberState>;
   /** An entry may replace the map. */
   owned: Map<number, OwnedQueue>;
-  /** Next offset to be consumed, by queue. */
-  readonly offsets: OffsetTable;
+  /** Next offset to be consumed, by queue. The deletion of a topic may replace this table and `preset`. */
+  offsets: OffsetTable;
   /**
    * Queues whose offset was set by an operator and that the group has not begun to consume. Empty below feature level `answering`: there,
    * such an offset counts as consumed.
    */
-  readonly preset: Set<number>;
+  preset: Set<number>;
   /** Log time until which the group counts as used; 0 below feature level `answering`. */
   usedMs: number;
 }
@@ -88,7 +89,7 @@ export class Groups {
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
   #offsetCount = 0;
   /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
-  #prepared: { readonly index: number; readonly changes: readonly Change[] } | null = null;
+  #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drops?: readonly OffsetDrop[] } | null = null;
 
   constructor(topics: Topics, brokerName: string, listener: OffsetListener, featureLevel: () => number) {
     this.#featureLevel = featureLevel;
@@ -213,10 +214,12 @@ export class Groups {
     this.#prepared = { index, changes: [yield* this.#changeOf({ name, plan: group.plan, members }, this.#findTopic, index, effort)] };
   }
 
-  /** Does the long work of topicChanged(). @param after the topic as the change leaves it; undefined: it is gone */
+  /** Does the long work of dropTopic() and topicChanged(). @param after the topic as the change leaves it; undefined: it is gone */
   *prepareTopic(topic: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
-    this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, effort) };
+    const dropped = after === undefined ? this.#topics.named(topic) : undefined;
+    const drops = dropped === undefined ? [] : yield* offsetDrops(this.#sorted, dropped, effort);
+    this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, effort), drops };
   }
 
   /** Does the long work of retryTopicMade(). */
@@ -383,7 +386,13 @@ export class Groups {
     return group !== undefined && this.#rebalance(group, index);
   }
 
-  dropTopic(topic: TopicState): void {
+  /** @param index of the entry, if it is a command for this topic */
+  dropTopic(topic: TopicState, index?: number): void {
+    const drops = this.#prepared?.index === index ? this.#prepared?.drops : undefined;
+    if (drops !== undefined) {
+      for (const drop of drops) this.#offsetCount -= applyDrop(drop);
+      return;
+    }
     for (const { offsets, preset } of this.#sorted) {
       this.#offsetCount -= dropQueues(offsets, topic);
       dropQueues(preset, topic);

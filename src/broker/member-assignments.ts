@@ -33,7 +33,7 @@ export class MemberAssignments {
 
   of(group: GroupState, member: string): FrozenAssignment {
     const { topics, groups } = this.#state;
-    const { name, epoch, offsets } = group;
+    const { name, epoch } = group;
     const mine = this.#queuesOf(group, member);
     const rows = new Float64Array(COLUMNS * mine.length);
     const topicNames = new Map<number, string>();
@@ -55,7 +55,7 @@ export class MemberAssignments {
         const topic = topicNames.get(topicIdOf(key)) as string;
         const queueId = queueIdOf(key);
         // The offset needs no copy. Either this member has committed it, or the queue has another epoch and the member is fenced.
-        const committedOffset = offsets.get(key) ?? -1;
+        const committedOffset = group.offsets.get(key) ?? -1;
         const silentOwners = groups.silences.owners(name, key, committedOffset);
         const queue = { topic, queueId, committedOffset, epoch: rows[row + Column.epoch] as number };
         queues.push(silentOwners === 0 ? queue : { ...queue, silentOwners });

@@ -191,7 +191,7 @@ export class BrokerStateMachine implements StateMachine {
     this.#handle(CUT_COMMANDS, this.#cuts);
     const topicCommands = new TopicCommands({
       topics: this.topics,
-      drop: (topic) => this.#dropTopic(topic),
+      drop: (topic, index) => this.#dropTopic(topic, index),
       forgotten: (record) => {
         if (this.#featureLevel >= this.pastTopics.level) this.pastTopics.remember(record);
       },
@@ -390,9 +390,9 @@ export class BrokerStateMachine implements StateMachine {
     }
   }
 
-  #dropTopic(topic: TopicState): void {
+  #dropTopic(topic: TopicState, index?: number): void {
     this.producers.dropTopic(topic);
-    this.groups.dropTopic(topic);
+    this.groups.dropTopic(topic, index);
     for (const table of this.#added) table.topicDropped?.(topic);
   }
 

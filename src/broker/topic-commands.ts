@@ -14,12 +14,12 @@ import { recordOf, type TopicState, type Topics } from './topics.ts';
 export interface TopicPorts {
   readonly topics: Topics;
   /** Removes the topic's data from all other tables. */
-  drop(topic: TopicState): void;
+  drop(topic: TopicState, index: number): void;
   /** The tombstone, or the retained record, of a topic is no longer needed. */
   forgotten(record: TopicRecord): void;
   /** @param topicId the topic's id in this group; 0: it is not here */
   changed(record: TopicRecord, topicId: number, index: number): void;
-  /** Does the long work of changed() ahead. @param after undefined: the topic will not be here */
+  /** Does the long work of drop() and changed() ahead. @param after undefined: the topic will not be here */
   prepare(name: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces;
 }
 
@@ -87,7 +87,7 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     else if (command.type === 'topicCreate') error = topics.create(command, index);
     else if (command.type === 'topicUpdate') error = topics.update(command, index);
     else if (before === undefined) error = 'TOPIC_NOT_FOUND';
-    else this.#drop(before, endOf(before));
+    else this.#drop(before, endOf(before), index);
     if (error !== null) return error;
     const after = topics.named(command.name);
     if (after !== undefined) this.#ports.changed(recordOf(after), after.id, index);
@@ -101,15 +101,15 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     const before = topics.named(record.name);
     if (verdict === 'make' || verdict === 'change') topics.put(record);
     else if (verdict === 'drop') {
-      if (before !== undefined) this.#drop(before, record);
+      if (before !== undefined) this.#drop(before, record, index);
       else topics.bury(record);
     } else return verdict === 'done' ? null : verdict;
     this.#ports.changed(record, before?.id ?? topics.named(record.name)?.id ?? 0, index);
     return null;
   }
 
-  #drop(topic: TopicState, record: TopicRecord): void {
-    this.#ports.drop(topic);
+  #drop(topic: TopicState, record: TopicRecord, index: number): void {
+    this.#ports.drop(topic, index);
     this.#ports.topics.delete(topic);
     this.#ports.topics.bury(record);
   }

@@ -1,0 +1,88 @@
+import { expect, test, vi } from 'vitest';
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
+import { type Command, encodeCommand } from '../../src/broker/commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
+import type { GroupState } from '../../src/broker/groups.ts';
+import { MemberAssignments } from '../../src/broker/member-assignments.ts';
+import { OffsetTable } from '../../src/broker/offset-table.ts';
+import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import type { QueueState, TopicState } from '../../src/broker/topics.ts';
+import { type AppliedEntry, EntryType } from '../../src/replica/types.ts';
+import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
+
+const QUEUES = 200;
+/** Number of offsets that each group has in the topics `gone` and `kept`. */
+const OFFSETS = { all: [QUEUES, 0], half: [50, 50], few: [2, QUEUES], one: [1, 100], none: [0, 10] };
+const DELETE: Command = { type: 'topicDelete', name: 'gone' };
+
+function entryOf(state: BrokerStateMachine, command: Command): AppliedEntry {
+  const index = state.appliedIndex + 1;
+  const place = { index, term: 1, position: 4096 * index, logTimeMs: index };
+  return { ...place, type: EntryType.command, topicId: 0, queueId: 0, body: encodeCommand(command) };
+}
+
+function prepared(state: BrokerStateMachine, command: Command, pause = (): void => undefined): AppliedEntry {
+  const entry = entryOf(state, command);
+  for (let pieces = state.prepare(entry); pieces !== null; pieces = state.prepare(entry)) {
+    do pause();
+    while (pieces.next().done !== true);
+  }
+  return entry;
+}
+
+/** The offsets of even queues are preset. */
+function filled(): BrokerStateMachine {
+  const state = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds(), pieceUs: 10 });
+  state.apply(entryOf(state, { type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }));
+  for (const [at, name] of ['gone', 'kept'].entries()) {
+    state.apply(entryOf(state, { type: 'topicCreate', name, queues: QUEUES, perm: 6, messageType: 'normal', replication: 2 }));
+    const { id, queues } = state.topics.named(name) as TopicState;
+    for (const [group, counts] of Object.entries(OFFSETS)) {
+      for (let queueId = 0; queueId < (counts[at] as number); queueId++) {
+        (queues[queueId] as QueueState).nextOffset = QUEUES;
+        if (queueId % 2 === 0) state.groups.resetOffset(group, id, queueId, queueId, 1);
+        else state.groups.setOffset(group, id, queueId, queueId);
+      }
+    }
+  }
+  return state;
+}
+
+test('a prepared deletion of a topic gives the same state, and deletes few offsets one by one', () => {
+  const [plain, state] = [filled(), filled()];
+  const before = state.snapshot();
+  let pauses = 0;
+  const entry = prepared(state, DELETE, () => pauses++);
+  expect(pauses).toBeGreaterThan(5);
+  expect(state.snapshot()).toEqual(before);
+  const deletions = vi.spyOn(OffsetTable.prototype, 'delete');
+  state.apply(entry);
+  expect(deletions.mock.calls.length).toBe(3);
+  deletions.mockRestore();
+  plain.apply(entry);
+  expect(state.snapshot()).toEqual(plain.snapshot());
+});
+
+test('a snapshot that began before the deletion has the deleted offsets', () => {
+  const state = filled();
+  const pieces = state.snapshotInPieces();
+  state.apply(prepared(state, DELETE));
+  expect(atOnce(pieces)).toEqual(atOnce(filled().snapshotInPieces()));
+});
+
+test('the offsets that were prepared for another entry are not used', () => {
+  const [plain, state] = [filled(), filled()];
+  atOnce(state.groups.prepareTopic('kept', undefined, state.appliedIndex, new Effort()));
+  for (const each of [plain, state]) each.apply(entryOf(each, DELETE));
+  expect(state.snapshot()).toEqual(plain.snapshot());
+});
+
+test('an assignment that is built during the deletion has the later commits', () => {
+  const state = filled();
+  const member = { member: 'm', address: '', topics: ['kept'], sessionTimeoutMs: 10_000 };
+  state.apply(entryOf(state, { type: 'groupJoin', group: 'half', strategy: 'sticky', ...member }));
+  const assignment = new MemberAssignments(state).of(state.groups.named('half') as GroupState, 'm');
+  state.apply(prepared(state, DELETE));
+  state.groups.setOffset('half', (state.topics.named('kept') as TopicState).id, 0, 7);
+  expect(atOnce(assignment.build(new Effort())).queues[0]?.committedOffset).toBe(7);
+});
