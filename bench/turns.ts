@@ -410,7 +410,7 @@ function lags(state: BrokerStateMachine): Work {
   return (watch) => consumerLags(state, clockOf(watch));
 }
 
-/** Each topic has received messages, and two groups have consumed them. The last piece encodes the page, as the admin port does. */
+/** Each topic has received messages, and two groups have consumed them. */
 function scraping(topics: number): Work {
   const { machine, broker } = leaderOf(topics, 1);
   return async (watch) => {
@@ -425,9 +425,7 @@ function scraping(topics: number): Work {
       }
     }
     watch.begin();
-    const page = await metrics.scrape();
-    watch.end();
-    Buffer.from(page);
+    await metrics.scrape();
   };
 }
 

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Clock } from '../io/clock.ts';
 import type { Listener, PortTls } from '../io/net.ts';
 import { httpModule } from '../io/node/http-module.ts';
 import { listenerOf } from '../io/node/sockets.ts';
@@ -37,13 +38,15 @@ export interface AdminStatus extends RaftStatus {
 }
 
 export interface AdminHttpSources {
+  readonly clock: Pick<Clock, 'defer'>;
   /** Needed for metrics and status, but not for health checks. Missing: nothing is needed. */
   readonly token?: BearerToken | undefined;
   /** Names under which browsers may open the port, see BrowserGuard. */
   readonly hostNames: readonly string[];
   readonly health: HealthChecks;
   readonly metricsContentType: string;
-  readonly metrics: () => Promise<string>;
+  /** The page, in parts. */
+  readonly metrics: () => Promise<readonly Uint8Array[]>;
   readonly status: () => AdminStatus;
   /** Answers all other paths, whatever the method. Missing: there is no dashboard. */
   readonly pages?: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined;
@@ -55,6 +58,8 @@ const DEFAULT_MAX_CONNECTIONS = 64;
  * for ever.
  */
 const MAX_SCRAPES = 8;
+/** Bytes of a metrics page that are written, and perhaps encrypted, in one turn of the event loop. */
+const PAGE_BYTES_PER_TURN = 512 * 1024;
 const OWN_PATHS: ReadonlySet<string> = new Set(['metrics', 'livez', 'readyz', 'startupz', 'api']);
 const MAX_HEADER_BYTES = 8192;
 const HEADERS_TIMEOUT_MS = 5000;
@@ -141,7 +146,7 @@ async function answer(
     send(response, 401, 'text/plain', 'this page needs the token of the setting adminTokenFile: Authorization: Bearer TOKEN\n');
   } else if (path === 'metrics') {
     admitScrape(scrapes, response);
-    send(response, 200, sources.metricsContentType, await sources.metrics());
+    await sendInTurns(response, sources.metricsContentType, await sources.metrics(), sources.clock);
   } else if (path === 'livez' || path === 'readyz' || path === 'startupz') {
     health(response, path, sources.health[path], name, url?.searchParams ?? new URLSearchParams());
   } else if (path === 'api' && name === 'status') {
@@ -186,13 +191,39 @@ function runCheck(check: () => HealthVerdict): HealthVerdict {
 }
 
 function send(response: ServerResponse, status: number, type: string, body: string): void {
+  writeHead(response, status, type, Buffer.byteLength(body));
+  response.end(response.req.method === 'HEAD' ? undefined : body);
+}
+
+/** Waits until each share is written: a TLS socket would encrypt all parts that are queued for a slow reader in one step. */
+async function sendInTurns(
+  response: ServerResponse,
+  type: string,
+  parts: readonly Uint8Array[],
+  clock: AdminHttpSources['clock'],
+): Promise<void> {
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  writeHead(response, 200, type, length);
+  let bytes = 0;
+  for (const part of response.req.method === 'HEAD' ? [] : parts) {
+    if (response.destroyed) return;
+    bytes += part.length;
+    if (bytes < PAGE_BYTES_PER_TURN) response.write(part);
+    else {
+      bytes = 0;
+      await new Promise<void>((resolve) => response.write(part, () => clock.defer(resolve)));
+    }
+  }
+  response.end();
+}
+
+function writeHead(response: ServerResponse, status: number, type: string, length: number): void {
   response.writeHead(status, {
     'content-type': type,
-    'content-length': Buffer.byteLength(body),
+    'content-length': length,
     'cache-control': 'no-store',
     'x-content-type-options': 'nosniff',
     'x-frame-options': 'DENY',
     'cross-origin-resource-policy': 'same-origin',
   });
-  response.end(response.req.method === 'HEAD' ? undefined : body);
 }

@@ -86,8 +86,8 @@ export class MetricsRegistry {
 
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
-  /** Returns all metrics in Prometheus' text format. Many series take several turns of the event loop. */
-  async scrape(): Promise<string> {
+  /** Returns all metrics in Prometheus' text format, as parts of UTF-8. Many series take several turns of the event loop. */
+  async scrape(): Promise<Uint8Array[]> {
     // Reading the event loop's delays resets them. A scrape right after a stall could run before the timer that measures the stall, and the
     // stall would never be reported. That timer is due within its interval, so first wait slightly longer than that.
     await new Promise<void>((resolve) =>
@@ -98,31 +98,32 @@ export class MetricsRegistry {
     const pieces = this.#text(new Effort());
     let piece = pieces.next();
     for (; piece.done !== true; piece = pieces.next()) if (clock !== null) await new Promise<void>((resolve) => clock.defer(resolve));
-    return piece.value + (await ofProcess);
+    return [...piece.value, Buffer.from(await ofProcess)];
   }
 
-  *#text(effort: Effort): InPieces<string> {
+  *#text(effort: Effort): InPieces<Uint8Array[]> {
     // Metrics without labels are read in one turn. Alerts combine them, for example a digest and its index.
     const readings = new Map(METRIC_NAMES.filter((name) => metricOf(name).labels.length === 0).map((name) => [name, this.#read(name)]));
-    let text = '';
+    const texts: Uint8Array[][] = [];
     let leftOut = 0;
     for (const name of METRIC_NAMES) {
       if (name === LEFT_OUT) continue;
       const reading = readings.get(name) ?? this.#read(name);
       leftOut += reading.leftOut;
       if (effort.spend(US_PER_SERIES * (reading.series.length + reading.leftOut))) yield;
-      text += yield* this.#textOf(name, reading.series, effort);
+      texts.push(yield* this.#textOf(name, reading.series, effort));
     }
-    return text + (yield* this.#textOf(LEFT_OUT, [{ labels: [], value: leftOut }], effort));
+    texts.push(yield* this.#textOf(LEFT_OUT, [{ labels: [], value: leftOut }], effort));
+    return texts.flat();
   }
 
   /** The text of a metric, also under its deprecated name. */
-  *#textOf(name: MetricName, series: readonly Series[], effort: Effort): InPieces<string> {
+  *#textOf(name: MetricName, series: readonly Series[], effort: Effort): InPieces<Uint8Array[]> {
     const definition = metricOf(name);
-    const text = `${yield* metricText(name, definition, series, this.#commonLabels, effort)}\n`;
+    const text = yield* metricText(name, definition, series, this.#commonLabels, effort);
     if (definition.deprecatedName === undefined) return text;
     const deprecated = { ...definition, help: `Deprecated, use ${name}.` };
-    return `${text}${yield* metricText(definition.deprecatedName, deprecated, series, this.#commonLabels, effort)}\n`;
+    return text.concat(yield* metricText(definition.deprecatedName, deprecated, series, this.#commonLabels, effort));
   }
 
   #read(name: MetricName): Reading {

@@ -11,8 +11,8 @@ export interface Series {
 }
 
 const US_PER_LABEL = 0.4;
-const US_PER_LINE = 0.7;
-/** Lines are joined in groups, so that they die young. */
+const US_PER_LINE = 1;
+/** Lines are encoded in groups, so that they die young and no step encodes a whole page. */
 const LINES_AT_ONCE = 512;
 
 const escaped = (text: string): string => (/[\\\n]/.test(text) ? text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n') : text);
@@ -22,9 +22,10 @@ export const labelText = (name: string, value: string): string => `${name}="${es
 const numberText = (value: number): string => (Math.abs(value) === Number.POSITIVE_INFINITY ? (value > 0 ? '+Inf' : '-Inf') : `${value}`);
 
 /**
- * Writes one metric in Prometheus' text format. A series may appear only once: counters with the same labels are added, and of other
- * metrics the last one counts.
+ * Writes one metric in Prometheus' text format, and an empty line. A series may appear only once: counters with the same labels are added,
+ * and of other metrics the last one counts.
  * @param common the labels that all series have, as text
+ * @returns the text in parts, as UTF-8
  */
 export function* metricText(
   name: string,
@@ -32,14 +33,14 @@ export function* metricText(
   series: readonly Series[],
   common: string,
   effort: Effort,
-): InPieces<string> {
+): InPieces<Uint8Array[]> {
   const byLabels = new Map<string, Series['value']>();
   for (const { labels, value } of series) {
     const own = names.map((label, at) => `${labelText(label, labels[at] as string)},`).join('');
     byLabels.set(own, type === 'counter' ? (value as number) + ((byLabels.get(own) as number | undefined) ?? 0) : value);
     if (effort.spend(US_PER_LABEL * (1 + names.length))) yield;
   }
-  let text = '';
+  const parts: Uint8Array[] = [];
   let lines = [`# HELP ${name} ${escaped(help)}\n# TYPE ${name} ${type}\n`];
   for (const [own, value] of byLabels) {
     const before = lines.length;
@@ -47,10 +48,10 @@ export function* metricText(
     else addHistogram(lines, name, own, common, value);
     if (effort.spend(US_PER_LINE * (lines.length - before))) yield;
     if (lines.length < LINES_AT_ONCE) continue;
-    text += lines.join('');
+    parts.push(Buffer.from(lines.join('')));
     lines = [];
   }
-  return text + lines.join('');
+  return [...parts, Buffer.from(`${lines.join('')}\n`)];
 }
 
 function addHistogram(lines: string[], name: string, own: string, common: string, { bounds, counts, sum, count }: Counts): void {

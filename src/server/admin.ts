@@ -23,6 +23,7 @@ export async function openAdmin(
   const startedMs = io.clock.monotonicMs();
   const dashboard = dashboardOf(config, io.clock, access, event);
   const sources = {
+    clock: io.clock,
     token: access.adminToken,
     hostNames: [config.advertisedHost, ...config.adminHosts.split(',')],
     health: healthOf(server),

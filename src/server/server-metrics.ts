@@ -55,7 +55,7 @@ export class ServerMetrics {
     return this.#registry.withoutSource();
   }
 
-  async scrape(): Promise<string> {
+  async scrape(): Promise<Uint8Array[]> {
     this.broker.forgetDeleted();
     await this.#ask('lags', LAGS_WAIT_MS, () => this.#askLags());
     // The query may have been started while this replica was still the leader.

@@ -1,8 +1,9 @@
 import { get as getHttps } from 'node:https';
 import { connect, type Socket } from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { type AdminHttpSources, type AdminStatus, type HealthVerdict, startAdminHttp } from '../../src/gateway/admin-http.ts';
 import type { Listener } from '../../src/io/net.ts';
+import { NodeClock } from '../../src/io/node/clock.ts';
 import { authority } from '../support/certificates.ts';
 import { NotedPortTls } from '../support/port-tls.ts';
 
@@ -31,15 +32,16 @@ describe('admin HTTP', () => {
   let sources: AdminHttpSources;
   let leader: HealthVerdict = { ok: true };
   let disk: () => HealthVerdict = () => ({ ok: true });
-  let metrics: () => Promise<string> = () => Promise.resolve('up 1\n');
+  let metrics: AdminHttpSources['metrics'] = () => Promise.resolve([Buffer.from('up 1\n')]);
 
   beforeEach(async () => {
     leader = { ok: true };
     disk = () => ({ ok: true });
-    metrics = () => Promise.resolve('up 1\n');
+    metrics = () => Promise.resolve([Buffer.from('up 1\n')]);
     const checkDisk = { name: 'disk', check: () => disk() };
     const checkLeader = { name: 'leader', check: () => leader };
     sources = {
+      clock: new NodeClock(),
       hostNames: [],
       health: { livez: [checkDisk], readyz: [checkDisk, checkLeader], startupz: [] },
       metricsContentType: 'text/plain; version=0.0.4',
@@ -111,6 +113,25 @@ describe('admin HTTP', () => {
     expect((await get('/livez')).status).toBe(200);
   });
 
+  test('a large page is sent whole over several turns, and HEAD gives only its length', async () => {
+    const parts = Array.from({ length: 40 }, (_, i) => Buffer.from(`ü${i % 10}\n`.repeat(25_000)));
+    metrics = () => Promise.resolve(parts);
+    const defer = vi.spyOn(sources.clock, 'defer');
+    const head = await fetch(`http://127.0.0.1:${admin.port}/metrics`, { method: 'HEAD' });
+    expect([head.headers.get('content-length'), defer.mock.calls.length]).toEqual(['4000000', 0]);
+    expect((await get('/metrics')).text === parts.join('')).toBe(true);
+    expect(defer.mock.calls.length).toBeGreaterThan(4);
+  });
+
+  test('a connection that ends in the middle of a page does not harm', async () => {
+    metrics = () => Promise.resolve(new Array(400).fill(Buffer.alloc(100_000)));
+    const socket = connect(admin.port, '127.0.0.1');
+    socket.write('GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n');
+    await new Promise((resolve) => socket.once('data', resolve));
+    socket.resetAndDestroy();
+    expect((await get('/livez')).status).toBe(200);
+  });
+
   test('status is JSON; other paths are 404, other methods 405; HEAD has no body', async () => {
     expect(await get('/api/status')).toEqual({ status: 200, type: 'application/json', text: `${JSON.stringify(STATUS)}\n` });
     expect((await get('/')).status).toBe(404);
@@ -134,7 +155,7 @@ describe('admin HTTP', () => {
         socket.write('GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n');
         await asked.promise;
       }
-      metrics = () => Promise.resolve('up 1\n');
+      metrics = () => Promise.resolve([Buffer.from('up 1\n')]);
       expect((await get('/livez')).status).toBe(200);
       expect((await get('/metrics')).text).toBe('up 1\n');
     } finally {

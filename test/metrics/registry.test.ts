@@ -4,6 +4,7 @@ import { NodeClock } from '../../src/io/node/clock.ts';
 import { BucketCounts } from '../../src/metrics/bucket-counts.ts';
 import { METRIC_NAMES, metricOf } from '../../src/metrics/definitions.ts';
 import { MAX_SERIES_PER_METRIC, MetricsRegistry } from '../../src/metrics/registry.ts';
+import { pageText } from '../support/page-text.ts';
 
 const identity = { cluster: 'c', brokerName: 'a', replicaId: 2 };
 const BASE = 'node_type="broker",cluster="c",node_id="a",replica_id="2"';
@@ -44,7 +45,7 @@ describe('metrics', () => {
   });
 
   test('metrics: every name of the table is in the scrape with type and help', async () => {
-    const text = await new MetricsRegistry(identity).scrape();
+    const text = pageText(await new MetricsRegistry(identity).scrape());
     for (const name of METRIC_NAMES) {
       expect(text).toContain(`# TYPE ${name} ${metricOf(name).type}\n`);
       expect(text).toContain(`# HELP ${name} `);
@@ -57,7 +58,7 @@ describe('metrics', () => {
     times.observe(4);
     registry.histogram('rocketmq_rpc_latency_milliseconds', (emit) => emit(times, 'native', 'send', 'OK', 'false', 'success'));
     registry.source('rocketmq_consumer_lag_latency_milliseconds', (emit) => emit(7, 'billing', 'orders', 'false', 'false'));
-    const text = await registry.scrape();
+    const text = pageText(await registry.scrape());
     for (const name of ['rocketmq_rpc_latency', 'rocketmq_rpc_latency_milliseconds']) {
       expect(text).toMatch(new RegExp(`^${name}_bucket\\{.*le="5".*\\} 1$`, 'm'));
       expect(text).toMatch(new RegExp(`^${name}_count\\{.*\\} 1$`, 'm'));
@@ -68,7 +69,7 @@ describe('metrics', () => {
   });
 
   test('metrics: memory, processor time and event loop come besides', async () => {
-    const text = await new MetricsRegistry(identity, new NodeClock()).scrape();
+    const text = pageText(await new MetricsRegistry(identity, new NodeClock()).scrape());
     expect(text).toContain('nodejs_eventloop_lag_p99_seconds');
     expect(text).toContain('process_resident_memory_bytes');
     expect(text).not.toMatch(/^# TYPE \w+_total gauge$/m);
@@ -80,14 +81,14 @@ describe('metrics', () => {
     await sleep(50);
     const stalledUntil = performance.now() + 300;
     while (performance.now() < stalledUntil) Math.random();
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(Number(/^nodejs_eventloop_lag_max_seconds\{.*\} (.*)$/m.exec(text)?.[1])).toBeGreaterThan(0.25);
   });
 
   test('a metric that nothing reports has no series, and is known', async () => {
     const metrics = new MetricsRegistry(identity);
     metrics.value('ledgermq_raft_term', () => 7);
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(text).toContain(`ledgermq_raft_term{${BASE}} 7`);
     expect(text).not.toContain('ledgermq_raft_commit_index{');
     expect(metrics.withoutSource()).not.toContain('ledgermq_raft_term');
@@ -103,10 +104,10 @@ describe('metrics', () => {
     metrics.source('rocketmq_messages_in_total', (emit) => {
       for (const [topic, count] of topics) emit(count, topic, 'normal', 'false');
     });
-    expect(await metrics.scrape()).toContain(`topic="drop",message_type="normal",is_system="false",${BASE}} 2`);
+    expect(pageText(await metrics.scrape())).toContain(`topic="drop",message_type="normal",is_system="false",${BASE}} 2`);
     topics.delete('drop');
     topics.set('keep', 5);
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(text).not.toContain('topic="drop"');
     expect(text).toContain(`topic="keep",message_type="normal",is_system="false",${BASE}} 5`);
   });
@@ -115,7 +116,7 @@ describe('metrics', () => {
     const metrics = new MetricsRegistry(identity);
     metrics.source('ledgermq_raft_peer_match_index', (emit) => emit(1, '1'));
     metrics.source('ledgermq_raft_peer_match_index', (emit) => emit(3, '3'));
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(text).toContain('peer="1"');
     expect(text).toContain('peer="3"');
   });
@@ -127,7 +128,7 @@ describe('metrics', () => {
     counts.observe(1000);
     const metrics = new MetricsRegistry(identity);
     metrics.histogram('ledgermq_log_write_bytes', (emit) => emit(counts));
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(text).toContain(`ledgermq_log_write_bytes_bucket{le="1",${BASE}} 1`);
     expect(text).toContain(`ledgermq_log_write_bytes_bucket{le="10",${BASE}} 4`);
     expect(text).toContain(`ledgermq_log_write_bytes_bucket{le="100",${BASE}} 4`);
@@ -141,18 +142,18 @@ describe('metrics', () => {
     metrics.source('ledgermq_gateway_errors_total', (emit) => {
       for (let at = 0; at < MAX_SERIES_PER_METRIC + 10; at++) emit(1, String(at));
     });
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(text.match(/^ledgermq_gateway_errors_total\{/gm)).toHaveLength(MAX_SERIES_PER_METRIC);
     // What is not there is said, once a scrape.
     expect(text).toContain(`ledgermq_metrics_left_out_series{${BASE}} 10\n`);
-    expect(await metrics.scrape()).toContain(`ledgermq_metrics_left_out_series{${BASE}} 10\n`);
+    expect(pageText(await metrics.scrape())).toContain(`ledgermq_metrics_left_out_series{${BASE}} 10\n`);
   });
 
   test('label values are escaped, and counters with the same labels are added', async () => {
     const metrics = new MetricsRegistry(identity);
     for (const count of [2, 3]) metrics.source('ledgermq_gateway_errors_total', (emit) => emit(count, 'a"b\\c\nd'));
     metrics.value('ledgermq_raft_term', () => Number.POSITIVE_INFINITY);
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(text.match(/^ledgermq_gateway_errors_total\{\w+=(.*)$/m)?.[1]).toBe(`"a\\"b\\\\c\\nd",${BASE}} 5`);
     expect(text).toContain(`ledgermq_raft_term{${BASE}} +Inf\n`);
   });
@@ -171,11 +172,21 @@ describe('metrics', () => {
     metrics.histogram('rocketmq_message_size', (emit) => {
       for (let at = 0; at < 5_000; at++) emit(counts, `t${at}`, 'normal', 'false');
     });
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     expect(defer.mock.calls.length).toBeGreaterThan(5);
     for (const name of plain) expect(text).toContain(`${name}{${BASE}} 0\n`);
     const values = Array.from(text.matchAll(/^rocketmq_message_size_\w+\{.*\} (\d+)$/gm), ([, value]) => value);
     expect([values.length, new Set(values).size]).toEqual([20_000, 1]);
+  });
+
+  test('a large metric is encoded in small parts', async () => {
+    const metrics = new MetricsRegistry(identity);
+    metrics.source('rocketmq_messages_in_total', (emit) => {
+      for (let at = 0; at < 10_000; at++) emit(1, `ü${at}`, 'normal', 'false');
+    });
+    const parts = await metrics.scrape();
+    expect(Math.max(...parts.map(({ length }) => length))).toBeLessThan(100_000);
+    expect(pageText(parts).match(/topic="ü\d+"/g)?.length).toBe(10_000);
   });
 
   test('a label too few is a broken program', async () => {

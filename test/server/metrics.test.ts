@@ -8,6 +8,7 @@ import { MAX_SERIES_PER_METRIC } from '../../src/metrics/registry.ts';
 import { BrokerCounters } from '../../src/server/broker-counters.ts';
 import { ServerMetrics } from '../../src/server/server-metrics.ts';
 import type { Server } from '../../src/server.ts';
+import { pageText } from '../support/page-text.ts';
 import { metricValue, TestGroup } from './group.ts';
 
 const NOTHING_YET = {
@@ -27,7 +28,7 @@ describe('metrics of a server', () => {
     const metrics = new ServerMetrics(group.config(1), nodeIo(), () => undefined);
     metrics.watch(NOTHING_YET);
     expect(metrics.withoutSource()).toEqual([]);
-    const text = await metrics.scrape();
+    const text = pageText(await metrics.scrape());
     for (const name of METRIC_NAMES) expect(text).toContain(`# TYPE ${name} ${metricOf(name).type}\n`);
     expect(metricValue(text, 'ledgermq_raft_is_leader')).toBe(0);
     expect(metricValue(text, 'ledgermq_raft_commit_index')).toBeNaN();
