@@ -34,6 +34,8 @@ class Membership implements Deadline {
   session: Session | null = null;
   /** Epoch of the last assignment that was sent to the member. */
   toldEpoch = 0;
+  /** The session that may still have this assignment in its buffer; null: it has drained since. */
+  toldOver: Session | null = null;
   dueMs = 0;
   slot = -1;
 
@@ -43,6 +45,11 @@ class Membership implements Deadline {
     this.joinIndex = joinIndex;
     this.timeoutMs = timeoutMs;
     this.#expire = expire;
+  }
+
+  told(epoch: number): void {
+    this.toldEpoch = epoch;
+    this.toldOver = this.session;
   }
 
   due(): void {
@@ -139,7 +146,7 @@ export class GroupSessions {
     }
     const membership = this.#membership(group.name, member, joinIndex, sessionTimeoutMs);
     this.#heard(membership, session);
-    membership.toldEpoch = group.epoch;
+    membership.told(group.epoch);
     const { build } = this.#assignments.of(group, member);
     session.respondInPieces(Op.groupJoin, requestId, function* (effort) {
       const assignment = yield* build(effort);
@@ -166,15 +173,14 @@ export class GroupSessions {
       return;
     }
     const membership = this.#membership(request.group, request.member, member.joinIndex, member.sessionTimeoutMs);
-    const isSameSession = membership.session === session;
     this.#heard(membership, session);
     // The assignment that the member lacks may be the very frame that congests its session. drained() sends it otherwise.
     if (group.epoch === request.epoch || session.congested) {
-      if (group.epoch === request.epoch || !isSameSession) membership.toldEpoch = request.epoch;
+      if (group.epoch === request.epoch || membership.toldOver !== session) membership.toldEpoch = request.epoch;
       session.respond(Op.groupHeartbeat, requestId, { assignment: null });
       return;
     }
-    membership.toldEpoch = group.epoch;
+    membership.told(group.epoch);
     const { build } = this.#assignments.of(group, request.member);
     session.respondInPieces(Op.groupHeartbeat, requestId, function* (effort) {
       return { assignment: yield* build(effort) };
@@ -230,6 +236,7 @@ export class GroupSessions {
   /** Pushes the assignments that changed while the session was congested. Each member gets only the newest. */
   drained(session: Session): void {
     for (const membership of this.#bySession.get(session) ?? []) {
+      membership.toldOver = null;
       const group = this.#context.state.groups.named(membership.group);
       if (group?.members.has(membership.member) === true) this.#tell(group, membership);
     }
@@ -300,7 +307,7 @@ export class GroupSessions {
     const { session } = membership;
     if (session?.closed !== false || session.congested || membership.toldEpoch === group.epoch) return 0;
     const { queueCount, build } = this.#assignments.of(group, membership.member);
-    membership.toldEpoch = group.epoch;
+    membership.told(group.epoch);
     session.pushInPieces(PushKind.assignment, build);
     return queueCount;
   }

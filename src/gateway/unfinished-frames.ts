@@ -24,6 +24,11 @@ export class FrameTurns {
     this.#clock.defer(this.#turn);
   }
 
+  /** The session has had its turn. */
+  remove(frames: UnfinishedFrames): void {
+    this.#busy.delete(frames);
+  }
+
   readonly #turn = (): void => {
     this.#isDeferred = false;
     const [first] = this.#busy;
@@ -70,8 +75,11 @@ export class UnfinishedFrames {
   /** @param rest the pieces that encode the frame */
   add(rest: InPieces<Uint8Array>): void {
     this.#unfinished.push({ rest, behind: [] });
+    if (this.count > MAX_UNFINISHED_FRAMES) {
+      this.#finishOldest();
+      this.#turns.remove(this);
+    }
     this.#turns.add(this);
-    if (this.count > MAX_UNFINISHED_FRAMES) this.#finishOldest();
   }
 
   /** Sends a whole frame, at once if no frame is unfinished. */

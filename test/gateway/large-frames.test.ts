@@ -161,6 +161,29 @@ test('a session that has drained gets its assignment at once, also while others 
   expect(member.read().at(-1)).toMatchObject({ epoch: epoch() });
 });
 
+test('an assignment that the member has missed is sent again, although its session is congested at each heartbeat', async () => {
+  const { client, finish, epoch } = await world();
+  const member = client();
+  member.ask(Op.groupJoin, JOIN);
+  finish();
+  member.ask(Op.topicList, { topics: [] });
+  member.ask(Op.groupHeartbeat, { group: 'g', member: 'm', epoch: 0 });
+  finish();
+  expect(member.read().at(-1)).toMatchObject({ epoch: epoch() });
+});
+
+test('a session that always has too many unfinished frames does not hold up the others', async () => {
+  const { client, clock } = await world();
+  const [greedy, other] = [client(), client()];
+  for (let i = 0; i < MAX_UNFINISHED_FRAMES; i++) greedy.ask(Op.topicList, { topics: [] });
+  other.ask(Op.topicList, { topics: [] });
+  for (let turn = 0; turn < 100 && other.connection.sent.length === 0; turn++) {
+    greedy.ask(Op.topicList, { topics: [] });
+    clock.endTurn();
+  }
+  expect(other.read()).toHaveLength(1);
+});
+
 test('a defect in a later piece closes only that connection', async () => {
   const { client, clock } = await world();
   const [{ connection, session }, other] = [client(), client()];
