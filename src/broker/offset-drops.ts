@@ -1,12 +1,23 @@
 import type { Effort, InPieces } from '../base/in-pieces.ts';
-import type { GroupState } from './groups.ts';
 import { OffsetTable } from './offset-table.ts';
 import { queueKey, type TopicState, topicIdOf } from './topics.ts';
 
+/** The parts of a consumer group that are stored by queue key. */
+interface GroupOffsets {
+  offsets: OffsetTable;
+  preset: Set<number>;
+}
+
 /** How the deletion of a topic changes one group. It is valid until the group's offsets change. */
-export type OffsetDrop =
-  | { readonly group: GroupState; readonly keys: readonly number[] }
-  | { readonly group: GroupState; readonly offsets: OffsetTable; readonly preset: Set<number> };
+export interface OffsetDrop {
+  readonly group: GroupOffsets;
+  /** Number of offsets that the group loses. */
+  readonly count: number;
+  /** The keys to delete, if the tables stay. */
+  readonly keys: readonly number[] | null;
+  readonly offsets: OffsetTable;
+  readonly preset: Set<number>;
+}
 
 /**
  * A group that loses more than this share of its offsets gets a copy of the rest. So one entry deletes at most this share of all offsets
@@ -18,13 +29,13 @@ const US_PER_KEY = 0.15;
 const US_PER_COPY = 0.3;
 
 /** Finds the offsets that the groups have in the topic. Changes no state. */
-export function* offsetDrops(groups: readonly GroupState[], topic: TopicState, effort: Effort): InPieces<OffsetDrop[]> {
+export function* offsetDrops(groups: readonly GroupOffsets[], topic: TopicState, effort: Effort): InPieces<OffsetDrop[]> {
   const drops: OffsetDrop[] = [];
   for (const group of groups) {
     const most = group.offsets.size * MAX_SHARE_DELETED;
     const keys = yield* keysIn(group.offsets, topic, most, effort);
     if (keys.length > most) drops.push(yield* without(group, topic.id, effort));
-    else if (keys.length > 0) drops.push({ group, keys });
+    else if (keys.length > 0) drops.push({ group, count: keys.length, keys, offsets: group.offsets, preset: group.preset });
     if (effort.spend(US_PER_GROUP)) yield;
   }
   return drops;
@@ -48,7 +59,7 @@ function* keysIn(offsets: OffsetTable, { id, queues }: TopicState, most: number,
 }
 
 /** Every preset queue has an offset, so one pass copies both. */
-function* without(group: GroupState, topicId: number, effort: Effort): InPieces<OffsetDrop> {
+function* without(group: GroupOffsets, topicId: number, effort: Effort): InPieces<OffsetDrop> {
   const offsets = new OffsetTable();
   const preset = new Set<number>();
   for (const key of group.offsets.keys()) {
@@ -57,21 +68,17 @@ function* without(group: GroupState, topicId: number, effort: Effort): InPieces<
     if (stays && group.preset.has(key)) preset.add(key);
     if (effort.spend(stays ? US_PER_COPY : US_PER_KEY)) yield;
   }
-  return { group, offsets, preset };
+  return { group, count: group.offsets.size - offsets.size, keys: null, offsets, preset };
 }
 
 /** @returns the number of offsets that the group loses */
-export function applyDrop(drop: OffsetDrop): number {
-  const { group } = drop;
-  const before = group.offsets.size;
-  if ('keys' in drop) {
-    for (const key of drop.keys) {
-      group.offsets.delete(key);
-      group.preset.delete(key);
-    }
-  } else {
-    group.offsets = drop.offsets;
-    group.preset = drop.preset;
+export function applyDrop({ group, count, keys, offsets, preset }: OffsetDrop): number {
+  group.offsets = offsets;
+  group.preset = preset;
+  if (keys === null) return count;
+  for (const key of keys) {
+    offsets.delete(key);
+    preset.delete(key);
   }
-  return before - group.offsets.size;
+  return count;
 }
