@@ -1,3 +1,4 @@
+import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import { UnitBatch } from '../log/consume-queue-types.ts';
 import { type ErrorCode, errorCodeOf, LedgerError } from '../protocol/errors.ts';
 import { isRetryTopic } from '../protocol/names.ts';
@@ -20,6 +21,10 @@ export const YOUNG_QUEUE_BYTES = 4 * 2 ** 30;
 export const KEEP_PRESET = 0;
 /** Maximum number of attempts: owners may change while the start offsets are committed. */
 const MAX_TRIES = 10;
+/** Start offsets in one entry. Finding and encoding them is one turn of the event loop, and applying them is another. */
+const OFFSETS_PER_ENTRY = 4_000;
+/** Cost of checking whether the group has begun in a queue. */
+const US_PER_QUEUE = 0.125;
 
 /** Offset at which a group begins in a queue where it has committed none. */
 export function beginOffset(queue: QueueState, { from, timeMs }: GroupBegin, endPosition: number): number | Promise<number> {
@@ -64,7 +69,7 @@ export class GroupStarts {
 
   /** Whether the group has begun in every owned queue, and no start offsets are being committed. */
   areKnown(groupName: string): boolean {
-    return !this.#placing.has(groupName) && this.#unplaced(groupName, 1).length === 0;
+    return !this.#placing.has(groupName) && atOnce(this.#unplaced(groupName, 1)).length === 0;
   }
 
   /**
@@ -84,13 +89,13 @@ export class GroupStarts {
     const known = this.#lastKnown(groupName);
     for (let tries = 0; tries < MAX_TRIES; tries++) {
       const isLong = this.#isLongSearch(groupName);
-      const unplaced = this.#unplaced(groupName);
-      // What follows, a commit or the answer to the join, is as much work as the search, and gets a turn of its own.
-      if (isLong) await new Promise<void>((resolve) => this.#context.clock.defer(resolve));
+      const unplaced = isLong ? await this.#searchInTurns(groupName) : atOnce(this.#unplaced(groupName));
+      // What follows, a commit or the answer to the join, is more work than a piece of the search, and gets a turn of its own.
+      if (isLong) await this.#nextTurn();
       // Owners may have changed in that turn. If not, the group is known to be placed, and this costs nothing.
-      if (unplaced.length === 0 && this.#unplaced(groupName, 1).length === 0) return true;
-      for (let from = 0; from < unplaced.length; from += MAX_OFFSETS_PER_COMMIT) {
-        const offsets = await this.#offsets(groupName, unplaced.slice(from, from + MAX_OFFSETS_PER_COMMIT), begin, known);
+      if (unplaced.length === 0 && atOnce(this.#unplaced(groupName, 1)).length === 0) return true;
+      for (let from = 0; from < unplaced.length; from += OFFSETS_PER_ENTRY) {
+        const offsets = await this.#offsets(groupName, unplaced.slice(from, from + OFFSETS_PER_ENTRY), begin, known);
         if ((await this.#commit(groupName, offsets)).includes('TOO_MANY')) return false;
       }
     }
@@ -151,15 +156,35 @@ export class GroupStarts {
     return group !== undefined && group.owned.size > MAX_OFFSETS_PER_COMMIT && this.#placedAt.get(group) !== group.epoch;
   }
 
-  /** @param max the search ends when it has found this many */
-  #unplaced(groupName: string, max = Number.POSITIVE_INFINITY): OwnedQueue[] {
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => this.#context.clock.defer(resolve));
+  }
+
+  /** If owners change between the pieces, searches again in one step. So a group that changes all the time still gets a result. */
+  async #searchInTurns(groupName: string): Promise<OwnedQueue[]> {
+    const { groups } = this.#context.state;
+    const group = groups.named(groupName);
+    const epoch = group?.epoch;
+    const search = this.#unplaced(groupName);
+    for (;;) {
+      const piece = search.next();
+      if (piece.done === true) return piece.value;
+      await this.#nextTurn();
+      if (groups.named(groupName) !== group || group?.epoch !== epoch) return atOnce(this.#unplaced(groupName));
+    }
+  }
+
+  /** The group's epoch must stay the same between the pieces. @param max the search ends when it has found this many */
+  *#unplaced(groupName: string, max = Number.POSITIVE_INFINITY): InPieces<OwnedQueue[]> {
     const { groups } = this.#context.state;
     const group = groups.named(groupName);
     if (group === undefined || this.#placedAt.get(group) === group.epoch) return [];
     const unplaced: OwnedQueue[] = [];
+    const effort = new Effort();
     for (const queue of group.owned.values()) {
       if (queue.owner !== '' && !groups.hasBegun(groupName, queueKey(queue.topicId, queue.queueId))) unplaced.push(queue);
       if (unplaced.length >= max) break;
+      if (effort.spend(US_PER_QUEUE)) yield;
     }
     if (unplaced.length === 0) this.#placedAt.set(group, group.epoch);
     return unplaced;

@@ -3,7 +3,7 @@ import { expect, test, vi } from 'vitest';
 import { Effort } from '../../src/base/in-pieces.ts';
 import { groupDescription, groupLag } from '../../src/broker/describe.ts';
 import type { GroupState } from '../../src/broker/groups.ts';
-import type { QueueState } from '../../src/broker/topics.ts';
+import { type QueueState, queueKey } from '../../src/broker/topics.ts';
 import type { Assignment, GroupLagResponse } from '../../src/protocol/operations/groups.ts';
 import { Op } from '../../src/protocol/operations.ts';
 import { BrokerHarness } from '../support/fake-broker.ts';
@@ -93,4 +93,33 @@ test('the search for start offsets in a large group has its own turns, before th
     [QUEUES, false],
     [QUEUES, true],
   ]);
+});
+
+test('a long search for start offsets pauses, and begins again if the group changes meanwhile', async () => {
+  const leader = BrokerHarness.ready({ T: 40_000 });
+  const { groups, topics } = leader.machine;
+  const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  for (const { topic, queueId } of topics.named('T')?.queues ?? []) groups.setOffset('g', topic.id, queueId, 0);
+  const checks = vi.spyOn(groups, 'hasBegun');
+  // The first queue has no offset, so the join needs a search.
+  groups.named('g')?.offsets.delete(queueKey(1, 0));
+  const session = leader.session();
+  const id = leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } });
+  let turns = 0;
+  const turn = async (): Promise<void> => {
+    expect([++turns, session.answers.get(id)]).toEqual([Math.min(turns, 100), undefined]);
+    leader.clock.runDeferred();
+    leader.replica.settle();
+    await nextTurn();
+  };
+  while (checks.mock.calls.length < 100) await turn();
+  expect(checks.mock.calls.length).toBeLessThan(20_000);
+  // The second search finds nothing in its first piece. Then a queue of that piece needs a start offset.
+  while (checks.mock.calls.length < 41_000) await turn();
+  const group = groups.named('g') as GroupState;
+  group.offsets.delete(queueKey(1, 1));
+  group.epoch++;
+  checks.mockRestore();
+  while (!session.answers.has(id)) await turn();
+  expect(group.offsets.size).toBe(40_000);
 });
