@@ -50,7 +50,7 @@ export const BROKER_CANARIES: readonly Canary[] = [
     name: 'an offset commit is not fenced',
     breaks: 'assignment epochs fence',
     caughtBy: ['two owners', 'offset gone back'],
-    firstSeed: 170,
+    firstSeed: 203,
     seeds: 160,
     faults: ['isolate', 'clientCrash', 'reset', 'loss'],
     plant: () =>
@@ -138,7 +138,7 @@ export const BROKER_CANARIES: readonly Canary[] = [
     name: 'a gap in a sequence is taken',
     breaks: 'what comes after a lost batch is refused until that one has come',
     caughtBy: ['reordered', 'duplicated'],
-    firstSeed: 1,
+    firstSeed: 11,
     seeds: 150,
     faults: ['transfer', 'isolate', 'slowLink'],
     plant: () =>

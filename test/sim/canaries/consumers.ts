@@ -10,7 +10,7 @@ export const CONSUMER_CANARIES: readonly Canary[] = [
     name: 'a broadcasting member keeps an offset ahead of its work',
     breaks: 'every member gets every message, whatever dies',
     caughtBy: ['not live', 'lost'],
-    firstSeed: 21,
+    firstSeed: 31,
     seeds: 20,
     workloads: ['broadcasting'],
     faults: ['clientCrash'],

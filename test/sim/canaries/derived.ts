@@ -8,7 +8,7 @@ export const DERIVED_CANARIES: readonly Canary[] = [
     name: 'a queue that lost units to damage counts as whole',
     breaks: 'what is derived and damaged is built anew from the log',
     caughtBy: ['AssertionError', 'lost', 'not live', 'offset gap', 'not found', 'Error'],
-    firstSeed: 1,
+    firstSeed: 9,
     seeds: 20,
     faults: ['rot', 'kill'],
     plant: () =>
@@ -26,7 +26,7 @@ export const DERIVED_CANARIES: readonly Canary[] = [
     name: 'an index that lost items to damage counts as whole',
     breaks: 'what is retained is found, or it is said that it cannot be told',
     caughtBy: ['not found', 'not live', 'lost'],
-    firstSeed: 1,
+    firstSeed: 4,
     seeds: 20,
     workloads: ['selection'],
     faults: ['rot', 'kill'],

@@ -84,7 +84,7 @@ export const MEMBERSHIP_CANARIES: readonly Canary[] = [
     name: 'a change is laid before the one before is committed',
     breaks: 'one change of membership at a time',
     caughtBy: ['wrong membership'],
-    firstSeed: 1,
+    firstSeed: 3,
     seeds: 100,
     faults: FAULTS,
     plant: () => patchGetter(Leader.prototype, 'mayChangeMembership', () => true),

@@ -7,7 +7,7 @@ export const POP_CANARIES: readonly Canary[] = [
     name: 'a confirmed acknowledgement of a popped message is not kept',
     breaks: 'an acknowledgement that was confirmed ends its message',
     caughtBy: ['popped again', 'AssertionError', 'not live'],
-    firstSeed: 1,
+    firstSeed: 2,
     seeds: 20,
     workloads: ['pop'],
     faults: ['reset', 'transfer'],

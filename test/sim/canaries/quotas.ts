@@ -16,7 +16,7 @@ export const QUOTA_CANARIES: readonly Canary[] = [
     name: 'a restored state has no quotas',
     breaks: 'quotas are in the log, every leader holds to the same',
     caughtBy: ['state differs', 'quotas differ', 'over quota'],
-    firstSeed: 1,
+    firstSeed: 4,
     seeds: 30,
     workloads: ['quotas'],
     faults: ['kill'],

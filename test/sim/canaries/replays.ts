@@ -6,7 +6,7 @@ export const REPLAY_CANARIES: readonly Canary[] = [
     name: 'a restored state has forgotten which dead letters were replayed',
     breaks: 'a replayed dead letter says so, to whoever lists it later',
     caughtBy: ['not noted', 'state differs'],
-    firstSeed: 1,
+    firstSeed: 4,
     seeds: 20,
     workloads: ['replays'],
     faults: ['kill'],

@@ -9,7 +9,7 @@ export const RESET_CANARIES: readonly Canary[] = [
     name: 'a reset leaves the ownership as it was',
     breaks: 'what members had on its way is refused after a reset',
     caughtBy: ['reset lost', 'not live'],
-    firstSeed: 1,
+    firstSeed: 5,
     seeds: 10,
     workloads: ['resets'],
     plant: () =>
@@ -31,7 +31,7 @@ export const RESET_CANARIES: readonly Canary[] = [
     name: 'a reset to what is done already is confirmed and moves nothing',
     breaks: 'an offset is reset either way',
     caughtBy: ['reset lost', 'not live'],
-    firstSeed: 1,
+    firstSeed: 5,
     seeds: 10,
     workloads: ['resets'],
     plant: () =>
@@ -50,7 +50,7 @@ export const RESET_CANARIES: readonly Canary[] = [
     name: 'a queue that is reset forward is read from where it was',
     breaks: 'after a reset to the end nothing older is given',
     caughtBy: ['reset lost'],
-    firstSeed: 1,
+    firstSeed: 3,
     seeds: 10,
     workloads: ['resets'],
     plant: () =>

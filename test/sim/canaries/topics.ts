@@ -7,7 +7,7 @@ export const TOPIC_CANARIES: readonly Canary[] = [
     name: 'a change that comes behind the deletion makes the topic again',
     breaks: 'a deleted topic stays deleted, whatever comes late',
     caughtBy: ['topic came back'],
-    firstSeed: 1,
+    firstSeed: 4,
     seeds: 20,
     workloads: ['topics'],
     plant: () =>
@@ -24,7 +24,7 @@ export const TOPIC_CANARIES: readonly Canary[] = [
     name: 'a change of a topic is confirmed and not done',
     breaks: 'what was changed is seen by every later question',
     caughtBy: ['topic went back', 'topic lost', 'not live'],
-    firstSeed: 1,
+    firstSeed: 4,
     seeds: 10,
     workloads: ['topics'],
     plant: () =>

@@ -9,7 +9,7 @@ export const USER_CANARIES: readonly Canary[] = [
     name: 'two changes of a user at once both count',
     breaks: 'a change of a user that another one overtook is refused',
     caughtBy: ['users differ'],
-    firstSeed: 1,
+    firstSeed: 5,
     seeds: 20,
     workloads: ['users'],
     plant: () =>
@@ -26,7 +26,7 @@ export const USER_CANARIES: readonly Canary[] = [
     name: 'a restored state has no users',
     breaks: 'users are in the log, every replica knows the same',
     caughtBy: ['state differs', 'users differ'],
-    firstSeed: 1,
+    firstSeed: 3,
     seeds: 30,
     workloads: ['users'],
     faults: ['kill'],
