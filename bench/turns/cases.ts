@@ -149,6 +149,11 @@ export const WORKS: Record<string, () => Work> = {
     watch.begin();
     apply(state, { type: 'topicDelete', name: 't0' }, watch);
   },
+  'topic: deletion with offsets of 50,000 groups': () => (watch) => {
+    const state = withOffsets(stateWith(2, 10), 50_000, maxOffsets / 50_000);
+    watch.begin();
+    apply(state, { type: 'topicDelete', name: 't0' }, watch);
+  },
   'topic: deletion beside 1,000,000 offsets': () => {
     const state = withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100);
     return (_, run) => apply(state, { type: 'topicDelete', name: `t${run}` });
