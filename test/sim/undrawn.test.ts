@@ -4,7 +4,7 @@ import { trySeed } from './run-seeds.ts';
 
 // No seed draws these workloads. Each runs here with the seed and the faults with which it finds its planted bug.
 test.each([
-  ['repeats', 3, ['reset', 'transfer']],
+  ['repeats', 27, ['reset', 'transfer']],
   ['punctual', 3, ['slowDisk', 'frozenDisk']],
 ] as const)(
   'the workload %s passes under faults, seed %i',
