@@ -23,6 +23,11 @@ const TAKE_MINUTES = [
   'test/upgrade',
   'test/e2e/storage.test.ts',
   'test/e2e/bounds.test.ts',
+  'test/e2e/command-line.test.ts',
+  'test/e2e/nine-brokers.test.ts',
+  'test/e2e/many-groups.test.ts',
+  'test/e2e/consumer-failover.test.ts',
+  'test/e2e/repair.test.ts',
   'test/sim/seeds-1.test.ts',
   'test/sim/reuse.test.ts',
 ];
