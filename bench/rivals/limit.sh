@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
-# The limit of the machine: three processes that only replicate groups of 256 KiB over loopback, and sync them.
-# usage: limit.sh ROW…     rows: batch-N (a sparse file that grows), batch-N-retention (RETENTION_MIB of written blocks, in a circle)
+# The limit of the machine: three processes that only replicate groups of up to 256 KiB over loopback, and sync them.
+# usage: limit.sh ROW…     rows: sync-N, async-N and batch-N write into a sparse file that grows;
+#                                batch-N-retention writes in a circle into RETENTION_MIB of written blocks
 . "$(dirname "$0")/common.sh"
 program=$cache/limit/replicate
 need cc
 mkdir -p "$cache/limit"
 is_current "$program" "$rivals/limit" || cc -O2 -Wall -Wextra -pthread -o "$program" "$rivals/limit/replicate.c" >&2
 
-select_rows 'batch-[0-9]+(-retention)?' "$@"
+select_rows '(sync|async|batch)-[0-9]+|batch-[0-9]+-retention' "$@"
 for row in ${rows[@]+"${rows[@]}"}; do
-  IFS=- read -r _ batches retention <<<"$row"
-  # A group has the bytes of eight batches.
-  groups=$(((batches + 7) / 8))
+  IFS=- read -r mode count retention <<<"$row"
+  if [ "$mode" = batch ]; then messages=$((count * 32)); else messages=$count; fi
+  # A block has four messages, and a group up to 64 blocks.
+  groups=$(((messages + 255) / 256))
+  blocks=$(((messages + 4 * groups - 1) / (4 * groups)))
   if [ -n "$retention" ]; then recycled_mib=$RETENTION_MIB; else recycled_mib=0; fi
-  run_load "$program" "$data" "$row" "$groups" "$recycled_mib" "${LIMIT_WRITES:-direct}" "$WARMUP" "$SECONDS_EACH"
+  run_load "$program" "$data" "$row" "$blocks" "$groups" "$recycled_mib" "${LIMIT_WRITES:-direct}" "$WARMUP" "$SECONDS_EACH"
 done

@@ -23,14 +23,17 @@
 #include <time.h>
 #include <unistd.h>
 
-#define GROUP_BYTES (256 * 1024)
 #define MESSAGE_BYTES 1024
 #define REPLICAS 3
 /* Groups in a replica's memory. A replica whose disk is this far behind stops reading. */
 #define SLOTS 128
-/* Size of a sparse file: 256 GiB, more than a measurement fills. */
-#define SPARSE_GROUPS (1024 * 1024)
+/* Size of a sparse file, more than a measurement fills. */
+#define SPARSE_BYTES (256ULL << 30)
+#define BLOCK_BYTES 4096
 #define MAX_SAMPLES (1 << 24)
+
+/* Whole blocks. Set once, before the processes start. */
+static size_t group_bytes;
 
 struct settings {
   const char *directory, *mode;
@@ -76,9 +79,9 @@ static double now_s(void) {
 
 /* Aligned for direct writes, and not zeros, which some disks do not store. */
 static char *allocate_groups(size_t count) {
-  char *memory = aligned_alloc(4096, count * GROUP_BYTES);
+  char *memory = aligned_alloc(BLOCK_BYTES, count * group_bytes);
   require(memory != NULL, "memory");
-  return memset(memory, 'a', count * GROUP_BYTES);
+  return memset(memory, 'a', count * group_bytes);
 }
 
 static struct link open_link(void) {
@@ -106,7 +109,7 @@ static void receive_or_end(int socket, void *bytes, size_t length) {
 static void write_groups(int file, const char *bytes, uint64_t count, uint64_t at) {
   /* A short write sets no error, and means a full disk. */
   errno = ENOSPC;
-  require(pwrite(file, bytes, count * GROUP_BYTES, at * GROUP_BYTES) == (ssize_t)(count * GROUP_BYTES), "write");
+  require(pwrite(file, bytes, count * group_bytes, at * group_bytes) == (ssize_t)(count * group_bytes), "write");
 }
 
 /* The file has no name afterwards, so that its space is free however the program ends. */
@@ -116,7 +119,7 @@ static int create_log(const struct settings *settings) {
   int file = open(path, O_WRONLY | O_CREAT | O_EXCL | (settings->is_direct ? O_DIRECT : 0), 0600);
   require(file >= 0, settings->is_direct ? "open for direct writes (LIMIT_WRITES=buffered does without)" : path);
   unlink(path);
-  if (settings->recycled_groups == 0) require(ftruncate(file, (off_t)SPARSE_GROUPS * GROUP_BYTES) == 0, "truncate");
+  if (settings->recycled_groups == 0) require(ftruncate(file, SPARSE_BYTES) == 0, "truncate");
   char *filler = allocate_groups(SLOTS);
   for (uint64_t at = 0; at < settings->recycled_groups; at += SLOTS)
     write_groups(file, filler, smaller(SLOTS, settings->recycled_groups - at), at);
@@ -137,7 +140,7 @@ static void *write_log(void *argument) {
     while (durable < received) {
       uint64_t slot = durable % SLOTS, at = durable % replica->file_groups;
       uint64_t count = smaller(received - durable, smaller(SLOTS - slot, replica->file_groups - at));
-      write_groups(replica->file, replica->slots + slot * GROUP_BYTES, count, at);
+      write_groups(replica->file, replica->slots + slot * group_bytes, count, at);
       durable += count;
     }
     require(fdatasync(replica->file) == 0, "sync");
@@ -151,7 +154,7 @@ static void run_replica(const struct settings *settings, int file, int source, i
   struct replica replica = {
       .file = file,
       .progress_socket = progress_socket,
-      .file_groups = settings->recycled_groups == 0 ? SPARSE_GROUPS : settings->recycled_groups,
+      .file_groups = settings->recycled_groups == 0 ? SPARSE_BYTES / group_bytes : settings->recycled_groups,
       .slots = allocate_groups(SLOTS),
       .lock = PTHREAD_MUTEX_INITIALIZER,
       .changed = PTHREAD_COND_INITIALIZER,
@@ -159,14 +162,14 @@ static void run_replica(const struct settings *settings, int file, int source, i
   pthread_t writer;
   require(pthread_create(&writer, NULL, write_log, &replica) == 0, "thread");
   for (;;) {
-    char *group = replica.slots + replica.received % SLOTS * GROUP_BYTES;
-    receive_or_end(source, group, GROUP_BYTES);
+    char *group = replica.slots + replica.received % SLOTS * group_bytes;
+    receive_or_end(source, group, group_bytes);
     pthread_mutex_lock(&replica.lock);
     replica.received++;
     pthread_cond_broadcast(&replica.changed);
     while (replica.received - replica.durable == SLOTS) pthread_cond_wait(&replica.changed, &replica.lock);
     pthread_mutex_unlock(&replica.lock);
-    for (int at = 0; at < count; at++) send_or_end(followers[at], group, GROUP_BYTES);
+    for (int at = 0; at < count; at++) send_or_end(followers[at], group, group_bytes);
   }
 }
 
@@ -217,7 +220,7 @@ static void print_result(const struct settings *settings, double *latencies_s, s
   errno = ETIMEDOUT;
   require(count > 0, "no group was acknowledged during the measurement");
   qsort(latencies_s, count, sizeof *latencies_s, ascending);
-  double bytes_per_s = (double)count * GROUP_BYTES / settings->measured_s;
+  double bytes_per_s = (double)count * group_bytes / settings->measured_s;
   printf("{\"peer\":\"limit-%s\",\"mode\":\"%s\",\"msg_bytes\":%d,\"msgs_per_s\":%.0f,\"mb_per_s\":%.2f,"
          "\"p50_ms\":%.3f,\"p99_ms\":%.3f,\"max_ms\":%.3f,\"errors\":0,\"seconds\":%.3f}\n",
          settings->recycled_groups == 0 ? "holes" : "recycled", settings->mode, MESSAGE_BYTES, bytes_per_s / MESSAGE_BYTES,
@@ -234,7 +237,7 @@ static void run_client(const struct settings *settings, int leader) {
   for (uint64_t sent = 0, acknowledged = 0, committed; now_s() < until_s;) {
     for (; sent - acknowledged < settings->groups_in_flight; sent++) {
       sent_s[sent % settings->groups_in_flight] = now_s();
-      send_or_end(leader, group, GROUP_BYTES);
+      send_or_end(leader, group, group_bytes);
     }
     receive_or_end(leader, &committed, sizeof committed);
     for (double at_s = now_s(); acknowledged < committed; acknowledged++)
@@ -245,18 +248,19 @@ static void run_client(const struct settings *settings, int leader) {
 }
 
 int main(int count, char **arguments) {
-  if (count != 8 || atoi(arguments[3]) < 1 || atoi(arguments[4]) < 0) {
-    fprintf(stderr, "usage: replicate DIRECTORY MODE GROUPS_IN_FLIGHT RECYCLED_MIB direct|buffered WARMUP_S MEASURED_S\n");
+  if (count != 9 || atoi(arguments[3]) < 1 || atoi(arguments[4]) < 1 || atoi(arguments[5]) < 0) {
+    fprintf(stderr, "usage: replicate DIRECTORY MODE GROUP_BLOCKS GROUPS_IN_FLIGHT RECYCLED_MIB direct|buffered WARMUP_S MEASURED_S\n");
     return 2;
   }
+  group_bytes = (size_t)atoi(arguments[3]) * BLOCK_BYTES;
   const struct settings settings = {
       .directory = arguments[1],
       .mode = arguments[2],
-      .groups_in_flight = atoi(arguments[3]),
-      .recycled_groups = (uint64_t)atoi(arguments[4]) * 1024 * 1024 / GROUP_BYTES,
-      .is_direct = strcmp(arguments[5], "buffered") != 0,
-      .warmup_s = atof(arguments[6]),
-      .measured_s = atof(arguments[7]),
+      .groups_in_flight = atoi(arguments[4]),
+      .recycled_groups = (uint64_t)atoi(arguments[5]) * 1024 * 1024 / group_bytes,
+      .is_direct = strcmp(arguments[6], "buffered") != 0,
+      .warmup_s = atof(arguments[7]),
+      .measured_s = atof(arguments[8]),
   };
   signal(SIGPIPE, SIG_IGN);
   /* Every replica inherits the writing end, so the pipe closes when the last one has ended. */
