@@ -1,7 +1,7 @@
 import type { Disk } from '../io/disk.ts';
 import { segmentBase, segmentName } from './segment.ts';
 
-const PREFIX = 'reused-';
+export const REUSE_MARK_PREFIX = 'reused-';
 
 /**
  * Empty files that name the segments which may have old bytes. The segment's own header can't say so: it is the same on all replicas.
@@ -18,8 +18,8 @@ export class ReuseMarks {
 
   /** Bases of the marked segments. */
   async list(): Promise<number[]> {
-    const names = (await this.#disk.list(this.#directory)).filter((name) => name.startsWith(PREFIX));
-    return names.map((name) => segmentBase(name.slice(PREFIX.length))).filter((base) => base !== null);
+    const names = (await this.#disk.list(this.#directory)).filter((name) => name.startsWith(REUSE_MARK_PREFIX));
+    return names.map((name) => segmentBase(name.slice(REUSE_MARK_PREFIX.length))).filter((base) => base !== null);
   }
 
   /** Durable when it resolves. */
@@ -41,6 +41,6 @@ export class ReuseMarks {
   }
 
   #pathOf(base: number): string {
-    return `${this.#directory}/${PREFIX}${segmentName(base)}`;
+    return `${this.#directory}/${REUSE_MARK_PREFIX}${segmentName(base)}`;
   }
 }

@@ -17,18 +17,20 @@ interface Kept {
   readonly context: CheckContext;
   readonly outcome: Pick<Outcome, 'problems' | 'doubts'>;
   readonly recoveryMs: readonly number[];
+  readonly crashes: Outcome['crashes'];
 }
 
 /** Merges the histories, checks them and writes the result files of the run. */
 export function judge(options: ChaosOptions, historyFiles: readonly string[], outcome: Outcome, say: (text: string) => void): ChaosVerdict {
   const { out, schedule, replay } = options;
-  const { nemesis, benchMsgsPerS, verify, problems, doubts } = outcome;
+  const { nemesis, crashes, benchMsgsPerS, verify, problems, doubts } = outcome;
   const { seed, minutes } = schedule;
   const lines = writeHistory(join(out, 'history.jsonl'), mergeHistories(historyFiles));
   say(`${lines} lines of history`);
   for (const [name, { planned, fired }] of Object.entries(nemesis.faults)) say(`${name}: ${fired} of ${planned}`);
+  say(`${crashes.all} crashes of replicas, ${crashes.withReusedSegment} of them with a reused segment`);
   const context: CheckContext = { seed, minutes, faults: nemesis.faults, benchMsgsPerS, verify, replay };
-  const kept: Kept = { context, outcome: { problems, doubts }, recoveryMs: nemesis.recoveryMs };
+  const kept: Kept = { context, outcome: { problems, doubts }, recoveryMs: nemesis.recoveryMs, crashes };
   return check(out, kept, say);
 }
 

@@ -1,10 +1,12 @@
 import type { VerifyResult } from '../../src/cli/verify-replicas.ts';
 import type { CheckResult } from './checkers/check.ts';
+import type { Crashes } from './cluster/chaos-cluster.ts';
 import type { NemesisReport } from './nemesis.ts';
 
 /** Results of a run besides its histories. */
 export interface Outcome {
   readonly nemesis: NemesisReport;
+  readonly crashes: Crashes;
   readonly benchMsgsPerS: number;
   readonly verify: readonly VerifyResult[] | null;
   /** Failures that make the run invalid, whatever the histories show. */

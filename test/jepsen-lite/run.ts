@@ -104,7 +104,7 @@ async function underFaults(
     const trouble = await cluster.waitRecovered(FINAL_RECOVERY_TIMEOUT_MS, stop);
     if (trouble !== null) problems.push(`not whole at the end: ${trouble}`);
     const verify = trouble === null ? await compare(cluster, say) : null;
-    return { nemesis, benchMsgsPerS, verify, problems, doubts };
+    return { nemesis, crashes: cluster.crashes, benchMsgsPerS, verify, problems, doubts };
   } finally {
     clearInterval(ticker);
     history.close();

@@ -48,6 +48,13 @@ export interface UnexpectedExit extends ReplicaExit {
   readonly replica: string;
 }
 
+/** Exits without a clean stop. */
+export interface Crashes {
+  all: number;
+  /** Recovery has other rules for such a log. A run meets them only after retention has deleted segments. */
+  withReusedSegment: number;
+}
+
 /** The variables as arguments of `env`. */
 const words = (env: Readonly<Record<string, string>>): string[] => Object.entries(env).map(([name, value]) => `${name}=${value}`);
 
@@ -59,6 +66,7 @@ export class ChaosCluster {
   /** null: the run has no fault that needs it. */
   readonly relayProgram: string | null;
   readonly unexpectedExits: UnexpectedExit[] = [];
+  readonly crashes: Crashes = { all: 0, withReusedSegment: 0 };
   readonly #replicas: ReadonlyMap<number, ChaosReplica>;
   readonly protection: Protection;
   readonly #operator: NetHost;
@@ -259,7 +267,12 @@ export class ChaosCluster {
   }
 
   #ended(replica: ChaosReplica, exit: ReplicaExit): void {
-    if (this.#destroyed !== null || replica.held) return;
+    if (this.#destroyed !== null) return;
+    if (exit.code !== 0) {
+      this.crashes.all++;
+      if (replica.hasReusedSegment) this.crashes.withReusedSegment++;
+    }
+    if (replica.held) return;
     this.unexpectedExits.push({ replica: replica.name, ...exit });
     const timer = setTimeout(() => {
       this.#restarts.delete(timer);

@@ -1,6 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
-import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { REUSE_MARK_PREFIX } from '../../../src/log/reuse-marks.ts';
 import type { NetHost, NetHosts } from '../../support/net-hosts.ts';
 import type { Shim } from '../shim/shim.ts';
 import type { Volume } from '../volumes.ts';
@@ -70,6 +71,12 @@ export class ChaosReplica {
   }
   get canShiftClock(): boolean {
     return this.#options.clock !== null;
+  }
+
+  /** Whether its log has the file of a deleted segment, with old bytes behind the end. */
+  get hasReusedSegment(): boolean {
+    const directory = join(this.dataDir, 'raft');
+    return existsSync(directory) && readdirSync(directory).some((name) => name.startsWith(REUSE_MARK_PREFIX));
   }
 
   /** @param members ids of the replicas in `--replicas` */
