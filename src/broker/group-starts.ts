@@ -49,6 +49,18 @@ function isYoung(queue: QueueState, endPosition: number): boolean | Promise<bool
 }
 
 /**
+ * Another leader may have to finish the commits, and takes each queue above the highest one with an offset for an added one. So the highest
+ * queue of a topic that is new to the group goes first, and added queues stay in ascending order.
+ * @param queues ascending within each topic @param known the highest queue that the group has begun, by topic
+ */
+function inCommitOrder(queues: readonly OwnedQueue[], known: ReadonlyMap<number, number>): readonly OwnedQueue[] {
+  if (queues.length <= OFFSETS_PER_ENTRY) return queues;
+  const highest = new Map<number, OwnedQueue>();
+  for (const queue of queues) if (!known.has(queue.topicId)) highest.set(queue.topicId, queue);
+  return [...highest.values()].concat(queues.filter((queue) => highest.get(queue.topicId) !== queue));
+}
+
+/**
  * Commits the start offsets of a group, for all queues that its members own, before a join is answered. So each start is decided only
  * once, even if the queue moves to another member or the leader changes. A queue that still has no offset was created later, and is
  * read from its first message. A queue whose offset an operator has set before gets a commit,
@@ -94,8 +106,9 @@ export class GroupStarts {
       if (isLong) await this.#nextTurn();
       // Owners may have changed in that turn. If not, the group is known to be placed, and this costs nothing.
       if (unplaced.length === 0 && atOnce(this.#unplaced(groupName, 1)).length === 0) return true;
-      for (let from = 0; from < unplaced.length; from += OFFSETS_PER_ENTRY) {
-        const offsets = await this.#offsets(groupName, unplaced.slice(from, from + OFFSETS_PER_ENTRY), begin, known);
+      const ordered = inCommitOrder(unplaced, known);
+      for (let from = 0; from < ordered.length; from += OFFSETS_PER_ENTRY) {
+        const offsets = await this.#offsets(groupName, ordered.slice(from, from + OFFSETS_PER_ENTRY), begin, known);
         if ((await this.#commit(groupName, offsets)).includes('TOO_MANY')) return false;
       }
     }
