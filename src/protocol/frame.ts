@@ -1,4 +1,5 @@
 import { readU32, writeU32 } from '../base/bytes.ts';
+import { shortLivedBytes } from '../base/slab.ts';
 import { ERRORS, type ErrorCode, LedgerError } from './errors.ts';
 import { pack, unpack } from './msgpack.ts';
 import type { BodyCodec, Operation } from './operations/operation.ts';
@@ -65,7 +66,7 @@ export function encodeFrame(header: readonly unknown[], raw: Uint8Array = NO_BYT
   if (prefixed <= headroomBytes) {
     frame = raw.subarray(headroomBytes - prefixed);
   } else {
-    frame = new Uint8Array(prefixed + raw.length - headroomBytes);
+    frame = shortLivedBytes(prefixed + raw.length - headroomBytes);
     if (raw.length > headroomBytes) frame.set(headroomBytes === 0 ? raw : raw.subarray(headroomBytes), prefixed);
   }
   writeU32(frame, 0, packed.length);

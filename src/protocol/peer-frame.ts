@@ -1,6 +1,7 @@
 import { assert } from '../base/assert.ts';
 import { readU16, readU32, readU53, writeU16, writeU32, writeU53 } from '../base/bytes.ts';
 import { shortCrc32 } from '../base/short-crc.ts';
+import { shortLivedBytes } from '../base/slab.ts';
 import { ShortHmac } from './short-hmac.ts';
 
 /**
@@ -141,7 +142,7 @@ export class PeerFrameWriter {
 
   /** Encodes a frame with a copy of `head`; the caller sends `payloadBytes` bytes after it. */
   encodeFrame(type: PeerFrameType, head: Uint8Array, payloadBytes = 0): Uint8Array {
-    const frame = new Uint8Array(PEER_HEADER_BYTES + head.length);
+    const frame = shortLivedBytes(PEER_HEADER_BYTES + head.length);
     frame.set(head, PEER_HEADER_BYTES);
     this.encodeFrameHeader(frame, 0, type, head.length, payloadBytes);
     return frame;

@@ -1,3 +1,4 @@
+import { shortLivedBytes } from '../base/slab.ts';
 import type { Clock } from '../io/clock.ts';
 import type { StreamConnection, StreamHandlers } from '../io/net.ts';
 import type { Random } from '../io/random.ts';
@@ -184,7 +185,7 @@ export class PeerLink {
 
   #writeHead(message: Message, payloadBytes: number): boolean {
     if (this.#ended || this.#destroyed || this.#connection === null || !this.#channel.ready) return false;
-    const frame = new Uint8Array(PEER_HEADER_BYTES + MAX_MESSAGE_HEAD_BYTES);
+    const frame = shortLivedBytes(PEER_HEADER_BYTES + MAX_MESSAGE_HEAD_BYTES);
     const headBytes = encodeMessage(message, this.#options.clock.wallMs(), frame, PEER_HEADER_BYTES);
     this.#channel.writer.encodeFrameHeader(frame, 0, PeerFrameType[message.type], headBytes, payloadBytes);
     this.#connection.write(frame.subarray(0, PEER_HEADER_BYTES + headBytes));
