@@ -1,6 +1,7 @@
 import { assert } from '../base/assert.ts';
 import { alignUp, isZero, readU16, readU32, readU53, writeU16, writeU32, writeU53 } from '../base/bytes.ts';
 import { crc32 } from '../base/crc.ts';
+import { shortCrc32 } from '../base/short-crc.ts';
 import {
   BLOCK_BYTES,
   ENTRY_HEADER_BYTES,
@@ -56,7 +57,7 @@ export function sealEntries(into: Uint8Array, at: number, end: number, logTimeMs
   for (let entry = at; entry < end; entry += readU32(into, entry + Entry.sizeBytes)) {
     writeU53(into, entry + Entry.logTimeMs, logTimeMs);
     writeU32(into, entry + Entry.previousChecksum, checksum);
-    checksum = crc32(into.subarray(entry, entry + Entry.checksum));
+    checksum = shortCrc32(into, entry, entry + Entry.checksum);
     writeU32(into, entry + Entry.checksum, checksum);
   }
   return checksum;
@@ -75,7 +76,7 @@ export function writeGroupHeader(into: Uint8Array, at: number, header: GroupHead
   writeU32(into, at + Group.previousChecksum, header.previousChecksum);
   writeU32(into, at + Group.version, FORMAT_VERSION);
   into.fill(0, at + Group.version + 4, at + Group.checksum);
-  writeU32(into, at + Group.checksum, crc32(into.subarray(at, at + Group.checksum)));
+  writeU32(into, at + Group.checksum, shortCrc32(into, at, at + Group.checksum));
   into.fill(0, at + header.dataBytes, at + header.sizeBytes);
 }
 
@@ -83,7 +84,7 @@ export function writeGroupHeader(into: Uint8Array, at: number, header: GroupHead
 export function readGroupHeader(bytes: Uint8Array, at = 0): GroupHeader | GroupFault {
   if (bytes.length - at < GROUP_HEADER_BYTES) return 'short';
   if (readU32(bytes, at + Group.magic) !== GROUP_MAGIC) return 'magic';
-  if (readU32(bytes, at + Group.checksum) !== crc32(bytes.subarray(at, at + Group.checksum))) return 'headerChecksum';
+  if (readU32(bytes, at + Group.checksum) !== shortCrc32(bytes, at, at + Group.checksum)) return 'headerChecksum';
   if (readU32(bytes, at + Group.version) !== FORMAT_VERSION) return 'version';
   const sizeBytes = readU32(bytes, at + Group.sizeBytes);
   const dataBytes = readU32(bytes, at + Group.dataBytes);
@@ -180,7 +181,7 @@ export function continues<Checked extends { readonly header: GroupHeader }>(
 
 function entryHeaderFault(bytes: Uint8Array, at: number, group: GroupHeader, index: number, previousChecksum: number): GroupFault | null {
   if (at + ENTRY_HEADER_BYTES > group.dataBytes || readU32(bytes, at + Entry.magic) !== ENTRY_MAGIC) return 'entry';
-  if (readU32(bytes, at + Entry.checksum) !== crc32(bytes.subarray(at, at + Entry.checksum))) return 'entryChecksum';
+  if (readU32(bytes, at + Entry.checksum) !== shortCrc32(bytes, at, at + Entry.checksum)) return 'entryChecksum';
   if (bytes[at + Entry.version] !== FORMAT_VERSION) return 'version';
   const sizeBytes = readU32(bytes, at + Entry.sizeBytes);
   if (sizeBytes < ENTRY_HEADER_BYTES + MIN_ENTRY_BODY_BYTES || at + sizeBytes > group.dataBytes) return 'size';
