@@ -15,12 +15,16 @@ type Pending = PendingWrite | { readonly truncateTo: number };
 
 /** One file: its visible contents, its durable contents, and the pending changes between them. */
 export class Inode {
-  visible = new SparseBytes();
-  durable = new SparseBytes();
+  readonly visible: SparseBytes;
+  readonly durable: SparseBytes;
   #pending: Pending[] = [];
   readonly holes = new Holes();
   /** Sectors that cannot be read until they are written again. */
   readonly #unreadable = new Set<number>();
+
+  constructor() {
+    [this.visible, this.durable] = SparseBytes.twins();
+  }
 
   get pendingCount(): number {
     return this.#pending.length;
@@ -60,8 +64,7 @@ export class Inode {
   writeDurable(bytes: Uint8Array, position: number): void {
     if (this.#unreadable.size > 0) this.#renew(position, bytes.length);
     this.holes.fill(position, position + bytes.length);
-    this.visible.write(bytes, position);
-    this.durable.write(bytes, position);
+    this.visible.writeBoth(bytes, position);
     if (this.#pending.length > 0) this.#pending.push({ position, bytes: bytes.slice(), certain: true });
   }
 
@@ -95,7 +98,7 @@ export class Inode {
       else for (const { at, part } of tornParts(pending.bytes, prng)) this.durable.write(part, pending.position + at);
     }
     this.#pending = [];
-    this.visible = this.durable.clone();
+    this.visible.revert();
     this.holes.fill(this.visible.sizeBytes, Number.POSITIVE_INFINITY);
   }
 

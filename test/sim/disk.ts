@@ -1,3 +1,4 @@
+import { shortLivedBytes } from '../../src/base/slab.ts';
 import { type Disk, DiskError, type DiskFile, type OpenOptions } from '../../src/io/disk.ts';
 import { Inode, Names, parentOf, SECTOR_BYTES } from './disk-image.ts';
 import { LentMemory } from './lent-memory.ts';
@@ -98,7 +99,7 @@ export class SimDisk {
 
   /** Part of a file as readers see it; shorter than `sizeBytes` at the end of the file. */
   peek(path: string, position: number, sizeBytes: number): Uint8Array {
-    const bytes = new Uint8Array(Math.max(0, Math.min(sizeBytes, this.visibleSize(path) - position)));
+    const bytes = shortLivedBytes(Math.max(0, Math.min(sizeBytes, this.visibleSize(path) - position)));
     this.#names.visible.get(path)?.visible.read(bytes, position);
     return bytes;
   }

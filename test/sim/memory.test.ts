@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { newPage, PAGE_BYTES, withPooledPages } from './page-pool.ts';
+import { Prng } from './prng.ts';
+import { SparseBytes } from './sparse-bytes.ts';
 import { wireCopy } from './wire-copy.ts';
 
 const FULL = new Uint8Array(PAGE_BYTES).fill(7);
@@ -23,6 +25,37 @@ describe('pages of simulated files', () => {
     pages.push(newPage(FULL, 0));
     expect(new Set(pages).size).toBe(4);
   });
+});
+
+test('two images that share pages behave like two separate arrays', () => {
+  const prng = new Prng(1);
+  const images = SparseBytes.twins();
+  const models = [Buffer.alloc(0), Buffer.alloc(0)];
+  const modelOf = (side: number): Buffer => models[side] as Buffer;
+  const resize = (side: number, sizeBytes: number): void => {
+    models[side] = Buffer.concat([modelOf(side)], sizeBytes);
+  };
+  for (let step = 0; step < 1000; step++) {
+    const side = prng.between(0, 1);
+    const image = images[side] as SparseBytes;
+    const position = prng.between(0, 3 * PAGE_BYTES);
+    const bytes = new Uint8Array(prng.between(1, 2 * PAGE_BYTES)).fill(prng.chance(0.2) ? 0 : step);
+    const action = prng.pick(['write', 'writeBoth', 'truncate', 'revert'] as const);
+    if (action === 'revert') {
+      image.revert();
+      models[side] = Buffer.from(modelOf(1 - side));
+    } else if (action === 'truncate') {
+      image.truncate(position);
+      resize(side, position);
+    } else {
+      image[action](bytes, position);
+      for (const written of action === 'write' ? [side] : [0, 1]) {
+        resize(written, Math.max(modelOf(written).length, position + bytes.length));
+        modelOf(written).set(bytes, position);
+      }
+    }
+    for (const [at, each] of images.entries()) expect(modelOf(at).equals(each.toBytes()), `${action} in step ${step}`).toBe(true);
+  }
 });
 
 test('copies for the network keep their bytes while more are made', () => {
