@@ -9,6 +9,7 @@ import { forEachSendAck } from '../../src/protocol/send-acks.ts';
 import type { FabricatedChecker } from './checkers/fabricated.ts';
 import type { OffsetBackChecker } from './checkers/offset-back.ts';
 import type { OwnersChecker } from './checkers/owners.ts';
+import { PairMap } from './checkers/pair-map.ts';
 import type { ReadersChecker } from './checkers/readers.ts';
 import type { TopicsChecker } from './checkers/topics.ts';
 import { queueName } from './checkers/violation.ts';
@@ -66,7 +67,7 @@ export class ClientObserver {
   /** Groups with an offset reset by an operator: their offsets may go back. */
   readonly #reset = new Set<string>();
   /** Checksum of each batch that a reader got, by its place. The same bytes at the same place need no second check. */
-  readonly #shownBefore = new Map<string, number>();
+  readonly #shownBefore = new PairMap<string, number | string, number>();
 
   constructor(checkers: ClientCheckers) {
     this.#checkers = checkers;
@@ -180,9 +181,9 @@ export class ClientObserver {
       const bytes = raw.subarray(at, at + sizeBytes);
       at += sizeBytes;
       group.synced.shown(queue, baseOffset, bytes);
-      const place = `${queue}@${baseOffset} ${reference?.messageIndex} ${reference?.count}`;
+      const place = reference === undefined ? baseOffset : `${baseOffset} ${reference.messageIndex} ${reference.count}`;
       const checksum = crc32(bytes);
-      if (this.#shownBefore.get(place) === checksum) continue;
+      if (this.#shownBefore.get(queue, place) === checksum) continue;
       const reader = new BatchReader(bytes, baseOffset);
       // A reference makes one message of the batch, or a series of them, visible from this offset on.
       const from = reference?.messageIndex ?? 0;
@@ -191,13 +192,13 @@ export class ClientObserver {
           queue,
           offset: baseOffset + i - from,
           identity: reader.messageId(i),
-          fingerprint: fingerprintOf(reader, i),
+          fingerprint: fingerprintOf(bytes, reader, i),
           body: decodeBody(reader.body(i)),
         };
         this.#checkers.fabricated.seen(seen);
         if (!isMadeAgain) this.#checkers.readers.seen(seen);
       }
-      this.#shownBefore.set(place, checksum);
+      this.#shownBefore.set(queue, place, checksum);
     }
   }
 }

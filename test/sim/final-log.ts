@@ -85,7 +85,7 @@ async function pullOnce(replica: WireClient, queue: PulledQueue, offset: number,
         queue: queue.name,
         offset: baseOffset + i,
         identity: reader.messageId(i),
-        fingerprint: fingerprintOf(reader, i),
+        fingerprint: fingerprintOf(bytes, reader, i),
         body: decodeBody(reader.body(i)),
       });
     }

@@ -1,6 +1,8 @@
 import { readU32, writeU32 } from '../../src/base/bytes.ts';
 import { crc32 } from '../../src/base/crc.ts';
-import { batchChecksum } from '../../src/protocol/record-batch.ts';
+import { shortLivedBytes } from '../../src/base/slab.ts';
+import { bodiesWithin, partBytes, writePart } from '../../src/protocol/batch-part.ts';
+import { batchChecksum, batchCodec, Codec } from '../../src/protocol/record-batch.ts';
 import type { BatchReader } from '../../src/protocol/record-batch-reader.ts';
 import type { MessageBody } from './checkers/violation.ts';
 
@@ -8,9 +10,11 @@ import type { MessageBody } from './checkers/violation.ts';
 const HEAD_BYTES = 16;
 const CHECKSUM_BYTES = 4;
 
+let scratch = new Uint8Array(0);
+
 /** @param key 0 = none. @param fillBytes makes the message longer */
 export function encodeBody(producer: number, key: number, n: number, fillBytes: number): Uint8Array {
-  const bytes = new Uint8Array(HEAD_BYTES + fillBytes + CHECKSUM_BYTES).fill(n & 0xff);
+  const bytes = shortLivedBytes(HEAD_BYTES + fillBytes + CHECKSUM_BYTES).fill(n & 0xff);
   writeU32(bytes, 0, producer);
   writeU32(bytes, 4, key);
   writeU32(bytes, 8, n);
@@ -28,6 +32,12 @@ export function decodeBody(bytes: Uint8Array): MessageBody {
 }
 
 /** A hash over the whole message. It is the same whether the message is read from the stored batch or from a part of it. */
-export function fingerprintOf(reader: BatchReader, i: number): number {
-  return batchChecksum(reader.single(i) as Uint8Array, 0);
+export function fingerprintOf(batch: Uint8Array, reader: BatchReader, i: number): number {
+  if (batchCodec(batch, 0) !== Codec.none) return batchChecksum(reader.single(i) as Uint8Array, 0);
+  // The same bytes as single() returns, without an allocation outside of V8's heap.
+  const sizeBytes = partBytes(batch, 0, i, i + 1);
+  if (scratch.length < sizeBytes) scratch = new Uint8Array(2 * sizeBytes);
+  const single = scratch.subarray(0, sizeBytes);
+  writePart(single, batch, 0, i, i + 1, bodiesWithin(batch, 0));
+  return batchChecksum(single, 0);
 }

@@ -457,6 +457,19 @@ class End implements StreamConnection, FrameConnection {
   }
 }
 
+/** Clients dial the same few URLs hundreds of times in a seed. */
+const addresses = new Map<string, { readonly host: string; readonly port: number }>();
+
+function addressOf(url: string): { readonly host: string; readonly port: number } {
+  let address = addresses.get(url);
+  if (address === undefined) {
+    const { hostname, port } = new URL(url);
+    address = { host: hostname, port: Number(port) };
+    addresses.set(url, address);
+  }
+  return address;
+}
+
 class ProcessNet implements Net {
   readonly #net: SimNet;
   readonly #owner: SimProcess;
@@ -490,8 +503,8 @@ class ProcessNet implements Net {
   }
 
   dialFrames(url: string, maxFrameBytes: number, handlers: FrameHandlers): FrameConnection {
-    const address = new URL(url);
-    return this.#net.dial(this.#owner, address.hostname, Number(address.port), true, maxFrameBytes, handlers as Handlers);
+    const { host, port } = addressOf(url);
+    return this.#net.dial(this.#owner, host, port, true, maxFrameBytes, handlers as Handlers);
   }
 
   #listen(

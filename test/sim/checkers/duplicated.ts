@@ -1,16 +1,21 @@
-import { type FinalLog, Violation } from './violation.ts';
+import { PairMap } from './pair-map.ts';
+import { type FinalLog, placeOf, type Seen, Violation } from './violation.ts';
 
 /** Invariant: a message is stored once, however often it was sent again. */
 export function checkDuplicated(log: FinalLog): void {
-  const places = new Map<string, string>();
-  for (const [name, queue] of log.queues) {
+  // The id finds messages that were stored twice; the body also finds those that a client has resent under another id.
+  const byId = new Map<string, Seen>();
+  const byBody = new PairMap<number, number, Seen>();
+  for (const queue of log.queues.values()) {
     for (const seen of queue.messages) {
-      // The id finds messages that were stored twice; the body also finds those that a client has resent under another id.
-      for (const identity of [seen.identity, `${seen.body.producer}:${seen.body.n}`]) {
-        const before = places.get(identity);
-        if (before !== undefined) throw new Violation('duplicated', `${identity} is stored at ${before} and at ${name}@${seen.offset}`);
-        places.set(identity, `${name}@${seen.offset}`);
+      const { producer, n } = seen.body;
+      const before = byId.get(seen.identity) ?? byBody.get(producer, n);
+      if (before !== undefined) {
+        const identity = before.identity === seen.identity ? seen.identity : `${producer}:${n}`;
+        throw new Violation('duplicated', `${identity} is stored at ${placeOf(before)} and at ${placeOf(seen)}`);
       }
+      byId.set(seen.identity, seen);
+      byBody.set(producer, n, seen);
     }
   }
 }

@@ -1,3 +1,4 @@
+import { PairMap } from './pair-map.ts';
 import { type QueueName, Violation } from './violation.ts';
 
 /**
@@ -5,16 +6,15 @@ import { type QueueName, Violation } from './violation.ts';
  * fetch was answered, shows at least that offset.
  */
 export class OffsetBackChecker {
-  readonly #floors = new Map<string, number>();
+  readonly #floors = new PairMap<string, QueueName, number>();
 
   /** Called at the start of a fetch. @returns the lowest offset that its response may have */
   floor(group: string, queue: QueueName): number {
-    return this.#floors.get(`${group} ${queue}`) ?? -1;
+    return this.#floors.get(group, queue) ?? -1;
   }
 
   committed(group: string, queue: QueueName, offset: number): void {
-    const name = `${group} ${queue}`;
-    this.#floors.set(name, Math.max(offset, this.#floors.get(name) ?? -1));
+    this.#floors.set(group, queue, Math.max(offset, this.#floors.get(group, queue) ?? -1));
   }
 
   fetched(group: string, queue: QueueName, floor: number, offset: number): void {

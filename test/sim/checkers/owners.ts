@@ -1,8 +1,9 @@
+import { PairMap } from './pair-map.ts';
 import { type QueueName, Violation } from './violation.ts';
 
-interface Owner {
-  readonly member: string;
-  readonly epoch: number;
+interface Owners {
+  readonly byEpoch: Map<number, string>;
+  newestEpoch: number;
 }
 
 /**
@@ -10,24 +11,27 @@ interface Owner {
  * a request with a higher epoch, it rejects requests that begin later with a lower one.
  */
 export class OwnersChecker {
-  readonly #holders = new Map<string, string>();
-  readonly #newest = new Map<string, Owner>();
+  readonly #owners = new PairMap<string, QueueName, Owners>();
 
   /** The newest epoch accepted so far. Called when a member's request begins. */
   newest(group: string, queue: QueueName): number {
-    return this.#newest.get(`${group} ${queue}`)?.epoch ?? -1;
+    return this.#owners.get(group, queue)?.newestEpoch ?? -1;
   }
 
   /** A member's request for a queue was accepted. @param newestAtStart result of newest() when the request began */
   accepted(group: string, queue: QueueName, member: string, epoch: number, newestAtStart: number): void {
-    const name = `${group} ${queue}`;
-    const holder = this.#holders.get(`${name} ${epoch}`);
+    const owners = this.#owners.get(group, queue) ?? { byEpoch: new Map<number, string>(), newestEpoch: -1 };
+    this.#owners.set(group, queue, owners);
+    const holder = owners.byEpoch.get(epoch);
     if (holder !== undefined && holder !== member)
-      throw new Violation('two owners', `${name}: ${holder} and ${member} both own it in epoch ${epoch}`);
-    this.#holders.set(`${name} ${epoch}`, member);
+      throw new Violation('two owners', `${group} ${queue}: ${holder} and ${member} both own it in epoch ${epoch}`);
+    owners.byEpoch.set(epoch, member);
     if (epoch < newestAtStart) {
-      throw new Violation('two owners', `${name}: ${member} was served in epoch ${epoch} after ${newestAtStart} had been in force`);
+      throw new Violation(
+        'two owners',
+        `${group} ${queue}: ${member} was served in epoch ${epoch} after ${newestAtStart} had been in force`,
+      );
     }
-    if (epoch > (this.#newest.get(name)?.epoch ?? -1)) this.#newest.set(name, { member, epoch });
+    owners.newestEpoch = Math.max(owners.newestEpoch, epoch);
   }
 }
