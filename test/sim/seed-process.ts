@@ -2,6 +2,8 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import type { SeedOutcome } from './run-seeds.ts';
 
+const MIB = 1024 * 1024;
+
 /**
  * A single-threaded collector, since there is one process per core. The other flags limit V8 to about one full collection per seed. By
  * default it runs one for each 64 MiB allocated outside of the heap, where the data of simulated disks is.
@@ -13,13 +15,27 @@ const COLLECTOR = [
   '--initial-heap-size=300',
 ];
 
+/**
+ * Settings of glibc's allocator; other C libraries ignore them. Simulated processes allocate and drop buffers of megabytes. By default
+ * each is mapped anew and takes a page fault for every 4 KiB. These keep freed memory in the process, in huge pages, and keep the small
+ * blocks that a collection frees by the thousand in lists by size, without merging them.
+ */
+const ALLOCATOR = [
+  'glibc.malloc.hugetlb=1',
+  `glibc.malloc.mmap_threshold=${32 * MIB}`,
+  `glibc.malloc.trim_threshold=${1024 * MIB}`,
+  `glibc.malloc.top_pad=${16 * MIB}`,
+  'glibc.malloc.tcache_count=20000',
+];
+
 /** Processes that run seeds side by side. */
 export const WORKERS = 2;
 
-/** Starts a script of this folder with V8 set up for simulations. */
+/** Starts a script of this folder with V8 and the allocator set up for simulations. */
 export function forkSimulation(script: string, args: readonly string[]): ChildProcess {
-  const execArgv = [...COLLECTOR, '--import', new URL('compile-cache.ts', import.meta.url).href];
-  return fork(join(import.meta.dirname, script), args, { execArgv });
+  const execArgv = [...COLLECTOR, '--use-largepages=silent', '--import', new URL('compile-cache.ts', import.meta.url).href];
+  const env = { GLIBC_TUNABLES: ALLOCATOR.join(':'), ...process.env };
+  return fork(join(import.meta.dirname, script), args, { execArgv, env });
 }
 
 export interface SeedProcess {
