@@ -16,8 +16,11 @@ import {
   type Responses,
 } from '../protocol/operations.ts';
 import { SendAckWriter } from '../protocol/send-acks.ts';
+import { Backlog } from './backlog.ts';
+import { sentFrameUs } from './costs.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Traffic } from './traffic.ts';
+import type { TurnBudget } from './turn-budget.ts';
 import { type FrameTurns, UnfinishedFrames } from './unfinished-frames.ts';
 
 /**
@@ -31,6 +34,7 @@ export interface SessionOwner {
   readonly limits: GatewayLimits;
   readonly traffic: Traffic;
   readonly frameTurns: FrameTurns;
+  readonly budget: TurnBudget;
   /** The session has queued acknowledgements: call flushAcks() at the end of this turn. Called once per turn. */
   acksWaiting(session: ClientSession): void;
   drained(session: ClientSession): void;
@@ -38,6 +42,14 @@ export interface SessionOwner {
   failed(session: ClientSession, error: unknown): void;
   /** A request was answered; drain() waits for this. */
   answered(session: ClientSession): void;
+}
+
+/** Takes the frames that a session has received, in their order. */
+export interface FrameReceiver {
+  /** @returns the cost in µs, without that of the frames that the session sends meanwhile */
+  handle(frame: Uint8Array): number;
+  /** No frame waits any more. */
+  caughtUp(): void;
 }
 
 /**
@@ -58,7 +70,13 @@ export class ClientSession implements Session {
   readonly #pending = new Map<number, number>();
   #pendingPulls = 0;
   #pendingRawBytes = 0;
+  #isWindowFull = false;
   #paused = false;
+  readonly #backlog: Backlog;
+  /** Estimated cost of all frames so far that were built and sent. */
+  #outputUs = 0;
+  /** While the broker catches up, the session is congested from this value of #outputUs on. */
+  #mostOutputUs = Number.POSITIVE_INFINITY;
   readonly #acks = new SendAckWriter();
   readonly #frames: UnfinishedFrames;
   #congested = false;
@@ -68,10 +86,17 @@ export class ClientSession implements Session {
   #closed = false;
   /** Whether the client has sent a message. */
   isProducer = false;
-  /** end() was called. */
+  /** end() or destroy() was called. */
   isEnding = false;
 
-  constructor(id: number, hello: RequestBody<'hello'>, identity: Identity | null, connection: FrameConnection, owner: SessionOwner) {
+  constructor(
+    id: number,
+    hello: RequestBody<'hello'>,
+    identity: Identity | null,
+    connection: FrameConnection,
+    owner: SessionOwner,
+    receiver: FrameReceiver,
+  ) {
     this.id = id;
     this.clientId = hello.clientId;
     this.namespace = hello.namespace;
@@ -82,10 +107,21 @@ export class ClientSession implements Session {
     this.#connection = connection;
     this.#owner = owner;
     this.#frames = new UnfinishedFrames(owner.frameTurns, (frame) => this.#write(frame), this.#onEncoded);
+    this.#backlog = new Backlog(owner.budget, {
+      handle: (frame) => {
+        const beforeUs = this.#outputUs;
+        return receiver.handle(frame) + this.#outputUs - beforeUs;
+      },
+      catchUp: (mostUs) => this.#catchUp(mostUs),
+      framesWait: (doWait) => {
+        this.#pauseOrResume();
+        if (!doWait) receiver.caughtUp();
+      },
+    });
   }
 
   get congested(): boolean {
-    return this.#congested || this.#frames.count > 0;
+    return this.#congested || this.#frames.count > 0 || this.#outputUs >= this.#mostOutputUs;
   }
   get closed(): boolean {
     return this.#closed;
@@ -93,6 +129,14 @@ export class ClientSession implements Session {
   /** Bytes that are queued for the client. */
   get queuedBytes(): number {
     return this.#connection.bufferedBytes;
+  }
+  /** Bytes of all whole frames in memory: queued, behind an unfinished frame, or received and not handled yet. */
+  get heldBytes(): number {
+    return this.queuedBytes + this.#frames.waitingBytes + this.#backlog.bytes;
+  }
+  /** Received frames that wait for a later turn. */
+  get waitingFrames(): number {
+    return this.#backlog.count;
   }
   /** Whether bytes have been queued for the client since the last call, and it has read none of them. */
   isStuck(): boolean {
@@ -102,9 +146,9 @@ export class ClientSession implements Session {
     this.#looked = { queuedBytes, takenBytes };
     return stuck;
   }
-  /** Unanswered requests and unfinished frames. */
+  /** Waiting and unanswered requests, and unfinished frames. */
   get pending(): number {
-    return this.#pending.size + this.#frames.count;
+    return this.#backlog.count + this.#pending.size + this.#frames.count;
   }
   get paused(): boolean {
     return this.#paused;
@@ -113,6 +157,11 @@ export class ClientSession implements Session {
   /** Whether the pull that was admitted last may wait for messages. */
   get mayPullWait(): boolean {
     return this.#pendingPulls <= this.#owner.limits.maxConnectionRequests;
+  }
+
+  /** Passes a frame from the client to the receiver, in this turn or a later one. */
+  receive(frame: Uint8Array): void {
+    if (!this.#backlog.receive(frame)) this.#owner.traffic.framesPostponed++;
   }
 
   /**
@@ -133,9 +182,9 @@ export class ClientSession implements Session {
     this.#pending.set(requestId, rawBytes);
     if (rawBytes === HELD) this.#pendingPulls++;
     else this.#pendingRawBytes += rawBytes;
-    if (!this.#paused && this.#pendingRawBytes > this.#owner.limits.sendWindowBytes) {
-      this.#paused = true;
-      this.#connection.pause();
+    if (!this.#isWindowFull && this.#pendingRawBytes > this.#owner.limits.sendWindowBytes) {
+      this.#isWindowFull = true;
+      this.#pauseOrResume();
     }
     return null;
   }
@@ -159,7 +208,7 @@ export class ClientSession implements Session {
   ): void {
     if (!this.#pending.has(requestId)) return;
     // Settled afterwards: if the first piece throws, the broker refuses the request.
-    this.#sendInPieces(frameOf(body, (built) => responseHeader(op, requestId, built)));
+    this.#sendInPieces(this.#frameOf(body, (built) => responseHeader(op, requestId, built)));
     this.#settle(requestId);
     this.#owner.answered(this);
   }
@@ -190,7 +239,7 @@ export class ClientSession implements Session {
   }
 
   pushInPieces<K extends PushKindNumber>(kind: K, body: LargeBody<Pushes[K]>): void {
-    if (!this.#closed) this.#sendInPieces(frameOf(body, (built) => pushHeader(kind, built)));
+    if (!this.#closed) this.#sendInPieces(this.#frameOf(body, (built) => pushHeader(kind, built)));
   }
 
   end(code: ErrorCode, detail: string): void {
@@ -198,6 +247,7 @@ export class ClientSession implements Session {
     this.#frames.finish();
     this.push(PushKind.goAway, { error: ERRORS[code].number, detail });
     this.isEnding = true;
+    this.#backlog.clear();
     this.#connection.close();
   }
 
@@ -215,13 +265,17 @@ export class ClientSession implements Session {
     this.#send(encodeRefusal(requestId, code, detail));
   }
 
+  /** Closes the connection, and drops the frames in both directions. */
   destroy(): void {
+    this.isEnding = true;
+    this.#backlog.clear();
     this.#connection.destroy();
   }
 
   /** The connection is gone. */
   markClosed(): void {
     this.#closed = true;
+    this.#backlog.clear();
     this.#frames.clear();
     this.#pending.clear();
     this.#pendingPulls = 0;
@@ -253,11 +307,38 @@ export class ClientSession implements Session {
     if (rawBytes === HELD) this.#pendingPulls--;
     else this.#pendingRawBytes -= rawBytes;
     // Resume only at half the window: resuming at each answer would read one frame at a time.
-    if (this.#paused && this.#pendingRawBytes <= this.#owner.limits.sendWindowBytes / 2) {
-      this.#paused = false;
-      this.#connection.resume();
+    if (this.#isWindowFull && this.#pendingRawBytes <= this.#owner.limits.sendWindowBytes / 2) {
+      this.#isWindowFull = false;
+      this.#pauseOrResume();
     }
     return true;
+  }
+
+  #pauseOrResume(): void {
+    const paused = this.#isWindowFull || this.#backlog.count > 0;
+    if (paused === this.#paused) return;
+    this.#paused = paused;
+    if (paused) this.#connection.pause();
+    else this.#connection.resume();
+  }
+
+  /** The broker holds back the rest when the session is congested again. So congestion also ends its work after `mostUs`. */
+  #catchUp(mostUs: number): number {
+    if (this.congested || this.#closed) return 0;
+    const beforeUs = this.#outputUs;
+    this.#mostOutputUs = beforeUs + mostUs;
+    this.#owner.drained(this);
+    const wasStopped = this.#outputUs >= this.#mostOutputUs;
+    this.#mostOutputUs = Number.POSITIVE_INFINITY;
+    // Rounding must not hide that the broker was stopped: it would wait for ever.
+    return Math.max(this.#outputUs - beforeUs, wasStopped ? mostUs : 0);
+  }
+
+  *#frameOf<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): InPieces<Uint8Array> {
+    const effort = new ReportedEffort((us) => {
+      this.#outputUs += us;
+    });
+    return yield* encodeFrameInPieces(headerOf(typeof body === 'function' ? yield* body(effort) : body), effort);
   }
 
   #sendInPieces(encoding: InPieces<Uint8Array>): void {
@@ -273,14 +354,15 @@ export class ClientSession implements Session {
     } catch (error) {
       if (error instanceof AssertionError) throw error;
       this.#owner.failed(this, error);
-      this.#connection.destroy();
+      this.destroy();
       return NO_FRAME;
     }
   }
 
   #send(frame: Uint8Array): void {
+    this.#outputUs += sentFrameUs(frame.length);
     // The bound of #write() also applies to the frames that wait for an unfinished one.
-    if (this.#frames.waitingBytes > 2 * this.#owner.limits.maxConnectionBufferBytes) this.#connection.destroy();
+    if (this.#frames.waitingBytes > 2 * this.#owner.limits.maxConnectionBufferBytes) this.destroy();
     else this.#frames.send(frame);
   }
 
@@ -293,7 +375,7 @@ export class ClientSession implements Session {
     this.#owner.traffic.out(frame.length);
     // A client that reads nothing while answers accumulate is gone or stuck, and must not use up the broker's memory.
     if (queuedBytes > 2 * bound) {
-      connection.destroy();
+      this.destroy();
       return;
     }
     if (!this.#congested && queuedBytes + frame.length <= bound) {
@@ -309,16 +391,25 @@ export class ClientSession implements Session {
     if (!this.#congested || this.#closed) return;
     if (this.#connection.bufferedBytes > this.#owner.limits.maxConnectionBufferBytes / 2) return;
     this.#congested = false;
-    if (!this.congested) this.#owner.drained(this);
+    if (!this.congested) this.#backlog.drained();
   };
 
   readonly #onEncoded = (): void => {
     this.#owner.answered(this);
-    if (!this.congested && !this.#closed) this.#owner.drained(this);
+    if (!this.congested && !this.#closed) this.#backlog.drained();
   };
 }
 
-function* frameOf<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): InPieces<Uint8Array> {
-  const effort = new Effort();
-  return yield* encodeFrameInPieces(headerOf(typeof body === 'function' ? yield* body(effort) : body), effort);
+class ReportedEffort extends Effort {
+  readonly #report: (us: number) => void;
+
+  constructor(report: (us: number) => void) {
+    super();
+    this.#report = report;
+  }
+
+  override spend(us: number): boolean {
+    this.#report(us);
+    return super.spend(us);
+  }
 }

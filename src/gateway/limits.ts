@@ -16,9 +16,12 @@ export interface GatewayLimits {
   /** Bytes queued for one connection. Above it, the session is congested; above twice this value, the connection is destroyed. */
   readonly maxConnectionBufferBytes: number;
   /**
-   * Bytes queued for all connections. Above it, connections of clients that do not read are destroyed; above twice this value, others too.
+   * Bytes queued for all connections, and of their requests that wait for a turn. Above it, connections of clients that do not read are
+   * destroyed; above twice this value, others too.
    */
   readonly maxBufferBytes: number;
+  /** Estimated work for all connections in one turn of the event loop. Further requests wait for later turns. */
+  readonly turnBudgetUs: number;
   /** A connection that has not sent hello within this time is closed. */
   readonly helloTimeoutMs: number;
   /** A connection that sends no frame for this long is closed; clients ping. */
@@ -33,6 +36,7 @@ export const DEFAULT_GATEWAY_LIMITS: GatewayLimits = {
   sendWindowBytes: SETTINGS.sendWindowBytes.default,
   maxConnectionBufferBytes: SETTINGS.maxConnectionBufferBytes.default,
   maxBufferBytes: SETTINGS.maxBufferBytes.default,
+  turnBudgetUs: 8_000,
   helloTimeoutMs: 5_000,
   idleTimeoutMs: 60_000,
 };

@@ -8,8 +8,10 @@ import { decodeRequest, encodePush, encodeRefusal, encodeResponse, type Request 
 import { Op, PROTOCOL_VERSION, PushKind, type RequestBody, type ResponseBody } from '../protocol/operations.ts';
 import { ClientSession, HELD, type SessionOwner } from './client-session.ts';
 import { ConnectionShares } from './connection-shares.ts';
+import { requestUs, US_PER_LOGIN_FRAME } from './costs.ts';
 import { DEFAULT_GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { Traffic } from './traffic.ts';
+import { TurnBudget } from './turn-budget.ts';
 import { FrameTurns } from './unfinished-frames.ts';
 
 export interface NativeGatewayOptions {
@@ -78,6 +80,7 @@ export class NativeGateway {
       limits: this.#limits,
       traffic: this.traffic,
       frameTurns: new FrameTurns(options.clock),
+      budget: new TurnBudget(options.clock, this.#limits.turnBudgetUs),
       failed: (session, error) => options.onRefused?.('INTERNAL', session.address, `cannot build a frame: ${String(error)}`),
       acksWaiting: (session) => {
         this.#ackers.push(session);
@@ -116,7 +119,7 @@ export class NativeGateway {
     return { connections: this.#guests.size, pendingRequests };
   }
 
-  /** Number of connections that are not read because their send window is full. */
+  /** Number of connections that are not read because their send window is full, or their frames wait for a turn. */
   get pausedConnections(): number {
     let paused = 0;
     for (const session of this.#sessions) if (session.paused) paused++;
@@ -141,12 +144,13 @@ export class NativeGateway {
   }
 
   /**
-   * Shuts down in order. Clients are told to go elsewhere; new connections, new requests and waiting pulls are refused with NOT_READY;
-   * other pending requests are answered. After that, or after `timeoutMs`, the connections are closed once everything queued was sent. Call
-   * close() afterwards.
+   * Shuts down in order. Clients are told to go elsewhere; new connections, waiting pulls and requests that have not begun are refused
+   * with NOT_READY; other pending requests are answered. After that, or after `timeoutMs`, the connections are closed once everything
+   * queued was sent. Call close() afterwards.
    */
   async drain(timeoutMs: number): Promise<void> {
     this.#draining = true;
+    for (const guest of this.#guests) guest.framesBeforeDrain = guest.session?.waitingFrames ?? 0;
     for (const session of this.#sessions) {
       session.push(PushKind.goAway, { error: 0, detail: 'the broker is stopping' });
       session.refusePulls();
@@ -163,7 +167,7 @@ export class NativeGateway {
     this.#draining = true;
     if (this.#idleTimer !== null) this.#options.clock.clearTimer(this.#idleTimer);
     if (this.#bufferTimer !== null) this.#options.clock.clearTimer(this.#bufferTimer);
-    for (const guest of this.#guests) guest.connection.destroy();
+    for (const guest of this.#guests) (guest.session ?? guest.connection).destroy();
     await this.#listener?.close();
   }
 
@@ -205,6 +209,8 @@ export class NativeGateway {
       helloTimer: null,
       lastFrameMs: 0,
       leaving: false,
+      isGone: false,
+      framesBeforeDrain: 0,
     };
     return {
       maxGuestFrameBytes: MAX_GUEST_FRAME_BYTES,
@@ -235,17 +241,29 @@ export class NativeGateway {
     if (guest.leaving || guest.session?.isEnding === true) return;
     this.traffic.in(frame.length);
     guest.lastFrameMs = this.#options.clock.monotonicMs();
+    if (guest.session !== null) guest.session.receive(frame);
+    // The one or two small frames of a login never wait: it needs the address and the certificate of an open socket.
+    else this.#owner.budget.spend(US_PER_LOGIN_FRAME + this.#handle(guest, frame));
+  }
+
+  /** @returns the cost in µs */
+  #handle(guest: Guest, frame: Uint8Array): number {
+    if (guest.leaving) return 0;
+    const cameBeforeDrain = guest.framesBeforeDrain > 0;
+    if (cameBeforeDrain) guest.framesBeforeDrain--;
+    let request: ReturnType<typeof decodeRequest> | null = null;
     try {
-      const request = decodeRequest(frame);
+      request = decodeRequest(frame);
       if (guest.login !== null) this.#onAuthenticate(guest, guest.login, request);
       else if (guest.session === null) this.#onHello(guest, request);
       else if ('error' in request) guest.session.refuseUnadmitted(request.requestId, request.error.code, request.error.detail);
-      else this.#onRequest(guest.session, request);
+      else this.#onRequest(guest.session, request, cameBeforeDrain);
     } catch (error) {
       // Any other error is a defect of this program and must end it.
       if (!(error instanceof LedgerError)) throw error;
       this.#turnAway(guest, error.code, error.detail);
     }
+    return requestUs(request, frame.length);
   }
 
   #onHello(guest: Guest, request: ReturnType<typeof decodeRequest>): void {
@@ -299,7 +317,10 @@ export class NativeGateway {
 
   /** Opens the session of a client that may use the broker. @throws LedgerError if the broker rejects it */
   #admit(guest: Guest, requestId: number, hello: RequestBody<'hello'>, identity: Identity | null): void {
-    const session = new ClientSession(this.#nextSessionId++, hello, identity, guest.connection, this.#owner);
+    const session = new ClientSession(this.#nextSessionId++, hello, identity, guest.connection, this.#owner, {
+      handle: (frame) => this.#handle(guest, frame),
+      caughtUp: () => (guest.isGone ? this.#onClose(guest) : this.#onProgress?.()),
+    });
     const refusal = this.#options.handler.opened(session, hello);
     if (refusal !== null) {
       this.#reply(guest, encodeRefusal(requestId, refusal));
@@ -336,12 +357,13 @@ export class NativeGateway {
     guest.connection.send(frame);
   }
 
-  #onRequest(session: ClientSession, request: Request): void {
+  #onRequest(session: ClientSession, request: Request, cameBeforeDrain: boolean): void {
     const { requestId } = request;
     if (request.op === Op.hello) throw new LedgerError('BAD_REQUEST', 'hello was sent twice on one connection');
     const oneWay = request.op === Op.send && request.body.oneWay;
     if (request.op === Op.send) session.isProducer = true;
-    if (this.#draining) {
+    // A client repeats a refused request elsewhere, but it would not learn that a one-way send was dropped.
+    if (this.#draining && !(oneWay && cameBeforeDrain)) {
       if (!oneWay) session.refuseUnadmitted(requestId, 'NOT_READY', 'the broker is stopping');
       return;
     }
@@ -375,6 +397,9 @@ export class NativeGateway {
   }
 
   #onClose(guest: Guest): void {
+    // A client may close right after its last one-way sends. The session ends when they are handled.
+    guest.isGone = (guest.session?.waitingFrames ?? 0) > 0;
+    if (guest.isGone) return;
     guest.leaving = true;
     this.#clearHelloTimer(guest);
     this.#isKnown(guest);
@@ -406,7 +431,7 @@ export class NativeGateway {
    * are disconnected only above twice the limit, because they would all return for the same data at once.
    */
   #relieve(): void {
-    const sessions = [...this.#sessions].filter((session) => session.queuedBytes > 0).sort((a, b) => b.queuedBytes - a.queuedBytes);
+    const sessions = [...this.#sessions].filter((session) => session.heldBytes > 0).sort((a, b) => b.heldBytes - a.heldBytes);
     const stuck = sessions.filter((session) => session.isStuck());
     const { maxBufferBytes } = this.#limits;
     const leftBytes = this.#cutOff(stuck, sum(sessions), maxBufferBytes);
@@ -419,12 +444,14 @@ export class NativeGateway {
     for (const session of sessions) {
       if (leftBytes <= boundBytes) break;
       if (session.closed) continue;
-      const sessionBytes = session.queuedBytes;
+      const sessionBytes = session.heldBytes;
       this.traffic.refuse('BUSY');
       this.#options.onRefused?.(
         'BUSY',
         session.address,
-        `the client is not reading: ${sessionBytes} bytes are queued for it, ${leftBytes} for all clients`,
+        session.queuedBytes > 0
+          ? `the client is not reading: ${sessionBytes} bytes are queued for it, ${leftBytes} for all clients`
+          : `the broker is overloaded: ${sessionBytes} bytes of this client's frames wait, ${leftBytes} of all clients`,
       );
       session.destroy();
       leftBytes -= sessionBytes;
@@ -447,7 +474,7 @@ export class NativeGateway {
   }
 }
 
-const sum = (sessions: readonly ClientSession[]): number => sessions.reduce((bytes, { queuedBytes }) => bytes + queuedBytes, 0);
+const sum = (sessions: readonly ClientSession[]): number => sessions.reduce((bytes, { heldBytes }) => bytes + heldBytes, 0);
 
 /** A client connection, before and after its hello. */
 interface Guest {
@@ -463,4 +490,8 @@ interface Guest {
   lastFrameMs: number;
   /** The connection was rejected or closed; frames that still arrive are ignored. */
   leaving: boolean;
+  /** The connection has closed, but frames that it delivered still wait. */
+  isGone: boolean;
+  /** Number of waiting frames that arrived before drain(). */
+  framesBeforeDrain: number;
 }

@@ -383,6 +383,11 @@ export const METRICS = {
     'Client connections that the broker rejected or closed, by reason.',
   ),
   ledgermq_gateway_frames_in_total: counter('frames', [], 'Frames received.'),
+  ledgermq_gateway_frames_postponed_total: counter(
+    'frames',
+    [],
+    'Received frames that had to wait, because more requests arrived than the broker handles in one turn of the event loop.',
+  ),
   ledgermq_gateway_frames_out_total: counter('frames', [], 'Frames sent.'),
   ledgermq_gateway_bytes_in_total: counter('bytes', [], 'Bytes of frames received.'),
   ledgermq_gateway_bytes_out_total: counter('bytes', [], 'Bytes of frames sent.'),
@@ -391,7 +396,7 @@ export const METRICS = {
   ledgermq_gateway_paused_connections: gauge(
     'connections',
     [],
-    'Connections from which the broker does not read now because they have too many unanswered sends.',
+    'Connections from which the broker does not read now because they have too many unanswered sends, or postponed frames.',
   ),
   ledgermq_rocketmq_clients: gauge(
     'clients',

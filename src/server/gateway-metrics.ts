@@ -15,6 +15,7 @@ export function bindGateway(
   gauge('ledgermq_gateway_connections', () => view.gateway?.counts().connections);
   gauge('ledgermq_gateway_paused_connections', () => view.gateway?.pausedConnections);
   gauge('ledgermq_gateway_frames_in_total', () => traffic()?.framesIn);
+  gauge('ledgermq_gateway_frames_postponed_total', () => traffic()?.framesPostponed);
   gauge('ledgermq_gateway_frames_out_total', () => traffic()?.framesOut);
   gauge('ledgermq_gateway_bytes_in_total', () => traffic()?.bytesIn);
   gauge('ledgermq_gateway_bytes_out_total', () => traffic()?.bytesOut);

@@ -12,6 +12,7 @@ import { FakeClock, FakeNet } from './fake-world.ts';
 
 const QUEUES = 12_000;
 const JOIN = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+const NO_BUDGET = { turnBudgetUs: Number.POSITIVE_INFINITY };
 
 /** A leader behind a gateway. Only turns of the gateway's own clock continue its frames. */
 async function world(limits: Partial<GatewayLimits> = {}) {
@@ -173,7 +174,7 @@ test('an assignment that the member has missed is sent again, although its sessi
 });
 
 test('a session that always has too many unfinished frames does not hold up the others', async () => {
-  const { client, clock } = await world();
+  const { client, clock } = await world(NO_BUDGET);
   const [greedy, other] = [client(), client()];
   for (let i = 0; i < MAX_UNFINISHED_FRAMES; i++) greedy.ask(Op.topicList, { topics: [] });
   other.ask(Op.topicList, { topics: [] });
@@ -196,7 +197,7 @@ test('a defect in a later piece closes only that connection', async () => {
 });
 
 test('a session has a bounded number of unfinished frames', async () => {
-  const { client } = await world();
+  const { client } = await world(NO_BUDGET);
   const { ask, connection } = client();
   for (let i = 0; i < MAX_UNFINISHED_FRAMES + 2; i++) ask(Op.topicList, { topics: [] });
   expect(connection.sent.length).toBe(2);

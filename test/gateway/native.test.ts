@@ -226,12 +226,13 @@ describe('native gateway: requests', () => {
   });
 
   test('any bytes leave the gateway alive', async () => {
-    const { client, broker } = await world();
+    const { client, broker, clock } = await world();
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 4 }), (frames) => {
         const connection = client();
         for (const frame of frames) connection.receive(frame);
         connection.destroy();
+        clock.endTurn();
       }),
     );
     const before = broker.requests.length;

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { Effort } from '../../src/base/in-pieces.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import { TurnBudget } from '../../src/gateway/turn-budget.ts';
 import { Raft } from '../../src/raft/raft.ts';
 import { startBroker } from './broker-process.ts';
 import { patch } from './canaries/canary.ts';
@@ -17,6 +18,24 @@ test.each(Array.from({ length: SEEDS }, (_, i) => i + 1))(
     const { failure } = await trySeed(seed, startBroker).finally(undo);
     expect(failure).toBeNull();
     expect(pauses).toBeGreaterThan(0);
+  },
+  120_000,
+);
+
+test.each(Array.from({ length: Math.ceil(SEEDS / 2) }, (_, i) => i + 1))(
+  'all checks hold when the gateway handles one request in a turn, seed %i',
+  async (seed) => {
+    const { spend } = TurnBudget.prototype;
+    const waits = vi.spyOn(TurnBudget.prototype, 'add');
+    vi.spyOn(TurnBudget.prototype, 'spend').mockImplementation(function (this: TurnBudget, us) {
+      spend.call(this, 10_000 * us);
+    });
+    try {
+      expect((await trySeed(seed, startBroker)).failure).toBeNull();
+      expect(waits).toHaveBeenCalled();
+    } finally {
+      vi.restoreAllMocks();
+    }
   },
   120_000,
 );

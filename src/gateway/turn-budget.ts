@@ -1,0 +1,78 @@
+import type { Clock } from '../io/clock.ts';
+
+/** A connection with more work than this lets the next one go first. */
+const US_PER_VISIT = 1_000;
+
+/** The work of one connection that waits for a later turn. */
+export interface WaitingWork {
+  readonly isEmpty: boolean;
+  /** Does the oldest work, and spends its cost. */
+  step(): void;
+}
+
+/**
+ * Limits the work for all clients in one turn of the event loop. Costs are estimates, as in Effort, so that a simulated run does not depend
+ * on the machine.
+ *
+ * Work is done when it arrives, while the budget lasts and no other work waits. Waiting work is done at the end of a turn, and the
+ * connections take turns. It shares a budget with the arrivals before it, and also with those after it: a resumed socket delivers its
+ * buffered frames before any timer runs.
+ */
+export class TurnBudget {
+  readonly #clock: Pick<Clock, 'defer'>;
+  readonly #budgetUs: number;
+  readonly #waiting = new Set<WaitingWork>();
+  #spentUs = 0;
+  /** The part of #spentUs that waiting work took at the end of the last turn. */
+  #carriedUs = 0;
+  #isDeferred = false;
+
+  constructor(clock: Pick<Clock, 'defer'>, budgetUs: number) {
+    this.#clock = clock;
+    this.#budgetUs = budgetUs;
+  }
+
+  /** Whether work that arrives may be done at once. */
+  get isOpen(): boolean {
+    return this.#spentUs < this.#budgetUs && this.#waiting.size === 0;
+  }
+
+  get leftUs(): number {
+    return this.#budgetUs - this.#spentUs;
+  }
+
+  spend(us: number): void {
+    this.#spentUs += us;
+    // Small amounts add up over several turns. A deferred call in each turn would cost a single send more than it can save.
+    if (this.#spentUs >= this.#budgetUs / 8) this.#deferEnd();
+  }
+
+  /** Does the work at the end of this turn or of later ones. */
+  add(work: WaitingWork): void {
+    this.#waiting.add(work);
+    this.#deferEnd();
+  }
+
+  #deferEnd(): void {
+    if (this.#isDeferred) return;
+    this.#isDeferred = true;
+    this.#clock.defer(this.#endTurn);
+  }
+
+  readonly #endTurn = (): void => {
+    const arrivalsUs = this.#spentUs - this.#carriedUs;
+    this.#spentUs = arrivalsUs;
+    // The loop also visits work that it has put back.
+    for (const work of this.#waiting) {
+      if (this.leftUs <= 0) break;
+      const untilUs = Math.min(this.#budgetUs, this.#spentUs + US_PER_VISIT);
+      while (!work.isEmpty && this.#spentUs < untilUs) work.step();
+      this.#waiting.delete(work);
+      if (!work.isEmpty) this.#waiting.add(work);
+    }
+    this.#spentUs -= arrivalsUs;
+    this.#carriedUs = this.#spentUs;
+    this.#isDeferred = false;
+    if (this.#carriedUs > 0 || this.#waiting.size > 0) this.#deferEnd();
+  };
+}
