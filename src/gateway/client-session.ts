@@ -245,6 +245,7 @@ export class ClientSession implements Session {
   end(code: ErrorCode, detail: string): void {
     if (this.isEnding) return;
     this.#frames.finish();
+    this.flushAcks();
     this.push(PushKind.goAway, { error: ERRORS[code].number, detail });
     this.isEnding = true;
     this.#backlog.clear();

@@ -167,7 +167,10 @@ export class NativeGateway {
     this.#draining = true;
     if (this.#idleTimer !== null) this.#options.clock.clearTimer(this.#idleTimer);
     if (this.#bufferTimer !== null) this.#options.clock.clearTimer(this.#bufferTimer);
-    for (const guest of this.#guests) (guest.session ?? guest.connection).destroy();
+    for (const guest of this.#guests) {
+      (guest.session ?? guest.connection).destroy();
+      if (guest.isGone) this.#onClose(guest);
+    }
     await this.#listener?.close();
   }
 
@@ -248,7 +251,6 @@ export class NativeGateway {
 
   /** @returns the cost in µs */
   #handle(guest: Guest, frame: Uint8Array): number {
-    if (guest.leaving) return 0;
     const cameBeforeDrain = guest.framesBeforeDrain > 0;
     if (cameBeforeDrain) guest.framesBeforeDrain--;
     let request: ReturnType<typeof decodeRequest> | null = null;
@@ -319,7 +321,7 @@ export class NativeGateway {
   #admit(guest: Guest, requestId: number, hello: RequestBody<'hello'>, identity: Identity | null): void {
     const session = new ClientSession(this.#nextSessionId++, hello, identity, guest.connection, this.#owner, {
       handle: (frame) => this.#handle(guest, frame),
-      caughtUp: () => (guest.isGone ? this.#onClose(guest) : this.#onProgress?.()),
+      caughtUp: () => this.#onCaughtUp(guest),
     });
     const refusal = this.#options.handler.opened(session, hello);
     if (refusal !== null) {
@@ -392,8 +394,18 @@ export class NativeGateway {
 
   #dismiss(guest: Guest, code: ErrorCode, detail: string): void {
     this.traffic.refuse(code);
-    this.#reply(guest, encodePush(PushKind.goAway, { error: ERRORS[code].number, detail: detail.slice(0, 1024) }));
-    guest.connection.close();
+    const reason = detail.slice(0, 1024);
+    if (guest.session !== null) guest.session.end(code, reason);
+    else {
+      this.#reply(guest, encodePush(PushKind.goAway, { error: ERRORS[code].number, detail: reason }));
+      guest.connection.close();
+    }
+  }
+
+  #onCaughtUp(guest: Guest): void {
+    if (!guest.isGone) this.#onProgress?.();
+    // The broker may have ended the session itself, and does not expect to be told during that call.
+    else this.#options.clock.defer(() => guest.isGone && this.#onClose(guest));
   }
 
   #onClose(guest: Guest): void {

@@ -3,6 +3,8 @@ import type { Clock } from '../io/clock.ts';
 
 /** Each unfinished frame may hold megabytes. If a client asks for more at a time, the oldest is finished in one turn. */
 export const MAX_UNFINISHED_FRAMES = 8;
+/** The same for all sessions together: the frame whose turn it is is finished at once. */
+export const MAX_ALL_UNFINISHED_FRAMES = 128;
 
 /**
  * Does one piece in each turn of the event loop, for all sessions together. They take turns by whole frames: by pieces, all frames would be
@@ -11,6 +13,8 @@ export const MAX_UNFINISHED_FRAMES = 8;
 export class FrameTurns {
   readonly #clock: Clock;
   readonly #busy = new Set<UnfinishedFrames>();
+  /** Unfinished frames of all sessions. */
+  #count = 0;
   #isDeferred = false;
 
   constructor(clock: Clock) {
@@ -24,6 +28,25 @@ export class FrameTurns {
     this.#clock.defer(this.#turn);
   }
 
+  /** A session has that many more unfinished frames, or fewer. */
+  counted(change: number): void {
+    this.#count += change;
+  }
+
+  /** Finishes frames until all sessions together are within their bound. */
+  bound(): void {
+    for (const frames of this.#busy) {
+      if (this.#count <= MAX_ALL_UNFINISHED_FRAMES) return;
+      while (!frames.continue());
+      this.#toBack(frames);
+    }
+  }
+
+  #toBack(frames: UnfinishedFrames): void {
+    this.#busy.delete(frames);
+    if (frames.count > 0) this.#busy.add(frames);
+  }
+
   /** The session has had its turn. */
   remove(frames: UnfinishedFrames): void {
     this.#busy.delete(frames);
@@ -33,10 +56,7 @@ export class FrameTurns {
     this.#isDeferred = false;
     const [first] = this.#busy;
     if (first === undefined) return;
-    if (first.continue()) {
-      this.#busy.delete(first);
-      if (first.count > 0) this.#busy.add(first);
-    }
+    if (first.continue()) this.#toBack(first);
     const [next] = this.#busy;
     if (next !== undefined) this.add(next);
   };
@@ -75,11 +95,13 @@ export class UnfinishedFrames {
   /** @param rest the pieces that encode the frame */
   add(rest: InPieces<Uint8Array>): void {
     this.#unfinished.push({ rest, behind: [] });
+    this.#turns.counted(1);
     if (this.count > MAX_UNFINISHED_FRAMES) {
       this.#finishOldest();
       this.#turns.remove(this);
     }
     this.#turns.add(this);
+    this.#turns.bound();
   }
 
   /** Sends a whole frame, at once if no frame is unfinished. */
@@ -109,6 +131,7 @@ export class UnfinishedFrames {
 
   /** Drops all frames. */
   clear(): void {
+    this.#turns.counted(-this.count);
     this.#unfinished = [];
     this.#waitingBytes = 0;
   }
@@ -119,7 +142,10 @@ export class UnfinishedFrames {
 
   #sendOldest(frame: Uint8Array): void {
     // The last piece may have closed the connection, which drops all frames.
-    const behind = this.#unfinished.shift()?.behind ?? [];
+    const oldest = this.#unfinished.shift();
+    if (oldest === undefined) return;
+    this.#turns.counted(-1);
+    const { behind } = oldest;
     for (const { length } of behind) this.#waitingBytes -= length;
     for (const each of [frame, ...behind]) this.#send(each);
   }

@@ -3,7 +3,8 @@ import { expect, test, vi } from 'vitest';
 import type { Session } from '../../src/broker/session.ts';
 import type { GatewayLimits } from '../../src/gateway/limits.ts';
 import { NativeGateway } from '../../src/gateway/native.ts';
-import { MAX_UNFINISHED_FRAMES } from '../../src/gateway/unfinished-frames.ts';
+import { MAX_ALL_UNFINISHED_FRAMES, MAX_UNFINISHED_FRAMES } from '../../src/gateway/unfinished-frames.ts';
+import { ERRORS } from '../../src/protocol/errors.ts';
 import { decodeBrokerFrame, encodeRequest } from '../../src/protocol/frame.ts';
 import type { Assignment } from '../../src/protocol/operations/groups.ts';
 import { Op, PushKind, type RequestOp, type Requests } from '../../src/protocol/operations.ts';
@@ -242,4 +243,43 @@ test('a request whose answer cannot be built is refused', async () => {
   });
   ask(Op.groupDescribe, { group: 'g' });
   expect(read()).toMatchObject([{ kind: 'error' }]);
+});
+
+test('a client that is turned away gets its unfinished frames before the reason', async () => {
+  const { client } = await world();
+  const { ask, read, connection } = client();
+  ask(Op.topicList, { topics: [] });
+  connection.receive(Uint8Array.of(9));
+  expect([read(), connection.closing]).toMatchObject([[{ topics: [{ topic: 'T' }] }, { error: ERRORS.BAD_REQUEST.number }], true]);
+});
+
+test('all sessions together have a bounded number of unfinished frames', async () => {
+  const { client, gateway, finish } = await world(NO_BUDGET);
+  const push = ({ session }: { session: Session }): void =>
+    session.pushInPieces(PushKind.goAway, function* () {
+      yield;
+      return { error: 0, detail: '' };
+    });
+  const closed = client();
+  push(closed);
+  closed.connection.destroy();
+  const clients = Array.from({ length: MAX_ALL_UNFINISHED_FRAMES + 2 }, client);
+  for (let round = 1; round <= 2; round++) {
+    for (const each of clients) push(each);
+    expect([gateway.counts().pendingRequests, clients.findLastIndex(({ session }) => !session.congested)]).toEqual([
+      MAX_ALL_UNFINISHED_FRAMES,
+      1,
+    ]);
+    finish();
+    expect(clients.every(({ connection }) => connection.sent.length === round)).toBe(true);
+  }
+});
+
+test('frames that wait behind an unfinished one count against the bound for all clients', async () => {
+  const { client, clock } = await world({ maxBufferBytes: 100 });
+  const { ask, connection } = client();
+  ask(Op.topicList, { topics: [] });
+  for (let i = 0; i < 30; i++) ask(Op.ping, {});
+  clock.advance(1_000);
+  expect(connection.closed).toBe(true);
 });

@@ -225,6 +225,16 @@ describe('native gateway: requests', () => {
     expect(connection.closing).toBe(true);
   });
 
+  test('a client that is turned away first gets the acknowledgements of that turn', async () => {
+    const { client, broker } = await world();
+    const connection = client();
+    connection.receive(send(2, 10));
+    read(connection);
+    broker.last.sendAck(2, 0, 7, 1);
+    connection.receive(Uint8Array.of(9));
+    expect(read(connection)).toMatchObject([{ kind: 'sendAcks' }, goAway('BAD_REQUEST')]);
+  });
+
   test('any bytes leave the gateway alive', async () => {
     const { client, broker, clock } = await world();
     fc.assert(
