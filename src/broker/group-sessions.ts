@@ -17,11 +17,14 @@ import { GroupStarts } from './group-starts.ts';
 import type { GroupState } from './groups.ts';
 import { MemberAssignments } from './member-assignments.ts';
 import type { PendingCommands } from './pending-commands.ts';
+import { PieceQueue } from './piece-queue.ts';
 import type { AbandonedPops } from './pop/abandoned-pops.ts';
 import type { Session } from './session.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;
+/** Cost of answering a join, with the first piece of its assignment. */
+const US_PER_JOIN = 500;
 
 /** The session of one group member, as this leader tracks it. */
 class Membership implements Deadline {
@@ -67,6 +70,8 @@ export class GroupSessions {
   readonly #abandonedPops: AbandonedPops;
   readonly #starts: GroupStarts;
   readonly #assignments: MemberAssignments;
+  /** Applied joins that wait for a pass over the queues of a large group. */
+  readonly #joins: PieceQueue;
   readonly #memberships = new Map<string, Map<string, Membership>>();
   /** Finds the members of a closed connection without a search through all members. */
   readonly #bySession = new Map<Session, Set<Membership>>();
@@ -82,6 +87,7 @@ export class GroupSessions {
     this.#revocations = new GroupRevocations(context, commands);
     this.#starts = new GroupStarts(context, commands);
     this.#assignments = new MemberAssignments(context.state);
+    this.#joins = new PieceQueue(context.clock);
   }
 
   join(session: Session, requestId: number, request: GroupJoinRequest): void {
@@ -124,13 +130,31 @@ export class GroupSessions {
         return;
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
-      if (begin === null || this.#starts.areKnown(group)) this.#joined(session, requestId, command, begin !== null);
-      else
-        this.#starts.place(group, begin).then(
-          (placed) => this.#joined(session, requestId, command, placed),
-          (refused: unknown) => refuseWith(session, requestId, refused),
-        );
+      if (begin === null) this.#joined(session, requestId, command, false);
+      else this.#joins.add((effort) => this.#begin(session, requestId, command, begin, effort));
     });
+  }
+
+  /** Answers a join when the group has its start offsets. The first one at a new leader takes two passes over all queues of the group. */
+  *#begin(
+    session: Session,
+    requestId: number,
+    command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
+    begin: GroupBegin,
+    effort: Effort,
+  ): InPieces {
+    const group = this.#context.state.groups.named(command.group);
+    if (group !== undefined) {
+      yield* this.#assignments.prepare(group, effort);
+      yield* this.#starts.prepare(group);
+    }
+    if (this.#starts.areKnown(command.group)) this.#joined(session, requestId, command, true);
+    else
+      this.#starts.place(command.group, begin).then(
+        (placed) => this.#joined(session, requestId, command, placed),
+        (refused: unknown) => refuseWith(session, requestId, refused),
+      );
+    if (effort.spend(US_PER_JOIN)) yield;
   }
 
   /** @param placed whether the group has an offset in every owned queue */
@@ -296,6 +320,7 @@ export class GroupSessions {
 
   /** Starts the timeouts of members that have none, and pushes changed assignments. */
   *#tellMembers(group: GroupState, effort: Effort): InPieces {
+    yield* this.#assignments.prepare(group, effort);
     for (const member of group.members.values()) {
       const membership = this.#membership(group.name, member.name, member.joinIndex, member.sessionTimeoutMs);
       if (effort.spend(5 + 0.5 * this.#tell(group, membership))) yield;

@@ -84,6 +84,13 @@ export class GroupStarts {
     return !this.#placing.has(groupName) && atOnce(this.#unplaced(groupName, 1)).length === 0;
   }
 
+  /** Does the long work of areKnown(), unless owners change between the pieces. */
+  *prepare(group: GroupState): InPieces {
+    const { epoch } = group;
+    const search = this.#unplaced(group.name, 1);
+    while (group.epoch === epoch && search.next().done !== true) yield;
+  }
+
   /**
    * @returns whether every owned queue has an offset; false at the maximum number of offsets, or if owners keep changing
    * @throws LedgerError if nothing can be committed

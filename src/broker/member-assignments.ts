@@ -1,4 +1,4 @@
-import type { Effort, InPieces } from '../base/in-pieces.ts';
+import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import type { AssignedQueue, Assignment } from '../protocol/operations/groups.ts';
 import type { OwnedQueue } from './group-rebalance.ts';
 import type { GroupState } from './groups.ts';
@@ -8,6 +8,7 @@ import { queueIdOf, queueKey, topicIdOf } from './topics.ts';
 /** The queues of a group with at least this many are grouped by owner once for each epoch. */
 const MIN_REMEMBERED_QUEUES = 256;
 const US_PER_QUEUE = 0.4;
+const US_PER_GROUPED_QUEUE = 0.12;
 
 /** The numbers that are copied of each queue. */
 const Column = { key: 0, epoch: 1, isRevoking: 2 } as const;
@@ -29,6 +30,14 @@ export class MemberAssignments {
 
   constructor(state: BrokerStateMachine) {
     this.#state = state;
+  }
+
+  /** Groups the queues by owner in pieces. Without it, or if the group changes meanwhile, the first call of of() does that in one step. */
+  *prepare(group: GroupState, effort: Effort): InPieces {
+    const { epoch } = group;
+    if (group.owned.size < MIN_REMEMBERED_QUEUES || this.#remembered.get(group)?.epoch === epoch) return;
+    const byOwner = yield* byOwnerOf(group, effort);
+    if (group.epoch === epoch) this.#remembered.set(group, { epoch, byOwner });
   }
 
   of(group: GroupState, member: string): FrozenAssignment {
@@ -69,17 +78,13 @@ export class MemberAssignments {
 
   #queuesOf(group: GroupState, member: string): readonly OwnedQueue[] {
     if (group.owned.size < MIN_REMEMBERED_QUEUES) return [...group.owned.values()].filter(({ owner }) => owner === member);
-    let known = this.#remembered.get(group);
-    if (known?.epoch !== group.epoch) {
-      known = { epoch: group.epoch, byOwner: byOwnerOf(group) };
-      this.#remembered.set(group, known);
-    }
-    return known.byOwner.get(member) ?? [];
+    atOnce(this.prepare(group, new Effort()));
+    return this.#remembered.get(group)?.byOwner.get(member) ?? [];
   }
 }
 
 /** Like Map.groupBy(), without a lookup for neighbours that have the same owner. */
-function byOwnerOf({ owned }: GroupState): ByOwner {
+function* byOwnerOf({ owned }: GroupState, effort: Effort): InPieces<ByOwner> {
   const byOwner = new Map<string, OwnedQueue[]>();
   let lastOwner: string | null = null;
   let queues: OwnedQueue[] = [];
@@ -90,6 +95,7 @@ function byOwnerOf({ owned }: GroupState): ByOwner {
       if (queues.length === 0) byOwner.set(lastOwner, queues);
     }
     queues.push(queue);
+    if (effort.spend(US_PER_GROUPED_QUEUE)) yield;
   }
   return byOwner;
 }

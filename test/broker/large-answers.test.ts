@@ -123,3 +123,48 @@ test('a long search for start offsets pauses, and begins again if the group chan
   while (!session.answers.has(id)) await turn();
   expect(group.offsets.size).toBe(40_000);
 });
+
+/** A group of 60,000 queues, each with an offset, that has just changed. The leader has done nothing about it yet. */
+function withChangedGroup() {
+  const leader = BrokerHarness.ready({ T: 60_000 });
+  const { groups, topics } = leader.machine;
+  const session = leader.session();
+  leader.join(session, 'g', 'm');
+  leader.clock.runDeferred();
+  for (const { topic, queueId } of topics.named('T')?.queues ?? []) groups.setOffset('g', topic.id, queueId, 0);
+  const group = groups.named('g') as GroupState;
+  group.epoch++;
+  const deferred: (() => void)[] = [];
+  leader.clock.defer = (resume) => void deferred.push(resume);
+  /** @returns the number of turns until the condition holds */
+  const turnsUntil = (condition: () => boolean): number => {
+    let turns = 0;
+    for (; turns < 100 && !condition(); turns++) for (const resume of deferred.splice(0)) resume();
+    return turns;
+  };
+  return { leader, session, group, turnsUntil };
+}
+
+test('the passes over the queues for the first join of a large group take several turns, and later joins wait for them', () => {
+  const { leader, turnsUntil } = withChangedGroup();
+  const checks = vi.spyOn(leader.machine.groups, 'hasBegun');
+  const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  const session = leader.session();
+  const ids = numbers(2).map(() => leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } }));
+  leader.replica.settle();
+  expect(turnsUntil(() => checks.mock.calls.length > 0)).toBeGreaterThan(0);
+  expect([checks.mock.calls.length < 20_000, session.answers.size]).toEqual([true, 0]);
+  turnsUntil(() => session.answers.size === 2);
+  expect([[...session.answers.keys()], checks.mock.calls.length]).toEqual([ids, 60_000]);
+});
+
+test('the queues of a large group are grouped by owner over several turns, and again if it changes meanwhile', () => {
+  const { leader, session, group, turnsUntil } = withChangedGroup();
+  const pushes = vi.spyOn(session, 'pushInPieces');
+  leader.broker.onGroupChanged('g');
+  leader.broker.onApplied();
+  group.owned.delete(queueKey(1, 0));
+  group.epoch++;
+  expect(turnsUntil(() => pushes.mock.calls.length > 0)).toBeGreaterThan(1);
+  expect((session.pushes.at(-1) as Assignment).queues.length).toBe(59_999);
+});
