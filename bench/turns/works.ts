@@ -230,7 +230,7 @@ export function answeringFirstMember(leader: BrokerHarness, begin: { begin?: Gro
   return answering(leader, Op.groupJoin, (run) => [{ ...joinOf(leader, `group-${run}`, 'first'), ...begin }]);
 }
 
-/** A clock whose deferred calls end a piece. */
+/** A clock whose deferred calls and timers end a piece. */
 function clockOf(watch: Stopwatch): Clock {
   const clock = new NodeClock();
   const defer = clock.defer.bind(clock);
@@ -241,6 +241,12 @@ function clockOf(watch: Stopwatch): Clock {
       resume();
     });
   };
+  const setTimer = clock.setTimer.bind(clock);
+  clock.setTimer = (delayMs, resume) =>
+    setTimer(delayMs, () => {
+      watch.end();
+      resume();
+    });
   return clock;
 }
 

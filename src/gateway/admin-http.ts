@@ -7,6 +7,7 @@ import { addTls, TLS_REQUIRED_ANSWER } from '../io/node/tls-port.ts';
 import type { RaftStatus } from '../protocol/operations/replicas.ts';
 import type { BearerToken } from './bearer-token.ts';
 import { BrowserGuard } from './browser-guard.ts';
+import { Scrapes } from './scrapes.ts';
 
 /** Result of a check. `detail` says why it fails, or what it waits for. */
 export interface HealthVerdict {
@@ -45,7 +46,7 @@ export interface AdminHttpSources {
   readonly hostNames: readonly string[];
   readonly health: HealthChecks;
   readonly metricsContentType: string;
-  /** The page, in parts. */
+  /** The page, in parts. Calls that share a page return the same array. */
   readonly metrics: () => Promise<readonly Uint8Array[]>;
   readonly status: () => AdminStatus;
   /** Answers all other paths, whatever the method. Missing: there is no dashboard. */
@@ -53,11 +54,6 @@ export interface AdminHttpSources {
 }
 
 const DEFAULT_MAX_CONNECTIONS = 64;
-/**
- * Metrics pages that are sent at once. A further request ends the oldest: a client that stopped reading would otherwise hold its connection
- * for ever.
- */
-const MAX_SCRAPES = 8;
 /** Bytes of a metrics page that are written, and perhaps encrypted, in one turn of the event loop. */
 const PAGE_BYTES_PER_TURN = 512 * 1024;
 const OWN_PATHS: ReadonlySet<string> = new Set(['metrics', 'livez', 'readyz', 'startupz', 'api']);
@@ -81,7 +77,7 @@ export function startAdminHttp(
   maxConnections = DEFAULT_MAX_CONNECTIONS,
   tls?: PortTls,
 ): Promise<Listener> {
-  const scrapes = new Set<ServerResponse>();
+  const scrapes = new Scrapes();
   const guard = new BrowserGuard(sources.hostNames);
   const server = httpModule().createServer(
     {
@@ -104,21 +100,10 @@ export function startAdminHttp(
   return listenerOf(server, host, port);
 }
 
-/** Limits concurrent scrapes. Probes use the same connections, so scrapers must never occupy all of them. */
-function admitScrape(scrapes: Set<ServerResponse>, response: ServerResponse): void {
-  const [oldest] = scrapes;
-  if (oldest !== undefined && scrapes.size >= MAX_SCRAPES) {
-    scrapes.delete(oldest);
-    oldest.req.socket.destroy();
-  }
-  scrapes.add(response);
-  response.once('close', () => scrapes.delete(response));
-}
-
 async function answer(
   sources: AdminHttpSources,
   guard: BrowserGuard,
-  scrapes: Set<ServerResponse>,
+  scrapes: Scrapes,
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
@@ -145,8 +130,10 @@ async function answer(
     response.setHeader('www-authenticate', 'Bearer');
     send(response, 401, 'text/plain', 'this page needs the token of the setting adminTokenFile: Authorization: Bearer TOKEN\n');
   } else if (path === 'metrics') {
-    admitScrape(scrapes, response);
-    await sendInTurns(response, sources.metricsContentType, await sources.metrics(), sources.clock);
+    scrapes.admit(response);
+    const page = await sources.metrics();
+    scrapes.sends(response, page);
+    await sendInTurns(response, sources.metricsContentType, page, sources.clock);
   } else if (path === 'livez' || path === 'readyz' || path === 'startupz') {
     health(response, path, sources.health[path], name, url?.searchParams ?? new URLSearchParams());
   } else if (path === 'api' && name === 'status') {

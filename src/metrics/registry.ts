@@ -1,14 +1,17 @@
 import { collectDefaultMetrics, Registry } from 'prom-client';
 import { assert } from '../base/assert.ts';
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import type { BucketCounts } from './bucket-counts.ts';
 import { METRIC_NAMES, type MetricName, metricOf } from './definitions.ts';
-import { labelText, metricText, type Series } from './text-format.ts';
+import { type Counts, SeriesList } from './series-list.ts';
+import { labelText, metricText } from './text-format.ts';
 
 /** Reports one series: its value and its label values in the order of the definition. */
 export type EmitValue = (value: number, ...labels: readonly string[]) => void;
 export type EmitHistogram = (counts: Omit<BucketCounts, 'observe'>, ...labels: readonly string[]) => void;
+/** Reports the series of a metric. A source with thousands of them is a generator that yields after each, so that a scrape can pause. */
+export type Source<Emit> = ((emit: Emit) => void) | ((emit: Emit) => Iterator<void>);
 
 export interface MetricsIdentity {
   readonly cluster: string;
@@ -25,11 +28,13 @@ const LOOP_DELAY_INTERVAL_MS = 10;
 export const MAX_SERIES_PER_METRIC = 20_000;
 const LEFT_OUT = 'ledgermq_metrics_left_out_series';
 /** Cost of reading a series from its source. */
-const US_PER_SERIES = 0.3;
+const US_PER_SERIES = 0.6;
+
+const ignore = (): void => undefined;
 
 /** The series of one metric, and the number of further ones that are left out. */
 interface Reading {
-  readonly series: readonly Series[];
+  readonly series: SeriesList;
   readonly leftOut: number;
 }
 
@@ -43,9 +48,13 @@ export class MetricsRegistry {
   /** Has only the metrics of the process: prom-client writes all series in one turn of the event loop, 10 µs for each. */
   readonly #registry = new Registry();
   readonly #commonLabels: string;
-  readonly #sources = new Map<MetricName, ((emit: EmitValue) => void)[]>();
+  readonly #sources = new Map<MetricName, Source<EmitValue>[]>();
   readonly #process: Clock | null;
-  readonly #histogramSources = new Map<MetricName, ((emit: EmitHistogram) => void)[]>();
+  readonly #histogramSources = new Map<MetricName, Source<EmitHistogram>[]>();
+  /** The page for which no value has been read yet. */
+  #nextPage: Promise<Uint8Array[]> | null = null;
+  /** Resolves when all pages so far are built or have failed. */
+  #idle: Promise<void> = Promise.resolve();
 
   /** @param process clock of a real process, which adds process_* and nodejs_* (memory, event loop); null: without them */
   constructor(identity: MetricsIdentity, process: Clock | null = null) {
@@ -63,7 +72,7 @@ export class MetricsRegistry {
   }
 
   /** Registers a source of a counter or gauge. Several sources of one metric must report different series. */
-  source(name: MetricName, read: (emit: EmitValue) => void): void {
+  source(name: MetricName, read: Source<EmitValue>): void {
     assert(metricOf(name).type !== 'histogram', 'a histogram has a histogram source');
     this.#sources.set(name, [...(this.#sources.get(name) ?? []), read]);
   }
@@ -74,7 +83,7 @@ export class MetricsRegistry {
     this.source(name, (emit) => emit(read()));
   }
 
-  histogram(name: MetricName, read: (emit: EmitHistogram) => void): void {
+  histogram(name: MetricName, read: Source<EmitHistogram>): void {
     assert(metricOf(name).type === 'histogram', 'only a histogram has buckets');
     this.#histogramSources.set(name, [...(this.#histogramSources.get(name) ?? []), read]);
   }
@@ -86,13 +95,28 @@ export class MetricsRegistry {
 
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
-  /** Returns all metrics in Prometheus' text format, as parts of UTF-8. Many series take several turns of the event loop. */
-  async scrape(): Promise<Uint8Array[]> {
+  /**
+   * Returns all metrics in Prometheus' text format, as parts of UTF-8. Many series take several turns of the event loop.
+   *
+   * One page is built at a time. All calls before its start share it, and later ones share the next: no caller gets a value that was read
+   * before its call.
+   */
+  scrape(): Promise<readonly Uint8Array[]> {
+    if (this.#nextPage === null) {
+      this.#nextPage = this.#idle.then(() => this.#build());
+      // Resolves to nothing, so that it does not keep the page in memory.
+      this.#idle = this.#nextPage.then(ignore, ignore);
+    }
+    return this.#nextPage;
+  }
+
+  async #build(): Promise<Uint8Array[]> {
     // Reading the event loop's delays resets them. A scrape right after a stall could run before the timer that measures the stall, and the
     // stall would never be reported. That timer is due within its interval, so first wait slightly longer than that.
     await new Promise<void>((resolve) =>
       this.#process === null ? resolve() : this.#process.setTimer(LOOP_DELAY_INTERVAL_MS + 1, resolve),
     );
+    this.#nextPage = null;
     const ofProcess = this.#registry.metrics();
     const clock = this.#process;
     const pieces = this.#text(new Effort());
@@ -103,22 +127,25 @@ export class MetricsRegistry {
 
   *#text(effort: Effort): InPieces<Uint8Array[]> {
     // Metrics without labels are read in one turn. Alerts combine them, for example a digest and its index.
-    const readings = new Map(METRIC_NAMES.filter((name) => metricOf(name).labels.length === 0).map((name) => [name, this.#read(name)]));
+    const plain = METRIC_NAMES.filter((name) => metricOf(name).labels.length === 0);
+    const readings = new Map(plain.map((name) => [name, atOnce(this.#read(name, effort))]));
+    yield;
     const texts: Uint8Array[][] = [];
     let leftOut = 0;
     for (const name of METRIC_NAMES) {
       if (name === LEFT_OUT) continue;
-      const reading = readings.get(name) ?? this.#read(name);
+      const reading = readings.get(name) ?? (yield* this.#read(name, effort));
       leftOut += reading.leftOut;
-      if (effort.spend(US_PER_SERIES * (reading.series.length + reading.leftOut))) yield;
       texts.push(yield* this.#textOf(name, reading.series, effort));
     }
-    texts.push(yield* this.#textOf(LEFT_OUT, [{ labels: [], value: leftOut }], effort));
+    const total = new SeriesList(0);
+    total.add(leftOut, []);
+    texts.push(yield* this.#textOf(LEFT_OUT, total, effort));
     return texts.flat();
   }
 
   /** The text of a metric, also under its deprecated name. */
-  *#textOf(name: MetricName, series: readonly Series[], effort: Effort): InPieces<Uint8Array[]> {
+  *#textOf(name: MetricName, series: SeriesList, effort: Effort): InPieces<Uint8Array[]> {
     const definition = metricOf(name);
     const text = yield* metricText(name, definition, series, this.#commonLabels, effort);
     if (definition.deprecatedName === undefined) return text;
@@ -126,19 +153,23 @@ export class MetricsRegistry {
     return text.concat(yield* metricText(definition.deprecatedName, deprecated, series, this.#commonLabels, effort));
   }
 
-  #read(name: MetricName): Reading {
-    const labelCount = metricOf(name).labels.length;
-    const series: Series[] = [];
+  *#read(name: MetricName, effort: Effort): InPieces<Reading> {
+    const series = new SeriesList(metricOf(name).labels.length);
     let leftOut = 0;
-    const add = (value: Series['value'], labels: readonly string[]): void => {
-      assert(labels.length === labelCount, 'one value a label');
-      if (series.length < MAX_SERIES_PER_METRIC) series.push({ labels, value });
+    let isDue = false;
+    const add = (value: number | Counts, ...labels: readonly string[]): void => {
+      if (series.size < MAX_SERIES_PER_METRIC) series.add(value, labels);
       else leftOut++;
+      if (effort.spend(US_PER_SERIES)) isDue = true;
     };
-    for (const read of this.#sources.get(name) ?? []) read((value, ...labels) => add(value, labels));
-    for (const read of this.#histogramSources.get(name) ?? []) {
-      // The source continues to count while the text is written.
-      read(({ bounds, counts, sum, count }, ...labels) => add({ bounds, counts: counts.slice(), sum, count }, labels));
+    for (const read of this.#sources.get(name) ?? this.#histogramSources.get(name) ?? []) {
+      const steps = read(add) as Iterator<void> | undefined;
+      for (let isDone = false; !isDone; ) {
+        isDone = steps?.next?.().done !== false;
+        if (!isDue) continue;
+        isDue = false;
+        yield;
+      }
     }
     return { series, leftOut };
   }

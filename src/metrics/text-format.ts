@@ -1,14 +1,6 @@
 import type { Effort, InPieces } from '../base/in-pieces.ts';
-import type { BucketCounts } from './bucket-counts.ts';
 import type { MetricDefinition } from './definitions.ts';
-
-export type Counts = Pick<BucketCounts, 'bounds' | 'counts' | 'sum' | 'count'>;
-
-/** One series as its source reported it, with the label values in the order of the definition. */
-export interface Series {
-  readonly labels: readonly string[];
-  readonly value: number | Counts;
-}
+import type { Counts, SeriesList } from './series-list.ts';
 
 const US_PER_LABEL = 0.4;
 const US_PER_LINE = 1;
@@ -30,22 +22,24 @@ const numberText = (value: number): string => (Math.abs(value) === Number.POSITI
 export function* metricText(
   name: string,
   { type, help, labels: names }: MetricDefinition,
-  series: readonly Series[],
+  series: SeriesList,
   common: string,
   effort: Effort,
 ): InPieces<Uint8Array[]> {
-  const byLabels = new Map<string, Series['value']>();
-  for (const { labels, value } of series) {
-    const own = names.map((label, at) => `${labelText(label, labels[at] as string)},`).join('');
-    byLabels.set(own, type === 'counter' ? (value as number) + ((byLabels.get(own) as number | undefined) ?? 0) : value);
+  /** The value, or for a histogram the index of its series. */
+  const byLabels = new Map<string, number>();
+  for (let index = 0; index < series.size; index++) {
+    const own = names.map((label, at) => `${labelText(label, series.label(index, at))},`).join('');
+    const earlier = type === 'counter' ? (byLabels.get(own) ?? 0) : 0;
+    byLabels.set(own, type === 'histogram' ? index : earlier + series.value(index));
     if (effort.spend(US_PER_LABEL * (1 + names.length))) yield;
   }
   const parts: Uint8Array[] = [];
   let lines = [`# HELP ${name} ${escaped(help)}\n# TYPE ${name} ${type}\n`];
   for (const [own, value] of byLabels) {
     const before = lines.length;
-    if (typeof value === 'number') lines.push(`${name}{${own}${common}} ${numberText(value)}\n`);
-    else addHistogram(lines, name, own, common, value);
+    if (type !== 'histogram') lines.push(`${name}{${own}${common}} ${numberText(value)}\n`);
+    else addHistogram(lines, name, own, common, series.histogram(value));
     if (effort.spend(US_PER_LINE * (lines.length - before))) yield;
     if (lines.length < LINES_AT_ONCE) continue;
     parts.push(Buffer.from(lines.join('')));

@@ -54,15 +54,15 @@ export function bindBroker(
   gauge('ledgermq_timers_near', () => view.broker?.gauges.nearTimers);
   gauge('ledgermq_timers_near_bytes', () => view.broker?.gauges.nearTimerBytes);
   gauge('rocketmq_timer_dequeue_latency_milliseconds', () => timerLatencyMs(view));
-  registry.source('rocketmq_timer_enqueue_total', (emit) => {
-    for (const [topic, { enqueued }] of counters.timers) emit(enqueued, topic);
+  registry.source('rocketmq_timer_enqueue_total', function* (emit) {
+    for (const [topic, { enqueued }] of counters.timers) yield emit(enqueued, topic);
   });
-  registry.source('rocketmq_timer_dequeue_total', (emit) => {
-    for (const [topic, { dequeued }] of counters.timers) emit(dequeued, topic);
+  registry.source('rocketmq_timer_dequeue_total', function* (emit) {
+    for (const [topic, { dequeued }] of counters.timers) yield emit(dequeued, topic);
   });
   gauge('ledgermq_delayed_dropped_total', () => state()?.timers.droppedMessages);
-  registry.source('ledgermq_broker_rebalances_total', (emit) => {
-    for (const [group, count] of counters.rebalances) emit(count, group);
+  registry.source('ledgermq_broker_rebalances_total', function* (emit) {
+    for (const [group, count] of counters.rebalances) yield emit(count, group);
   });
   registry.source('ledgermq_broker_quota_refused_total', (emit) => {
     for (const { kind, name, refused } of view.broker?.quotaUse() ?? []) emit(refused, kind, name);
@@ -96,19 +96,19 @@ function permission({ state, broker, recovered }: ServerView): number {
 
 function bindTopics(registry: MetricsRegistry, view: ServerView, counters: BrokerCounters): void {
   const typeOf = (topic: string): string => view.stateMachine?.topics.named(topic)?.messageType ?? 'normal';
-  registry.source('rocketmq_messages_in_total', (emit) => {
-    for (const [topic, { messages }] of counters.topicsIn) emit(messages, topic, typeOf(topic), isSystem(topic));
+  registry.source('rocketmq_messages_in_total', function* (emit) {
+    for (const [topic, { messages }] of counters.topicsIn) yield emit(messages, topic, typeOf(topic), isSystem(topic));
   });
-  registry.source('rocketmq_throughput_in_total', (emit) => {
-    for (const [topic, { bytes }] of counters.topicsIn) emit(bytes, topic, typeOf(topic), isSystem(topic));
+  registry.source('rocketmq_throughput_in_total', function* (emit) {
+    for (const [topic, { bytes }] of counters.topicsIn) yield emit(bytes, topic, typeOf(topic), isSystem(topic));
   });
-  registry.histogram('rocketmq_message_size', (emit) => {
-    for (const [topic, { messageBytes }] of counters.topicsIn) emit(messageBytes, topic, typeOf(topic), isSystem(topic));
+  registry.histogram('rocketmq_message_size', function* (emit) {
+    for (const [topic, { messageBytes }] of counters.topicsIn) yield emit(messageBytes, topic, typeOf(topic), isSystem(topic));
   });
   const out = (name: OutMetric, value: keyof TopicOut): void => {
-    registry.source(name, (emit) => {
+    registry.source(name, function* (emit) {
       for (const [topic, groups] of counters.topicsOut) {
-        for (const [group, counts] of groups) emit(counts[value], topic, group, isSystem(topic, group), String(isRetryTopic(topic)));
+        for (const [group, counts] of groups) yield emit(counts[value], topic, group, isSystem(topic, group), String(isRetryTopic(topic)));
       }
     });
   };
@@ -183,16 +183,16 @@ class Agents {
 }
 
 function bindLags(registry: MetricsRegistry, view: ServerView, sampled: Sampled): void {
-  registry.source('rocketmq_consumer_lag_messages', (emit) => {
+  registry.source('rocketmq_consumer_lag_messages', function* (emit) {
     for (const { group, topic, messages } of sampled.lags) {
-      emit(messages, group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+      yield emit(messages, group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
     }
   });
-  registry.source('rocketmq_consumer_lag_latency_milliseconds', (emit) => {
+  registry.source('rocketmq_consumer_lag_latency_milliseconds', function* (emit) {
     const nowMs = view.replica?.logTimeMs() ?? 0;
     for (const { group, topic, oldestTimeMs } of sampled.lags) {
       if (Number.isNaN(oldestTimeMs)) continue;
-      emit(Math.max(0, nowMs - Math.min(oldestTimeMs, nowMs)), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+      yield emit(Math.max(0, nowMs - Math.min(oldestTimeMs, nowMs)), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
     }
   });
 }

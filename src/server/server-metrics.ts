@@ -55,8 +55,10 @@ export class ServerMetrics {
     return this.#registry.withoutSource();
   }
 
-  async scrape(): Promise<Uint8Array[]> {
+  async scrape(): Promise<readonly Uint8Array[]> {
     this.broker.forgetDeleted();
+    // With 10,000 topics, that step and the first one of the lags are too long for one turn.
+    await new Promise<void>((resolve) => this.#io.clock.defer(resolve));
     await this.#ask('lags', LAGS_WAIT_MS, () => this.#askLags());
     // The query may have been started while this replica was still the leader.
     if (this.#view?.broker?.ready !== true) this.#sampled.lags = [];

@@ -163,6 +163,25 @@ describe('admin HTTP', () => {
     }
   });
 
+  test('scrapers that stop reading lose their connection if their pages take too much memory; a shared page counts once', async () => {
+    const pageOf = (): Buffer[] => new Array(60).fill(Buffer.alloc(2 ** 20));
+    const sockets: Socket[] = [];
+    const stall = async (page: Buffer[]): Promise<void> => {
+      metrics = () => Promise.resolve(page);
+      const socket = connect(admin.port, '127.0.0.1');
+      sockets.push(socket);
+      socket.on('error', () => undefined);
+      socket.write('GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n');
+      await new Promise((resolve) => socket.once('readable', resolve));
+    };
+    const shared = pageOf();
+    for (const page of [pageOf(), shared, shared, shared, pageOf()]) await stall(page);
+    const areWhole = sockets.map(
+      (socket) => new Promise((resolve) => socket.resume().on('close', () => resolve(socket.bytesRead > 60 * 2 ** 20))),
+    );
+    expect(await Promise.all(areWhole)).toEqual([false, true, true, true, true]);
+  });
+
   test('a request line that is no URL, or headers without end, do not harm', async () => {
     const raw = (text: string): Promise<string> =>
       new Promise((resolve) => {

@@ -179,6 +179,53 @@ describe('metrics', () => {
     expect([values.length, new Set(values).size]).toEqual([20_000, 1]);
   });
 
+  test('a source that yields is read over several turns', async () => {
+    const clock = new NodeClock();
+    const defer = vi.spyOn(clock, 'defer');
+    const metrics = new MetricsRegistry(identity, clock);
+    const turns = new Set<number>();
+    metrics.source('rocketmq_messages_in_total', function* (emit) {
+      for (let at = 0; at < 10_000; at++) {
+        turns.add(defer.mock.calls.length);
+        yield emit(1, `t${at}`, 'normal', 'false');
+      }
+    });
+    expect(pageText(await metrics.scrape()).match(/^rocketmq_messages_in_total\{/gm)).toHaveLength(10_000);
+    expect([turns.size > 2, turns.size < 20]).toEqual([true, true]);
+  });
+
+  test('concurrent scrapes share a page, but none that was begun before their call', async () => {
+    const metrics = new MetricsRegistry(identity, new NodeClock());
+    const late: Promise<readonly Uint8Array[]>[] = [];
+    const steps: string[] = [];
+    let builds = 0;
+    metrics.value('rocketmq_topic_number', () => {
+      steps.push('begin');
+      if (builds === 0) late.push(metrics.scrape(), metrics.scrape());
+      return ++builds;
+    });
+    metrics.source('rocketmq_messages_in_total', function* (emit) {
+      for (let at = 0; at < 20_000; at++) yield emit(1, `t${at}`, 'normal', 'false');
+    });
+    const early = await Promise.all([metrics.scrape(), metrics.scrape()]);
+    steps.push('end');
+    const pages = [...early, ...(await Promise.all(late))];
+    expect(pages.map((page) => /^rocketmq_topic_number\{.*\} (\d)$/m.exec(pageText(page))?.[1])).toEqual(['1', '1', '2', '2']);
+    expect(steps).toEqual(['begin', 'end', 'begin']);
+  });
+
+  test('a scrape that fails does not spoil the next', async () => {
+    const metrics = new MetricsRegistry(identity);
+    const read = vi
+      .fn(() => 7)
+      .mockImplementationOnce(() => {
+        throw new Error('defect');
+      });
+    metrics.value('rocketmq_topic_number', read);
+    await expect(metrics.scrape()).rejects.toThrow('defect');
+    expect(pageText(await metrics.scrape())).toContain(`rocketmq_topic_number{${BASE}} 7\n`);
+  });
+
   test('a large metric is encoded in small parts', async () => {
     const metrics = new MetricsRegistry(identity);
     metrics.source('rocketmq_messages_in_total', (emit) => {
