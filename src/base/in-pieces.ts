@@ -16,15 +16,22 @@ export function atOnce<T>(work: InPieces<T>): T {
 export class Effort {
   readonly #pieceUs: number;
   #spentUs = 0;
+  #endedUs = 0;
 
   constructor(pieceUs = 2_000) {
     this.#pieceUs = pieceUs;
+  }
+
+  /** Cost of all pieces so far. */
+  get totalUs(): number {
+    return this.#endedUs + this.#spentUs;
   }
 
   /** Counts a step of about this many microseconds. @returns whether the caller should pause now. If so, the next piece begins */
   spend(us: number): boolean {
     this.#spentUs += us;
     if (this.#spentUs < this.#pieceUs) return false;
+    this.#endedUs += this.#spentUs;
     this.#spentUs = 0;
     return true;
   }

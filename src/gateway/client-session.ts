@@ -73,7 +73,7 @@ export class ClientSession implements Session {
   #isWindowFull = false;
   #paused = false;
   readonly #backlog: Backlog;
-  /** Estimated cost of all frames so far that were built and sent. */
+  /** Estimated cost of all frames so far, without the pieces that FrameTurns does. */
   #outputUs = 0;
   /** While the broker catches up, the session is congested from this value of #outputUs on. */
   #mostOutputUs = Number.POSITIVE_INFINITY;
@@ -208,7 +208,7 @@ export class ClientSession implements Session {
   ): void {
     if (!this.#pending.has(requestId)) return;
     // Settled afterwards: if the first piece throws, the broker refuses the request.
-    this.#sendInPieces(this.#frameOf(body, (built) => responseHeader(op, requestId, built)));
+    this.#sendInPieces(body, (built) => responseHeader(op, requestId, built));
     this.#settle(requestId);
     this.#owner.answered(this);
   }
@@ -239,7 +239,7 @@ export class ClientSession implements Session {
   }
 
   pushInPieces<K extends PushKindNumber>(kind: K, body: LargeBody<Pushes[K]>): void {
-    if (!this.#closed) this.#sendInPieces(this.#frameOf(body, (built) => pushHeader(kind, built)));
+    if (!this.#closed) this.#sendInPieces(body, (built) => pushHeader(kind, built));
   }
 
   end(code: ErrorCode, detail: string): void {
@@ -335,15 +335,11 @@ export class ClientSession implements Session {
     return Math.max(this.#outputUs - beforeUs, wasStopped ? mostUs : 0);
   }
 
-  *#frameOf<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): InPieces<Uint8Array> {
-    const effort = new ReportedEffort((us) => {
-      this.#outputUs += us;
-    });
-    return yield* encodeFrameInPieces(headerOf(typeof body === 'function' ? yield* body(effort) : body), effort);
-  }
-
-  #sendInPieces(encoding: InPieces<Uint8Array>): void {
+  #sendInPieces<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): void {
+    const effort = new Effort();
+    const encoding = frameOf(body, headerOf, effort);
     const first = encoding.next();
+    this.#outputUs += effort.totalUs;
     if (first.done === true) this.#send(first.value);
     else this.#frames.add(this.#guarded(encoding));
   }
@@ -401,16 +397,6 @@ export class ClientSession implements Session {
   };
 }
 
-class ReportedEffort extends Effort {
-  readonly #report: (us: number) => void;
-
-  constructor(report: (us: number) => void) {
-    super();
-    this.#report = report;
-  }
-
-  override spend(us: number): boolean {
-    this.#report(us);
-    return super.spend(us);
-  }
+function* frameOf<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[], effort: Effort): InPieces<Uint8Array> {
+  return yield* encodeFrameInPieces(headerOf(typeof body === 'function' ? yield* body(effort) : body), effort);
 }
