@@ -47,9 +47,9 @@ export interface DeliveryRow {
   readonly position: number;
   /** Size of that entry, header included. */
   readonly sizeBytes: number;
-  /** Index of the message in its batch, or WHOLE_BATCH. */
+  /** Index of the (first) message in its batch, or WHOLE_BATCH. */
   readonly messageIndex: number;
-  /** Number of messages that the row places: 1, or all of the batch. */
+  /** Number of messages that the row places: 1, all of the batch, or a series of retries (row-series.ts). */
   readonly count: number;
   /** Queue that the row places them in. */
   readonly topicId: number;

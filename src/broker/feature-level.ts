@@ -31,7 +31,7 @@ export const FEATURE_LEVELS = {
    * have a reason. Members that hang are distinguished from members that died. Offsets that an operator sets before a group
    * begins are distinguished from those that it committed. Users and their permissions. Gossip between brokers of this level is
    * encrypted. Commands of several requests can share an entry, and outcomes of transactions a command. The files of deleted
-   * segments are written again.
+   * segments are written again. One row can retry a series of messages.
    */
   answering: 7,
 } as const;

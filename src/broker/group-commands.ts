@@ -106,7 +106,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     if (featureLevel() < FEATURE_LEVELS.answering) return;
     if (command.type === 'offsetCommit') for (const [group] of command.commits) groups.used(group, logTimeMs);
     else if (command.type === 'featureLevelRaise') for (const { name } of groups.all()) groups.used(name, logTimeMs);
-    else if (command.type === 'sendBack' || command.type === 'sendBackFor')
+    else if (command.type === 'sendBack' || command.type === 'sendBackFor' || command.type === 'sendBackSeries')
       groups.used(command.group, logTimeMs + this.#longestDelayMs(command.messages));
     else if ('group' in command) groups.used(command.group, logTimeMs);
   }

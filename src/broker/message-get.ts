@@ -13,6 +13,7 @@ import type { BrokerContext } from './context.ts';
 import type { DelayAdmin } from './delay/delay-admin.ts';
 import type { MessageIdIndex } from './ports.ts';
 import type { Reader } from './reader.ts';
+import { partOfSeries, placesSeries } from './row-series.ts';
 import type { StoredEntries, StoredPlace } from './stored-entries.ts';
 import type { QueueState } from './topics.ts';
 
@@ -53,10 +54,17 @@ export class MessageGet {
     const baseOffset = units.baseOffset[0] as number;
     if (found === 0 || baseOffset > offset) throw new LedgerError('MESSAGE_NOT_FOUND');
     const { entry, row } = await this.#reader.unit(units.position[0] as number, units.sizeBytes[0] as number);
-    const reference = this.#reader.reference(row);
+    const skipped = row !== null && placesSeries(row) ? offset - baseOffset : 0;
+    const reference = this.#reader.reference(row === null ? null : partOfSeries(row, skipped, 1));
     // The header of a copied entry has the log time of the copy, not of the original.
     const logTimeMs = offset < queue.logMinOffset ? (units.logTimeMs[0] as number) : readU53(entry, Entry.logTimeMs);
-    return describe(queue, entry, { baseOffset, logTimeMs }, reference?.messageIndex ?? offset - baseOffset, reference);
+    return describe(
+      queue,
+      entry,
+      { baseOffset: baseOffset + skipped, logTimeMs },
+      reference?.messageIndex ?? offset - baseOffset,
+      reference,
+    );
   }
 
   async #byId(id: MessageId): Promise<FoundMessage> {

@@ -7,16 +7,15 @@ import { pullHeadroomBytes } from '../protocol/frame.ts';
 import { referencesBytes } from '../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../protocol/pulled-batch.ts';
 import { tagBloomMatches } from '../protocol/tag-hash.ts';
-import type { BatchFilter } from './batch-filter.ts';
 import { BatchOutlines, READ_COST_BYTES } from './batch-outlines.ts';
 import { ColdSlots } from './cold-slots.ts';
 import type { BrokerContext } from './context.ts';
 import { type DeliveryRow, decodeRow, ROW_BYTES, WHOLE_BATCH } from './delivery.ts';
 import { isIntactBatchEntry } from './entry-check.ts';
-import { fitSeries, type Piece, Pieces, writePiece } from './pieces.ts';
+import { Pieces, writePiece } from './pieces.ts';
+import { Answer, type Chosen, type Found, type ReadRange } from './read-answer.ts';
 import { RowRuns } from './row-runs.ts';
-import { seriesLength } from './row-series.ts';
-import type { Session } from './session.ts';
+import { placesSeries, seriesLength } from './row-series.ts';
 import type { QueueState } from './topics.ts';
 
 /** Index units examined per pull: a filter without a match advances by this many batches per response. */
@@ -45,38 +44,6 @@ export interface ReadResult {
   readonly coldFrom: number;
 }
 
-/** What to read; the caller has applied the broker's limits already. */
-export interface ReadRange extends BatchFilter {
-  readonly offset: number;
-  readonly maxBytes: number;
-  readonly maxMessages: number;
-  /**
-   * A batch with more than this many times the messages still wanted is cut after those; a smaller batch is sent to its end. 1: never
-   * more than `maxMessages`. Infinity: batches are not cut for this reason.
-   */
-  readonly maxExcess: number;
-  /** End of the range, exclusive; missing: the queue's end. */
-  readonly endOffset?: number;
-  /** One reference may stand for a series of messages (row-series.ts). */
-  readonly series?: boolean;
-  /** The session that gets the result. Nothing is read from the files for it while it is closed or congested. */
-  readonly session: Pick<Session, 'closed' | 'congested'>;
-}
-
-/** A batch to read. If a row placed it, position and size are those of the entry that the row refers to, where its bytes are now. */
-interface Chosen {
-  readonly row: DeliveryRow | null;
-  readonly position: number;
-  /** Entry header and body. */
-  readonly sizeBytes: number;
-  readonly baseOffset: number;
-  /** Offsets that it covers. With the row of a single message, these are the series that the row begins. */
-  readonly count: number;
-  readonly logTimeMs: number;
-  /** As in PieceRange. */
-  readonly isAlwaysCut: boolean;
-}
-
 /** A ConsumeQueue unit that stands for a row. */
 interface ColdRow {
   readonly position: number;
@@ -84,13 +51,6 @@ interface ColdRow {
   readonly count: number;
   readonly logTimeMs: number;
   readonly tagBloom: number;
-}
-
-/** A batch that is sent, whole or in part. */
-interface Found {
-  readonly choice: Chosen;
-  readonly piece: Piece;
-  readonly entry: Uint8Array;
 }
 
 const notHereYet = (offset: number): LedgerError =>
@@ -172,7 +132,7 @@ export class Reader {
       const row = sizeBytes === ROW_BYTES ? this.#hotRow(unitPosition) : null;
       if (sizeBytes === ROW_BYTES && row === null) {
         if (answer.found.length + cold.length > 0) break;
-        return this.#readColdRows(queue, range, coldRows(units, i, length, endOffset));
+        return this.#readColdRows(queue, range, coldRows(units, i, length, endOffset), endOffset);
       }
       const position = row === null ? unitPosition : this.#placeOf(row.position);
       const entryBytes = row?.sizeBytes ?? sizeBytes;
@@ -182,7 +142,7 @@ export class Reader {
       if (view === null ? answer.found.length > 0 : cold.length > 0) break;
       // Evaluating an SQL filter and decompressing bodies take time, unlike comparing tag hashes. The limit keeps one pull from blocking
       // the event loop.
-      if (work > limits.maxFilterWorkBytes) break;
+      if (work + answer.openedBytes > limits.maxFilterWorkBytes) break;
       const logTimeMs = units.logTimeMs[i] as number;
       const unit = { row, position, sizeBytes: entryBytes, baseOffset, count, logTimeMs, isAlwaysCut: false };
       if (view === null) {
@@ -191,13 +151,15 @@ export class Reader {
         if (range.sql !== null) work += entryBytes;
         continue;
       }
+      if (range.sql !== null) work += range.sql.work(view, ENTRY_HEADER_BYTES);
+      if (row !== null && placesSeries(row)) {
+        if (answer.addSeries(unit, view, endOffset, this.#pieces)) continue;
+        break;
+      }
       const rows = row === null ? 1 : this.#hotSeries(row, units, i, Math.min(length - i, answer.maxSeries(baseOffset, endOffset)));
       const choice = answer.withSeries(unit, view, rows);
       i += choice.count - count;
-      if (range.sql !== null) work += range.sql.work(view, ENTRY_HEADER_BYTES);
-      const piece = answer.pieceOf(choice, view, this.#pieces);
-      work += piece?.openedBytes ?? 0;
-      if (!answer.add(choice, view, piece)) break;
+      if (!answer.add(choice, view, answer.pieceOf(choice, view, this.#pieces))) break;
     }
     if (cold.length > 0) return this.#readCold(queue, range, cold, answer);
     if (answer.found.length > 0) this.hotAnswers++;
@@ -232,7 +194,7 @@ export class Reader {
    * Rows refer to entries anywhere in the log, so each entry is read separately, as many as the limits allow. Many rows often refer to the
    * same entry, which is then read once. A message that comes without others of its batch is read alone if the batch has an outline.
    */
-  #readColdRows(queue: QueueState, range: ReadRange, units: readonly ColdRow[]): Promise<ReadResult | null> {
+  #readColdRows(queue: QueueState, range: ReadRange, units: readonly ColdRow[], endOffset: number): Promise<ReadResult | null> {
     return this.#inColdSlot(range, async () => {
       const answer = new Answer(range);
       let first: Chosen | undefined;
@@ -242,7 +204,7 @@ export class Reader {
       let reads = 0;
       for (let i = 0; i < units.length; i++) {
         const { baseOffset, count, logTimeMs, tagBloom } = units[i] as ColdRow;
-        if (answer.isFull || work > SPAN_BYTES || rows.reads + reads >= MAX_ROW_READS) break;
+        if (answer.isFull || work + answer.openedBytes > SPAN_BYTES || rows.reads + reads >= MAX_ROW_READS) break;
         if (!tagBloomMatches(tagBloom, range.tagHashes)) {
           answer.passOver(baseOffset + count, 0);
           continue;
@@ -256,7 +218,7 @@ export class Reader {
         }
         let entry = entries.get(place);
         if (entry === undefined) {
-          const isAlone = row.messageIndex !== WHOLE_BATCH && rows.known(i + 1)?.position !== row.position;
+          const isAlone = count === 1 && row.messageIndex !== WHOLE_BATCH && rows.known(i + 1)?.position !== row.position;
           const isFew = isAlone && rows.countOf(row.position) * READ_COST_BYTES < row.sizeBytes;
           const single = isFew ? await this.#outlines.single(place, row.messageIndex) : null;
           entry = single ?? (await this.#entryOf(row, place));
@@ -266,17 +228,20 @@ export class Reader {
           reads++;
           work += entry.length;
         }
+        const unit = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count, logTimeMs, isAlwaysCut: false };
+        if (placesSeries(row)) {
+          first ??= unit;
+          if (answer.addSeries(unit, entry, endOffset, this.#pieces)) continue;
+          break;
+        }
         // Rows that were read together are of one entry, but may have been placed at different times.
         const rowAt = (distance: number): DeliveryRow | null =>
           units[i + distance]?.logTimeMs === logTimeMs ? (rows.known(i + distance) ?? null) : null;
         const length = seriesLength(row, answer.maxSeries(baseOffset, baseOffset + units.length - i), rowAt);
-        const unit = { row, position: place, sizeBytes: row.sizeBytes, baseOffset, count, logTimeMs, isAlwaysCut: false };
         const choice = answer.withSeries(unit, entry, length);
         i += choice.count - count;
         first ??= choice;
-        const piece = answer.pieceOf(choice, entry, this.#pieces);
-        work += piece?.openedBytes ?? 0;
-        if (!answer.add(choice, entry, piece)) break;
+        if (!answer.add(choice, entry, answer.pieceOf(choice, entry, this.#pieces))) break;
       }
       return this.#coldResult(queue, answer, first);
     });
@@ -485,97 +450,4 @@ function coldRows(units: UnitBatch, from: number, length: number, nextOffset: nu
     });
   }
   return rows;
-}
-
-/** The batches that one pull has gathered so far. */
-class Answer {
-  readonly #range: ReadRange;
-  readonly found: Found[] = [];
-  nextOffset: number;
-  wantedEnd: number;
-  filteredBytes = 0;
-  messages = 0;
-  sizeBytes = 0;
-
-  constructor(range: ReadRange) {
-    this.#range = range;
-    this.nextOffset = range.offset;
-    this.wantedEnd = range.offset;
-  }
-
-  get isFull(): boolean {
-    return this.messages >= this.#range.maxMessages;
-  }
-
-  /** Maximum length of a series that begins at `baseOffset`. A filter decides about each message, so there is no series with one. */
-  maxSeries(baseOffset: number, endOffset: number): number {
-    const { series, sql, tagHashes, maxMessages } = this.#range;
-    if (series !== true || sql !== null || tagHashes.length > 0) return 1;
-    return Math.min(maxMessages - this.messages, endOffset - baseOffset);
-  }
-
-  /** Extends a unit to the series of `length` rows that it begins, as far as there is room. @param entry header included */
-  withSeries(unit: Chosen, entry: Uint8Array, length: number): Chosen {
-    if (length === 1 || unit.row === null) return unit;
-    const storedBytes = unit.sizeBytes - ENTRY_HEADER_BYTES;
-    const roomBytes = this.#range.maxBytes - this.sizeBytes;
-    const { count, isAlwaysCut } = fitSeries(entry, ENTRY_HEADER_BYTES, storedBytes, unit.row.messageIndex, length, roomBytes);
-    return { ...unit, count, isAlwaysCut };
-  }
-
-  /** Selects the wanted part of a batch. @param entry header included @returns null when nothing of it is wanted */
-  pieceOf({ row, position, sizeBytes, baseOffset, count, isAlwaysCut }: Chosen, entry: Uint8Array, pieces: Pieces): Piece | null {
-    const { offset, endOffset = Number.MAX_SAFE_INTEGER, maxExcess } = this.#range;
-    const isSingle = row !== null && row.messageIndex !== WHOLE_BATCH;
-    const from = isSingle ? row.messageIndex : Math.max(0, offset - baseOffset);
-    const to = isSingle ? from + count : Math.min(count, endOffset - baseOffset);
-    const left = this.#range.maxMessages - this.messages;
-    const maxMessages = to - from > left * maxExcess ? left : Number.POSITIVE_INFINITY;
-    const range = { from, to, filter: this.#range, maxMessages, isAlwaysCut };
-    return pieces.of(entry, ENTRY_HEADER_BYTES, sizeBytes - ENTRY_HEADER_BYTES, position, range);
-  }
-
-  /** @returns false when there is no room for it */
-  add(choice: Chosen, entry: Uint8Array, piece: Piece | null): boolean {
-    const { baseOffset, count, row, sizeBytes } = choice;
-    const storedBytes = sizeBytes - ENTRY_HEADER_BYTES;
-    if (piece === null) {
-      this.passOver(Math.min(baseOffset + count, this.#range.endOffset ?? Number.MAX_SAFE_INTEGER), storedBytes);
-      return true;
-    }
-    if (!this.#hasRoom(piece.sizeBytes, piece.messages)) return false;
-    this.found.push({ choice, piece, entry });
-    const isFiltered = this.#range.sql !== null || this.#range.tagHashes.length > 0;
-    if (row === null && isFiltered) this.filteredBytes += storedBytes - piece.sizeBytes;
-    this.sizeBytes += piece.sizeBytes;
-    this.messages += piece.messages;
-    const isSingle = row !== null && row.messageIndex !== WHOLE_BATCH;
-    this.wantedEnd = isSingle ? baseOffset + count : baseOffset + piece.end;
-    this.nextOffset = piece.parts === null || isSingle ? baseOffset + count : this.wantedEnd;
-    return true;
-  }
-
-  /** Counts a batch that is not read yet at its full size. @returns false when there is no room for it */
-  reserve({ sizeBytes, baseOffset, count }: Chosen): boolean {
-    if (this.sizeBytes > 0 && !this.#fits(sizeBytes, count)) return false;
-    this.sizeBytes += sizeBytes;
-    this.messages += count;
-    this.nextOffset = baseOffset + count;
-    return true;
-  }
-
-  passOver(end: number, filteredBytes: number): void {
-    this.nextOffset = end;
-    this.wantedEnd = end;
-    this.filteredBytes += filteredBytes;
-  }
-
-  /** The first batch is sent whatever its size. */
-  #hasRoom(sizeBytes: number, messages: number): boolean {
-    return this.found.length === 0 || this.#fits(sizeBytes, messages);
-  }
-
-  #fits(sizeBytes: number, messages: number): boolean {
-    return this.sizeBytes + sizeBytes <= this.#range.maxBytes && this.messages + messages <= this.#range.maxMessages;
-  }
 }

@@ -1,6 +1,6 @@
 import { assert } from '../base/assert.ts';
 import { Effort, type InPieces } from '../base/in-pieces.ts';
-import { sortedByKey, sortedNumbers } from '../base/sorted.ts';
+import { sortedByKey } from '../base/sorted.ts';
 import { SortedRows } from '../base/sorted-rows.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
@@ -15,6 +15,7 @@ import type { DeliveryRow } from './delivery.ts';
 import type { GroupState, Groups, OffsetListener } from './groups.ts';
 import { ownership } from './groups.ts';
 import { StateLimits } from './limits.ts';
+import { OffsetRanges } from './offset-ranges.ts';
 import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
@@ -49,6 +50,8 @@ type PackedRetries = readonly [
   marks: readonly (readonly [string, ...(readonly [number, number, number])[]])[],
 ];
 
+export type SendBackCommand = CommandOf<'sendBack'> | CommandOf<'sendBackFor'> | CommandOf<'sendBackSeries'>;
+
 const OK = 0;
 const NONE: readonly number[] = [];
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: NONE });
@@ -67,16 +70,16 @@ function* copyByGroup<T>(
   return FrozenTable.ofList(lists);
 }
 
-function* copySentBack(group: string, queues: ReadonlyMap<number, Set<number>>, effort: Effort): InPieces<FrozenTable> {
+function* copySentBack(group: string, queues: ReadonlyMap<number, OffsetRanges>, effort: Effort): InPieces<FrozenTable> {
   const unsorted = new Float64Array([...queues.keys()]);
-  const costUs = ({ size }: Set<number>): number => 0.2 + 0.005 * size;
-  const copies = yield* effort.map(queues.values(), costUs, (set) => [...set]);
+  const costUs = ({ size }: OffsetRanges): number => 0.2 + 0.005 * size;
+  const copies = yield* effort.map(queues.values(), costUs, (offsets) => offsets.copy());
   return new FrozenTable(function* (out) {
     const [keys, rows] = yield* sortedByKey(unsorted, copies, new Effort());
     out.list(1 + rows.length);
     out.value(group);
     for (const [at, offsets] of rows.entries()) {
-      const row = [keys[at], ...Array.from(sortedNumbers(offsets))];
+      const row = [keys[at], ...offsets.offsets()];
       out.value(row, 2 * row.length);
       if (out.endsPiece()) yield;
     }
@@ -109,7 +112,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   readonly name = 'retries';
   readonly #ports: RetryPorts;
   /** By group, then by queue key: offsets at or above the committed one. */
-  #sentBack = new Map<string, Map<number, Set<number>>>();
+  #sentBack = new Map<string, Map<number, OffsetRanges>>();
   #sentBackCount = 0;
   /** By group, then by offset in its dead-letter queue. */
   #marks = new Map<string, SortedRows>();
@@ -119,8 +122,14 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     this.#ports = ports;
   }
 
-  isSentBack(group: string, key: number, offset: number): boolean {
-    return this.#sentBack.get(group)?.get(key)?.has(offset) === true;
+  /** Whether any of the `count` offsets from `offset` on was sent back. */
+  isSentBack(group: string, key: number, offset: number, count = 1): boolean {
+    return (
+      this.#sentBack
+        .get(group)
+        ?.get(key)
+        ?.overlaps(offset, offset + count) === true
+    );
   }
 
   /**
@@ -141,6 +150,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
         return this.#make(command, entry.index);
       case 'sendBack':
       case 'sendBackFor':
+      case 'sendBackSeries':
         return this.#sendBack(command, entry, rows);
       case 'deadLetterMark':
         return this.#note(command, entry.logTimeMs);
@@ -161,7 +171,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return { error: OK, results: NONE };
   }
 
-  #sendBack(command: CommandOf<'sendBack'> | CommandOf<'sendBackFor'>, entry: AppliedEntry, placed: PlacedRows): CommandResult {
+  #sendBack(command: SendBackCommand, entry: AppliedEntry, placed: PlacedRows): CommandResult {
     const { member, topicId, queueId, epoch, messages } = command;
     const group = this.#ports.groups().named(command.group);
     if (group === undefined) return refused('UNKNOWN_MEMBER');
@@ -171,13 +181,14 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     assert(placed.rows.length === messages.length, 'a row for each message');
     const key = queueKey(topicId, queueId);
     const committed = group.offsets.get(key) ?? 0;
+    if (command.type === 'sendBackSeries') return this.#sendBackSeries(command, key, committed, entry, placed);
     const results = messages.map(([offset, delayLevel, delayMs], i) => {
       if (offset < committed || this.isSentBack(group.name, key, offset)) return OK;
-      if (!this.#hasRoom(group.name, key)) return ERRORS.TOO_MANY.number;
+      if (!this.#hasRoom(group.name, key, 1)) return ERRORS.TOO_MANY.number;
       const row = placed.rows[i] as DeliveryRow;
       // The topic was created before this command was proposed, and a group's internal topics live as long as the group.
       if (this.#ports.topics.queue(row.topicId, row.queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
-      this.#remember(group.name, key, offset);
+      this.#remember(group.name, key, offset, 1);
       if (delayLevel >= 0) this.#defer(row, placed.rowPosition(i), entry, delayLevel, delayMs);
       else {
         const letter = this.#ports.placeRow(row, placed.rowPosition(i), entry.logTimeMs);
@@ -188,30 +199,55 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return { error: OK, results };
   }
 
+  /**
+   * A row cannot be divided once it is in the log. So the command is applied only if each of its messages is to be retried. Otherwise it
+   * changes nothing, and the leader proposes a row for each message.
+   */
+  #sendBackSeries(
+    { group, messages }: CommandOf<'sendBackSeries'>,
+    key: number,
+    committed: number,
+    entry: AppliedEntry,
+    placed: PlacedRows,
+  ): CommandResult {
+    const own = new OffsetRanges();
+    const areAllNew = messages.every(([offset], i) => {
+      const { count, topicId, queueId } = placed.rows[i] as DeliveryRow;
+      if (offset < committed || this.isSentBack(group, key, offset, count)) return false;
+      return own.add(offset, offset + count) === count && this.#ports.topics.queue(topicId, queueId) !== undefined;
+    });
+    if (!areAllNew || !this.#hasRoom(group, key, own.size)) return refused('NOT_READY');
+    messages.forEach(([offset, delayLevel, delayMs], i) => {
+      const row = placed.rows[i] as DeliveryRow;
+      this.#remember(group, key, offset, row.count);
+      this.#defer(row, placed.rowPosition(i), entry, delayLevel, delayMs);
+    });
+    return { error: OK, results: NONE };
+  }
+
   #defer(row: DeliveryRow, position: number, entry: AppliedEntry, delayLevel: number, delayMs: number): void {
     if (delayMs > 0) this.#ports.deferral().deferRow(row, position, entry.logTimeMs + delayMs, entry);
     else this.#ports.deferral().deferRowAtLevel(row, position, delayLevel, entry);
   }
 
-  #hasRoom(group: string, key: number): boolean {
+  #hasRoom(group: string, key: number, count: number): boolean {
     const size = this.#sentBack.get(group)?.get(key)?.size ?? 0;
-    return size < StateLimits.maxSentBackPerQueue && this.#sentBackCount < StateLimits.maxSentBack;
+    return size + count <= StateLimits.maxSentBackPerQueue && this.#sentBackCount + count <= StateLimits.maxSentBack;
   }
 
-  #remember(group: string, key: number, offset: number): void {
-    const queues = this.#sentBack.get(group) ?? new Map<number, Set<number>>();
-    const offsets = queues.get(key) ?? new Set<number>();
+  #remember(group: string, key: number, offset: number, count: number): void {
+    const queues = this.#sentBack.get(group) ?? new Map<number, OffsetRanges>();
+    const offsets = queues.get(key) ?? new OffsetRanges();
     this.#sentBack.set(group, queues);
     queues.set(key, offsets);
-    offsets.add(offset);
-    this.#sentBackCount++;
+    this.#sentBackCount += offsets.add(offset, offset + count);
   }
 
   committed(group: GroupState, key: number, offset: number): void {
     const queues = this.#sentBack.get(group.name);
     const offsets = queues?.get(key);
     if (queues === undefined || offsets === undefined) return;
-    for (const each of offsets) if (each < offset && offsets.delete(each)) this.#sentBackCount--;
+    this.#sentBackCount -= offsets.deleteBelow(offset);
     if (offsets.size === 0) this.#forgetQueue(group.name, key);
   }
 
@@ -273,7 +309,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   unpack(packed: unknown): void {
     const [sentBack, marks] = packed as PackedRetries;
     for (const [group, ...queues] of sentBack) {
-      for (const [key, ...offsets] of queues) for (const offset of offsets) this.#remember(group, key as number, offset);
+      for (const [key, ...offsets] of queues) for (const offset of offsets) this.#remember(group, key as number, offset, 1);
     }
     for (const [group, ...noted] of marks) {
       const own = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);

@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS, LedgerError } from '../protocol/errors.ts';
 import { checkUserGroupName, dlqTopicOf, noTopicText, retryTopicOf } from '../protocol/names.ts';
-import type { SendBackRequest } from '../protocol/operations/retries.ts';
+import type { SendBackRequest, SentBackMessage } from '../protocol/operations/retries.ts';
 import { Op, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { refuseWith } from './answers.ts';
@@ -16,6 +16,7 @@ import { nameRefusal } from './name-refusal.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import type { Reader } from './reader.ts';
 import type { Answer } from './repeats/answer.ts';
+import type { SendBackCommand } from './retries.ts';
 import { requester, type Session } from './session.ts';
 import type { QueueState, TopicState } from './topics.ts';
 
@@ -27,8 +28,9 @@ const DEAD = -1;
 
 /** The messages of a request, as they are proposed. */
 interface Prepared {
-  /** Error number of each message of the request; 0: it is in the other two lists. */
+  /** Error number of each message of the request; 0: it is proposed. */
   readonly refusals: number[];
+  /** One for each row. */
   readonly messages: SentBack[];
   readonly rows: DeliveryRow[];
 }
@@ -51,6 +53,11 @@ export class SendBacks {
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
+    this.#begin(session, requestId, request, key, this.#context.state.featureLevel >= FEATURE_LEVELS.answering);
+  }
+
+  /** @param joins whether neighbours that are retried at the same time share a row */
+  #begin(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null, joins: boolean): void {
     const answer = (_error: ErrorCode | null, results: readonly number[], _index: number, before: Answer | null): void =>
       session.respond(Op.sendBack, requestId, { errors: errorsOf(before?.note ?? [], results) });
     if (this.#commands.repeated(key, answer)) return;
@@ -60,7 +67,7 @@ export class SendBacks {
       return;
     }
     this.#underWay++;
-    this.#sendBack(session, requestId, request, key)
+    this.#sendBack(session, requestId, request, key, joins)
       .catch((error: unknown) => refuseWith(session, requestId, error))
       .finally(() => {
         this.#underWay--;
@@ -81,22 +88,30 @@ export class SendBacks {
     return group === undefined ? 'UNKNOWN_MEMBER' : ownership(group, member, topic.id, queueId, epoch);
   }
 
-  async #sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): Promise<void> {
+  async #sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null, joins: boolean): Promise<void> {
     const { group, member, epoch, queueId } = request;
     const { topics } = this.#context.state;
     const { id: topicId, queues } = topics.named(request.topic) as TopicState;
-    const { refusals, messages, rows } = await this.#prepare(queues[queueId] as QueueState, request);
+    const { refusals, messages, rows } = await this.#prepare(queues[queueId] as QueueState, request, joins);
     if (messages.length === 0) {
       session.respond(Op.sendBack, requestId, { errors: refusals });
       return;
     }
     if (this.#commands.mayBeCut(rows))
       throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
+    const hasSeries = rows.some(({ count }) => count > 1);
+    if (hasSeries && messages.some(([, level]) => level === DEAD)) {
+      this.#begin(session, requestId, request, key, false);
+      return;
+    }
+    const what = { group, member, topicId, queueId, epoch, messages };
     this.#commands.propose(
-      this.#commandOf({ group, member, topicId, queueId, epoch, messages }, request.reason),
+      hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request.reason),
       (error, results, _index, before) => {
         if (error !== null) {
-          session.refuse(requestId, error);
+          // Some of the messages were sent back before, or there is no room for all: each needs a result of its own.
+          if (hasSeries && error === 'NOT_READY') this.#begin(session, requestId, request, key, false);
+          else session.refuse(requestId, error);
           return;
         }
         const errors = errorsOf(before?.note ?? refusals, results);
@@ -113,30 +128,37 @@ export class SendBacks {
   }
 
   /** Only dead letters have a reason, and only at a feature level at which all replicas can read it. */
-  #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, reason: string | undefined): CommandOf<'sendBack'> | CommandOf<'sendBackFor'> {
+  #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, reason: string | undefined): SendBackCommand {
     const isKept = reason !== undefined && this.#context.state.featureLevel >= FEATURE_LEVELS.answering;
     if (isKept && what.messages.some(([, level]) => level === DEAD)) return { type: 'sendBackFor', ...what, reason };
     return { type: 'sendBack', ...what };
   }
 
   /** Decides the next delivery of each message. It awaits only what is not in memory: a promise costs more than a message's row. */
-  async #prepare(queue: QueueState, request: SendBackRequest): Promise<Prepared> {
+  async #prepare(queue: QueueState, request: SendBackRequest, joins: boolean): Promise<Prepared> {
     const prepared: Prepared = { refusals: [], messages: [], rows: [] };
     const sources = new MessageRows(queue, this.#reader);
     let retries: TopicState | undefined;
     let letters: TopicState | undefined;
-    for (const { offset, attempts, delayLevel, delayMs } of request.messages) {
-      const found = sources.of(offset);
+    let alikeEnd = 0;
+    for (let at = 0; at < request.messages.length; at = prepared.refusals.length) {
+      const { offset, attempts, delayLevel, delayMs } = request.messages[at] as SentBackMessage;
+      if (at === alikeEnd) alikeEnd = joins ? endOfAlike(request.messages, at) : at + 1;
+      const found = sources.of(offset, alikeEnd - at);
       const source: DeliveryRow | null = found instanceof Promise ? await found : found;
-      prepared.refusals.push(source === null ? ERRORS.MESSAGE_NOT_FOUND.number : 0);
-      if (source === null) continue;
+      if (source === null) {
+        prepared.refusals.push(ERRORS.MESSAGE_NOT_FOUND.number);
+        continue;
+      }
       const before = Math.min(Math.max(source.attempts, attempts - 1), MAX_ATTEMPTS - 1);
       const dead = delayLevel < 0 || before >= request.maxReconsumeTimes;
       if (dead) letters ??= await this.#topic(request.group, true);
       else retries ??= await this.#topic(request.group, false);
       const level = delayLevel === 0 ? Math.min(FIRST_RETRY_LEVEL + before, MAX_ATTEMPTS) : delayLevel;
+      const count = dead ? 1 : source.count;
+      for (let i = 0; i < count; i++) prepared.refusals.push(0);
       prepared.messages.push(dead ? [offset, DEAD, 0] : [offset, level, delayMs]);
-      prepared.rows.push({ ...source, topicId: ((dead ? letters : retries) as TopicState).id, queueId: 0, attempts: before + 1 });
+      prepared.rows.push({ ...source, count, topicId: ((dead ? letters : retries) as TopicState).id, queueId: 0, attempts: before + 1 });
     }
     return prepared;
   }
@@ -185,7 +207,19 @@ export class SendBacks {
   }
 }
 
-/** @param refusals error of each message, 0 = it was proposed @param results of the proposed messages, in order */
+/** @returns the index after the messages from `from` on that have consecutive offsets, and the same attempts and delay */
+function endOfAlike(messages: readonly SentBackMessage[], from: number): number {
+  const first = messages[from] as SentBackMessage;
+  let end = from + 1;
+  for (; end < messages.length; end++) {
+    const { offset, attempts, delayLevel, delayMs } = messages[end] as SentBackMessage;
+    if (offset !== first.offset + end - from || attempts !== first.attempts) break;
+    if (delayLevel !== first.delayLevel || delayMs !== first.delayMs) break;
+  }
+  return end;
+}
+
+/** @param refusals error of each message, 0 = it was proposed @param results of the proposed messages, in order; none: all are 0 */
 function errorsOf(refusals: readonly number[], results: readonly number[]): number[] {
   let at = 0;
   return refusals.map((refusal) => (refusal !== 0 ? refusal : (results[at++] ?? 0)));

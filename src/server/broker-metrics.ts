@@ -47,7 +47,7 @@ export function bindBroker(
   gauge('ledgermq_transactions_discarded_total', () => counters.discardedTransactions);
   gauge('rocketmq_timing_messages', () => {
     const { levels, wheel } = state()?.timers ?? { levels: null, wheel: null };
-    let waiting = wheel?.pending ?? 0;
+    let waiting = (wheel?.pending ?? 0) + (wheel?.joinedRetries ?? 0);
     for (let level = 1; level <= (levels?.count ?? 0); level++) waiting += levels?.pending(level) ?? 0;
     return waiting;
   });

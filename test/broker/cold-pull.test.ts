@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import type { BrokerContext } from '../../src/broker/context.ts';
-import { Reader, type ReadRange } from '../../src/broker/reader.ts';
+import type { ReadRange } from '../../src/broker/read-answer.ts';
+import { Reader } from '../../src/broker/reader.ts';
 import type { QueueState } from '../../src/broker/topics.ts';
 import type { UnitBatch } from '../../src/log/consume-queue-types.ts';
 import type { PullResponse } from '../../src/protocol/operations/pull.ts';

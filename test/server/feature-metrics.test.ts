@@ -71,6 +71,25 @@ describe('metrics of features', () => {
     expect(await page()).not.toContain('topic="later"');
   });
 
+  test('retries that share a timer count one by one', async () => {
+    await client.admin().createTopic('failing', { queues: 1 });
+    const waiting = (text: string): number => metricValue(text, 'rocketmq_timing_messages') ?? 0;
+    const before = waiting(await group.until(leader, '/metrics', () => true));
+    const producer = client.producer();
+    await Promise.all(Array.from({ length: 20 }, () => producer.send({ topic: 'failing', body: 'x' })));
+    await using consumer = client.consumer({
+      group: 'failing',
+      topics: ['failing'],
+      reconsumeBackoff: 'exponential',
+      reconsumeBackoffBaseMs: 3_600_000,
+      handler: () => Promise.reject(new Error('down')),
+      onError: () => {},
+    });
+    await consumer.start();
+    const enqueued = (text: string): unknown => metricValue(text, 'rocketmq_timer_enqueue_total', { topic: '%RETRY%failing' });
+    expect(waiting(await group.until(leader, '/metrics', (answer) => enqueued(answer.text) === 20))).toBe(before + 20);
+  });
+
   test('a topic that goes takes every series with its name along, those of its consumer groups too', async () => {
     await client.admin().createTopic('gone', { queues: 1 });
     await client.producer().send({ topic: 'gone', body: 'x' });

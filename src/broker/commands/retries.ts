@@ -26,6 +26,11 @@ export const RETRY_COMMANDS = {
     ...sendBackFields,
     reason: text,
   }),
+  /**
+   * Like `sendBack`, but without dead letters, and row i may stand for a series: its `count` offsets from that of message i on. Applied
+   * completely or refused with NOT_READY, so it has no results.
+   */
+  sendBackSeries: command(162, FEATURE_LEVELS.answering, sendBackFields),
   /** Marks dead letters of the group that were sent to their topic again. */
   deadLetterMark: command(42, FEATURE_LEVELS.messaging, {
     group: text,

@@ -37,6 +37,8 @@ export class TimerWheel {
   readonly #buckets = new Map<number, Bucket>();
   /** Index of the newest entry that added a timer. */
   addedIndex = 0;
+  /** Waiting retries that share the timer of the first message of their series. Always 0 below feature level `answering`. */
+  joinedRetries = 0;
 
   constructor(topics: Topics) {
     this.#topics = topics;
@@ -46,17 +48,25 @@ export class TimerWheel {
     this.cursor = { dueMs: 0, position: 0 };
     this.#buckets.clear();
     this.addedIndex = 0;
+    this.joinedRetries = 0;
   }
 
   pack(): unknown {
     const buckets = [...this.#buckets].sort(([a], [b]) => a - b).map(([bucket, { queueId, pending }]) => [bucket, queueId, pending]);
-    return [this.cursor.dueMs, this.cursor.position, this.addedIndex, buckets];
+    return [this.cursor.dueMs, this.cursor.position, this.addedIndex, buckets, ...(this.joinedRetries > 0 ? [this.joinedRetries] : [])];
   }
 
   unpack(packed: unknown): void {
-    const [dueMs, position, addedIndex, buckets] = packed as [number, number, number, [number, number, number][]];
+    const [dueMs, position, addedIndex, buckets, joinedRetries = 0] = packed as [
+      number,
+      number,
+      number,
+      [number, number, number][],
+      number?,
+    ];
     this.cursor = { dueMs, position };
     this.addedIndex = addedIndex;
+    this.joinedRetries = joinedRetries;
     for (const [bucket, queueId, pending] of buckets) this.#buckets.set(bucket, { queueId, pending });
   }
 

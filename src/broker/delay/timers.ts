@@ -14,6 +14,7 @@ import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Carried } from '../retention/carried.ts';
 import { SegmentReferences } from '../retention/segment-references.ts';
+import { placesSeries } from '../row-series.ts';
 import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics.ts';
 import { Cancellations } from './cancellations.ts';
@@ -54,6 +55,7 @@ type Stored = Pick<AppliedEntry, 'index' | 'logTimeMs'>;
 const CARRIED_FIELDS = 3;
 const done: CommandResult = { error: 0, results: [] };
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: [] });
+const joinedIn = (row: DeliveryRow): number => (placesSeries(row) ? row.count - 1 : 0);
 
 /** @returns due time of a delayed batch, ms of log time; NaN if it is delayed by a level @param delay as the batch has it */
 export function dueOf(flag: number, delay: number, logTimeMs: number): number {
@@ -168,11 +170,13 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
       return;
     }
     this.#addToWheel(Math.min(dueMs, logTimeMs + MAX_DELAY_MS), position, ROW_BYTES, row.count, row.tagBloom, index);
+    this.wheel.joinedRetries += joinedIn(row);
     this.#refer(row, position);
   }
 
   /** @param level 1…; a level above the last one means the last @param position of the row, in the entry that is being applied */
   deferRowAtLevel(row: DeliveryRow, position: number, level: number, entry: Stored): void {
+    if (this.levels.isChanging(this.levels.clamp(level))) this.wheel.joinedRetries += joinedIn(row);
     this.#addToLevel(this.levels.clamp(level), position, entry, ROW_BYTES, row.count, row.tagBloom);
     this.#refer(row, position);
   }
@@ -250,6 +254,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     if (this.#meetsCancelled(rows.rows)) return refused('NOT_READY');
     for (const each of cancelled) this.cancelled.forget(each);
     this.wheel.pass(to, passed, entry.logTimeMs);
+    for (const row of rows.rows) this.wheel.joinedRetries -= joinedIn(row);
     this.references.release(released);
     return this.#placeAll(rows, entry.logTimeMs);
   }
@@ -266,6 +271,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.levels.deliver(level, to, units.at(-CARRIED_FIELDS) as number);
     this.references.release(released);
     this.#waitAgain(rows, units, entry);
+    for (const row of rows.rows) this.wheel.joinedRetries += joinedIn(row);
     return done;
   }
 

@@ -261,6 +261,29 @@ describe('what is still needed is carried to the log’s head', () => {
     expect(timers.broker.machine.timers.references.pack()).toEqual([]);
   });
 
+  test.each([
+    ['a time', { delayLevel: 0, delayMs: 15 * DAY }],
+    ['a level', { delayLevel: 1, delayMs: 0 }],
+  ])('retries that share a row and wait for %s are carried together', async (_kind, delay) => {
+    const timers = new FilledLog(FEATURE_LEVELS.answering);
+    timers.command({ type: 'delayLevelsSet', delaysMs: [15 * DAY] });
+    timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow: 3, count: 4, bodyBytes: 400 }));
+    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
+    const { queues } = (await timers.ask(Op.groupJoin, join)) as Assignment;
+    const epoch = queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
+    const messages = [1, 2, 3].map((offset) => ({ offset, ...delay, attempts: 1 }));
+    const back = { group: 'g', member: 'a@1', topic: 'T', queueId: 0, epoch, maxReconsumeTimes: 16, messages };
+    expect(await timers.ask(Op.sendBack, back)).toEqual({ errors: [0, 0, 0] });
+    await timers.fill(14);
+    const { wheel } = timers.broker.machine.timers;
+    expect(timers.start).toBeGreaterThan(8 * SEGMENT);
+    expect([wheel.pending, wheel.joinedRetries]).toEqual([1, 2]);
+    timers.expectTheSameElsewhere();
+    await timers.fill(2);
+    expect(await timers.bodies(0, '%RETRY%g')).toEqual([4, 5, 6]);
+    expect([wheel.pending, wheel.joinedRetries]).toEqual([0, 0]);
+  });
+
   test('what was carried is found and cancelled like any other; what was cancelled stays so', async () => {
     const timers = new FilledLog();
     for (let low = 10; low <= 50; low += 10) timers.send({ delayMs: 20 * DAY }, { idLow: low, count: 3, bodyBytes: 300 });

@@ -108,7 +108,7 @@ async function produce(io: Io, stage: Stage, referee: RetryReferee): Promise<voi
   while (stage.open) {
     const settled = stage.begin();
     // Messages that are sent together share a batch, so that a retry refers to a single message of a batch.
-    const burst = Array.from({ length: prng.pick([1, 1, 4]) }, send);
+    const burst = Array.from({ length: prng.pick([1, 1, 4, 10]) }, send);
     void Promise.allSettled(burst).then(settled);
     await sleep(io, prng.exponential(meanMs));
   }
@@ -118,6 +118,8 @@ async function consume(io: Io, stage: Stage, referee: RetryReferee, plan: Plan):
   const prng = new Prng(io.random.u32());
   const client = clientOf(io, stage);
   await ensureTopic(io, client, TOPIC, QUEUES);
+  // Handlers that end at once fail in the order of the offsets, so that neighbours are retried as a series.
+  const meanMs = prng.pick([0, 10]);
   const consumer = client.consumer({
     group: GROUP,
     topics: [TOPIC],
@@ -130,7 +132,8 @@ async function consume(io: Io, stage: Stage, referee: RetryReferee, plan: Plan):
     reconsumeBackoffCapMs: 3_600_000,
     reconsumeBackoffJitter: false,
     handler: async (message) => {
-      await sleep(io, stage.open && prng.chance(0.05) ? 2 * plan.consumeTimeoutMs : prng.exponential(10));
+      if (stage.open && prng.chance(0.05)) await sleep(io, 2 * plan.consumeTimeoutMs);
+      else if (meanMs > 0) await sleep(io, prng.exponential(meanMs));
       if (stage.open && prng.chance(plan.failing)) throw new Error('not now');
       referee.handled.add(message.msgId);
     },
