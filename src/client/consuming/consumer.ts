@@ -92,6 +92,7 @@ export class Consumer implements AsyncIterable<ReceivedMessage> {
     this.#fetcher = new Fetcher(core, this.#settings, this.#member, fetched, this.#pauses);
     const sendBack = new SendBack(core, this.#settings, this.#member, {
       epochOf: (queue) => this.#owned(queue)?.epoch ?? -1,
+      hasBacklog: (queue) => this.#owned(queue)?.mayStart === true,
       ownershipRefused: (queue) => {
         const owned = this.#owned(queue);
         if (owned !== undefined) this.#doubt(owned);

@@ -8,10 +8,14 @@ import type { MessageQueue } from '../message-queue.ts';
 import { thrownText } from '../thrown.ts';
 import type { ConsumerSettings } from './consumer-settings.ts';
 import type { FailedMessages, TakeFailed } from './failed-messages.ts';
+import { GrowingRequests } from './growing-requests.ts';
 
 /** Upper bound of the fields in the request; a higher number of attempts means no limit. */
 const MAX_ATTEMPTS = 0xffff;
 const DEAD = -1;
+/** Longest wait for further failures. It delays the retries, so it is at most a small share of a shorter exponential delay. */
+const MAX_GATHER_MS = 50;
+const MAX_GATHER_SHARE = 0.05;
 /** The queue belongs to another member, or the session has expired. */
 const OWNERSHIP: ReadonlySet<string> = new Set(['NOT_OWNER', 'FENCED', 'UNKNOWN_MEMBER']);
 
@@ -19,6 +23,8 @@ export interface SendBackEvents {
   /** @returns the epoch at which this member became the queue's owner; −1: it is not its owner */
   epochOf(queue: MessageQueue): number;
   ownershipRefused(queue: MessageQueue): void;
+  /** Whether further messages of the queue wait for a handler. */
+  hasBacklog(queue: MessageQueue): boolean;
 }
 
 /** The failed messages of one request, in the order of their failures. */
@@ -42,12 +48,15 @@ export class SendBack {
   readonly #lines = new Map<string, Gathered[]>();
   /** The queue's part of the keys of #lines. A string that is built for each failure would have to be hashed each time. */
   readonly #names = new WeakMap<MessageQueue, string>();
+  readonly #growing: GrowingRequests;
 
   constructor(core: ClientCore, settings: ConsumerSettings, member: string, events: SendBackEvents) {
     this.#core = core;
     this.#settings = settings;
     this.#member = member;
     this.#events = events;
+    const shareMs = settings.reconsumeBackoff === 'levels' ? MAX_GATHER_MS : MAX_GATHER_SHARE * settings.reconsumeBackoffBaseMs;
+    this.#growing = new GrowingRequests(core.io.clock, Math.min(MAX_GATHER_MS, shareMs));
   }
 
   /** Requests a retry according to the consumer's settings. */
@@ -98,7 +107,7 @@ export class SendBack {
     }
     if (waiting === undefined) {
       this.#lines.set(line, [gathered]);
-      this.#goOn(line, queue, reason);
+      this.#send(line, queue, reason);
     }
     return gathered.errors.promise.then((errors) => this.#taken(messages, errors, from));
   }
@@ -112,12 +121,26 @@ export class SendBack {
     return name;
   }
 
+  /**
+   * A request has ended. If messages failed meanwhile, the next ones will probably fail, too. So their request waits until it is full: its
+   * cost for the brokers hardly depends on its size. It does not wait without a backlog, because the prefetch limit may then have stopped
+   * the pulls until these messages are gone.
+   */
   #goOn(line: string, queue: MessageQueue, reason: string | null): void {
-    const next = this.#lines.get(line)?.shift();
+    const waiting = this.#lines.get(line) as Gathered[];
+    const [next] = waiting;
     if (next === undefined) {
       this.#lines.delete(line);
       return;
     }
+    this.#growing.sendWhenGrown(
+      () => waiting.length === 1 && next.messages.length < MAX_SENT_BACK && this.#events.hasBacklog(queue),
+      () => this.#send(line, queue, reason),
+    );
+  }
+
+  #send(line: string, queue: MessageQueue, reason: string | null): void {
+    const next = this.#lines.get(line)?.shift() as Gathered;
     this.#ask(queue, next, reason)
       .finally(() => this.#goOn(line, queue, reason))
       .then(next.errors.resolve, next.errors.reject);

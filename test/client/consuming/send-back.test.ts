@@ -3,10 +3,12 @@ import type { ClientCore } from '../../../src/client/client-core.ts';
 import { consumerSettings } from '../../../src/client/consuming/consumer-settings.ts';
 import { SendBack } from '../../../src/client/consuming/send-back.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../src/client/message.ts';
+import type { MessageQueue } from '../../../src/client/message-queue.ts';
 import type { ConsumerOptions } from '../../../src/client/options.ts';
 import { ERRORS, type ErrorCode, LedgerError } from '../../../src/protocol/errors.ts';
 import type { SendBackRequest } from '../../../src/protocol/operations/retries.ts';
 import { makeBatch } from '../../support/fake-broker.ts';
+import { ManualClock } from '../../support/manual-clock.ts';
 import { SeededRandom } from '../../support/scripted-broker.ts';
 
 const QUEUE = { topic: 't', brokerName: 'g', queueId: 0 };
@@ -15,8 +17,11 @@ function bench(options: Partial<ConsumerOptions>, answer: (request: SendBackRequ
   const asked: SendBackRequest[] = [];
   const errors: unknown[] = [];
   let refused = 0;
+  const clock = new ManualClock();
+  /** Ids of the queues whose messages wait for a handler. */
+  const backlogs = new Set<number>();
   const core = {
-    io: { random: new SeededRandom() },
+    io: { clock, random: new SeededRandom() },
     askLeader: async (_brokerName: string, _op: number, request: SendBackRequest) => {
       asked.push(request);
       const given = answer(request);
@@ -25,8 +30,12 @@ function bench(options: Partial<ConsumerOptions>, answer: (request: SendBackRequ
     },
   } as unknown as ClientCore;
   const settings = consumerSettings({ group: 'cg', topics: ['t'], onError: (error) => void errors.push(error), ...options });
-  const events = { epochOf: () => epoch, ownershipRefused: () => void refused++ };
-  return { back: new SendBack(core, settings, 'm@1', events), asked, errors, refused: () => refused };
+  const events = {
+    epochOf: () => epoch,
+    ownershipRefused: () => void refused++,
+    hasBacklog: ({ queueId }: MessageQueue) => backlogs.has(queueId),
+  };
+  return { back: new SendBack(core, settings, 'm@1', events), asked, errors, clock, backlogs, refused: () => refused };
 }
 
 /** Messages that have failed this many times each. */
@@ -119,6 +128,61 @@ describe('what is said to the broker', () => {
     const { back, asked } = bench({}, allDone);
     expect(await taken(back.retry(failed(Array.from({ length: 2_500 }, () => 1))))).toHaveLength(2_500);
     expect(asked.map(({ messages }) => messages.length)).toEqual([1_024, 1_024, 452]);
+  });
+});
+
+describe('a burst of failures', () => {
+  function burst(options: Partial<ConsumerOptions> = {}) {
+    const { back, asked, clock, backlogs } = bench(options, allDone);
+    backlogs.add(0).add(1);
+    const fail = (count: number, queueId = 0): void => {
+      const { messages, ...rest } = failed(Array.from({ length: count }, () => 1));
+      for (const message of messages) void back.retry({ ...rest, queue: { ...QUEUE, queueId }, messages: [message] });
+    };
+    /** Sizes of the requests that were sent since the last call. */
+    const sentAfter = async (ms: number): Promise<number[]> => {
+      await clock.run(ms);
+      return asked.splice(0).map(({ messages }) => messages.length);
+    };
+    return { fail, sentAfter, clock, backlogs };
+  }
+
+  test('is gathered for 50 ms after its first request, and the queues send together', async () => {
+    const { fail, sentAfter, clock } = burst();
+    fail(3);
+    expect(await sentAfter(20)).toEqual([1]);
+    fail(4);
+    fail(8, 1);
+    expect(await sentAfter(29)).toEqual([1]);
+    expect(await sentAfter(1)).toEqual([6, 7]);
+    expect(clock.armedCount).toBe(0);
+  });
+
+  test('does not wait with a full request', async () => {
+    const { fail, sentAfter } = burst();
+    fail(1 + 1_024 + 10);
+    expect(await sentAfter(0)).toEqual([1, 1_024]);
+    fail(1_014);
+    expect(await sentAfter(5)).toEqual([1_024]);
+  });
+
+  // Otherwise a consumer with a small prefetch limit would handle only that many messages in each 50 ms.
+  test('stops waiting when its queue has no further messages', async () => {
+    const { fail, sentAfter, backlogs } = burst();
+    fail(3);
+    fail(4, 1);
+    expect(await sentAfter(10)).toEqual([1, 1]);
+    backlogs.delete(1);
+    expect(await sentAfter(5)).toEqual([3]);
+  });
+
+  test.each([
+    [200, 10],
+    [20, 0],
+  ])('with a delay of %i ms waits %i ms', async (reconsumeBackoffBaseMs, waitMs) => {
+    const { fail, sentAfter } = burst({ reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs });
+    fail(3);
+    expect(await sentAfter(waitMs)).toEqual([1, 2]);
   });
 });
 
