@@ -13,7 +13,7 @@ import { LedgerClient } from '../src/index.ts';
 
 const BODY_BYTES = 1_024;
 const QUEUES = 8;
-/** Delay of the retries. It is not part of the measured time. */
+/** Delay of the retries. Only its part in which the consumer has nothing to do is left out of the measured time. */
 const RETRY_MS = 1_000;
 const TRANSACTIONS = 256;
 const MANY_HANDLERS = 256;
@@ -32,6 +32,8 @@ const WAYS: Readonly<Record<string, Way>> = {
     drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, concurrency: MANY_HANDLERS, handler: handled })),
   retried: async (client, topic, messages) => {
     let failures = 0;
+    let allFailedMs: number | undefined;
+    let idleMs: number | undefined;
     const tookMs = await drained(messages, (handled) =>
       client.consumer({
         group: `of-${topic}`,
@@ -40,12 +42,16 @@ const WAYS: Readonly<Record<string, Way>> = {
         reconsumeBackoffBaseMs: RETRY_MS,
         onError: () => {},
         handler: ({ reconsumeTimes }) => {
-          if (reconsumeTimes === 0) throw new Error(`not yet: ${++failures}`);
+          if (reconsumeTimes === 0) {
+            if (++failures === messages) allFailedMs = performance.now();
+            throw new Error(`not yet: ${failures}`);
+          }
+          idleMs ??= allFailedMs === undefined ? 0 : performance.now() - allFailedMs;
           handled();
         },
       }),
     );
-    return tookMs - RETRY_MS;
+    return tookMs - (idleMs ?? 0);
   },
   transactions: async (client, topic, messages) => {
     const producer = client.transactionProducer({ group: `of-${topic}`, checkLocalTransaction: async () => 'unknown' });
