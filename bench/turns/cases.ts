@@ -154,6 +154,17 @@ export const WORKS: Record<string, () => Work> = {
     watch.begin();
     apply(state, { type: 'topicDelete', name: 't0' }, watch);
   },
+  'topic: deletion with one offset in each of 30,000 groups': () => (watch) => {
+    const state = withOffsets(stateWith(33, 1), 30_000, 33);
+    watch.begin();
+    apply(state, { type: 'topicDelete', name: 't0' }, watch);
+  },
+  'topic: the snapshot after a deletion with offsets of 50,000 groups': () => (watch, run) => {
+    const state = withOffsets(stateWith(2, 10), 50_000, maxOffsets / 50_000);
+    apply(state, { type: 'topicDelete', name: 't0' });
+    watch.begin();
+    snapshotOf(state)(watch, run);
+  },
   'topic: deletion beside 1,000,000 offsets': () => {
     const state = withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100);
     return (_, run) => apply(state, { type: 'topicDelete', name: `t${run}` });

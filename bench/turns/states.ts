@@ -2,9 +2,8 @@
 import { STICKY } from '../../src/broker/assignment/types.ts';
 import { type Command, encodeCommand } from '../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
-import type { GroupState, MemberState } from '../../src/broker/groups.ts';
+import { GroupState } from '../../src/broker/groups.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
-import { OffsetTable } from '../../src/broker/offset-table.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { type QueueState, queueKey } from '../../src/broker/topics.ts';
 import type { AllocateStrategy } from '../../src/protocol/allocate-strategies.ts';
@@ -92,10 +91,10 @@ export function withOffsets(state: BrokerStateMachine, groups: number, each: num
 export function addMembers(state: BrokerStateMachine, strategy: AllocateStrategy): (member: string) => Command {
   const topics = [...state.topics.names()].sort();
   const wishes = { address: '10.0.0.1:5000', topics, sessionTimeoutMs: 10_000, zone: '', queues: [], retries: true, filterHash: 0 };
-  const members = times(maxMembersPerGroup - 1, (i): MemberState => ({ name: `member-${i}`, joinIndex: 1, ...wishes }));
   const plan = { ...STICKY, strategy };
-  const empty: Pick<GroupState, 'owned' | 'offsets' | 'preset'> = { owned: new Map(), offsets: new OffsetTable(), preset: new Set() };
-  state.groups.restore({ name: 'large', epoch: 1, plan, members: new Map(members.map((one) => [one.name, one])), usedMs: 0, ...empty });
+  const group = Object.assign(new GroupState('large'), { epoch: 1, plan });
+  for (const name of times(maxMembersPerGroup - 1, (i) => `member-${i}`)) group.members.set(name, { name, joinIndex: 1, ...wishes });
+  state.groups.restore(group);
   return (member) => ({ type: 'groupJoinBy', group: 'large', member, ...wishes, ...plan });
 }
 

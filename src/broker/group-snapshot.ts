@@ -3,7 +3,7 @@ import { placeIn, sortedInPieces, sortedNumbers } from '../base/sorted.ts';
 import type { AllocateStrategy } from '../protocol/allocate-strategies.ts';
 import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
-import { type GroupState, type MemberState, NO_FILTER_HASH } from './groups.ts';
+import { GroupState, type MemberState, NO_FILTER_HASH } from './groups.ts';
 import { type FrozenOffsets, OffsetTable } from './offset-table.ts';
 import type { PackedReader } from './packed-reader.ts';
 import type { PackedWriter } from './packed-writer.ts';
@@ -119,26 +119,27 @@ type PackedMore = [brokerZones?: AssignmentPlan['brokerZones'], machineRooms?: A
 export function* thawGroup(from: PackedReader): InPieces<GroupState> {
   const length = from.list();
   const [name, epoch, strategy] = from.values<[string, number, AllocateStrategy]>(3);
-  const members: GroupState['members'] = new Map();
+  const group = new GroupState(name);
+  const { members, owned, offsets, preset } = group;
   yield* from.rows<PackedMember>((rows) => {
     for (const row of rows) members.set(row[0], unpackMember(row));
   });
-  const owned: GroupState['owned'] = new Map();
   yield* from.rows<PackedOwned>((rows) => {
     for (const [key, topicId, queueId, owner, ownerEpoch, target] of rows) owned.set(key, { topicId, queueId, owner, ownerEpoch, target });
   });
-  const offsets = new OffsetTable();
   yield* from.rows<[number, number]>((rows) => {
     for (const [key, offset] of rows) offsets.set(key, offset);
   });
   const [brokerZones = [], machineRooms = [], usedMs = 0] = from.values<PackedMore>(Math.min(length - 6, 3));
-  const preset = new Set<number>();
   if (length > 9) {
     yield* from.rows<number>((keys) => {
       for (const key of keys) preset.add(key);
     });
   }
-  return { name, epoch, plan: { strategy, brokerZones, machineRooms }, members, owned, offsets, preset, usedMs };
+  group.epoch = epoch;
+  group.plan = { strategy, brokerZones, machineRooms };
+  group.usedMs = usedMs;
+  return group;
 }
 
 function unpackMember(packed: PackedMember): MemberState {

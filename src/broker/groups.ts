@@ -11,8 +11,7 @@ import type { CommandOf } from './commands.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
 import { type OwnedQueue, Rebalance, sharesOf } from './group-rebalance.ts';
 import { StateLimits } from './limits.ts';
-import { applyDrop, type OffsetDrop, offsetDrops } from './offset-drops.ts';
-import { OffsetTable } from './offset-table.ts';
+import { GroupOffsets, offsetDrops, type TopicDrop } from './offset-drops.ts';
 import { Silences } from './silences.ts';
 import type { TopicState, Topics } from './topics.ts';
 import { queueKey, topicIdOf } from './topics.ts';
@@ -30,24 +29,22 @@ export interface MemberState extends AssignableMember {
   readonly filterHash: number;
 }
 
-export interface GroupState {
+export class GroupState extends GroupOffsets {
   readonly name: string;
   /** Index of the entry of the last change of members, owners or targets. */
-  epoch: number;
+  epoch = 0;
   /** Assignment plan that all members share. An empty group keeps the plan of its last members. */
-  plan: AssignmentPlan;
-  readonly members: Map<string, MemberState>;
+  plan: AssignmentPlan = STICKY;
+  readonly members = new Map<string, MemberState>();
   /** An entry may replace the map. */
-  owned: Map<number, OwnedQueue>;
-  /** Next offset to be consumed, by queue. The deletion of a topic may replace this table and `preset`. */
-  offsets: OffsetTable;
-  /**
-   * Queues whose offset was set by an operator and that the group has not begun to consume. Empty below feature level `answering`: there,
-   * such an offset counts as consumed.
-   */
-  preset: Set<number>;
+  owned = new Map<number, OwnedQueue>();
   /** Log time until which the group counts as used; 0 below feature level `answering`. */
-  usedMs: number;
+  usedMs = 0;
+
+  constructor(name: string) {
+    super();
+    this.name = name;
+  }
 }
 
 /** Notified of offset changes, in log order. */
@@ -89,7 +86,7 @@ export class Groups {
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
   #offsetCount = 0;
   /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
-  #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drops?: readonly OffsetDrop[] } | null = null;
+  #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drop?: TopicDrop | undefined } | null = null;
 
   constructor(topics: Topics, brokerName: string, listener: OffsetListener, featureLevel: () => number) {
     this.#featureLevel = featureLevel;
@@ -162,16 +159,7 @@ export class Groups {
     let group = this.#byName.get(name);
     if (group === undefined) {
       if (this.#byName.size >= this.maxGroups) return null;
-      group = {
-        name,
-        epoch: 0,
-        plan: STICKY,
-        members: new Map(),
-        owned: new Map(),
-        offsets: new OffsetTable(),
-        preset: new Set(),
-        usedMs: 0,
-      };
+      group = new GroupState(name);
       this.#add(group);
     }
     return group;
@@ -218,8 +206,8 @@ export class Groups {
   *prepareTopic(topic: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
     const dropped = after === undefined ? this.#topics.named(topic) : undefined;
-    const drops = dropped === undefined ? [] : yield* offsetDrops(this.#sorted, dropped, effort);
-    this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, effort), drops };
+    const drop = dropped === undefined ? undefined : yield* offsetDrops(this.#sorted, dropped, effort);
+    this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, effort), drop };
   }
 
   /** Does the long work of retryTopicMade(). */
@@ -236,7 +224,7 @@ export class Groups {
     for (const group of this.#sorted) {
       const topics = group.members.values().next().value?.topics ?? [];
       if (topics.includes(topic)) changes.push(yield* this.#changeOf(group, find, index, effort));
-      if (effort.spend(0.2 + 0.02 * topics.length)) yield;
+      if (effort.spend(0.5 + 0.02 * topics.length)) yield;
     }
     return changes;
   }
@@ -388,9 +376,10 @@ export class Groups {
 
   /** @param index of the entry, if it is a command for this topic */
   dropTopic(topic: TopicState, index?: number): void {
-    const drops = this.#prepared?.index === index ? this.#prepared?.drops : undefined;
-    if (drops !== undefined) {
-      for (const drop of drops) this.#offsetCount -= applyDrop(drop);
+    const drop = this.#prepared?.index === index ? this.#prepared?.drop : undefined;
+    if (drop !== undefined) {
+      drop.isApplied = true;
+      this.#offsetCount -= drop.count;
       return;
     }
     for (const { offsets, preset } of this.#sorted) {

@@ -223,7 +223,8 @@ describe('several broker groups and one strategy', () => {
 
             const restored = new BrokerStateMachine({ brokerName, queues: new MemoryQueues(), ids: new MemoryIds() });
             restored.restore(group.machine.snapshot());
-            expect(restored.groups.named('g')).toEqual(group.machine.groups.named('g'));
+            const [copy, original] = [restored.groups.named('g'), group.machine.groups.named('g')];
+            expect([copy, copy?.offsets, copy?.preset]).toEqual([original, original?.offsets, original?.preset]);
           }
           if (members.size === 0) return;
           expect(targets).toHaveLength(8);

@@ -1,8 +1,9 @@
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { atOnce, Effort } from '../../src/base/in-pieces.ts';
 import { type Command, encodeCommand } from '../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import type { GroupState } from '../../src/broker/groups.ts';
+import { StateLimits } from '../../src/broker/limits.ts';
 import { MemberAssignments } from '../../src/broker/member-assignments.ts';
 import { OffsetTable } from '../../src/broker/offset-table.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
@@ -57,6 +58,8 @@ test('a prepared deletion of a topic gives the same state, and deletes few offse
   expect(state.snapshot()).toEqual(before);
   const deletions = vi.spyOn(OffsetTable.prototype, 'delete');
   state.apply(entry);
+  expect(deletions).not.toHaveBeenCalled();
+  expect(state.groups.all().map(({ offsets }) => offsets.size)).toEqual([0, QUEUES, 50, 10, 100]);
   expect(deletions.mock.calls.length).toBe(3);
   deletions.mockRestore();
   plain.apply(entry);
@@ -85,4 +88,28 @@ test('an assignment that is built during the deletion has the later commits', ()
   state.apply(prepared(state, DELETE));
   state.groups.setOffset('half', (state.topics.named('kept') as TopicState).id, 0, 7);
   expect(atOnce(assignment.build(new Effort())).queues[0]?.committedOffset).toBe(7);
+});
+
+test('the first reader after a deletion finds no preset queue of the topic', () => {
+  const state = filled();
+  state.apply(prepared(state, DELETE));
+  expect(state.groups.all().map(({ preset }) => preset.size)).toEqual([0, QUEUES / 2, 25, 5, 50]);
+});
+
+test('a deletion that was prepared and not applied takes no offsets, also when another topic is deleted', () => {
+  const [plain, state] = [filled(), filled()];
+  atOnce(state.groups.prepareTopic('kept', undefined, state.appliedIndex, new Effort()));
+  for (const each of [plain, state]) each.groups.setOffset('half', 2, 0, 7);
+  plain.apply(entryOf(plain, DELETE));
+  state.apply(prepared(state, DELETE));
+  expect(state.snapshot()).toEqual(plain.snapshot());
+});
+
+test('two deletions without a reader between them make room for exactly their offsets', () => {
+  const state = filled();
+  for (const name of ['gone', 'kept']) state.apply(prepared(state, { type: 'topicDelete', name }));
+  vi.spyOn(StateLimits as { maxOffsets: number }, 'maxOffsets', 'get').mockReturnValue(1);
+  onTestFinished(() => void vi.restoreAllMocks());
+  expect([0, 1].map((queueId) => state.groups.setOffset('few', 3, queueId, 0))).toEqual([null, 'TOO_MANY']);
+  expect(state.groups.all().map(({ offsets }) => offsets.size)).toEqual([0, 1, 0, 0, 0]);
 });
