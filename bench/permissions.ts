@@ -33,19 +33,27 @@ const session = {
 } as unknown as Session;
 
 const parts = topics.map((topic) => ({ topic }));
+let unseen = 0;
 const pull = { group: 'billing', topic: 'orders-7' };
 const CASES: readonly (readonly [string, () => unknown])[] = [
   ['send to one queue', () => access.refusalsToSend(session, parts.slice(0, 1))],
   ['send to 20 queues', () => access.refusalsToSend(session, parts)],
   ['pull', () => access.refusalOf(session, 'pull', needsOf(OPERATIONS.pull.needs as never, pull))],
+  ['a topic that was not checked before', () => (access.maySend(session, `orders-${TOPICS + unseen++}`) ? 'allowed' : null)],
+  ['the first send of a session', firstSend],
 ];
+
+function firstSend(): unknown {
+  access.forget(session);
+  return access.refusalsToSend(session, parts.slice(0, 1));
+}
 
 function meanNs(run: () => unknown): number {
   let runs = 0;
   const startMs = performance.now();
   let nowMs = startMs;
   while (nowMs - startMs < RUN_MS) {
-    for (let i = 0; i < 1_000; i++) if (run() !== null) throw new Error('the request was refused');
+    for (let i = 0; i < 1_000; i++) if (run() !== null) throw new Error('the check has an unexpected result');
     runs += 1_000;
     nowMs = performance.now();
   }

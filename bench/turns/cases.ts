@@ -8,9 +8,11 @@ import { ByteReader } from '../../src/routing/byte-cursor.ts';
 import { DatagramType } from '../../src/routing/datagram.ts';
 import type { Destination } from '../../src/routing/records.ts';
 import { UserExchange, type UserExchangePorts } from '../../src/routing/user-exchange.ts';
+import { create } from '../../test/support/commands.ts';
 import { BrokerHarness } from '../../test/support/fake-broker.ts';
 import { FakeClock } from '../../test/support/fake-clock.ts';
-import { apply, create, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets } from './states.ts';
+import { collecting, loggedIn } from './collections.ts';
+import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets } from './states.ts';
 import { Stopwatch, type Work } from './stopwatch.ts';
 import {
   answering,
@@ -128,6 +130,8 @@ export const WORKS: Record<string, () => Work> = {
       }
     };
   },
+  'collection: 10,000 users with 100 permissions each, none logged in': () => collecting(loggedIn(0)),
+  'collection: 10,000 users with 100 permissions each, all logged in': () => collecting(loggedIn(StateLimits.maxUsers)),
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
   'lag metrics: 1,000,000 offsets in 50,000 groups': () => lags(withOffsets(stateWith(1, 1_000), 50_000, maxOffsets / 50_000)),
   'scrape: 1,000 busy topics': () => scraping(1_000),

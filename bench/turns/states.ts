@@ -8,7 +8,9 @@ import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { type QueueState, queueKey } from '../../src/broker/topics.ts';
 import type { AllocateStrategy } from '../../src/protocol/allocate-strategies.ts';
 import { type AppliedEntry, EntryType } from '../../src/replica/types.ts';
+import { create } from '../../test/support/commands.ts';
 import { MemoryIds, MemoryQueues } from '../../test/support/fake-stores.ts';
+import { addLargeUsers } from '../../test/support/users.ts';
 import type { Stopwatch } from './stopwatch.ts';
 
 const { maxMembersPerGroup, maxOffsets, maxProducerStates } = StateLimits;
@@ -44,15 +46,6 @@ export function prepare(state: BrokerStateMachine, entry: AppliedEntry, watch?: 
   }
   if (watch !== undefined) watch.waitedFor = watch.piecesMs.length + 1;
 }
-
-export const create = (name: string, queues: number): Command => ({
-  type: 'topicCreate',
-  name,
-  queues,
-  perm: 6,
-  messageType: 'normal',
-  replication: 2,
-});
 
 /** A state with the topics t0, t1 …, whose ids begin at 1. */
 export function stateWith(topics: number, queues: number): BrokerStateMachine {
@@ -117,10 +110,7 @@ const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.fr
 /** Positions in no particular order. */
 const scattered = (count: number): number[] => times(count, (i) => 4_096 * (1 + ((i * 7_919) % count)));
 
-export function fillUsers({ users }: BrokerStateMachine): void {
-  const permissions = times(100, (i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
-  users.unpack(times(StateLimits.maxUsers, (i) => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]));
-}
+export const fillUsers = ({ users }: BrokerStateMachine): void => addLargeUsers(users, StateLimits.maxUsers);
 
 /** Each entry builds its state only when it is measured. */
 export const STATES: Record<string, () => BrokerStateMachine> = {

@@ -16,10 +16,12 @@ import type { Assignment } from '../../src/protocol/operations/groups.ts';
 import { Op } from '../../src/protocol/operations.ts';
 import { EntryType } from '../../src/replica/types.ts';
 import { consumerLags } from '../../src/server/consumer-lag.ts';
+import { create } from '../support/commands.ts';
 import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
 import { MemoryIds, MemoryQueues } from '../support/fake-stores.ts';
 import { ManualClock } from '../support/manual-clock.ts';
 import { releasedModule } from '../support/released-module.ts';
+import { addLargeUsers, recordsOf } from '../support/users.ts';
 import { RELEASED_LEVEL } from '../upgrade/builds.ts';
 
 type Assign = (topic: string, queues: AssignableQueue[], members: AssignableMember[], plan: AssignmentPlan) => string[];
@@ -57,15 +59,6 @@ class Pair {
     return { type: EntryType.batch, topicId, queueId, body: makeBatch({ producerId, sequence }) };
   }
 }
-
-const create = (name: string, queues: number): Command => ({
-  type: 'topicCreate',
-  name,
-  queues,
-  perm: 6,
-  messageType: 'normal',
-  replication: 2,
-});
 
 function join(member: string, strategy: AllocateStrategy = 'sticky', zone = '', queueId = 0): Command {
   const wishes = { zone, queues: [['t0', 'a', queueId] as const], retries: queueId > 0, filterHash: 0 };
@@ -320,9 +313,8 @@ test('users with many permissions are packed in many pieces, as they were when t
   const [machine, restored] = [machineOf(), machineOf()];
   const place = { index: 1, term: 1, position: 4096, logTimeMs: 1, topicId: 0, queueId: 0, type: EntryType.command };
   machine.apply({ ...place, body: encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }) });
-  const permissions = Array.from({ length: 100 }, (_, i) => [`topic:orders-${i}`, 'Pub,Sub', [], false]);
-  machine.users.unpack(Array.from({ length: 500 }, (_, i) => [`u${i}`, 1, false, true, 'salt', 4096, [], [], permissions, false]));
-  const expected = machine.users.all();
+  addLargeUsers(machine.users, 500);
+  const expected = recordsOf(machine.users);
   const pieces = machine.snapshotInPieces();
   machine.clear();
   let count = 0;
@@ -330,7 +322,7 @@ test('users with many permissions are packed in many pieces, as they were when t
   for (; piece.done !== true; piece = pieces.next()) count++;
   restored.restore(piece.value);
   expect(count).toBeGreaterThan(10);
-  expect(restored.users.all()).toEqual(expected);
+  expect(recordsOf(restored.users)).toEqual(expected);
 });
 
 test.each([0, 15, 16, 255, 256, 65_535, 65_536])('a list and a binary of length %i are written as the packer writes them', (length) => {

@@ -8,7 +8,7 @@ import type { Destination } from '../../src/routing/records.ts';
 import { UserExchange, type UserExchangePorts } from '../../src/routing/user-exchange.ts';
 import { BrokerHarness } from '../support/fake-broker.ts';
 import { FakeClock } from '../support/fake-clock.ts';
-import { userOf } from '../support/users.ts';
+import { recordsOf, userOf } from '../support/users.ts';
 import { cluster, type Node, type NodeOptions, SeededRandom, settle, World } from './world.ts';
 
 const LARGE = userOf('billing', {
@@ -66,7 +66,7 @@ function records({ brokers }: Groups, name: string): (UserRecord | undefined)[] 
 function repaired({ world, brokers }: Groups, forMs = REPAIRED_MS): boolean {
   return world.until(forMs, () => {
     for (const { replica } of brokers) replica.settle();
-    const [first, ...others] = brokers.map(({ machine }) => JSON.stringify(machine.users.all()));
+    const [first, ...others] = brokers.map(({ machine }) => JSON.stringify(recordsOf(machine.users)));
     return others.every((other) => other === first);
   });
 }

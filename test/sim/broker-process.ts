@@ -4,6 +4,7 @@ import { FIRST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import { LARGEST_GROUP_BYTES } from '../../src/log/group-codec.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
 import { Server, type ServerOptions } from '../../src/server.ts';
+import { recordsOf } from '../support/users.ts';
 import type { StartBroker } from './broker-hook.ts';
 import { accessWithLogins } from './logins.ts';
 
@@ -35,7 +36,7 @@ export async function startWith(
     minOffset: (topic, queueId) => server.stateMachine?.topics.named(topic)?.queues[queueId]?.minOffset ?? 0,
     topics: () => server.stateMachine?.topics.public().map((topic) => atOnce(topicDescription(topic, new Effort()))) ?? [],
     quotas: () => server.stateMachine?.quotas.all() ?? [],
-    users: () => server.stateMachine?.users.all() ?? [],
+    users: () => (server.stateMachine === null ? [] : recordsOf(server.stateMachine.users)),
     transfer: (target) => server.replica?.transfer(target) ?? Promise.resolve(),
     membership: () => (server.replica === null ? null : { now: server.replica.membership(), index: server.replica.membershipIndex }),
     addReplica: (member) => server.replica?.addReplica(member) ?? Promise.reject(new LedgerError('NOT_LEADER')),

@@ -12,7 +12,8 @@ import {
   onTopic,
   type ResourceKind,
 } from '../../protocol/access/actions.ts';
-import { PermissionRules, showPermission } from '../../protocol/access/permissions.ts';
+import { PermissionRules } from '../../protocol/access/permission-rules.ts';
+import { showPermission } from '../../protocol/access/permissions.ts';
 import type { UserRecord } from '../../protocol/access/user.ts';
 import type { OperationName } from '../../protocol/operations.ts';
 import type { Session } from '../session.ts';
@@ -30,9 +31,10 @@ const MAX_REMEMBERED = 10_000;
 /** Equal refusals of a session make one event in this time. */
 const SAME_MS = 60_000;
 
-/** What a user may do from one host. Valid until the user's record changes. */
+const NO_RULES = new PermissionRules([]);
+
+/** What a user may do from one host. Valid until the user's record changes. It must not refer to that record, which is hundreds of objects. */
 class Rights {
-  readonly user: UserRecord | undefined;
   /** Sessions that use this object. */
   sessions = 0;
   readonly isSuper: boolean;
@@ -42,11 +44,9 @@ class Rights {
   readonly #host: string;
   readonly #allowed: { readonly [K in ResourceKind]: Map<string, ActionBits> } = { Topic: new Map(), Group: new Map(), Cluster: new Map() };
 
-  constructor(user: UserRecord | undefined, host: string) {
-    this.user = user;
-    const isEnabled = user?.enabled === true;
-    this.isSuper = isEnabled && user.type === 'super';
-    this.#rules = new PermissionRules(isEnabled ? user.permissions : []);
+  constructor(isSuper: boolean, rules: PermissionRules, host: string) {
+    this.isSuper = isSuper;
+    this.#rules = rules;
     this.#host = host;
   }
 
@@ -79,6 +79,8 @@ export class Access {
   readonly #rights = new Map<Session, Rights>();
   /** By user and host. All sessions of a user on one host share them, so that many connections need no more memory than one. */
   readonly #shared = new Map<string, Rights>();
+  /** For the sessions of a user on different hosts, which all ask at once after a change of the user. */
+  readonly #rules = new WeakMap<UserRecord, PermissionRules>();
   /** Refusals that were reported, with the time. */
   readonly #reported = new Map<string, number>();
   /** Requests that were refused, or, in the mode `observe`, that `enforce` would refuse. */
@@ -154,14 +156,13 @@ export class Access {
     return this.mode !== 'enforce' || this.#rightsOf(session).allows({ kind: 'Group', name: group, actions: ALL_ACTIONS });
   }
 
-  /** The session was closed, or the record of its user changed: permissions are looked up again. */
+  /** The session was closed, or the record of its user changed. After a change, forget all sessions of the user before any check. */
   forget(session: Session): void {
     const rights = this.#rights.get(session);
     if (rights === undefined) return;
     this.#rights.delete(session);
     rights.sessions--;
-    const key = ownerOf(session);
-    if (rights.sessions === 0 && this.#shared.get(key) === rights) this.#shared.delete(key);
+    if (rights.sessions === 0) this.#shared.delete(ownerOf(session));
   }
 
   /**
@@ -176,17 +177,22 @@ export class Access {
   #rightsOf(session: Session): Rights {
     const known = this.#rights.get(session);
     if (known !== undefined) return known;
-    const { identity, address } = session;
-    const user = identity === null ? undefined : this.#accounts.get(identity.user);
     const key = ownerOf(session);
-    const shared = this.#shared.get(key);
-    const rights = shared !== undefined && shared.user === user ? shared : new Rights(user, hostOf(address));
+    const rights = this.#shared.get(key) ?? this.#lookUp(session);
     // Requests of a closed session may still be checked, but nothing would remove it again.
     if (session.closed) return rights;
     rights.sessions++;
     this.#rights.set(session, rights);
     this.#shared.set(key, rights);
     return rights;
+  }
+
+  #lookUp({ identity, address }: Session): Rights {
+    const user = identity === null ? undefined : this.#accounts.get(identity.user);
+    if (user?.enabled !== true) return new Rights(false, NO_RULES, hostOf(address));
+    const rules = this.#rules.get(user) ?? new PermissionRules(user.permissions);
+    this.#rules.set(user, rules);
+    return new Rights(user.type === 'super', rules, hostOf(address));
   }
 
   /** @param need null: a super user is needed @returns the text of the refusal; null if the request passes nevertheless */

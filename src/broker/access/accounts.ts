@@ -1,15 +1,20 @@
 import { createHmac } from 'node:crypto';
+import { RecentValues } from '../../base/recent-values.ts';
 import { isProven } from '../../protocol/access/origin-proof.ts';
 import { DEFAULT_ITERATIONS, type ScramVerifier } from '../../protocol/access/scram.ts';
 import type { SigningKey } from '../../protocol/access/sealed-password.ts';
-import { ADMIN, type UserRecord } from '../../protocol/access/user.ts';
+import { ADMIN, type Credentials, type UserRecord } from '../../protocol/access/user.ts';
 
 const SALT_BYTES = 16;
+/** Users whose opened passwords are kept. Opening one takes a key exchange. */
+const MAX_OPENED = 256;
 
 /** The replicated users, as far as logins and permissions need them. */
 export interface UserTable {
   /** @returns undefined if the user does not exist or was deleted */
   get(name: string): UserRecord | undefined;
+  /** A part of the same record, for a table in which get() takes time or memory. */
+  credentials?(name: string): Credentials | undefined;
 }
 
 /** What a login by password needs to know about a user. */
@@ -32,8 +37,8 @@ export class Accounts {
   readonly #admin: () => UserRecord | null;
   readonly #decoyKey: Uint8Array;
   readonly #signingKey: SigningKey | null;
-  /** Opened passwords. A changed user has another record. */
-  readonly #opened = new WeakMap<UserRecord, readonly string[]>();
+  /** Opened passwords, by the user's name and the sealed ones. */
+  readonly #opened = new RecentValues<string, readonly string[]>(MAX_OPENED);
 
   /**
    * @param admin returns the super user from this broker's own configuration. It replaces a stored record of the same name, so that neither
@@ -73,12 +78,17 @@ export class Accounts {
     return (name === ADMIN ? this.#admin() : null) ?? this.#users.get(name);
   }
 
+  /** Like get(), without the permissions. Strangers can cause this call for any name. */
+  credentials(name: string): Credentials | undefined {
+    return this.isConfigured(name) || this.#users.credentials === undefined ? this.get(name) : this.#users.credentials(name);
+  }
+
   /**
    * A user that does not exist, is disabled or has no password gets a record that looks like the others and never changes, but that fits no
    * password. Otherwise strangers could find out names.
    */
   passwordRecord(name: string): PasswordRecord {
-    const user = this.get(name);
+    const user = this.credentials(name);
     const hasPassword = user !== undefined && user.passwords.length > 0;
     const decoy = { storedKey: this.#decoy('stored key', name), serverKey: this.#decoy('server key', name) };
     return {
@@ -90,15 +100,15 @@ export class Accounts {
 
   /** A user without passwords here gets no hint, and the log gets the reason. */
   signingPasswords(name: string): SigningPasswords {
-    const user = this.get(name);
+    const user = this.credentials(name);
     const none = (reason: string): SigningPasswords => ({ passwords: [], reason });
     if (user === undefined) return none('there is no such user');
     if (!user.enabled) return none('the user is disabled');
     if (this.#signingKey === null) return none('this broker has no signingKeyFile');
     const sealed = user.passwords.flatMap((password) => password.sealed ?? []);
     if (sealed.length === 0) return none('the user has no password for RocketMQ clients: set one with the option --rocketmq-clients');
-    const passwords = this.#opened.get(user) ?? sealed.flatMap((text) => this.#signingKey?.open(name, text) ?? []);
-    this.#opened.set(user, passwords);
+    const open = (): string[] => sealed.flatMap((text) => this.#signingKey?.open(name, text) ?? []);
+    const passwords = this.#opened.get([name, ...sealed].join(' '), open);
     if (passwords.length === 0) return none('the password of the user was stored with another signingKeyFile: set a new one');
     return { passwords, reason: 'the secret is wrong' };
   }

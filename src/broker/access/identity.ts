@@ -1,5 +1,5 @@
 import type { TlsPeer } from '../../io/net.ts';
-import type { UserRecord } from '../../protocol/access/user.ts';
+import type { Credentials } from '../../protocol/access/user.ts';
 
 /** A logged-in user, and the proof that the client gave: the login ends when the user's record no longer contains it. */
 export interface Identity {
@@ -12,7 +12,7 @@ export interface Identity {
 }
 
 /** Whether the login would still succeed. */
-export function isStillValid({ storedKey, tls }: Identity, user: UserRecord | undefined): boolean {
+export function isStillValid({ storedKey, tls }: Identity, user: Credentials | undefined): boolean {
   if (user?.enabled !== true) return false;
   return storedKey === null ? tls?.holds(user.dnsNames) === true : user.passwords.some((password) => password.storedKey === storedKey);
 }

@@ -126,7 +126,7 @@ export class Logins {
         const { tls, origin } = guest;
         const identity = done && { user: name, storedKey: done.verifier.storedKey, tls, ...(origin === undefined ? {} : { origin }) };
         // The record may have changed since the login began.
-        if (done === null || identity === null || !isStillValid(identity, this.#accounts.get(name)))
+        if (done === null || identity === null || !isStillValid(identity, this.#accounts.credentials(name)))
           return this.#failed(name, guest, 'the password is wrong', knowsUsers());
         if (this.#mustWait(name)) return null;
         this.#succeeded(identity, guest, SCRAM);
@@ -137,7 +137,7 @@ export class Logins {
 
   #byCertificate(name: string, guest: Guest): Identity | null {
     const identity = { user: name, storedKey: null, tls: guest.tls };
-    if (!isStillValid(identity, this.#accounts.get(name)))
+    if (!isStillValid(identity, this.#accounts.credentials(name)))
       return this.#failed(
         name,
         guest,
@@ -162,7 +162,7 @@ export class Logins {
   #failed(name: string, { address }: Guest, reason: string, knowsUsers = this.knowsUsers): null {
     // Not counted and not logged: after each restart, clients with the right password would look like attackers.
     if (!knowsUsers) return null;
-    const user = this.#accounts.get(name);
+    const user = this.#accounts.credentials(name);
     const found = user === undefined ? 'there is no such user' : user.enabled ? reason : 'the user is disabled';
     this.counts.failed++;
     this.#event('login failed', { user: name.slice(0, MAX_NAMED), address: hostOf(address), reason: found });

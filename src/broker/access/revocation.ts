@@ -42,16 +42,17 @@ export class Revocation {
     const sessions = this.#byUser.get(name);
     // A restore reports every user, and looking one up decodes its record.
     if (sessions === undefined) return;
-    const user = this.#accounts.get(name);
+    const user = this.#accounts.credentials(name);
+    // All sessions first: one that is checked again would otherwise share the former rights of the others.
+    for (const session of sessions) this.#access.forget(session);
     for (const session of [...sessions]) {
-      this.#access.forget(session);
       if (session.identity !== null && isStillValid(session.identity, user)) for (const held of this.#held) held.recheck(session);
       else session.end('AUTHENTICATION_FAILED', `user ${JSON.stringify(name)} ${reasonOf(session, user)}`);
     }
   }
 }
 
-function reasonOf({ identity }: Session, user: ReturnType<Accounts['get']>): string {
+function reasonOf({ identity }: Session, user: ReturnType<Accounts['credentials']>): string {
   if (user === undefined) return 'was deleted';
   if (!user.enabled) return 'was disabled';
   return identity?.storedKey === null ? 'no longer has the name in the certificate' : 'no longer has the password of this login';

@@ -1,5 +1,6 @@
 import type { Effort, InPieces } from '../../base/in-pieces.ts';
-import { type PackedUser, type UserRecord, unpackUser } from '../../protocol/access/user.ts';
+import { RecentValues } from '../../base/recent-values.ts';
+import { type Credentials, type PackedUser, type UserRecord, unpackUser } from '../../protocol/access/user.ts';
 import { isSameUser, winsOver } from '../../protocol/access/user-versions.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { CommandsIn } from '../commands/command.ts';
@@ -11,6 +12,9 @@ import { FrozenTable } from '../packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state-table.ts';
 import { StoredUser } from './stored-user.ts';
 
+/** Records that stay decoded, 27 KB each with 100 permissions. More would outlive the young generation when many users log in. */
+const MAX_DECODED = 8;
+
 /**
  * The users of the cluster, as this broker group has applied them. Records of deleted users stay for ever: a group that was down would
  * otherwise bring a deleted user back.
@@ -19,6 +23,7 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
   readonly name = 'users';
   readonly level = FEATURE_LEVELS.answering;
   #records = new Map<string, StoredUser>();
+  readonly #decoded = new RecentValues<StoredUser, UserRecord>(MAX_DECODED);
   #version = 0;
   /** Called after each applied change, and for every user after a snapshot was restored. */
   onChange: ((name: string) => void) | null = null;
@@ -34,15 +39,21 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
   }
 
   /**
-   * For logins and permissions. Returns the same object until the user changes, so that callers can cache what they derive from it.
+   * For permissions. The sessions of a user that ask one after the other get the same object, so that they can share what they derive from it.
    * @returns undefined for a deleted user too
    */
   get(name: string): UserRecord | undefined {
-    const record = this.#records.get(name)?.retainedRecord();
-    return record?.deleted === true ? undefined : record;
+    const user = this.#records.get(name);
+    return user?.deleted === false ? this.#decoded.get(user, () => user.record()) : undefined;
   }
 
-  /** Deleted users have a record too. Each call may decode it again. */
+  /** For logins. Keeps nothing in memory. @returns undefined for a deleted user too */
+  credentials(name: string): Credentials | undefined {
+    const user = this.#records.get(name);
+    return user?.deleted === false ? user.credentials() : undefined;
+  }
+
+  /** Deleted users have a record too. Each call decodes it again. */
   record(name: string): UserRecord | undefined {
     return this.#records.get(name)?.record();
   }
@@ -55,11 +66,6 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
   /** Sorted, with those of deleted users. */
   names(): string[] {
     return [...this.#records.keys()].sort();
-  }
-
-  /** All records, with those of deleted users, sorted by name. Decoding a full table takes too long for one turn of the event loop. */
-  all(): UserRecord[] {
-    return this.#sorted().map((user) => user.record());
   }
 
   #sorted(): StoredUser[] {

@@ -1,5 +1,6 @@
 import { type Action, actionsIn, bitsOf, type Need, onTopic, type ResourceKind } from '../../protocol/access/actions.ts';
-import { type Permission, PermissionRules, resourceOf, showPermission, sourceOf, type Verdict } from '../../protocol/access/permissions.ts';
+import { PermissionRules, type Verdict } from '../../protocol/access/permission-rules.ts';
+import { type Permission, resourceOf, showPermission, sourceOf } from '../../protocol/access/permissions.ts';
 import type { UserRecord } from '../../protocol/access/user.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ListedUser } from '../../protocol/operations/users.ts';
@@ -88,8 +89,8 @@ function verdictAnywhere(entries: readonly Permission[], kind: ResourceKind, nam
   const order = ({ sources, effect }: Permission): number => (sources.length > 0 ? 1 : effect === 'Allow' ? 0 : 2);
   const sorted = [...entries].sort((a, b) => order(a) - order(b));
   const anywhere = sorted.map((entry): Permission => ({ ...entry, sources: [] }));
-  const { allowed, by } = new PermissionRules(anywhere).verdict(kind, name, action, '');
-  const entry = by === null ? null : (sorted[anywhere.indexOf(by)] as Permission);
+  const { allowed, index } = new PermissionRules(anywhere).verdict(kind, name, action, '');
+  const entry = sorted[index] ?? null;
   if (entry !== null && entry.sources.length > 0)
     throw new LedgerError(
       'BAD_REQUEST',

@@ -1,9 +1,9 @@
 import { nearestName } from '../../base/nearest.ts';
-import { NetworkList, networkOf } from '../../io/node/networks.ts';
+import { networkOf } from '../../io/node/networks.ts';
 import { LedgerError } from '../errors.ts';
-import { DISCARDED_HALVES_TOPIC, isDlqTopic, isRetryTopic } from '../names.ts';
+import { isDlqTopic, isRetryTopic } from '../names.ts';
 import { list, map, oneOf, textUpTo, type Value } from '../schema.ts';
-import { ACTIONS, type Action, type ActionBits, ALL_ACTIONS, actionsIn, bitsOf, type ResourceKind } from './actions.ts';
+import { ACTIONS, type ResourceKind } from './actions.ts';
 
 /**
  * Permissions by the model of RocketMQ 5 (ACL 2.0). The most specific matching entry decides: a full name, then the longest prefix, then
@@ -91,84 +91,4 @@ export function permissionDoubt({ resource, actions }: Pick<Permission, 'resourc
 
 export function showPermission({ resource, actions, sources, effect }: Permission): string {
   return `${effect} ${actions.join(',')} ${resource}${sources.length === 0 ? '' : ` from ${sources.join(', ')}`}`;
-}
-
-/** How specific a matching entry is: the length of the matched name, and above all lengths for a full name. */
-const FULL_NAME = Number.MAX_SAFE_INTEGER;
-
-interface Rule {
-  readonly entry: Permission;
-  readonly kind: ResourceKind | null;
-  /** Full name or prefix. */
-  readonly name: string;
-  readonly isPrefix: boolean;
-  readonly bits: ActionBits;
-  readonly sources: NetworkList | null;
-}
-
-export interface Verdict {
-  readonly allowed: boolean;
-  /** The deciding entry; null if none matches. */
-  readonly by: Permission | null;
-}
-
-/** The entries of one user, prepared for fast decisions. */
-export class PermissionRules {
-  readonly #rules: readonly Rule[];
-
-  constructor(entries: readonly Permission[]) {
-    this.#rules = entries.map(ruleOf);
-  }
-
-  /** @param host address of the client, without a port */
-  verdict(kind: ResourceKind, name: string, action: Action, host: string): Verdict {
-    const rule = this.#deciding(kind, name, bitsOf([action]), host);
-    return { allowed: rule?.entry.effect === 'Allow', by: rule?.entry ?? null };
-  }
-
-  /** All actions that are allowed on a resource. Callers remember the result, because it takes a walk over the entries for each action. */
-  allowed(kind: ResourceKind, name: string, host: string): ActionBits {
-    const allowed = actionsIn(ALL_ACTIONS).filter((action) => this.verdict(kind, name, action, host).allowed);
-    return bitsOf(allowed);
-  }
-
-  #deciding(kind: ResourceKind, name: string, action: ActionBits, host: string): Rule | null {
-    let best: Rule | null = null;
-    let bestRank = -2;
-    for (const rule of this.#rules) {
-      if ((rule.bits & action) === 0) continue;
-      const rank = rankOf(rule, kind, name);
-      if (rank === null || rank < bestRank || (rank === bestRank && rule.entry.effect === 'Allow')) continue;
-      if (rule.sources?.has(host) === false) continue;
-      best = rule;
-      bestRank = rank;
-    }
-    return best;
-  }
-}
-
-function ruleOf(entry: Permission): Rule {
-  const actions = entry.actions.includes('All') ? ALL_ACTIONS : bitsOf(entry.actions as readonly Action[]);
-  const [kind, pattern] = entry.resource === '*' ? [null, '*'] : (entry.resource.split(':') as [ResourceKind, string]);
-  const isPrefix = pattern.endsWith('*');
-  return {
-    entry,
-    kind,
-    name: isPrefix ? pattern.slice(0, -1) : pattern,
-    isPrefix,
-    bits: actions,
-    sources: entry.sources.length === 0 ? null : new NetworkList(entry.sources),
-  };
-}
-
-/**
- * @returns null if the rule does not match; −1 for `*`, which matches everything. DISCARDED_HALVES_TOPIC has messages of all topics, also of
- * those that other entries deny, so only its full name matches
- */
-function rankOf(rule: Rule, kind: ResourceKind, name: string): number | null {
-  if (rule.isPrefix && kind === 'Topic' && name === DISCARDED_HALVES_TOPIC) return null;
-  if (rule.kind === null) return -1;
-  if (rule.kind !== kind) return null;
-  if (rule.isPrefix) return name.startsWith(rule.name) ? rule.name.length : null;
-  return name === rule.name ? FULL_NAME : null;
 }

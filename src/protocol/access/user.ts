@@ -45,6 +45,8 @@ export const userRecord = map({
   deleted: bool,
 });
 export type UserRecord = Value<typeof userRecord>;
+/** The part of a user's record that decides about a login. */
+export type Credentials = Pick<UserRecord, 'enabled' | 'salt' | 'iterations' | 'passwords' | 'dnsNames'>;
 
 /** @throws LedgerError BAD_REQUEST */
 export function checkUserName(name: string): void {

@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { PermissionRules } from '../../../src/protocol/access/permissions.ts';
+import { PermissionRules } from '../../../src/protocol/access/permission-rules.ts';
 import { verifierOf } from '../../../src/protocol/access/scram.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';
@@ -184,6 +184,16 @@ test('events of administrative requests name the user', () => {
 });
 
 describe('when the record of a user changes', () => {
+  test('the held pulls of all its sessions on one host end', () => {
+    const { broker, harness } = start();
+    broker.put('billing', ['Sub Topic:*']);
+    const sessions = [harness.session('billing'), harness.session('billing')];
+    const pulls = sessions.map((session) => harness.pull(session, { topic: 'vip', waitMs: 30_000 }));
+    expect(sessions.map(({ answerCount }) => answerCount)).toEqual([0, 0]);
+    broker.put('billing', []);
+    expect(sessions.map(({ answers }, at) => answers.get(pulls[at] as number))).toEqual(['NO_PERMISSION', 'NO_PERMISSION']);
+  });
+
   test('held pulls and pops that are no longer allowed end, and the others stay', () => {
     const { broker, harness } = start();
     broker.put('billing', ['Sub Topic:*', 'Sub Group:*']);

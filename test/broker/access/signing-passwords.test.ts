@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { Accounts } from '../../../src/broker/access/accounts.ts';
 import { NodeRandom } from '../../../src/io/node/random.ts';
 import { SigningKey, sealPassword } from '../../../src/protocol/access/sealed-password.ts';
@@ -24,4 +24,15 @@ test.each([
   ['another signingKeyFile', userOf('u', { passwords: [sealed('one', new SigningKey('former'))] }), KEY],
 ] as const)('otherwise the log says why there are none: %s', (reason, user, key) => {
   expect(ask(user, key)).toEqual({ passwords: [], reason: expect.stringContaining(reason) });
+});
+
+test('a password is opened once, and a changed one replaces it', () => {
+  const users = new Map([['u', userOf('u', { passwords: [sealed('one')] })]]);
+  const key = new SigningKey('secret');
+  const open = vi.spyOn(key, 'open');
+  const accounts = new Accounts(users, () => null, new Uint8Array(0), key);
+  for (let i = 0; i < 2; i++) expect(accounts.signingPasswords('u').passwords).toEqual(['one']);
+  expect(open).toHaveBeenCalledTimes(1);
+  users.set('u', userOf('u', { passwords: [sealed('two')] }));
+  expect(accounts.signingPasswords('u').passwords).toEqual(['two']);
 });

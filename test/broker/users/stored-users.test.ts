@@ -1,17 +1,25 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { atOnce, Effort } from '../../../src/base/in-pieces.ts';
+import { Accounts } from '../../../src/broker/access/accounts.ts';
+import { EXTERNAL, Logins, type OpenLogin } from '../../../src/broker/access/logins.ts';
 import { plainPackr } from '../../../src/broker/commands.ts';
 import { PackedReader } from '../../../src/broker/packed-reader.ts';
 import { PackedWriter } from '../../../src/broker/packed-writer.ts';
 import { StoredUser } from '../../../src/broker/users/stored-user.ts';
 import { Users } from '../../../src/broker/users/users.ts';
 import type { Permission } from '../../../src/protocol/access/permissions.ts';
+import { SCRAM } from '../../../src/protocol/access/scram.ts';
 import { packUser, type UserRecord } from '../../../src/protocol/access/user.ts';
 import { isSameUser, winsOver } from '../../../src/protocol/access/user-versions.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { BrokerHarness } from '../../support/fake-broker.ts';
-import { userOf } from '../../support/users.ts';
+import { SeededRandom } from '../../support/scripted-broker.ts';
+import { addLargeUsers, recordsOf, userOf } from '../../support/users.ts';
+import { SecuredBroker } from '../access/secured.ts';
 
 const NAMES = ['a', 'B', 'ab', 'z'];
 /** With characters that JSON escapes, and those of two to four bytes. */
@@ -68,9 +76,11 @@ test('changes and restores give the records, results and bytes of a plain Map', 
         const sorted = [...model.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
         expect(Buffer.compare(bytesOf(users), plainPackr.pack(sorted.map(packUser)))).toBe(0);
         if (restores) users = restored(bytesOf(users));
-        expect(users.all()).toEqual(sorted);
+        expect(recordsOf(users)).toEqual(sorted);
         const now = model.get(record.name) as UserRecord;
         expect(users.get(record.name)).toEqual(now.deleted ? undefined : now);
+        const { enabled, salt, iterations, passwords, dnsNames } = now;
+        expect(users.credentials(record.name)).toEqual(now.deleted ? undefined : { enabled, salt, iterations, passwords, dnsNames });
         expect(Buffer.from(users.encoded(record.name) as Uint8Array).toString()).toBe(JSON.stringify(packUser(now)));
       }
     }),
@@ -78,7 +88,7 @@ test('changes and restores give the records, results and bytes of a plain Map', 
   );
 });
 
-test('logins get the same object until the user changes, and other readers leave no record in memory', () => {
+test('checks of permissions get the same object until the user changes, and other readers leave no record in memory', () => {
   const users = new Users();
   users.unpack([packUser(userOf('a'))]);
   expect(users.record('a')).not.toBe(users.record('a'));
@@ -93,4 +103,36 @@ test('the notice of a restore decodes no user without a session', () => {
   const packed = vi.spyOn(StoredUser.prototype, 'packed');
   users.restored();
   expect(packed).not.toHaveBeenCalled();
+});
+
+test('a failed login decodes no permissions', () => {
+  const users = new Users();
+  addLargeUsers(users, 1);
+  const accounts = new Accounts(users, () => null, new Uint8Array(0));
+  const logins = new Logins(accounts, 'enforce', new SeededRandom(), () => undefined);
+  const packed = vi.spyOn(StoredUser.prototype, 'packed');
+  const guest = { address: '127.0.0.1:1' };
+  expect(logins.begin({ mechanism: EXTERNAL, data: 'user-0' }, guest)).toBeNull();
+  const login = logins.begin({ mechanism: SCRAM, data: 'n,,n=user-0,r=abcdefghijklmnopqrstuvwx' }, guest) as OpenLogin;
+  expect(login.finish(`c=biws,${login.first.split(',')[0]},p=${Buffer.alloc(32).toString('base64')}`)).toBeNull();
+  expect(logins.signingPasswords('user-0').passwords).toEqual([]);
+  expect([logins.counts.failed, packed.mock.calls.length]).toEqual([2, 0]);
+});
+
+test('of many users that are logged in, only a few stay decoded, and all keep their permissions', async () => {
+  const { harness } = new SecuredBroker();
+  const { users } = harness.machine;
+  const { access } = harness.broker;
+  addLargeUsers(users, 100);
+  const sessions = users.names().map((name) => harness.session(name));
+  const entries = sessions.map((session) => {
+    access.maySend(session, 'orders-0');
+    return new WeakRef(users.get(session.identity?.user as string)?.permissions[0] as Permission);
+  });
+  // A weak reference keeps its target until the end of the turn.
+  await nextTurn();
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  expect(entries.filter((entry) => entry.deref() !== undefined).length).toBeLessThan(20);
+  for (const session of sessions) expect(['orders-99', 'orders-100'].map((topic) => access.maySend(session, topic))).toEqual([true, false]);
 });

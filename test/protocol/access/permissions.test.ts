@@ -1,14 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ACTIONS, actionsIn, needsOf } from '../../../src/protocol/access/actions.ts';
-import {
-  actionsOf,
-  type Permission,
-  PermissionRules,
-  resourceOf,
-  showPermission,
-  sourceOf,
-} from '../../../src/protocol/access/permissions.ts';
+import { PermissionRules } from '../../../src/protocol/access/permission-rules.ts';
+import { actionsOf, type Permission, resourceOf, showPermission, sourceOf } from '../../../src/protocol/access/permissions.ts';
 import { DISCARDED_HALVES_TOPIC } from '../../../src/protocol/names.ts';
 import { OPERATIONS, type OperationName } from '../../../src/protocol/operations.ts';
 import { REQUESTS } from '../samples.ts';

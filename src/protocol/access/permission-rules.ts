@@ -1,0 +1,139 @@
+import { RecentValues } from '../../base/recent-values.ts';
+import { NetworkList } from '../../io/node/networks.ts';
+import { DISCARDED_HALVES_TOPIC } from '../names.ts';
+import { type Action, type ActionBits, ALL_ACTIONS, bitsOf, type ResourceKind } from './actions.ts';
+import type { Permission } from './permissions.ts';
+
+export interface Verdict {
+  readonly allowed: boolean;
+  /** The deciding entry; null if none matches. */
+  readonly by: Permission | null;
+}
+
+/** A rule begins with these numbers, one character each. Its resource, its actions and its sources follow as text. */
+const BITS = 0;
+const FLAGS = 1;
+const RESOURCE_LENGTH = 2;
+const ACTIONS_LENGTH = 3;
+const SOURCES_LENGTH = 4;
+const HEAD_LENGTH = 5;
+
+const DENIES = 1;
+const IS_PREFIX = 2;
+/** The flag of each kind of resource that the rule is about. The resource `*` has all. */
+const KIND_FLAGS: { readonly [K in ResourceKind]: number } = { Topic: 4, Group: 8, Cluster: 16 };
+const ALL_KINDS = KIND_FLAGS.Topic | KIND_FLAGS.Group | KIND_FLAGS.Cluster;
+
+/** How specific a matching rule is: the length of the matched prefix, or one of these. */
+const NO_MATCH = -2;
+const EVERYTHING = -1;
+const FULL_NAME = 2 ** 20;
+
+/** By the sources of a rule. A list takes several objects and native memory, so rules do not keep theirs. */
+const networkLists = new RecentValues<string, NetworkList>(1_024);
+const networksOf = (sources: string): NetworkList => new NetworkList(sources.split(' '));
+
+/**
+ * The entries of one user, prepared for decisions. They are stored in one string: a broker has them for each user that is logged in, and a
+ * full garbage collection would have to mark millions of objects otherwise.
+ */
+export class PermissionRules {
+  readonly #rules: string;
+
+  constructor(entries: readonly Permission[]) {
+    // Unlike +, join() gives a string that does not refer to its parts.
+    this.#rules = entries.map(ruleOf).join('');
+  }
+
+  /** @param host address of the client, without a port. @returns also the index of the deciding entry; −1 if none matches */
+  verdict(kind: ResourceKind, name: string, action: Action, host: string): Verdict & { readonly index: number } {
+    const deciding = this.#deciding(kind, name, bitsOf(action), host);
+    if (deciding < 0) return { allowed: false, by: null, index: -1 };
+    let index = 0;
+    for (let at = 0; at < deciding; at = this.#end(at)) index++;
+    return { allowed: this.#allows(deciding), by: this.#entry(deciding), index };
+  }
+
+  /** All actions that are allowed on a resource. Callers remember the result, because it takes a walk over the entries for each action. */
+  allowed(kind: ResourceKind, name: string, host: string): ActionBits {
+    let allowed = 0;
+    for (let action = 1; action <= ALL_ACTIONS; action *= 2) {
+      const deciding = this.#deciding(kind, name, action, host);
+      if (deciding >= 0 && this.#allows(deciding)) allowed |= action;
+    }
+    return allowed;
+  }
+
+  /** @returns where the deciding rule begins; −1 if none matches */
+  #deciding(kind: ResourceKind, name: string, action: ActionBits, host: string): number {
+    const rules = this.#rules;
+    const kindFlag = KIND_FLAGS[kind];
+    let best = -1;
+    let bestRank = NO_MATCH;
+    for (let at = 0; at < rules.length; at = this.#end(at)) {
+      if ((rules.charCodeAt(at + BITS) & action) === 0 || (rules.charCodeAt(at + FLAGS) & kindFlag) === 0) continue;
+      const rank = this.#rank(at, kind, name);
+      if (rank === NO_MATCH || rank < bestRank || (rank === bestRank && this.#allows(at))) continue;
+      const sources = this.#sources(at);
+      if (sources !== '' && !networkLists.get(sources, networksOf).has(host)) continue;
+      best = at;
+      bestRank = rank;
+    }
+    return best;
+  }
+
+  /**
+   * The rule must be about this kind. DISCARDED_HALVES_TOPIC has messages of all topics, also of those that other entries deny, so only its
+   * full name matches.
+   */
+  #rank(at: number, kind: ResourceKind, name: string): number {
+    const rules = this.#rules;
+    const flags = rules.charCodeAt(at + FLAGS);
+    const isPrefix = (flags & IS_PREFIX) !== 0;
+    if (isPrefix && kind === 'Topic' && name === DISCARDED_HALVES_TOPIC) return NO_MATCH;
+    if ((flags & ALL_KINDS) === ALL_KINDS) return EVERYTHING;
+    const from = at + HEAD_LENGTH + kind.length + 1;
+    const length = rules.charCodeAt(at + RESOURCE_LENGTH) - kind.length - (isPrefix ? 2 : 1);
+    if (isPrefix ? length > name.length : length !== name.length) return NO_MATCH;
+    // From the end, because the names of one user often begin alike.
+    for (let i = length - 1; i >= 0; i--) if (rules.charCodeAt(from + i) !== name.charCodeAt(i)) return NO_MATCH;
+    return isPrefix ? length : FULL_NAME;
+  }
+
+  #allows(at: number): boolean {
+    return (this.#rules.charCodeAt(at + FLAGS) & DENIES) === 0;
+  }
+
+  #end(at: number): number {
+    const rules = this.#rules;
+    const texts = rules.charCodeAt(at + RESOURCE_LENGTH) + rules.charCodeAt(at + ACTIONS_LENGTH) + rules.charCodeAt(at + SOURCES_LENGTH);
+    return at + HEAD_LENGTH + texts;
+  }
+
+  #sources(at: number): string {
+    const end = this.#end(at);
+    return this.#rules.slice(end - this.#rules.charCodeAt(at + SOURCES_LENGTH), end);
+  }
+
+  #entry(at: number): Permission {
+    const rules = this.#rules;
+    const actionsAt = at + HEAD_LENGTH + rules.charCodeAt(at + RESOURCE_LENGTH);
+    return {
+      resource: rules.slice(at + HEAD_LENGTH, actionsAt),
+      actions: wordsOf(rules.slice(actionsAt, actionsAt + rules.charCodeAt(at + ACTIONS_LENGTH))) as Permission['actions'],
+      sources: wordsOf(this.#sources(at)),
+      effect: this.#allows(at) ? 'Allow' : 'Deny',
+    };
+  }
+}
+
+const wordsOf = (text: string): string[] => (text === '' ? [] : text.split(' '));
+
+function ruleOf({ resource, actions, sources, effect }: Permission): string {
+  const bits = actions.includes('All') ? ALL_ACTIONS : bitsOf(actions as readonly Action[]);
+  const kinds = resource === '*' ? ALL_KINDS : KIND_FLAGS[resource.slice(0, resource.indexOf(':')) as ResourceKind];
+  const flags = kinds | (resource.endsWith('*') ? IS_PREFIX : 0) | (effect === 'Allow' ? 0 : DENIES);
+  const actionWords = actions.join(' ');
+  const sourceWords = sources.join(' ');
+  return String.fromCharCode(bits, flags, resource.length, actionWords.length, sourceWords.length) + resource + actionWords + sourceWords;
+}
