@@ -168,3 +168,23 @@ test('the queues of a large group are grouped by owner over several turns, and a
   expect(turnsUntil(() => pushes.mock.calls.length > 0)).toBeGreaterThan(1);
   expect((session.pushes.at(-1) as Assignment).queues.length).toBe(59_999);
 });
+
+test('a queue that is added in the turn between the last search and the answer gets its start offset first', async () => {
+  const leader = BrokerHarness.ready({ T: QUEUES });
+  const session = leader.session();
+  const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  const id = leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } });
+  const turn = async (): Promise<void> => {
+    leader.clock.runDeferred();
+    for (let commit = 0; commit < 4; commit++) {
+      leader.replica.settle();
+      await nextTurn();
+    }
+  };
+  await turn();
+  await turn();
+  expect([leader.machine.groups.named('g')?.offsets.size, session.answers.has(id)]).toEqual([QUEUES, false]);
+  leader.ask(leader.session(), Op.topicUpdate, { topic: 'T', queues: QUEUES + 1, perm: -1, replication: -1 });
+  for (let turns = 0; turns < 10; turns++) await turn();
+  expect((session.answers.get(id) as Assignment).queues.at(-1)).toMatchObject({ queueId: QUEUES, committedOffset: 0 });
+});

@@ -301,6 +301,21 @@ describe('CommitLog', () => {
     await opened.log.close();
   });
 
+  test('with asynchronous flush all zeros are written in large pieces, since each piece costs a sync', async () => {
+    const world = newDisk();
+    const opened = await openLog(world, { segmentBytes: 64 * 1024 * 1024, flush: 'async' });
+    const sizes: number[] = [];
+    world.disk.fault = (operation) => {
+      if (operation.bytes !== null && readU32(operation.bytes, 0) === 0) sizes.push(operation.bytes.length);
+      return null;
+    };
+    await appendDurable(opened, 1);
+    await new Promise((resolve) => world.clock.setTimer(5000, () => resolve(undefined)));
+    expect(new Set(sizes)).toEqual(new Set([1024 * 1024]));
+    expect(opened.log.zeroedBytes - opened.log.endPosition).toBeGreaterThan(15 * 1024 * 1024);
+    await opened.log.close();
+  });
+
   test('a full disk in a hole is not poison: the write is repeated when there is room, and leaves nothing behind it', async () => {
     const { world, opened } = await logInHole();
     let refused = 0;
