@@ -123,9 +123,9 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     if (group === undefined && topics.named(dlqTopicOf(name)) === undefined) return resultOf('GROUP_NOT_FOUND');
     if (group !== undefined && this.#isHandling(group, logTimeMs)) return resultOf('GROUP_IN_USE');
     const prefix = broadcastPrefixOf(name);
-    for (const member of groups.all()) {
+    for (const member of groups.withPrefix(prefix)) {
       // With a further %, the name may belong to another broadcasting group: such offsets are left to expire.
-      if (member.name.startsWith(prefix) && !member.name.includes('%', prefix.length)) this.#end(member.name, true);
+      if (!member.name.includes('%', prefix.length)) this.#end(member.name, true);
     }
     return resultOf(null, [this.#end(name, deadLetters)]);
   }

@@ -1,19 +1,25 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
-import { checkGroupName, dlqTopicOf, isDlqTopic } from '../protocol/names.ts';
+import { checkGroupName, dlqTopicOf, isDlqTopic, retryTopicOf } from '../protocol/names.ts';
 import { Op, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { refuseUnlessReady } from './answers.ts';
 import type { BrokerContext } from './context.ts';
 import type { Deadline } from './deadlines.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
+import { inTurns } from './in-turns.ts';
 import { nameRefusal } from './name-refusal.ts';
 import type { PendingCommands } from './pending-commands.ts';
 import { requester, type Session } from './session.ts';
 
-/** Maximum number of groups that one entry expires: each may delete topics, too. */
-const MAX_EXPIRED = 50;
-/** Delay between two such entries while there are more groups to expire. */
-const NEXT_MS = 1_000;
+/** Maximum number of groups that one entry expires. Removing one from the sorted list of 50,000 takes up to 0.4 ms. */
+const MAX_EXPIRED = 16;
+/** The entry takes no further group once it has this many offsets: it checks each of them again. */
+const MAX_EXPIRED_OFFSETS = 20_000;
+/** Delay before the next such entry, for each group of the last one. */
+const NEXT_MS_PER_GROUP = 20;
+const US_PER_GROUP = 1.5;
+const US_PER_OFFSET = 0.1;
 
 const DLQ_PREFIX_CHARACTERS = dlqTopicOf('').length;
 
@@ -22,6 +28,8 @@ export class GroupRemoval implements Deadline {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #isPopped: (group: string) => boolean;
+  /** Groups that the last search found expired and that are not proposed yet, the next one last. */
+  #found: string[] = [];
   dueMs = 0;
   slot = -1;
 
@@ -61,36 +69,62 @@ export class GroupRemoval implements Deadline {
 
   leadershipLost(): void {
     this.#context.deadlines.remove(this);
+    this.#found = [];
   }
 
   due(): void {
-    const { deadlines, leadership, limits, metrics, state } = this.#context;
+    const { clock, deadlines, leadership, limits, state } = this.#context;
     if (!leadership.ready) return;
     deadlines.set(this, limits.groupExpiryCheckMs);
     if (state.featureLevel < FEATURE_LEVELS.answering) return;
-    const groups = this.#expired();
+    if (this.#found.length > 0) this.#expireNext();
+    else inTurns(clock, this.#search(new Effort()));
+  }
+
+  /** The groups may change between the pieces: the entry checks each one again. */
+  *#search(effort: Effort): InPieces {
+    const { leadership, replica, state } = this.#context;
+    const { groups, groupCommands, topics } = state;
+    const logTimeMs = replica.logTimeMs();
+    const found: string[] = [];
+    for (const { name, offsets } of groups.all()) {
+      if (groupCommands.hasExpired(name, logTimeMs)) found.push(name);
+      if (effort.spend(US_PER_GROUP + US_PER_OFFSET * offsets.size)) yield;
+    }
+    // A topic of dead letters can outlive its group, and expires once it is empty.
+    for (const name of [...topics.names()]) {
+      const group = name.slice(DLQ_PREFIX_CHARACTERS);
+      if (isDlqTopic(name) && groups.named(group) === undefined && groupCommands.hasExpired(group, logTimeMs)) found.push(group);
+      if (effort.spend(US_PER_GROUP)) yield;
+    }
+    if (!leadership.ready) return;
+    this.#found = found.reverse();
+    this.#expireNext();
+  }
+
+  #expireNext(): void {
+    const { deadlines, leadership, metrics } = this.#context;
+    const groups = this.#takeNext();
     if (groups.length === 0) return;
     this.#commands.propose({ type: 'groupsExpire', groups }, (error, results) => {
       const ended = groups.filter((_, at) => results[at] === 1);
       if (ended.length > 0) metrics.event('consumer groups expired', { count: ended.length, first: ended[0] as string });
-      if (error === null && groups.length === MAX_EXPIRED && leadership.ready) deadlines.set(this, NEXT_MS);
+      if (error === null && this.#found.length > 0 && leadership.ready) deadlines.set(this, NEXT_MS_PER_GROUP * groups.length);
     });
   }
 
-  #expired(): string[] {
-    const { state, replica } = this.#context;
-    const { groups, groupCommands, topics } = state;
-    const logTimeMs = replica.logTimeMs();
-    const found: string[] = [];
-    const look = (name: string): void => {
-      if (found.length < MAX_EXPIRED && groupCommands.hasExpired(name, logTimeMs) && !this.#isPopped(name)) found.push(name);
-    };
-    for (const name of groups.names()) look(name);
-    // A topic of dead letters can outlive its group, and expires once it is empty.
-    for (const name of topics.names()) {
-      const group = name.slice(DLQ_PREFIX_CHARACTERS);
-      if (isDlqTopic(name) && groups.named(group) === undefined) look(group);
+  /** The groups for one entry. It ends with the first that has a topic of its own, because deleting a topic searches several large tables. */
+  #takeNext(): string[] {
+    const { groups, topics } = this.#context.state;
+    const taken: string[] = [];
+    for (let offsets = 0; taken.length < MAX_EXPIRED && offsets < MAX_EXPIRED_OFFSETS; ) {
+      const name = this.#found.pop();
+      if (name === undefined) break;
+      if (this.#isPopped(name)) continue;
+      taken.push(name);
+      if (topics.named(retryTopicOf(name)) !== undefined || topics.named(dlqTopicOf(name)) !== undefined) break;
+      offsets += groups.named(name)?.offsets.size ?? 0;
     }
-    return found;
+    return taken;
   }
 }

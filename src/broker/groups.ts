@@ -85,6 +85,11 @@ export class Groups {
   readonly #featureLevel: () => number;
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
   #offsetCount = 0;
+  /**
+   * By topic id: the name of the only group that may have offsets in the topic; null if there may be several. Deleting a group deletes its
+   * topics for retries and dead letters, and must not search all other groups for offsets there. Not part of the state.
+   */
+  #consumers = new Map<number, string | null>();
   /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
   #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drop?: TopicDrop | undefined } | null = null;
 
@@ -108,6 +113,14 @@ export class Groups {
   /** Sorted by name, so that every replica processes the groups in the same order. */
   all(): GroupState[] {
     return this.#sorted.slice();
+  }
+
+  /** The groups whose names begin with the prefix, sorted by name. */
+  withPrefix(prefix: string): GroupState[] {
+    const first = this.#placeOf(prefix);
+    let end = first;
+    while (this.#sorted[end]?.name.startsWith(prefix) === true) end++;
+    return this.#sorted.slice(first, end);
   }
 
   get size(): number {
@@ -206,7 +219,7 @@ export class Groups {
   *prepareTopic(topic: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
     const dropped = after === undefined ? this.#topics.named(topic) : undefined;
-    const drop = dropped === undefined ? undefined : yield* offsetDrops(this.#sorted, dropped, effort);
+    const drop = dropped === undefined ? undefined : yield* offsetDrops(this.#consumersOf(dropped), dropped, effort);
     this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, effort), drop };
   }
 
@@ -316,7 +329,7 @@ export class Groups {
     group.preset.delete(key);
     if (old === undefined) {
       if (this.#offsetCount >= StateLimits.maxOffsets) return ERRORS.TOO_MANY.number;
-      this.#offsetCount++;
+      this.#countOffset(group, topicId);
     }
     // A commit never moves an offset back, because it may be a late retry of an earlier commit. Only a reset does.
     if (old === undefined || offset > old) {
@@ -324,6 +337,21 @@ export class Groups {
       this.#listener.committed(group, key, offset);
     }
     return OK;
+  }
+
+  /** The group gets an offset in a queue in which it had none. */
+  #countOffset({ name }: GroupState, topicId: number): void {
+    this.#offsetCount++;
+    const known = this.#consumers.get(topicId);
+    if (known !== name && known !== null) this.#consumers.set(topicId, known === undefined ? name : null);
+  }
+
+  /** Includes every group that has an offset in the topic. */
+  #consumersOf({ id }: TopicState): readonly GroupState[] {
+    const name = this.#consumers.get(id);
+    if (name === null) return this.#sorted;
+    const group = name === undefined ? undefined : this.#byName.get(name);
+    return group === undefined ? [] : [group];
   }
 
   /** Moves the offset forward or back and starts a new ownership epoch, so that commits sent before the reset are rejected. */
@@ -338,7 +366,7 @@ export class Groups {
     const group = this.#demand(groupName);
     if (group === null) return 'TOO_MANY';
     if (!group.offsets.has(key)) {
-      this.#offsetCount++;
+      this.#countOffset(group, topicId);
       if (this.#featureLevel() >= FEATURE_LEVELS.answering) group.preset.add(key);
     }
     group.offsets.set(key, offset);
@@ -356,7 +384,7 @@ export class Groups {
     if (isNew && this.#offsetCount >= StateLimits.maxOffsets) return 'TOO_MANY';
     const group = this.#demand(groupName);
     if (group === null) return 'TOO_MANY';
-    if (isNew) this.#offsetCount++;
+    if (isNew) this.#countOffset(group, topicId);
     group.offsets.set(key, offset);
     group.preset.delete(key);
     return null;
@@ -376,13 +404,15 @@ export class Groups {
 
   /** @param index of the entry, if it is a command for this topic */
   dropTopic(topic: TopicState, index?: number): void {
+    const consumers = this.#consumersOf(topic);
+    this.#consumers.delete(topic.id);
     const drop = this.#prepared?.index === index ? this.#prepared?.drop : undefined;
     if (drop !== undefined) {
       drop.isApplied = true;
       this.#offsetCount -= drop.count;
       return;
     }
-    for (const { offsets, preset } of this.#sorted) {
+    for (const { offsets, preset } of consumers) {
       this.#offsetCount -= dropQueues(offsets, topic);
       dropQueues(preset, topic);
     }
@@ -411,7 +441,7 @@ export class Groups {
 
   restore(group: GroupState): void {
     this.#add(group);
-    this.#offsetCount += group.offsets.size;
+    for (const key of group.offsets.keys()) this.#countOffset(group, topicIdOf(key));
   }
 
   /** Takes the groups of a state that was restored aside. Call clear() before. */
@@ -419,6 +449,7 @@ export class Groups {
     this.#byName = other.#byName;
     this.#sorted = other.#sorted;
     this.#offsetCount = other.#offsetCount;
+    this.#consumers = other.#consumers;
   }
 
   clear(): void {
@@ -427,6 +458,7 @@ export class Groups {
     this.#assignments.clear();
     this.#prepared = null;
     this.#offsetCount = 0;
+    this.#consumers.clear();
   }
 }
 

@@ -1,7 +1,8 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../src/base/bytes.ts';
 import { type Command, encodeCommand } from '../../src/broker/commands.ts';
 import { FEATURE_LEVELS } from '../../src/broker/feature-level.ts';
+import type { GroupState } from '../../src/broker/groups.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { Op } from '../../src/protocol/operations.ts';
@@ -65,6 +66,32 @@ describe('a consumer group is deleted', () => {
     expectRestorable(broker);
   });
 
+  test('without a look at the offsets of other groups', () => {
+    const { broker, session } = start();
+    for (const group of ['g', 'other']) commit(broker, session, group, 2);
+    for (const dead of [false, true]) apply(broker, { type: 'retryTopicMake', group: 'g', dead });
+    broker.machine.groups.setOffset('g', broker.machine.topics.named('%RETRY%g')?.id as number, 0, 0);
+    const looks = vi.spyOn(broker.machine.groups.named('other') as GroupState, 'offsets', 'get');
+    expect(remove(broker, session, 'g')).toEqual({ deadLetters: 0 });
+    expect(looks).not.toHaveBeenCalled();
+  });
+
+  test.each([
+    [['a'], false],
+    [['a'], true],
+    [['a', 'b', 'c'], false],
+    [['a', 'b', 'c'], true],
+  ])('with the offsets that %j have in its dead letters (after a restore: %s)', (readers, restores) => {
+    const { broker, session } = start();
+    const { groups, topics } = broker.machine;
+    commit(broker, session, 'g', 2);
+    apply(broker, { type: 'retryTopicMake', group: 'g', dead: true });
+    for (const reader of readers) groups.setOffset(reader, topics.named('%DLQ%g')?.id as number, 0, 0);
+    if (restores) broker.machine.restore(broker.machine.snapshot());
+    remove(broker, session, 'g', true);
+    expect(groups.all().map(({ name, offsets }) => [name, offsets.size])).toEqual(readers.map((reader) => [reader, 0]));
+  });
+
   test('not while it has members, who are named', () => {
     const { broker, session } = start();
     broker.ask(session, Op.groupJoin, { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 });
@@ -96,6 +123,30 @@ describe('a consumer group expires', () => {
     commit(broker, session, 'used', 3);
     expect(names(broker, 2 * DAY_MS)).toEqual(['behind', 'used']);
     expectRestorable(broker);
+  });
+
+  test('among many, after a search over several turns, and with at most one group that has a topic in each entry', () => {
+    const { broker } = start();
+    const { clock, machine, replica } = broker;
+    const name = (at: number): string => `job-${String(at).padStart(4, '0')}`;
+    apply(broker, {
+      type: 'offsetCommit',
+      commits: Array.from({ length: 3_000 }, (_, at) => [name(at), '', [[1, 0, at < 40 ? 3 : 1, 0]]]),
+    });
+    for (const at of [1, 2]) apply(broker, { type: 'retryTopicMake', group: name(at), dead: at === 2 });
+    replica.passTime(31 * DAY_MS);
+    const checks = vi.spyOn(machine.groupCommands, 'hasExpired');
+    const sizes = [machine.groups.size];
+    let mostChecks = 0;
+    clock.afterTurn = () => {
+      replica.settle();
+      mostChecks = Math.max(mostChecks, checks.mock.calls.length);
+      checks.mockClear();
+      if (machine.groups.size !== sizes.at(-1)) sizes.push(machine.groups.size);
+    };
+    clock.advance(61_000);
+    expect(mostChecks).toBeLessThan(2_000);
+    expect(sizes.slice(1).map((size, at) => (sizes[at] as number) - size)).toEqual([2, 1, 16, 16, 5]);
   });
 
   test('not with members, and not when expiry is off', () => {

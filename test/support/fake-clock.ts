@@ -12,6 +12,8 @@ export class FakeClock implements Clock {
   #number = 0;
   /** Number of timers set so far, to measure the cost of an idle broker. */
   armedCount = 0;
+  /** Called after each timer and each deferred call. */
+  afterTurn: (() => void) | null = null;
   readonly #armed = new Set<Armed>();
   #deferred: (() => void)[] = [];
 
@@ -38,7 +40,10 @@ export class FakeClock implements Clock {
   }
 
   runDeferred(): void {
-    while (this.#deferred.length > 0) this.#deferred.shift()?.();
+    while (this.#deferred.length > 0) {
+      this.#deferred.shift()?.();
+      this.afterTurn?.();
+    }
   }
 
   /** Advances time and fires the timers that become due, in order. */
@@ -51,6 +56,7 @@ export class FakeClock implements Clock {
       this.#armed.delete(next);
       this.#nowMs = Math.max(this.#nowMs, next.atMs);
       next.callback();
+      this.afterTurn?.();
     }
     this.#nowMs = end;
     this.runDeferred();
