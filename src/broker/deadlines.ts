@@ -1,5 +1,8 @@
 import type { Clock, Timer } from '../io/clock.ts';
 
+/** A deadline that answers a request or proposes an entry takes 5 to 10 µs, and 100,000 can be due at the same moment. */
+const MAX_DUE_PER_TURN = 400;
+
 /** Something that is due at a certain time. It can be in only one Deadlines at a time. */
 export interface Deadline {
   /** Monotonic time, ms. Deadlines.set() sets it. */
@@ -76,7 +79,9 @@ export class Deadlines {
     this.#timer = null;
     this.#armedMs = Number.POSITIVE_INFINITY;
     const now = this.#clock.monotonicMs();
-    for (let first = this.#heap[0]; first !== undefined && first.dueMs <= now; first = this.#heap[0]) {
+    for (let count = 0; count < MAX_DUE_PER_TURN; count++) {
+      const first = this.#heap[0];
+      if (first === undefined || first.dueMs > now) break;
       this.remove(first);
       first.due();
     }

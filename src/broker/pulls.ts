@@ -47,7 +47,7 @@ export class Pulls {
     this.#context = context;
     this.reader = new Reader(context);
     this.#sqlFilters = new SqlFilters(context.limits.maxSqlFilters);
-    this.waiters = new Waiters(context.deadlines, context.limits, (waiter, timedOut) => this.#resume(waiter, timedOut));
+    this.waiters = new Waiters(context.clock, context.deadlines, context.limits, (waiter, timedOut) => this.#resume(waiter, timedOut));
   }
 
   pull(session: Session, requestId: number, request: PullRequest): void {

@@ -1,9 +1,16 @@
 import { hasFairRoom } from '../base/fair-share.ts';
+import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Clock } from '../io/clock.ts';
 import type { PullRequest } from '../protocol/operations/pull.ts';
 import type { SqlFilter } from '../protocol/sql-filter/sql-filter.ts';
 import type { Deadline, Deadlines } from './deadlines.ts';
+import { inTurns } from './in-turns.ts';
 import type { BrokerLimits } from './limits.ts';
 import type { Session } from './session.ts';
+
+const US_PER_WAKE = 5;
+const US_PER_LOOK = 0.3;
+const ALL = (): boolean => true;
 
 /** A pull that is being served, at once or when messages arrive. */
 export class Waiter implements Deadline {
@@ -40,19 +47,22 @@ export class Waiter implements Deadline {
 
 /**
  * Waiting pulls, by queue. An applied batch wakes only the pulls of its queue, at the end of the run of entries. All time-outs share one
- * timer.
+ * timer. A turn of the event loop wakes a few hundred pulls at most; the others stay held until a later one.
  */
 export class Waiters {
+  readonly #clock: Clock;
   readonly #deadlines: Deadlines;
   readonly #limits: BrokerLimits;
   readonly #resume: (waiter: Waiter, timedOut: boolean) => void;
   readonly #byQueue = new Map<number, Set<Waiter>>();
   readonly #bySession = new Map<Session, Set<Waiter>>();
-  /** Queues that grew in this run and have waiters. */
-  #grown = new Set<number>();
+  /** Queues that grew and whose waiters are not woken yet. */
+  readonly #grown = new Set<number>();
+  #isWakingGrown = false;
   #size = 0;
 
-  constructor(deadlines: Deadlines, limits: BrokerLimits, resume: (waiter: Waiter, timedOut: boolean) => void) {
+  constructor(clock: Clock, deadlines: Deadlines, limits: BrokerLimits, resume: (waiter: Waiter, timedOut: boolean) => void) {
+    this.#clock = clock;
     this.#deadlines = deadlines;
     this.#limits = limits;
     this.#resume = resume;
@@ -90,29 +100,40 @@ export class Waiters {
     if (this.#byQueue.has(key)) this.#grown.add(key);
   }
 
-  /** Wakes the pulls of all queues that grew. Called at the end of a run of entries. */
+  /** Wakes the pulls of all queues that grew, the oldest of a queue first. Called at the end of a run of entries. */
   wakeGrown(): void {
-    if (this.#grown.size === 0) return;
-    const grown = this.#grown;
-    this.#grown = new Set();
-    for (const key of grown) this.wake(key);
+    if (this.#grown.size > 0 && !this.#isWakingGrown) inTurns(this.#clock, this.#wakeGrown(new Effort()));
   }
 
-  /** Wakes all pulls that wait for one queue, oldest first. */
-  wake(key: number): void {
-    for (const waiter of [...(this.#byQueue.get(key) ?? [])]) {
-      this.#drop(waiter);
-      this.#resume(waiter, false);
+  /** A queue that grows between the pieces is woken again. */
+  *#wakeGrown(effort: Effort): InPieces {
+    this.#isWakingGrown = true;
+    for (const key of this.#grown) {
+      this.#grown.delete(key);
+      const ofQueue = this.#byQueue.get(key);
+      if (ofQueue !== undefined) yield* this.#wake(ofQueue, ALL, false, effort);
     }
+    this.#isWakingGrown = false;
   }
 
+  /** Ends the wait of the pulls that are wanted. If many are held, that can include pulls that arrive in the next turns. */
   wakeIf(wanted: (waiter: Waiter) => boolean): void {
-    for (const waiters of [...this.#byQueue.values()]) {
-      for (const waiter of [...waiters]) {
-        if (!wanted(waiter)) continue;
+    inTurns(this.#clock, this.#wakeIf(wanted, new Effort()));
+  }
+
+  *#wakeIf(wanted: (waiter: Waiter) => boolean, effort: Effort): InPieces {
+    for (const ofQueue of [...this.#byQueue.values()]) yield* this.#wake(ofQueue, wanted, true, effort);
+  }
+
+  *#wake(ofQueue: Set<Waiter>, wanted: (waiter: Waiter) => boolean, timedOut: boolean, effort: Effort): InPieces {
+    for (const waiter of [...ofQueue]) {
+      // It may have been answered between two pieces.
+      const wakes = ofQueue.has(waiter) && wanted(waiter);
+      if (wakes) {
         this.#drop(waiter);
-        this.#resume(waiter, true);
+        this.#resume(waiter, timedOut);
       }
+      if (effort.spend(wakes ? US_PER_WAKE : US_PER_LOOK)) yield;
     }
   }
 

@@ -1,9 +1,13 @@
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
+import { inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
 import type { TopicState } from '../topics.ts';
+
+const US_PER_RELEASE = 5;
 
 /** A pop without an answer: it is being served, or held until there are messages. */
 export class PopWaiter implements Deadline {
@@ -140,11 +144,10 @@ export class PopWaiters {
     for (const topicId of grown) this.#wake(topicId, () => true);
   }
 
-  /** Releases the held pops of a topic. @returns them */
-  releaseTopic(topicId: number): PopWaiter[] {
-    const released = [...(this.#byTopic.get(topicId) ?? [])];
-    for (const waiter of released) this.#drop(waiter);
-    return released;
+  /** Releases the held pops of a topic, over several turns if they are many. */
+  releaseTopic(topicId: number, released: (waiter: PopWaiter) => void): void {
+    const ofTopic = this.#byTopic.get(topicId);
+    if (ofTopic !== undefined) inTurns(this.#context.clock, this.#release([ofTopic], released));
   }
 
   wakeTopic(topicId: number): void {
@@ -204,16 +207,21 @@ export class PopWaiters {
 
   #wakeOnce(topicId: number, wanted: (waiter: PopWaiter) => boolean): void {
     const served = new Set<string>();
+    let lastServed: PopRequest | null = null;
     for (const waiter of [...(this.#byTopic.get(topicId) ?? [])]) {
       // Closed or answered as a consequence of an earlier pop in this loop.
       if (waiter.slot < 0) continue;
       // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
       const { group, queueId, ordered } = waiter.request;
+      // Saves building and hashing a string for each of thousands of equal pops.
+      if (lastServed?.group === group && lastServed.queueId === queueId && lastServed.ordered === ordered) continue;
       const asked = `${queueId} ${ordered} ${group}`;
       if (served.has(asked) || !wanted(waiter)) continue;
       this.#drop(waiter);
       this.#resume(waiter, false);
-      if (waiter.slot >= 0) served.add(asked);
+      if (waiter.slot < 0) continue;
+      served.add(asked);
+      lastServed = waiter.request;
     }
   }
 
@@ -222,13 +230,21 @@ export class PopWaiters {
     this.#resume(waiter, this.#context.clock.monotonicMs() >= waiter.endMs);
   }
 
+  /** Ends the wait of all pops, over several turns if they are many. */
   wakeAll(): void {
-    for (const waiters of [...this.#byTopic.values()]) {
-      for (const waiter of [...waiters]) {
-        // Answered as a consequence of an earlier pop in this loop.
-        if (waiter.slot < 0) continue;
+    const resume = (waiter: PopWaiter): void => this.#resume(waiter, true);
+    inTurns(this.#context.clock, this.#release([...this.#byTopic.values()], resume));
+  }
+
+  *#release(ofTopics: readonly Set<PopWaiter>[], released: (waiter: PopWaiter) => void): InPieces {
+    const effort = new Effort();
+    for (const ofTopic of ofTopics) {
+      for (const waiter of [...ofTopic]) {
+        // Answered between two pieces, or as a consequence of an earlier pop in this loop.
+        if (!ofTopic.has(waiter)) continue;
         this.#drop(waiter);
-        this.#resume(waiter, true);
+        released(waiter);
+        if (effort.spend(US_PER_RELEASE)) yield;
       }
     }
   }

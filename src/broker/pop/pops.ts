@@ -439,7 +439,7 @@ export class Pops {
 
   /** Rejects the pops that wait for a deleted topic, even if another topic has its name already. */
   topicDeleted(topicId: number): void {
-    for (const waiter of this.#waiters.releaseTopic(topicId)) this.#refuse(waiter, 'TOPIC_NOT_FOUND', noTopicText(waiter.request.topic));
+    this.#waiters.releaseTopic(topicId, (waiter) => this.#refuse(waiter, 'TOPIC_NOT_FOUND', noTopicText(waiter.request.topic)));
   }
 
   /** Ends the pops for which the session has no permission any more. One that is being served gets no messages. */

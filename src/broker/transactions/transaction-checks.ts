@@ -1,8 +1,10 @@
 import { assert } from '../../base/assert.ts';
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
 import { DISCARDED_HALVES_TOPIC } from '../../protocol/names.ts';
 import { PushKind } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
+import { inTurns } from '../in-turns.ts';
 import type { PendingCommands } from '../pending-commands.ts';
 import type { Session } from '../session.ts';
 import type { HalfMessage } from './half-messages.ts';
@@ -17,6 +19,7 @@ const RETRY_MS = 1_000;
 const MAX_PUSHED_AT_ONCE = 256;
 /** Maximum number of transactions that share a deadline. It bounds the turn in which the open ones get their own. */
 const MAX_RECENT = 4_096;
+const US_PER_SCHEDULE = 1;
 
 class HalfDeadline implements Deadline {
   readonly transaction: number;
@@ -50,6 +53,8 @@ export class TransactionChecks {
   /** Set for the earliest check among them. */
   readonly #recentDeadline = new HalfDeadline(-1, () => this.#scheduleRecent());
   #due: number[] = [];
+  /** How often this replica has lost the leadership. */
+  #losses = 0;
   /** By transaction: the connection that was asked last and has not answered. */
   readonly #asked = new Map<number, Session>();
   readonly #askedOf = new Map<Session, Set<number>>();
@@ -63,10 +68,23 @@ export class TransactionChecks {
   }
 
   becameReady(): void {
-    for (const half of this.#context.state.transactions.halves.all()) this.#schedule(half);
+    inTurns(this.#context.clock, this.#scheduleAll(this.#losses));
+  }
+
+  *#scheduleAll(losses: number): InPieces {
+    const { halves } = this.#context.state.transactions;
+    const effort = new Effort();
+    for (const half of [...halves.all()]) {
+      // It may have ended between two pieces.
+      if (halves.get(half.transaction) !== undefined) this.#schedule(half);
+      if (!effort.spend(US_PER_SCHEDULE)) continue;
+      yield;
+      if (this.#losses !== losses) return;
+    }
   }
 
   leadershipLost(): void {
+    this.#losses++;
     for (const deadline of this.#deadlines.values()) this.#context.deadlines.remove(deadline);
     this.#deadlines.clear();
     this.#takeRecent();
