@@ -1,4 +1,5 @@
-import { StateLimits } from '../../src/broker/limits.ts';
+import { kthKey, TimerHeap } from '../../src/broker/delay/timer-heap.ts';
+import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../src/broker/limits.ts';
 import type { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import type { QueueState } from '../../src/broker/topics.ts';
 import { encodeResponse } from '../../src/protocol/frame.ts';
@@ -12,7 +13,8 @@ import { create } from '../../test/support/commands.ts';
 import { BrokerHarness } from '../../test/support/fake-broker.ts';
 import { FakeClock } from '../../test/support/fake-clock.ts';
 import { collecting, loggedIn } from './collections.ts';
-import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets } from './states.ts';
+import { CROWDS } from './crowds.ts';
+import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets, withProducers } from './states.ts';
 import { Stopwatch, type Work } from './stopwatch.ts';
 import {
   answering,
@@ -137,6 +139,15 @@ export const WORKS: Record<string, () => Work> = {
   'scrape: 1,000 busy topics': () => scraping(1_000),
   'scrape: 10,000 busy topics': () => scraping(StateLimits.maxTopics),
   'routes: the leader checks 100,000 records of other broker groups': reconciling,
+  ...CROWDS,
+  'timers: the leader drops the later half of 524,288 from memory': () => (watch) => {
+    const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
+    const heap = new TimerHeap();
+    for (let i = 0; i < maxNearTimers; i++) heap.push(heap.allocate(NOW_MS + ((i * 7_919) % maxNearTimers), 4_096 * i));
+    watch.begin();
+    const { dueMs, position } = heap.columns();
+    heap.truncate(kthKey(dueMs, position, maxNearTimers / 2));
+  },
   'topic: creation with 65,535 queues': () => async (watch) => {
     const state = await emptyReplica();
     watch.begin();
@@ -168,6 +179,22 @@ export const WORKS: Record<string, () => Work> = {
     apply(state, { type: 'topicDelete', name: 't0' });
     watch.begin();
     snapshotOf(state)(watch, run);
+  },
+  'topic: deletion with 100,000 producers': () => (watch) => {
+    const state = withProducers(stateWith(1, 10));
+    watch.begin();
+    apply(state, { type: 'topicDelete', name: 't0' }, watch);
+  },
+  'topic: deletion with 65,535 popped queues': () => (watch) => {
+    const state = stateWith(1, maxQueuesPerTopic);
+    state.pop.unpack(times(maxQueuesPerTopic, (i) => ['group', 1, i, 0, []]));
+    watch.begin();
+    apply(state, { type: 'topicDelete', name: 't0' }, watch);
+  },
+  'producers: 100,000 expire with one entry': () => (watch) => {
+    const { producers } = withProducers(stateWith(1, 10));
+    watch.begin();
+    producers.expire(NOW_MS + 2 * StateLimits.producerExpiryMs);
   },
   'topic: deletion beside 1,000,000 offsets': () => {
     const state = withOffsets(stateWith(1_000, 10), 100, maxOffsets / 100);

@@ -57,7 +57,7 @@ export function stateWith(topics: number, queues: number): BrokerStateMachine {
 
 export const queuesOf = (state: BrokerStateMachine): QueueState[] => state.topics.all().flatMap(({ queues }) => queues);
 
-function withProducers(state: BrokerStateMachine): BrokerStateMachine {
+export function withProducers(state: BrokerStateMachine): BrokerStateMachine {
   const queues = queuesOf(state);
   for (let batch = 0; batch < StateLimits.keptBatchResults; batch++) {
     for (let id = 0; id < maxProducerStates; id++) {
@@ -112,6 +112,13 @@ const scattered = (count: number): number[] => times(count, (i) => 4_096 * (1 + 
 
 export const fillUsers = ({ users }: BrokerStateMachine): void => addLargeUsers(users, StateLimits.maxUsers);
 
+/** The open transactions are in the first topic. @param dueMs log time of their next check */
+export function fillTransactions({ transactions }: BrokerStateMachine, dueMs = NOW_MS): void {
+  const halves = times(StateLimits.maxHalfMessages, (i) => [4_096 * i, 4_096 * i, 100, 1, 0, 0, 0, dueMs, 0, dueMs]);
+  const ended = times(StateLimits.maxEndedTransactions, (i) => [i, 1, dueMs, i, 0]);
+  transactions.unpack([[bytesOf(halves), ['group'], 'a'.repeat(32 * halves.length)], bytesOf(ended)]);
+}
+
 /** Each entry builds its state only when it is measured. */
 export const STATES: Record<string, () => BrokerStateMachine> = {
   '100,000 queues': () => stateWith(10_000, 10),
@@ -158,10 +165,5 @@ export const STATES: Record<string, () => BrokerStateMachine> = {
   '10,000 users with 100 permissions each': () => filled(fillUsers),
   'answers of 65,536 clients': () =>
     filled(({ answers }) => answers.unpack(times(StateLimits.maxAnsweredClients, (i) => [i, 0, 0, NOW_MS, [[1, i, [], [], null]]]))),
-  '100,000 open and 100,000 ended transactions': () =>
-    filled(({ transactions }) => {
-      const halves = times(StateLimits.maxHalfMessages, (i) => [4_096 * i, 4_096 * i, 100, 1, 0, 0, 0, NOW_MS, 0, NOW_MS]);
-      const ended = times(StateLimits.maxEndedTransactions, (i) => [i, 1, NOW_MS, i, 0]);
-      transactions.unpack([[bytesOf(halves), ['group'], 'a'.repeat(32 * halves.length)], bytesOf(ended)]);
-    }),
+  '100,000 open and 100,000 ended transactions': () => filled(fillTransactions),
 };
