@@ -8,6 +8,7 @@ import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { ReceivedBatch } from '../../src/client/message.ts';
 import { ERRORS } from '../../src/protocol/errors.ts';
 import { decodeBrokerFrame, encodeResponse } from '../../src/protocol/frame.ts';
+import type { PopResponse } from '../../src/protocol/operations/pops.ts';
 import type { PullRequest, PullResponse } from '../../src/protocol/operations/pull.ts';
 import type { SentBackMessage } from '../../src/protocol/operations/retries.ts';
 import { Op } from '../../src/protocol/operations.ts';
@@ -232,4 +233,140 @@ describe('neighbours that are retried at the same time', () => {
     });
     await fc.assert(property, { numRuns: 40 });
   });
+});
+
+describe('a pop on a retry topic', () => {
+  const step = fc.record({
+    maxMessages: fc.integer({ min: 1, max: 30 }),
+    maxBytes: fc.constantFrom(1, 1_500, 1 << 20),
+    acks: fc.nat(0xffff),
+    waits: fc.boolean(),
+  });
+  const wanted = fc.constantFrom({}, {}, { tagHashes: [tagHash('t1')] }, { filter: "TAGS = 't2'" }, { tagHashes: [tagHash('none')] });
+  test.each([HOT, COLD])('gives, revives and buries shared rows like a row each; in memory from %d', async (hotFrom) => {
+    let given = 0;
+    let dead = 0;
+    const property = fc.asyncProperty(
+      fc.array(step, { minLength: 3, maxLength: 10 }),
+      wanted,
+      fc.boolean(),
+      async (steps, filter, ordered) => {
+        const history = async (level: number) => {
+          const { broker, session, answer, fail, pass, drain } = start(level);
+          await fail([[...failed([0]), ...failed(range(2, 9)), ...failed([10]), ...failed(range(11, 35), { attempts: 2 })]]);
+          expect(broker.machine.timers.wheel.pending).toBe(level === 7 ? 5 : 33);
+          await pass(DELAY_MS);
+          broker.replica.hotFrom = hotFrom;
+          const seen: unknown[] = [];
+          for (const { maxMessages, maxBytes, acks, waits } of steps) {
+            const request = {
+              group: 'p',
+              topic: RETRY,
+              queueId: -1,
+              maxMessages,
+              maxBytes,
+              invisibleMs: 1_000,
+              waitMs: 0,
+              from: 'first' as const,
+              ordered,
+              maxAttempts: 2,
+              tagHashes: [],
+              ...filter,
+            };
+            const id = broker.request(session, Op.pop, request);
+            const popped = (await answer(id)) as PopResponse;
+            expect(popped.batches).toBeDefined();
+            const raw = session.raws.get(id) as Uint8Array;
+            let at = 0;
+            const messages = popped.batches.map(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
+              expect(reference?.count).toBeUndefined();
+              const received = new ReceivedBatch(
+                raw.subarray(at, at + sizeBytes),
+                { topic: RETRY, brokerName: 'b', queueId: 0 },
+                baseOffset,
+                logTimeMs,
+                reference,
+              );
+              at += sizeBytes;
+              const message = received.at(baseOffset);
+              expect(Number(message.text())).toBe(message.origin?.offset);
+              return { offset: baseOffset, body: Number(message.text()), attempts: message.reconsumeTimes };
+            });
+            given += messages.length;
+            seen.push([popped.baseOffset, popped.count, popped.attempts, popped.acked, messages]);
+            const receipts = messages
+              .filter((_, i) => (acks >> (i % 16)) & 1)
+              .map(({ offset }) => ({ queueId: 0, checkpoint: popped.checkpoint, offset }));
+            if (receipts.length > 0) seen.push(await answer(broker.request(session, Op.popAck, { group: 'p', topic: RETRY, receipts })));
+            if (waits) await pass(1_000);
+          }
+          const letters = await drain({ topic: '%DLQ%p' });
+          dead += letters.length;
+          return [seen, letters];
+        };
+        expect(await history(FEATURE_LEVELS.answering)).toEqual(await history(FEATURE_LEVELS.returning));
+      },
+    );
+    await fc.assert(property, { numRuns: 25 });
+    expect(Math.min(given, dead)).toBeGreaterThan(0);
+  });
+});
+
+test.each(
+  [0, 1, 2, 3, 4].flatMap(
+    (n) =>
+      [
+        [n, true],
+        [n, false],
+      ] as const,
+  ),
+)('a refused series, leadership lost after %d turns (entries kept: %s)', async (turns, kept) => {
+  const { broker, session, fail, pass, bodies } = start();
+  await fail([failed([5])]);
+  const join = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 60_000, retries: true } as const;
+  const epoch = broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === 'T')?.epoch ?? -1;
+  broker.request(session, Op.sendBack, {
+    group: 'g',
+    member: 'm',
+    topic: 'T',
+    queueId: 0,
+    epoch,
+    maxReconsumeTimes: 16,
+    messages: failed(range(2, 30)),
+  });
+  const { replica } = broker;
+  for (let i = 0; i < turns; i++) {
+    if (i > 0) replica.commit();
+    await new Promise(setImmediate);
+  }
+  if (!kept) replica.truncateFrom(replica.appliedIndex() + 1);
+  replica.follow(replica.role().term + 1);
+  replica.leadReady();
+  replica.settle();
+  expect(await fail([failed(range(2, 30))])).toEqual([range(2, 30).map(() => 0)]);
+  await pass(2 * DELAY_MS);
+  expect((await bodies()).sort((a, b) => a - b)).toEqual(range(2, 30));
+  expect(broker.machine.timers.wheel.joinedRetries).toBe(0);
+});
+
+test.each([[[] as number[]], [[5]]])('attempts with one key, at once and later, get one answer; sent back before: %j', async (before) => {
+  const { broker, session, answer, fail, pass, bodies } = start();
+  await fail([failed([39, ...before])]);
+  const join = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 60_000, retries: true } as const;
+  const epoch = broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === 'T')?.epoch ?? -1;
+  const body = {
+    group: 'g',
+    member: 'm',
+    topic: 'T',
+    queueId: 0,
+    epoch,
+    maxReconsumeTimes: 16,
+    messages: failed([...range(2, 9), 99, ...range(18, 23)]),
+  };
+  const send = () => broker.request(session, Op.sendBack, body, undefined, { client: 7, number: 1, open: 1 });
+  const errors = body.messages.map(({ offset }) => (offset === 99 ? ERRORS.MESSAGE_NOT_FOUND.number : 0));
+  for (const id of [send(), send()]) expect(await answer(id)).toEqual({ errors });
+  expect(await answer(send())).toEqual({ errors });
+  await pass(2 * DELAY_MS);
+  expect((await bodies()).sort((a, b) => a - b)).toEqual([...range(2, 9), ...range(18, 23), 39]);
 });

@@ -191,7 +191,7 @@ export class DelayAdmin {
     return {
       logTimeMs: replica.logTimeMs(),
       levels: rows,
-      timers: wheel.pending,
+      timers: wheel.pending + wheel.joinedRetries,
       nextDueMs,
       nearTimers,
       cancelledMessages: cancelled.messages,
