@@ -311,7 +311,7 @@ export const SETTINGS = {
     'bytes',
     64 * MIB,
     64 * GIB,
-    'Maximum bytes queued for all clients together, checked every second. Above it, connections of clients that do not read are closed; at twice this size, others too.',
+    'Maximum bytes queued for all clients together, including their requests that wait for a turn, checked every second. Above it, connections of clients that do not read are closed; at twice this size, others too.',
   ),
   maxPullBytes: num(
     4 * MIB,

@@ -310,6 +310,7 @@ export class Broker implements RequestHandler, ApplyListener {
   drained(session: Session): void {
     // Assignments come first: the answers to pulls may congest the session again.
     this.#groups.drained(session);
+    this.#dispatcher.lists.continue();
     this.#pulls.drained(session);
   }
 
@@ -317,6 +318,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#revocation.closed(session);
     this.#context.quotas.closed(session);
     this.#routes.closed(session);
+    this.#dispatcher.lists.closed(session);
     this.#pulls.closed(session);
     this.#pops.closed(session);
     this.#groups.closed(session);

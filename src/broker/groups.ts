@@ -144,6 +144,10 @@ export class Groups {
     this.#sorted.splice(this.#placeOf(group.name), 0, group);
   }
 
+  get offsetCount(): number {
+    return this.#offsetCount;
+  }
+
   get maxGroups(): number {
     return this.#featureLevel() < FEATURE_LEVELS.answering ? StateLimits.maxGroups : StateLimits.maxGroupsSinceAnswering;
   }

@@ -8,6 +8,7 @@ import type { DelayAdmin } from './delay/delay-admin.ts';
 import type { FeatureLevelRaiser } from './feature-level-raiser.ts';
 import type { GroupRemoval } from './group-removal.ts';
 import type { GroupSessions } from './group-sessions.ts';
+import { LISTS, ListTurns } from './list-turns.ts';
 import type { MessageGet } from './message-get.ts';
 import type { MessageQuery } from './message-query.ts';
 import type { OffsetCommits } from './offset-commits.ts';
@@ -151,9 +152,11 @@ interface Route {
 export class Dispatcher {
   readonly #context: BrokerContext;
   readonly #routes: ReadonlyMap<number, Route>;
+  readonly lists: ListTurns;
 
   constructor(context: BrokerContext, services: Services) {
     this.#context = context;
+    this.lists = new ListTurns(context);
     const handlers = Object.entries(handlersOf(services, context)) as [keyof Handlers, Handler<never>][];
     this.#routes = new Map(handlers.map(([name, handler]) => [Op[name], { name, operation: OPERATIONS[name], handler }]));
   }
@@ -166,9 +169,11 @@ export class Dispatcher {
       return;
     }
     switch (route.operation.answeredBy) {
-      case 'currentLeader':
-        readCurrent(this.#context, session, requestId, () => this.#serve(route, session, request));
+      case 'currentLeader': {
+        const serve = (): void => this.#serve(route, session, request);
+        readCurrent(this.#context, session, requestId, LISTS.has(op) ? () => this.lists.add(session, serve) : serve);
         break;
+      }
       case 'leader':
         // The leader decides about permissions, too: other replicas may not know the newest ones yet.
         if (!this.#context.leadership.leader) session.refuse(requestId, 'NOT_LEADER');

@@ -244,12 +244,12 @@ export class ClientSession implements Session {
 
   end(code: ErrorCode, detail: string): void {
     if (this.isEnding) return;
-    this.#frames.finish();
     this.flushAcks();
     this.push(PushKind.goAway, { error: ERRORS[code].number, detail });
     this.isEnding = true;
     this.#backlog.clear();
-    this.#connection.close();
+    // Otherwise #onEncoded closes it.
+    if (this.#frames.count === 0) this.#connection.close();
   }
 
   /**
@@ -336,6 +336,7 @@ export class ClientSession implements Session {
   }
 
   #sendInPieces<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): void {
+    if (this.isEnding) return;
     const effort = new Effort();
     const encoding = frameOf(body, headerOf, effort);
     const first = encoding.next();
@@ -357,6 +358,7 @@ export class ClientSession implements Session {
   }
 
   #send(frame: Uint8Array): void {
+    if (this.isEnding) return;
     this.#outputUs += sentFrameUs(frame.length);
     // The bound of #write() also applies to the frames that wait for an unfinished one.
     if (this.#frames.waitingBytes > 2 * this.#owner.limits.maxConnectionBufferBytes) this.destroy();
@@ -393,7 +395,8 @@ export class ClientSession implements Session {
 
   readonly #onEncoded = (): void => {
     this.#owner.answered(this);
-    if (!this.congested && !this.#closed) this.#backlog.drained();
+    if (this.isEnding) this.#connection.close();
+    else if (!this.congested && !this.#closed) this.#backlog.drained();
   };
 }
 

@@ -12,12 +12,6 @@ const US_PER_RAW_BYTE = 0.0003;
 const US_PER_SENT_FRAME = 5;
 /** Additional cost of a hello or of the end of a login. */
 export const US_PER_LOGIN_FRAME = 100;
-/**
- * These small requests can have large answers. The leader begins to build those only when it has confirmed that it still leads, and then
- * for all such requests together. So the first piece is paid in advance.
- */
-const LISTS: ReadonlySet<number> = new Set([Op.topicList, Op.groupList, Op.groupDescribe, Op.groupLag, Op.userList]);
-const US_PER_LIST = 2_000;
 
 /** Cost of decoding and handling a request, without that of an immediate answer. @param request null if the frame is malformed */
 export function requestUs(request: Request | BadRequest | null, frameBytes: number): number {
@@ -25,7 +19,7 @@ export function requestUs(request: Request | BadRequest | null, frameBytes: numb
   const { op, raw } = request;
   if (op === Op.send || op === Op.pull)
     return US_PER_REQUEST + US_PER_FLAT_HEADER_BYTE * (frameBytes - raw.length) + US_PER_RAW_BYTE * raw.length;
-  return (LISTS.has(op) ? US_PER_LIST : US_PER_REQUEST) + US_PER_HEADER_BYTE * frameBytes;
+  return US_PER_REQUEST + US_PER_HEADER_BYTE * frameBytes;
 }
 
 /** Cost of filling and sending a frame. */

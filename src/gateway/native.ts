@@ -14,6 +14,12 @@ import { Traffic } from './traffic.ts';
 import { TurnBudget } from './turn-budget.ts';
 import { FrameTurns } from './unfinished-frames.ts';
 
+/**
+ * Waiting requests that are dropped when their connection has closed. They would hand messages to nobody, or bind a member to this session
+ * after it has come back with another.
+ */
+const NEEDS_ITS_CLIENT: ReadonlySet<number> = new Set([Op.pull, Op.pop, Op.groupJoin, Op.groupHeartbeat, Op.producerHeartbeat]);
+
 export interface NativeGatewayOptions {
   readonly clock: Clock;
   readonly net: Net;
@@ -259,7 +265,7 @@ export class NativeGateway {
       if (guest.login !== null) this.#onAuthenticate(guest, guest.login, request);
       else if (guest.session === null) this.#onHello(guest, request);
       else if ('error' in request) guest.session.refuseUnadmitted(request.requestId, request.error.code, request.error.detail);
-      else this.#onRequest(guest.session, request, cameBeforeDrain);
+      else if (!guest.isGone || !NEEDS_ITS_CLIENT.has(request.op)) this.#onRequest(guest.session, request, cameBeforeDrain);
     } catch (error) {
       // Any other error is a defect of this program and must end it.
       if (!(error instanceof LedgerError)) throw error;

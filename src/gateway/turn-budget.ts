@@ -60,7 +60,8 @@ export class TurnBudget {
   }
 
   readonly #endTurn = (): void => {
-    const arrivalsUs = this.#spentUs - this.#carriedUs;
+    // Logins never wait, so arrivals can use up every turn. Waiting work always gets a visit.
+    const arrivalsUs = Math.min(this.#spentUs - this.#carriedUs, Math.max(this.#budgetUs - US_PER_VISIT, 0));
     this.#spentUs = arrivalsUs;
     // The loop also visits work that it has put back.
     for (const work of this.#waiting) {

@@ -124,11 +124,6 @@ export class UnfinishedFrames {
     return true;
   }
 
-  /** Sends all frames in this turn. */
-  finish(): void {
-    while (this.count > 0) this.#finishOldest();
-  }
-
   /** Drops all frames. */
   clear(): void {
     this.#turns.counted(-this.count);

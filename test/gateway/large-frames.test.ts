@@ -55,6 +55,12 @@ async function world(limits: Partial<GatewayLimits> = {}) {
   return { leader, clock, gateway, client, finish, epoch: () => leader.machine.groups.named('g')?.epoch };
 }
 
+const pushLong = (session: Session): void =>
+  session.pushInPieces(PushKind.goAway, function* () {
+    for (let piece = 0; piece < 10; piece++) yield;
+    return { error: 0, detail: '' };
+  });
+
 const shapeOf = (body: unknown): number[] => {
   const { epoch, queues, revoking } = body as Assignment;
   return [epoch, queues.length, revoking.length];
@@ -177,10 +183,10 @@ test('an assignment that the member has missed is sent again, although its sessi
 test('a session that always has too many unfinished frames does not hold up the others', async () => {
   const { client, clock } = await world(NO_BUDGET);
   const [greedy, other] = [client(), client()];
-  for (let i = 0; i < MAX_UNFINISHED_FRAMES; i++) greedy.ask(Op.topicList, { topics: [] });
+  for (let i = 0; i < MAX_UNFINISHED_FRAMES; i++) pushLong(greedy.session);
   other.ask(Op.topicList, { topics: [] });
   for (let turn = 0; turn < 100 && other.connection.sent.length === 0; turn++) {
-    greedy.ask(Op.topicList, { topics: [] });
+    pushLong(greedy.session);
     clock.endTurn();
   }
   expect(other.read()).toHaveLength(1);
@@ -199,9 +205,18 @@ test('a defect in a later piece closes only that connection', async () => {
 
 test('a session has a bounded number of unfinished frames', async () => {
   const { client } = await world(NO_BUDGET);
-  const { ask, connection } = client();
-  for (let i = 0; i < MAX_UNFINISHED_FRAMES + 2; i++) ask(Op.topicList, { topics: [] });
+  const { session, connection } = client();
+  for (let i = 0; i < MAX_UNFINISHED_FRAMES + 2; i++) pushLong(session);
   expect(connection.sent.length).toBe(2);
+});
+
+test('the lists of one session are built one after the other, so that none has to be finished in one turn', async () => {
+  const { client, finish } = await world();
+  const { ask, read } = client();
+  for (let i = 0; i < MAX_UNFINISHED_FRAMES + 2; i++) ask(Op.topicList, { topics: [] });
+  expect(read()).toEqual([]);
+  finish();
+  expect(read()).toHaveLength(MAX_UNFINISHED_FRAMES + 2);
 });
 
 test('frames that wait behind an unfinished one count against the bound of the connection', async () => {
@@ -214,11 +229,15 @@ test('frames that wait behind an unfinished one count against the bound of the c
 });
 
 test('a session that is ended gets its unfinished frames before the reason', async () => {
-  const { client } = await world();
-  const { ask, read, session } = client();
+  const { client, finish } = await world();
+  const { ask, read, session, connection } = client();
   ask(Op.topicList, { topics: [] });
   session.end('NO_PERMISSION', 'why');
-  expect(read()).toMatchObject([{ topics: [{ topic: 'T' }] }, { detail: 'why' }]);
+  session.push(PushKind.goAway, { error: 0, detail: 'too late' });
+  pushLong(session);
+  expect([read(), connection.closing]).toEqual([[], false]);
+  finish();
+  expect([read(), connection.closing]).toMatchObject([[{ topics: [{ topic: 'T' }] }, { detail: 'why' }], true]);
 });
 
 test('a stopping gateway closes a connection when its unfinished frames are sent', async () => {
@@ -246,10 +265,11 @@ test('a request whose answer cannot be built is refused', async () => {
 });
 
 test('a client that is turned away gets its unfinished frames before the reason', async () => {
-  const { client } = await world();
+  const { client, finish } = await world();
   const { ask, read, connection } = client();
   ask(Op.topicList, { topics: [] });
   connection.receive(Uint8Array.of(9));
+  finish();
   expect([read(), connection.closing]).toMatchObject([[{ topics: [{ topic: 'T' }] }, { error: ERRORS.BAD_REQUEST.number }], true]);
 });
 

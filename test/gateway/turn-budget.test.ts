@@ -22,6 +22,14 @@ const join = (id: number): Uint8Array =>
 const ping = (id: number): Uint8Array => encodeRequest(Op.ping, id, 0, {});
 const send = (id: number, sizeBytes: number, oneWay = false): Uint8Array =>
   encodeRequest(Op.send, id, 0, { oneWay, replication: 0, parts: [{ topic: 't', queueId: 0, sizeBytes }] }, new Uint8Array(sizeBytes));
+const longSend = (id: number): Uint8Array =>
+  encodeRequest(
+    Op.send,
+    id,
+    0,
+    { oneWay: false, replication: 0, parts: TOPICS.map((topic) => ({ topic, queueId: 0, sizeBytes: 1 })) },
+    new Uint8Array(TOPICS.length),
+  );
 
 /** Records the requests and the closes, and answers nothing. */
 class Recorder implements RequestHandler {
@@ -124,9 +132,28 @@ test('a connection is read again only when no frame waits and its send window ha
 
 test('frames that arrived before the client closed are handled before its session ends', async () => {
   const { broker, gateway, client, turns } = await world();
-  client('a', [...range(20).map(join), send(20, 1, true)]).destroy();
+  client('a', [...range(20).map(longSend), send(20, 1, true)]).destroy();
+  expect(broker.of('a').length).toBeLessThan(20);
   turns();
   expect([broker.of('a'), gateway.counts().connections]).toEqual([[...range(21), 'closed'], 0]);
+});
+
+test('a join that waits when its client closes is dropped: it would take the member from its next connection', async () => {
+  const { broker, client, turns } = await world();
+  client('a', [...range(20).map(join), send(20, 1, true)]).destroy();
+  const handled = broker.of('a');
+  turns();
+  expect(broker.of('a')).toEqual([...handled, 20, 'closed']);
+});
+
+test('a storm of logins leaves part of each turn to the waiting requests', async () => {
+  const { broker, client, clock } = await world();
+  client('a', range(20).map(join));
+  for (const turn of range(20)) {
+    for (const i of range(100)) client(`c${turn}-${i}`);
+    clock.endTurn();
+  }
+  expect(broker.of('a')).toEqual(range(20));
 });
 
 test('waiting frames are dropped after a malformed one, and when the broker ends the session', async () => {
@@ -183,15 +210,6 @@ test('large answers to small requests use up the budget', async () => {
       return {};
     });
   expect(client('a', range(20).map(ping)).sent.length).toBeLessThan(10);
-});
-
-test('lists, which the leader builds in a later turn, use up the budget in advance', async () => {
-  const { broker, client } = await world();
-  client(
-    'a',
-    range(20).map((id) => encodeRequest(Op.groupDescribe, id, 0, { group: 'g' })),
-  );
-  expect(broker.seen.length).toBeLessThan(10);
 });
 
 test('the pulls that waited for a congested session are answered over several turns', async () => {
