@@ -274,6 +274,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#topics.close();
     this.#reconciler?.close();
     this.#groups.leadershipLost();
+    this.#groupRemoval.leadershipLost();
     this.#transactions.leadershipLost();
     this.#context.deadlines.clear();
   }

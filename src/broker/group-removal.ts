@@ -30,6 +30,8 @@ export class GroupRemoval implements Deadline {
   readonly #isPopped: (group: string) => boolean;
   /** Groups that the last search found expired and that are not proposed yet, the next one last. */
   #found: string[] = [];
+  /** A search ends without a result if this changes. */
+  #losses = 0;
   dueMs = 0;
   slot = -1;
 
@@ -70,6 +72,7 @@ export class GroupRemoval implements Deadline {
   leadershipLost(): void {
     this.#context.deadlines.remove(this);
     this.#found = [];
+    this.#losses++;
   }
 
   due(): void {
@@ -83,7 +86,8 @@ export class GroupRemoval implements Deadline {
 
   /** The groups may change between the pieces: the entry checks each one again. */
   *#search(effort: Effort): InPieces {
-    const { leadership, replica, state } = this.#context;
+    const { replica, state } = this.#context;
+    const losses = this.#losses;
     const { groups, groupCommands, topics } = state;
     const logTimeMs = replica.logTimeMs();
     const found: string[] = [];
@@ -97,7 +101,7 @@ export class GroupRemoval implements Deadline {
       if (isDlqTopic(name) && groups.named(group) === undefined && groupCommands.hasExpired(group, logTimeMs)) found.push(group);
       if (effort.spend(US_PER_GROUP)) yield;
     }
-    if (!leadership.ready) return;
+    if (this.#losses !== losses) return;
     this.#found = found.reverse();
     this.#expireNext();
   }

@@ -5,6 +5,7 @@ import type { PullRequest } from '../protocol/operations/pull.ts';
 import { OPERATIONS, Op } from '../protocol/operations.ts';
 import { Perm } from '../protocol/perm.ts';
 import type { SqlFilter } from '../protocol/sql-filter/sql-filter.ts';
+import { refuseUnlessReady } from './answers.ts';
 import { SqlFilters } from './batch-filter.ts';
 import type { BrokerContext } from './context.ts';
 import { ownership } from './groups.ts';
@@ -12,7 +13,7 @@ import type { ReadResult } from './reader.ts';
 import { Reader } from './reader.ts';
 import type { Session } from './session.ts';
 import type { QueueState } from './topics.ts';
-import { queueKey } from './topics.ts';
+import { queueKey, topicIdOf } from './topics.ts';
 import { Waiter, Waiters } from './waiters.ts';
 
 /**
@@ -65,7 +66,12 @@ export class Pulls {
   }
 
   #resume(waiter: Waiter, timedOut: boolean): void {
-    if (!waiter.session.closed) this.#try(waiter, timedOut);
+    const { session, requestId, request, key } = waiter;
+    if (session.closed) return;
+    // A pull can be woken some turns after its topic was deleted. Its offset means nothing in another topic of that name.
+    if (key < 0 || this.#context.state.topics.withId(topicIdOf(key)) !== undefined) this.#try(waiter, timedOut);
+    else if (!refuseUnlessReady(this.#context, session, requestId))
+      session.refuse(requestId, 'TOPIC_NOT_FOUND', noTopicText(request.topic));
   }
 
   /** @param last respond without waiting for messages */

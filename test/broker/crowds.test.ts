@@ -1,6 +1,8 @@
 import { describe, expect, test, vi } from 'vitest';
+import { encodeCommand } from '../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
 import { Op } from '../../src/protocol/operations.ts';
+import { EntryType } from '../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
 import type { FakeSession } from '../support/fake-session.ts';
 import { TransactionBroker } from '../support/transaction-broker.ts';
@@ -28,6 +30,21 @@ function holding(request: (broker: BrokerHarness, session: FakeSession) => numbe
 const send = (broker: BrokerHarness): unknown => broker.sent(broker.session(), 'T', 0, makeBatch());
 const stepDown = ({ replica }: BrokerHarness): void => replica.follow(9);
 const deleteTopic = (broker: BrokerHarness): unknown => broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
+const stepDownUnderLoad = (broker: BrokerHarness): void => {
+  stepDown(broker);
+  broker.broker.onPlaced(1, 0);
+  broker.broker.onApplied();
+};
+/** The message comes before the next turn, as on a replica that catches up. */
+const replaceTopic = (broker: BrokerHarness): void => {
+  const create = { type: 'topicCreate', name: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 } as const;
+  for (const command of [{ type: 'topicDelete', name: 'T' } as const, create])
+    broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand(command));
+  broker.replica.settle();
+  send(broker);
+  broker.broker.onGroupChanged('g');
+  broker.broker.onApplied();
+};
 
 describe('many held requests', () => {
   test.each([
@@ -37,6 +54,9 @@ describe('many held requests', () => {
     ['the topic of pulls is deleted', pull, deleteTopic, 0, 'TOPIC_NOT_FOUND'],
     ['the leader steps down with pops', pop, stepDown, 0, 'NOT_LEADER'],
     ['the topic of pops is deleted', pop, deleteTopic, 0, 'TOPIC_NOT_FOUND'],
+    ['the leader steps down with pops, and a message follows', pop, stepDownUnderLoad, 0, 'NOT_LEADER'],
+    ['the topic of pulls is replaced', pull, replaceTopic, 0, 'TOPIC_NOT_FOUND'],
+    ['the topic of pops is replaced', pop, replaceTopic, 0, 'TOPIC_NOT_FOUND'],
   ] as const)('are answered once each, over several turns, when %s', (_, request, event, forMs, answer) => {
     const { broker, session } = holding(request);
     const counts = [0];
@@ -116,4 +136,37 @@ describe('a replica that is elected with many open transactions', () => {
     clock.runDeferred();
     expect(clock.timers).toBe(0);
   });
+});
+
+test('a message wakes the pops of many groups over several turns, and each gets it', () => {
+  let groups = 0;
+  const { broker, session } = holding((leader, client) => pop(leader, client, `g${groups++}`));
+  const proposals = vi.spyOn(broker.replica, 'propose');
+  const deferred: (() => void)[] = [];
+  broker.clock.runDeferred();
+  broker.clock.defer = (resume) => void deferred.push(resume);
+  send(broker);
+  expect(proposals.mock.calls.length).toBeLessThan(CROWD / 2);
+  for (let turn = 0; turn < 100; turn++) {
+    for (const resume of deferred.splice(0)) resume();
+    broker.replica.settle();
+  }
+  expect([...session.answers.values()]).toMatchObject(Array.from({ length: CROWD }, () => ({ count: 1 })));
+});
+
+test('a broker that closes during its search for idle groups expires none', () => {
+  const { broker } = holding(() => 0);
+  for (let i = 0; i < CROWD; i++) broker.machine.groups.setOffset(`idle${i}`, 1, 0, 0);
+  broker.replica.passTime(31 * 86_400_000);
+  const defer = broker.clock.defer.bind(broker.clock);
+  broker.clock.runDeferred();
+  const closes = vi.spyOn(broker.broker, 'close');
+  broker.clock.defer = (resume) =>
+    defer(() => {
+      broker.broker.close();
+      resume();
+    });
+  broker.clock.advance(60_001);
+  broker.replica.settle();
+  expect([closes.mock.calls.length > 0, broker.machine.groups.size]).toEqual([true, CROWD]);
 });

@@ -4,10 +4,9 @@ import { isProven } from '../../protocol/access/origin-proof.ts';
 import { DEFAULT_ITERATIONS, type ScramVerifier } from '../../protocol/access/scram.ts';
 import type { SigningKey } from '../../protocol/access/sealed-password.ts';
 import { ADMIN, type Credentials, type UserRecord } from '../../protocol/access/user.ts';
+import { StateLimits } from '../limits.ts';
 
 const SALT_BYTES = 16;
-/** Users whose opened passwords are kept. Opening one takes a key exchange. */
-const MAX_OPENED = 256;
 
 /** The replicated users, as far as logins and permissions need them. */
 export interface UserTable {
@@ -31,14 +30,19 @@ export interface SigningPasswords {
   readonly reason: string;
 }
 
+interface OpenedPasswords {
+  sealed: string;
+  passwords: readonly string[];
+}
+
 /** The users that can log in at this broker. */
 export class Accounts {
   readonly #users: UserTable;
   readonly #admin: () => UserRecord | null;
   readonly #decoyKey: Uint8Array;
   readonly #signingKey: SigningKey | null;
-  /** Opened passwords, by the user's name and the sealed ones. */
-  readonly #opened = new RecentValues<string, readonly string[]>(MAX_OPENED);
+  /** By the user's name. Opening a password takes a key exchange, and a gateway asks for each of its users every few seconds. */
+  readonly #opened = new RecentValues<string, OpenedPasswords>(StateLimits.maxUsers);
 
   /**
    * @param admin returns the super user from this broker's own configuration. It replaces a stored record of the same name, so that neither
@@ -107,8 +111,12 @@ export class Accounts {
     if (this.#signingKey === null) return none('this broker has no signingKeyFile');
     const sealed = user.passwords.flatMap((password) => password.sealed ?? []);
     if (sealed.length === 0) return none('the user has no password for RocketMQ clients: set one with the option --rocketmq-clients');
-    const open = (): string[] => sealed.flatMap((text) => this.#signingKey?.open(name, text) ?? []);
-    const passwords = this.#opened.get([name, ...sealed].join(' '), open);
+    const opened = this.#opened.get(name, () => ({ sealed: '', passwords: [] }));
+    if (opened.sealed !== sealed.join(' ')) {
+      opened.sealed = sealed.join(' ');
+      opened.passwords = sealed.flatMap((text) => this.#signingKey?.open(name, text) ?? []);
+    }
+    const { passwords } = opened;
     if (passwords.length === 0) return none('the password of the user was stored with another signingKeyFile: set a new one');
     return { passwords, reason: 'the secret is wrong' };
   }

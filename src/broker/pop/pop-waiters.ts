@@ -8,6 +8,12 @@ import type { Session } from '../session.ts';
 import type { TopicState } from '../topics.ts';
 
 const US_PER_RELEASE = 5;
+/** A woken pop may read messages and propose an entry. */
+const US_PER_WAKE = 25;
+const US_PER_LOOK = 0.1;
+
+type Wanted = (waiter: PopWaiter) => boolean;
+const ALL: Wanted = () => true;
 
 /** A pop without an answer: it is being served, or held until there are messages. */
 export class PopWaiter implements Deadline {
@@ -78,11 +84,11 @@ export class PopWaiters {
   readonly #ofGroup = new Map<string, number>();
   /** Armed timers, by topic id and group. */
   readonly #visible = new Map<string, VisibleAgain>();
-  #grown = new Set<number>();
+  readonly #grown = new Set<number>();
   #changedGroups = new Set<string>();
   #size = 0;
-  /** Topics whose pops are woken after the current wake. */
-  readonly #again = new Set<number>();
+  /** The pops that are still to be woken, by topic id. */
+  readonly #toWake = new Map<number, Wanted>();
   #waking = false;
 
   constructor(context: BrokerContext, resume: (waiter: PopWaiter, last: boolean) => void) {
@@ -136,12 +142,14 @@ export class PopWaiters {
     if (this.#changedGroups.size > 0) {
       const changed = this.#changedGroups;
       this.#changedGroups = new Set();
-      for (const topicId of [...this.#byTopic.keys()]) this.#wake(topicId, ({ request }) => changed.has(request.group));
+      const isChanged: Wanted = ({ request }) => changed.has(request.group);
+      for (const topicId of this.#byTopic.keys()) this.#note(topicId, isChanged);
     }
-    if (this.#grown.size === 0) return;
-    const grown = this.#grown;
-    this.#grown = new Set();
-    for (const topicId of grown) this.#wake(topicId, () => true);
+    if (this.#grown.size > 0) {
+      for (const topicId of this.#grown) this.#note(topicId, ALL);
+      this.#grown.clear();
+    }
+    this.#beginWaking();
   }
 
   /** Releases the held pops of a topic, over several turns if they are many. */
@@ -151,7 +159,7 @@ export class PopWaiters {
   }
 
   wakeTopic(topicId: number): void {
-    this.#wake(topicId, () => true);
+    this.#wake(topicId, ALL);
   }
 
   /** An acknowledgement may have freed a queue for the next delivery in order. */
@@ -179,37 +187,48 @@ export class PopWaiters {
     deadlines.set(visible, Math.max(1, delayMs));
   }
 
-  #wakeNamed(topic: string, group: string, wanted: (waiter: PopWaiter) => boolean): void {
+  #wakeNamed(topic: string, group: string, wanted: Wanted): void {
     const topicId = this.#context.state.topics.named(topic)?.id ?? 0;
     this.#wake(topicId, (waiter) => waiter.request.group === group && wanted(waiter));
   }
 
+  #wake(topicId: number, wanted: Wanted): void {
+    this.#note(topicId, wanted);
+    this.#beginWaking();
+  }
+
+  #note(topicId: number, wanted: Wanted): void {
+    if (this.#byTopic.has(topicId)) this.#toWake.set(topicId, this.#toWake.has(topicId) ? ALL : wanted);
+  }
+
   /**
-   * Calls during a wake are queued. A pop that is refused while it is being woken wakes the others: nested, these calls would take
-   * quadratic time and exhaust the stack.
+   * Only one wake runs, over several turns if the pops are many. A pop that is refused while it is being woken wakes the others: nested,
+   * these calls would take quadratic time and exhaust the stack.
    */
-  #wake(topicId: number, wanted: (waiter: PopWaiter) => boolean): void {
-    if (this.#waking) {
-      this.#again.add(topicId);
-      return;
-    }
+  #beginWaking(): void {
+    if (!this.#waking && this.#toWake.size > 0) inTurns(this.#context.clock, this.#wakeNoted(new Effort()));
+  }
+
+  /** A topic that is noted during its wake gets another one. */
+  *#wakeNoted(effort: Effort): InPieces {
     this.#waking = true;
     try {
-      this.#wakeOnce(topicId, wanted);
-      for (const next of this.#again) {
-        this.#again.delete(next);
-        this.#wakeOnce(next, () => true);
+      for (const [topicId, wanted] of this.#toWake) {
+        this.#toWake.delete(topicId);
+        const ofTopic = this.#byTopic.get(topicId);
+        if (ofTopic !== undefined) yield* this.#wakeOnce(ofTopic, wanted, effort);
       }
     } finally {
       this.#waking = false;
     }
   }
 
-  #wakeOnce(topicId: number, wanted: (waiter: PopWaiter) => boolean): void {
+  *#wakeOnce(ofTopic: ReadonlySet<PopWaiter>, wanted: Wanted, effort: Effort): InPieces {
     const served = new Set<string>();
     let lastServed: PopRequest | null = null;
-    for (const waiter of [...(this.#byTopic.get(topicId) ?? [])]) {
-      // Closed or answered as a consequence of an earlier pop in this loop.
+    for (const waiter of [...ofTopic]) {
+      if (effort.spend(US_PER_LOOK)) yield;
+      // Closed or answered between two pieces, or as a consequence of an earlier pop in this loop.
       if (waiter.slot < 0) continue;
       // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
       const { group, queueId, ordered } = waiter.request;
@@ -219,9 +238,11 @@ export class PopWaiters {
       if (served.has(asked) || !wanted(waiter)) continue;
       this.#drop(waiter);
       this.#resume(waiter, false);
-      if (waiter.slot < 0) continue;
-      served.add(asked);
-      lastServed = waiter.request;
+      if (waiter.slot >= 0) {
+        served.add(asked);
+        lastServed = waiter.request;
+      }
+      if (effort.spend(US_PER_WAKE)) yield;
     }
   }
 

@@ -62,7 +62,7 @@ export class Pops {
     this.#sqlFilters = new SqlFilters(context.limits.maxSqlFilters);
     this.#starts = new PopStarts(context, commands);
     this.abandoned = new AbandonedPops(context, commands, this.#leases);
-    this.#waiters = new PopWaiters(context, (waiter, last) => this.#try(waiter, last));
+    this.#waiters = new PopWaiters(context, (waiter, last) => this.#resume(waiter, last));
     this.#burials = new PopBurials(context, commands, reader);
     const parts = { context, commands, burials: this.#burials, leases: this.#leases, waiters: this.#waiters };
     this.receipts = new PopReceipts({ ...parts, acks: gathered });
@@ -176,6 +176,12 @@ export class Pops {
   #close(waiter: PopWaiter): void {
     this.#open.get(waiter.session)?.delete(waiter);
     if (waiter.key !== null && this.#byKey.get(nameOf(waiter.key)) === waiter) this.#byKey.delete(nameOf(waiter.key));
+  }
+
+  /** The pops of a deleted topic are refused over several turns. Meanwhile another topic may get its name. */
+  #resume(waiter: PopWaiter, last: boolean): void {
+    if (this.#context.state.topics.withId(waiter.topicId) !== undefined) this.#try(waiter, last);
+    else this.#refuse(waiter, 'TOPIC_NOT_FOUND', noTopicText(waiter.request.topic));
   }
 
   /** @param last answer now, even without messages */

@@ -375,6 +375,7 @@ describe('pop', () => {
       return propose.apply(broker.replica, entry);
     };
     broker.replica.commit();
+    broker.clock.runDeferred();
     expect(proposed).toBe(sessions.length);
     expect(sessions.every((session, i) => session.answers.get(held[i] as number) === 'BUSY')).toBe(true);
   });
