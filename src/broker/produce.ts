@@ -1,3 +1,4 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import { NEWEST_CODEC } from '../protocol/body-codecs.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
@@ -24,6 +25,8 @@ import type { BrokerContext } from './context.ts';
 import { refusalCode } from './context.ts';
 import { delayIsAllowed } from './delay/timers.ts';
 import { FEATURE_LEVELS } from './feature-level.ts';
+import { inTurns } from './in-turns.ts';
+import { PacedAnswers, US_PER_ANSWER } from './paced-answers.ts';
 import { PendingSends, SendGather } from './pending-sends.ts';
 import type { Session } from './session.ts';
 import type { QueueState } from './topics.ts';
@@ -49,9 +52,11 @@ export function maxCodec(featureLevel: number): number {
 export class Produce {
   readonly #context: BrokerContext;
   readonly #limits: BatchLimits;
-  readonly #pending: PendingSends;
+  #pending: PendingSends;
   readonly #isFull: () => boolean;
   readonly #uncommitted = new UncommittedSequences();
+  /** For replication mode `all`: a step-down, or a follower that falls silent, ends the wait of all such sends together. */
+  readonly #inSyncAnswers: PacedAnswers;
 
   /** @param isFull whether sends are rejected because the disks are full */
   constructor(context: BrokerContext, isFull: () => boolean) {
@@ -60,6 +65,7 @@ export class Produce {
     this.#context = context;
     this.#limits = { ...limits, maxCount: 65_535, maxCodec: NEWEST_CODEC, knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS };
     this.#pending = new PendingSends(limits.maxPendingSends);
+    this.#inSyncAnswers = new PacedAnswers(context.clock);
   }
 
   get pendingCount(): number {
@@ -193,19 +199,31 @@ export class Produce {
       return;
     }
     this.#context.replica.whenAllInSync(index, (ok) => {
-      gather.set(part, ok ? 0 : ERRORS.OUTCOME_UNKNOWN.number, ok ? baseOffset : NO_OFFSET, logTimeMs);
+      this.#inSyncAnswers.give(() => gather.set(part, ok ? 0 : ERRORS.OUTCOME_UNKNOWN.number, ok ? baseOffset : NO_OFFSET, logTimeMs));
     });
   }
 
   /**
    * This replica no longer leads. The next leader may still commit the proposed batches, so the client gets OUTCOME_UNKNOWN and retries
    * with the same sequence. NOT_LEADER would promise that they were not stored.
+   *
+   * Refusals of later sends may overtake these answers, as BUSY always can. A client keeps an unanswered batch in its place, with its
+   * sequence, whatever happens to the batches behind it.
    */
   leadershipLost(): void {
-    while (this.#pending.size > 0) {
-      const part = this.#pending.firstPart();
-      this.#pending.shift().set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, 0);
-    }
+    const unanswered = this.#pending;
+    // Other entries may get the indexes of these parts before all are answered.
+    this.#pending = new PendingSends(this.#context.limits.maxPendingSends);
+    inTurns(this.#context.clock, answerUnknown(unanswered));
     this.#uncommitted.clear();
+  }
+}
+
+function* answerUnknown(pending: PendingSends): InPieces {
+  const effort = new Effort();
+  while (pending.size > 0) {
+    const part = pending.firstPart();
+    pending.shift().set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, 0);
+    if (effort.spend(US_PER_ANSWER)) yield;
   }
 }
