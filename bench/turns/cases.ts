@@ -1,4 +1,4 @@
-import { kthKey, TimerHeap } from '../../src/broker/delay/timer-heap.ts';
+import { TimerHeap } from '../../src/broker/delay/timer-heap.ts';
 import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../src/broker/limits.ts';
 import type { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import type { QueueState } from '../../src/broker/topics.ts';
@@ -140,13 +140,15 @@ export const WORKS: Record<string, () => Work> = {
   'scrape: 10,000 busy topics': () => scraping(StateLimits.maxTopics),
   'routes: the leader checks 100,000 records of other broker groups': reconciling,
   ...CROWDS,
-  'timers: the leader drops the later half of 524,288 from memory': () => (watch) => {
+  'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {
     const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
     const heap = new TimerHeap();
     for (let i = 0; i < maxNearTimers; i++) heap.push(heap.allocate(NOW_MS + ((i * 7_919) % maxNearTimers), 4_096 * i));
     watch.begin();
-    const { dueMs, position } = heap.columns();
-    heap.truncate(kthKey(dueMs, position, maxNearTimers / 2));
+    for (let i = 0; i < 1_000; i++) {
+      heap.dropLast();
+      heap.push(heap.allocate(NOW_MS - i, 4_096 * (maxNearTimers + i)));
+    }
   },
   'topic: creation with 65,535 queues': () => async (watch) => {
     const state = await emptyReplica();

@@ -152,7 +152,7 @@ export interface BrokerLimits {
   readonly producerSessionMs: number;
   /** (producer group, connection) pairs; beyond: TOO_MANY. */
   readonly maxProducerSessions: number;
-  /** Timers in the leader's memory, ≈ 100 bytes each; beyond, the later half is dropped, and read from disk again when it is due. */
+  /** Timers in the leader's memory, ≈ 100 bytes each; beyond, the last ones are dropped, and read from disk again when they are due. */
   readonly maxNearTimers: number;
 }
 

@@ -4,6 +4,8 @@ import type { TimerKey } from './timer-wheel.ts';
 /** Timers in one chunk of memory. The heap grows by adding chunks, so none is ever copied. */
 const CHUNK = 4_096;
 
+const isOnOddLevel = (at: number): boolean => (Math.clz32(at + 1) & 1) === 0;
+
 interface Chunk {
   readonly dueMs: Float64Array;
   readonly position: Float64Array;
@@ -11,8 +13,9 @@ interface Chunk {
 }
 
 /**
- * Timers in memory: a binary heap with the first one in the order of delivery on top. It consists of columns instead of objects, with 84
- * bytes for each timer. A slot identifies a timer until it is freed.
+ * Timers in memory: a min-max heap, which finds both the first and the last one in the order of delivery. A timer on an even level (the top
+ * is level 0) comes before all timers below it, and a timer on an odd level comes after them. The heap consists of columns instead of
+ * objects, with 84 bytes for each timer. A slot identifies a timer until it is freed.
  */
 export class TimerHeap {
   readonly #chunks: Chunk[] = [];
@@ -99,32 +102,30 @@ export class TimerHeap {
 
   /** Removes the first timer from the heap. It keeps its slot until free(). */
   pop(): number {
-    const top = this.#heap[0] as number;
-    const last = this.#heap[--this.#size] as number;
-    if (this.#size > 0) this.#down(last);
-    return top;
+    return this.#remove(0);
   }
 
-  /** Due times and positions of all timers, in no order. */
-  columns(): { readonly dueMs: Float64Array; readonly position: Float64Array } {
-    const dueMs = new Float64Array(this.#size);
-    const position = new Float64Array(this.#size);
-    for (let i = 0; i < this.#size; i++) {
-      dueMs[i] = this.dueMs(this.#heap[i] as number);
-      position[i] = this.position(this.#heap[i] as number);
-    }
-    return { dueMs, position };
+  /** Removes the last timer and frees its slot. Another timer must remain. @returns the key of the last one that remains */
+  dropLast(): TimerKey {
+    this.free(this.#remove(this.#lastAt()));
+    return this.key(this.#slotAt(this.#lastAt()));
   }
 
-  /** Removes the timers after `last`, and frees their slots. */
-  truncate(last: TimerKey): void {
-    const all = this.#heap.slice(0, this.#size);
-    this.#size = 0;
-    for (const slot of all) {
-      const dueMs = this.dueMs(slot);
-      if (dueMs < last.dueMs || (dueMs === last.dueMs && this.position(slot) <= last.position)) this.push(slot);
-      else this.free(slot);
-    }
+  #lastAt(): number {
+    if (this.#size <= 2) return this.#size - 1;
+    return this.#before(this.#slotAt(1), this.#slotAt(2)) ? 2 : 1;
+  }
+
+  /** @param at the place of the first or of the last timer */
+  #remove(at: number): number {
+    const removed = this.#slotAt(at);
+    const filler = this.#slotAt(--this.#size);
+    if (at < this.#size) this.#down(at, filler);
+    return removed;
+  }
+
+  #slotAt(at: number): number {
+    return this.#heap[at] as number;
   }
 
   #chunk(slot: number): Chunk {
@@ -137,29 +138,59 @@ export class TimerHeap {
     return dueA < dueB || (dueA === dueB && this.position(a) < this.position(b));
   }
 
+  /** Whether `a` belongs above `b` on the odd levels, or on the even ones. */
+  #outranks(a: number, b: number, isOdd: boolean): boolean {
+    return isOdd ? this.#before(b, a) : this.#before(a, b);
+  }
+
+  /** The parent decides whether the timer rises on the odd levels or on the even ones. */
   #up(from: number, slot: number): void {
     let at = from;
-    while (at > 0) {
-      const up = (at - 1) >> 1;
-      const parent = this.#heap[up] as number;
-      if (!this.#before(slot, parent)) break;
-      this.#heap[at] = parent;
-      at = up;
+    const parent = (at - 1) >> 1;
+    if (at > 0 && this.#outranks(slot, this.#slotAt(parent), isOnOddLevel(parent))) {
+      this.#heap[at] = this.#slotAt(parent);
+      at = parent;
+    }
+    const isOdd = isOnOddLevel(at);
+    while (at > 2) {
+      const grandparent = (at - 3) >> 2;
+      if (!this.#outranks(slot, this.#slotAt(grandparent), isOdd)) break;
+      this.#heap[at] = this.#slotAt(grandparent);
+      at = grandparent;
     }
     this.#heap[at] = slot;
   }
 
-  #down(slot: number): void {
-    let at = 0;
-    for (;;) {
-      let child = 2 * at + 1;
-      if (child >= this.#size) break;
-      if (child + 1 < this.#size && this.#before(this.#heap[child + 1] as number, this.#heap[child] as number)) child++;
-      if (!this.#before(this.#heap[child] as number, slot)) break;
-      this.#heap[at] = this.#heap[child] as number;
-      at = child;
+  #down(from: number, filler: number): void {
+    const isOdd = isOnOddLevel(from);
+    let at = from;
+    let slot = filler;
+    while (2 * at + 1 < this.#size) {
+      const best = this.#bestBelow(at, isOdd);
+      if (!this.#outranks(this.#slotAt(best), slot, isOdd)) break;
+      this.#heap[at] = this.#slotAt(best);
+      const parent = (best - 1) >> 1;
+      // The timer skips a level of the other kind, where it may belong.
+      if (parent !== at && this.#outranks(this.#slotAt(parent), slot, isOdd)) {
+        const skipped = this.#slotAt(parent);
+        this.#heap[parent] = slot;
+        slot = skipped;
+      }
+      at = best;
     }
     this.#heap[at] = slot;
+  }
+
+  /** Place of the timer that outranks all others below `at`: a grandchild, or a child that has no children. */
+  #bestBelow(at: number, isOdd: boolean): number {
+    const size = this.#size;
+    const first = 4 * at + 3;
+    let best = first + 2 < size ? first : Math.min(2 * at + 2, size - 1);
+    if (first >= size) return this.#outranks(this.#slotAt(2 * at + 1), this.#slotAt(best), isOdd) ? 2 * at + 1 : best;
+    for (let other = best === first ? first + 1 : first; other < first + 4 && other < size; other++) {
+      if (this.#outranks(this.#slotAt(other), this.#slotAt(best), isOdd)) best = other;
+    }
+    return best;
   }
 }
 

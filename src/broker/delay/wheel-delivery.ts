@@ -1,22 +1,22 @@
 import { AssertionError } from '../../base/assert.ts';
 import { readU32, writeU32 } from '../../base/bytes.ts';
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
 import type { BrokerContext } from '../context.ts';
 import { type DeliveryRow, decodeRow, encodeRow, ROW_BYTES } from '../delivery.ts';
+import { inTurns } from '../in-turns.ts';
 import type { PendingCommands } from '../pending-commands.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposal-loop.ts';
 import type { QueueState } from '../topics.ts';
-import { kthKey, TimerHeap } from './timer-heap.ts';
+import { TimerHeap } from './timer-heap.ts';
 import { scanTimers, type TimerColumns } from './timer-scan.ts';
 import { BUCKET_MS, bucketOf, isAfter, type TimerKey } from './timer-wheel.ts';
 import { releasedBy, type WaitingRows, type WaitingUnit, withoutCancelled } from './waiting-rows.ts';
 
 /** Maximum number of rows in one entry: 128 KiB. */
 const ROWS_PER_ENTRY = 2_048;
-/**
- * Timers that are read from a bucket at once. Up to twice as many may be put on the heap in one turn of the event loop, which takes about
- * 50 ms.
- */
+/** Timers that are read from a bucket at once. Up to twice as many may be found. */
 const LOAD = 65_536;
+const US_PER_PUSH = 0.25;
 /** More timers are read when there are fewer than this in memory. */
 const LOW = 32_768;
 /** Timers whose rows are read together. */
@@ -42,6 +42,8 @@ export class WheelDelivery implements ProposalSource {
   #loadedTo: TimerKey = END_OF_TIME;
   #active = false;
   #loading = false;
+  /** Loaded timers are being put on the heap, in log order. Until all are there, its top need not be the first timer. */
+  #taking = false;
   /** Raised when a running load becomes invalid: the leadership ended, or too many timers were in memory. */
   #loads = 0;
   /** Counts leaderships. Slots of an earlier one are invalid. */
@@ -75,6 +77,7 @@ export class WheelDelivery implements ProposalSource {
   leadershipLost(): void {
     this.loop.stop();
     this.#active = false;
+    this.#taking = false;
     this.#loading = false;
     this.#loads++;
     this.#leadership++;
@@ -84,7 +87,7 @@ export class WheelDelivery implements ProposalSource {
 
   onTimer(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number): void {
     if (!this.#active || isAfter(dueMs, position, this.#loadedTo)) return;
-    if (this.#heap.size >= this.#maxNear) this.#forgetHalf();
+    if (this.#heap.size >= this.#maxNear) this.#forgetLast();
     if (isAfter(dueMs, position, this.#loadedTo)) return;
     this.#add(dueMs, { position, sizeBytes, count, tagBloom });
     this.#grown = true;
@@ -143,12 +146,10 @@ export class WheelDelivery implements ProposalSource {
     return { position, sizeBytes: refersTo === position ? sizeBytes : ROW_BYTES, count, tagBloom };
   }
 
-  /** Too many timers are in memory: drops the later half, which is read again when its time comes. */
-  #forgetHalf(): void {
-    const { dueMs, position } = this.#heap.columns();
-    this.#loadedTo = kthKey(dueMs, position, Math.ceil(dueMs.length / 2));
-    this.#heap.truncate(this.#loadedTo);
-    // A running load is invalid: it begins after timers that were just dropped.
+  /** Too many timers are in memory: drops the last one, which is read again when its time comes. */
+  #forgetLast(): void {
+    this.#loadedTo = this.#heap.dropLast();
+    // A running load is invalid: it begins after the timer that was just dropped.
     this.#loads++;
     this.#loading = false;
   }
@@ -156,6 +157,7 @@ export class WheelDelivery implements ProposalSource {
   // ---- from the buckets ------------------------------------------------------------------------------------------------
 
   #loadMore(): void {
+    if (this.#taking) return;
     while (!this.#loading && this.#heap.size < Math.min(LOW, this.#maxNear / 4) && this.#loadedTo.dueMs < Number.POSITIVE_INFINITY) {
       const bucket = this.#nextBucket();
       const queue = bucket === undefined ? undefined : this.#context.state.timers.wheel.known(bucket);
@@ -180,7 +182,7 @@ export class WheelDelivery implements ProposalSource {
     scanTimers({ queue, after: this.#loadedTo, last: bucketEnd(bucket), keep, clock, ended }, (columns, upTo) => {
       this.#loading = false;
       // A timer that was added meanwhile may be in an earlier bucket, which then has to be loaded first.
-      if (this.#nextBucket() === bucket) this.#take(columns, upTo);
+      if (this.#nextBucket() === bucket) inTurns(clock, this.#take(columns, upTo));
       else this.#loadMore();
     }).catch((error: unknown) => {
       if (!ended()) this.#loading = false;
@@ -188,15 +190,23 @@ export class WheelDelivery implements ProposalSource {
     });
   }
 
-  #take(columns: TimerColumns, upTo: TimerKey): void {
+  *#take(columns: TimerColumns, upTo: TimerKey): InPieces {
+    const leadership = this.#leadership;
+    const effort = new Effort();
+    this.#taking = true;
     this.#loadedTo = upTo;
     const slots = new Uint32Array(columns.length);
     for (let i = 0; i < columns.length; i++) {
+      if (effort.spend(US_PER_PUSH)) yield;
+      if (leadership !== this.#leadership) return;
+      // Earlier timers may have filled the heap between two pieces.
+      if (isAfter(columns.dueMs[i] as number, columns.position[i] as number, this.#loadedTo)) continue;
       const slot = this.#heap.allocate(columns.dueMs[i] as number, columns.position[i] as number);
       this.#setUnread(slot, columns.sizeBytes[i] as number, columns.count[i] as number, columns.tagBloom[i] as number);
       this.#heap.push(slot);
       slots[i] = slot;
     }
+    this.#taking = false;
     this.loop.run();
     this.#fill(columns, slots).catch((error: unknown) => this.#notLoaded(bucketOf(upTo.dueMs), error));
   }
@@ -232,6 +242,7 @@ export class WheelDelivery implements ProposalSource {
   // ---- due timers ------------------------------------------------------------------------------------------------------
 
   async propose(): Promise<boolean> {
+    if (this.#taking) return false;
     const { state } = this.#context;
     this.#loadMore();
     const leadership = this.#leadership;

@@ -44,13 +44,34 @@ describe('timers in memory', () => {
         dues.forEach((dueMs, i) => {
           heap.push(heap.allocate(dueMs, i));
         });
-        const { dueMs, position } = heap.columns();
-        const last = kthKey(dueMs, position, k);
+        const last = kthKey(Float64Array.from(dues), Float64Array.from(dues.keys()), k);
         expect([last.dueMs, last.position]).toEqual(sorted[k - 1]);
-        heap.truncate(last);
+        while (heap.size > k) expect(Object.values(heap.dropLast())).toEqual(sorted[heap.size - 1]);
         expect(heap.size).toBe(k);
         const left = Array.from({ length: k }, () => heap.key(heap.pop()));
         expect(left.map((key) => [key.dueMs, key.position])).toEqual(sorted.slice(0, k));
+      }),
+    );
+  });
+
+  test('the first and the last are found after any mix of additions and removals', () => {
+    const step = fc.oneof({ weight: 3, arbitrary: fc.nat({ max: 50 }) }, fc.constantFrom('first', 'last'));
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 400, size: 'max' }), (steps) => {
+        const heap = new TimerHeap();
+        const sorted: [number, number][] = [];
+        steps.forEach((each, i) => {
+          if (typeof each === 'number') {
+            heap.push(heap.allocate(each, i));
+            sorted.push([each, i]);
+            sorted.sort(byKey);
+          } else if (each === 'first' && sorted.length > 0) expect(Object.values(heap.key(heap.pop()))).toEqual(sorted.shift());
+          else if (sorted.length > 1) {
+            sorted.pop();
+            expect(Object.values(heap.dropLast())).toEqual(sorted.at(-1));
+          }
+        });
+        expect(heap.size).toBe(sorted.length);
       }),
     );
   });

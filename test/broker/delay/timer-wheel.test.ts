@@ -1,5 +1,6 @@
-import { describe, expect, test } from 'vitest';
-import { WHEEL_TOPIC } from '../../../src/broker/delay/timer-wheel.ts';
+import { describe, expect, test, vi } from 'vitest';
+import { TimerHeap } from '../../../src/broker/delay/timer-heap.ts';
+import { BUCKET_MS, WHEEL_TOPIC } from '../../../src/broker/delay/timer-wheel.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { makeBatch } from '../../support/fake-broker.ts';
 import { delayed, TimerHarness } from './timer-harness.ts';
@@ -262,4 +263,34 @@ describe('delivery at any time', () => {
     expect(references.referBefore(Number.MAX_SAFE_INTEGER)).toBe(false);
     expect(references.pack()).toEqual([]);
   });
+});
+
+test('a new leader puts many timers on its heap over several turns, and delivers none before all are there', async () => {
+  const timers = new TimerHarness();
+  const { replica, clock, machine } = timers.broker;
+  const count = 10_000;
+  const startMs = (Math.floor(timers.now / BUCKET_MS) + 2) * BUCKET_MS;
+  // The last in the log are due first.
+  for (let i = 0; i < count; i++) timers.send({ deliverAt: startMs + (i < count - 100 ? 20 : 10) });
+  replica.follow(9);
+  replica.passTime(startMs + 30 - timers.now);
+  const turns: (() => void)[] = [];
+  clock.defer = (resume) => void turns.push(resume);
+  const pushes = vi.spyOn(TimerHeap.prototype, 'push');
+  replica.leadReady(10);
+  let added = 0;
+  let pushed = 0;
+  for (let turn = 0; turn < 40; turn++) {
+    for (const resume of turns.splice(0)) resume();
+    await timers.settle();
+    expect(pushes.mock.calls.length).toBeLessThan(count);
+    pushed += pushes.mock.calls.length;
+    pushes.mockClear();
+    // A timer of the same bucket wakes the delivery.
+    if (machine.timers.wheel.cursor.dueMs < startMs) timers.send({ delayMs: 1 + added++ }, {}, 1);
+    await timers.settle();
+    if (pushed < count) expect(timers.delivered()).toBe(0);
+  }
+  pushes.mockRestore();
+  expect(timers.delivered()).toBe(count);
 });
