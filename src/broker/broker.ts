@@ -34,6 +34,7 @@ import { PendingCommands } from './pending-commands.ts';
 import { Pops } from './pop/pops.ts';
 import type { AdminHooks, ApplyListener, BrokerMetrics, MessageIdIndex, OwnRoutes } from './ports.ts';
 import { maxCodec, Produce } from './produce.ts';
+import { ProducerSweep } from './producer-sweep.ts';
 import { Pulls } from './pulls.ts';
 import { QuotaAdmin } from './quotas/quota-admin.ts';
 import { QuotaMeters } from './quotas/quota-meters.ts';
@@ -122,6 +123,7 @@ export class Broker implements RequestHandler, ApplyListener {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #produce: Produce;
+  readonly #producerSweep: ProducerSweep;
   readonly #pulls: Pulls;
   readonly #pops: Pops;
   readonly #commits: OffsetCommits;
@@ -163,6 +165,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#context = { clock, replica, state, limits, metrics, deadlines, leadership: new Leadership(), quotas, access };
     this.#commands = new PendingCommands(this.#context);
     this.#produce = new Produce(this.#context, () => this.#retention.refusesWrites);
+    this.#producerSweep = new ProducerSweep(options.clock, options.state.producers);
     this.#pulls = new Pulls(this.#context);
     const gathered = new GatheredCommands(this.#context, this.#commands);
     this.#pops = new Pops(this.#context, this.#commands, gathered, this.#pulls.reader);
@@ -380,6 +383,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#commands.runApplied();
     this.#groups.runApplied();
     this.#timers.applied();
+    this.#producerSweep.applied();
     this.#pulls.waiters.wakeGrown();
     this.#pops.wakeGrown();
   }

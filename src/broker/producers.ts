@@ -10,6 +10,9 @@ const COUNT = 1;
 const BASE = 2;
 const TIME = 3;
 const COLUMNS = 4;
+/** An entry removes at most this many expired states. */
+const REMOVED_PER_ENTRY = 16;
+const US_PER_REMOVAL = 1;
 
 /** The parts of a queue that producer states use. */
 export interface SequencedQueue {
@@ -96,6 +99,9 @@ export interface Verdict {
  * leader stored.
  *
  * Producer states expire and are evicted in the order of last use, which is the order of the log. So the list is part of the state.
+ *
+ * All states can expire with one entry, which has no time to remove them. Expired states may stay at the start of the list and in their
+ * queues, but are not part of the state: no check and no snapshot sees them, and they are evicted before any other.
  */
 export class Producers {
   #oldest: ProducerState | null = null;
@@ -105,10 +111,18 @@ export class Producers {
   #uses = 0;
   /** States whose last use has at most this number may belong to a snapshot: see freeze(). */
   #frozenUses = 0;
+  /** Log time of the last call of expire(). */
+  #logTimeMs = 0;
   readonly verdict: Verdict = { error: null, duplicate: false, baseOffset: -1, logTimeMs: 0 };
 
+  /** Includes expired states until they are removed. */
   get size(): number {
     return this.#size;
+  }
+
+  /** Whether removeExpired() has work. */
+  get hasExpired(): boolean {
+    return this.#oldest !== null && this.#isExpired(this.#oldest);
   }
 
   /** Checks a batch without changing anything. Returns `verdict`, which is valid until the next call. */
@@ -117,7 +131,8 @@ export class Producers {
     verdict.error = null;
     verdict.duplicate = false;
     verdict.baseOffset = -1;
-    const state = queue.producers.get(producerId);
+    const found = queue.producers.get(producerId);
+    const state = found !== undefined && this.#isExpired(found) ? undefined : found;
     if (state !== undefined && epoch < state.epoch) verdict.error = 'FENCED';
     else if (state === undefined || epoch > state.epoch) {
       // A sequence that does not start at 0 belongs to a state that expired, or follows a batch that was rejected.
@@ -156,7 +171,8 @@ export class Producers {
     logTimeMs: number,
   ): void {
     let state = queue.producers.get(producerId);
-    if (state === undefined) {
+    if (state === undefined || this.#isExpired(state)) {
+      if (state !== undefined) this.#forget(state);
       if (this.#size >= StateLimits.maxProducerStates) this.#forget(this.#oldest as ProducerState);
       state = new ProducerState(queue, producerId, epoch);
       putInQueue(state);
@@ -176,9 +192,22 @@ export class Producers {
     this.#linkNewest(state);
   }
 
-  /** Forgets producers that stored nothing for 24 h of log time. Amortised: each state is forgotten once. */
+  /** Forgets producers that stored nothing for 24 h of log time. */
   expire(logTimeMs: number): void {
-    while (this.#oldest !== null && this.#oldest.lastTimeMs + StateLimits.producerExpiryMs < logTimeMs) this.#forget(this.#oldest);
+    this.#logTimeMs = logTimeMs;
+    for (let i = 0; i < REMOVED_PER_ENTRY && this.hasExpired; i++) this.#forget(this.#oldest as ProducerState);
+  }
+
+  /** Frees the memory of expired states. It does not change the state, so anything may happen between its pieces. */
+  *removeExpired(effort: Effort): InPieces {
+    while (this.hasExpired) {
+      this.#forget(this.#oldest as ProducerState);
+      if (effort.spend(US_PER_REMOVAL)) yield;
+    }
+  }
+
+  #isExpired(state: ProducerState): boolean {
+    return state.lastTimeMs + StateLimits.producerExpiryMs < this.#logTimeMs;
   }
 
   /**
@@ -203,6 +232,8 @@ export class Producers {
    * its state with a copy. So a snapshot can pack them while entries are applied.
    */
   *freeze(effort: Effort): InPieces<ProducerState[]> {
+    // Afterwards no other call of removeExpired() can change the list during the walk.
+    yield* this.removeExpired(effort);
     this.#frozenUses = this.#uses;
     const states = new Array<ProducerState>(this.#size);
     let at = 0;
@@ -234,6 +265,7 @@ export class Producers {
     this.#oldest = null;
     this.#newest = null;
     this.#size = 0;
+    this.#logTimeMs = 0;
   }
 
   #forget(state: ProducerState): void {
