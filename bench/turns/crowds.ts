@@ -8,7 +8,7 @@ import { EntryType } from '../../src/replica/types.ts';
 import { FakeNet } from '../../test/gateway/fake-world.ts';
 import { type BrokerHarness, makeBatch } from '../../test/support/fake-broker.ts';
 import type { FakeReplica } from '../../test/support/fake-replica.ts';
-import { apply, fillTransactions, withOffsets } from './states.ts';
+import { entryOf, fillTransactions, prepare, withOffsets } from './states.ts';
 import type { Stopwatch, Work } from './stopwatch.ts';
 import { leaderOf } from './works.ts';
 
@@ -154,6 +154,15 @@ export const CROWDS: Record<string, () => Work> = {
   'groups: deletion of one with 100,000 offsets': () => crowd(largeGroup, deleteGroup),
   'transactions: a replica is elected, and 100,000 are due': () => crowd(transactions, elected, 1),
   'transactions: the leader steps down with 100,000': () => crowd(() => elected(transactions()), stepDown),
-  'transactions: a topic with 100,000 is deleted': () =>
-    crowd(transactions, (leader) => apply(leader.machine, { type: 'topicDelete', name: 't0' })),
+  'transactions: a topic with 100,000 is deleted': () => async (watch) => {
+    const { machine, clock } = elected(transactions());
+    clock.runDeferred();
+    clock.afterTurn = () => watch.end();
+    watch.begin();
+    const entry = { ...entryOf(machine, { type: 'topicDelete', name: 't0' }), logTimeMs: machine.logTimeMs };
+    prepare(machine, entry, watch);
+    machine.apply(entry);
+    watch.end();
+    clock.runDeferred();
+  },
 };

@@ -6,6 +6,7 @@ import { ERRORS } from '../protocol/errors.ts';
 import type { AppliedEntry, ReplicaRole, StateMachine } from '../replica/types.ts';
 import { EntryType } from '../replica/types.ts';
 import type { TopicRecord } from '../routing/records.ts';
+import type { AssignableTopic } from './assignment/assign.ts';
 import { BatchPlacement } from './batch-placement.ts';
 import { DELAY_COMMANDS } from './commands/delay.ts';
 import { GROUP_COMMANDS, OFFSET_COMMANDS } from './commands/groups.ts';
@@ -196,7 +197,7 @@ export class BrokerStateMachine implements StateMachine {
         if (this.#featureLevel >= this.pastTopics.level) this.pastTopics.remember(record);
       },
       changed: (record, topicId, index) => this.#topicChanged(record, topicId, index),
-      prepare: (name, after, index, effort) => this.groups.prepareTopic(name, after, index, effort),
+      prepare: (name, after, index, effort) => this.#prepareTopic(name, after, index, effort),
     });
     this.#handle(TOPIC_COMMANDS, topicCommands);
   }
@@ -390,10 +391,16 @@ export class BrokerStateMachine implements StateMachine {
     }
   }
 
+  *#prepareTopic(name: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces {
+    const dropped = after === undefined ? this.topics.named(name) : undefined;
+    if (dropped !== undefined) for (const table of this.#added) yield* table.prepareDrop?.(dropped, index, effort) ?? [];
+    yield* this.groups.prepareTopic(name, after, index, effort);
+  }
+
   #dropTopic(topic: TopicState, index?: number): void {
     this.producers.dropTopic(topic);
     this.groups.dropTopic(topic, index);
-    for (const table of this.#added) table.topicDropped?.(topic);
+    for (const table of this.#added) table.topicDropped?.(topic, index);
   }
 
   #topicChanged(record: TopicRecord, topicId: number, index: number): void {

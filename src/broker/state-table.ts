@@ -20,8 +20,10 @@ export interface StateTable {
   pack(): unknown;
   /** Restores an empty table. Topics and groups are restored already. A snapshot is unpacked twice: aside, and when it is adopted. */
   unpack(packed: unknown): void;
-  /** Called before a topic is removed with all its queues. */
-  topicDropped?(topic: TopicState): void;
+  /** Called before a topic is removed with all its queues. @param index of the entry, if it is a command for this topic */
+  topicDropped?(topic: TopicState, index?: number): void;
+  /** Long work that makes topicDropped() quick for the entry with this index. It must not change the state. */
+  prepareDrop?(topic: TopicState, index: number, effort: Effort): InPieces;
 }
 
 /** A table that can be too large to be packed or unpacked in one turn of the event loop. */

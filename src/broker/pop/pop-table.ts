@@ -16,6 +16,7 @@ import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from 
 import type { TopicState, Topics } from '../topics.ts';
 import { queueKey, topicIdOf } from '../topics.ts';
 import { Checkpoint } from './checkpoints.ts';
+import { type PreparedDrop, withoutTopic } from './pop-drops.ts';
 import { type PackedPopQueue, PopQueue } from './pop-queue.ts';
 
 /** The parts of the broker state that the table uses. */
@@ -44,6 +45,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   #byGroup = new Map<string, Map<number, PopQueue>>();
   #queues = 0;
   #checkpoints = 0;
+  #prepared: PreparedDrop | null = null;
 
   constructor(state: PopState) {
     this.#state = state;
@@ -222,7 +224,20 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     this.#byGroup.delete(group);
   }
 
-  topicDropped(topic: TopicState): void {
+  /** Does the long work of topicDropped(), without changing the state. */
+  *prepareDrop(topic: TopicState, index: number, effort: Effort): InPieces {
+    this.#prepared = yield* withoutTopic(this.#byGroup, topic.id, index, effort);
+  }
+
+  topicDropped(topic: TopicState, index?: number): void {
+    const prepared = this.#prepared;
+    this.#prepared = null;
+    if (prepared !== null && prepared.index === index) {
+      this.#byGroup = prepared.byGroup;
+      this.#queues -= prepared.queues;
+      this.#checkpoints -= prepared.checkpoints;
+      return;
+    }
     for (const [group, queues] of this.#byGroup) {
       for (const [key, queue] of queues) {
         if (topicIdOf(key) !== topic.id) continue;
@@ -272,6 +287,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   clear(): void {
     this.#byGroup.clear();
+    this.#prepared = null;
     this.#queues = 0;
     this.#checkpoints = 0;
   }

@@ -135,6 +135,16 @@ export class EndedTransactions {
     yield* from.binaryRows(COLUMNS, (rows) => this.unpack(rows));
   }
 
+  copy(): EndedTransactions {
+    const copy = new EndedTransactions();
+    copy.#numbers = this.#numbers.slice();
+    copy.#newestOf = this.#newestOf.slice();
+    copy.#previous = this.#previous.slice();
+    copy.#oldest = this.#oldest;
+    copy.#next = this.#next;
+    return copy;
+  }
+
   adopt(other: EndedTransactions): void {
     this.#numbers = other.#numbers;
     this.#newestOf = other.#newestOf;

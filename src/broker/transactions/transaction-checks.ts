@@ -139,6 +139,19 @@ export class TransactionChecks {
     this.#forgetUnheard(producerGroup, transaction);
   }
 
+  /** Like ended() for each, over several turns. A check that is due before its turn finds no transaction, and does nothing. */
+  allEnded(halves: readonly HalfMessage[]): void {
+    inTurns(this.#context.clock, this.#endAll(halves));
+  }
+
+  *#endAll(halves: readonly HalfMessage[]): InPieces {
+    const effort = new Effort();
+    for (const half of halves) {
+      this.ended(half);
+      if (effort.spend(US_PER_SCHEDULE)) yield;
+    }
+  }
+
   /** A member of the group is available: sends it the checks that found no member before. */
   heard(group: string): void {
     const waiting = this.#unheard.get(group);

@@ -201,6 +201,11 @@ export class TransactionRequests implements TransactionsListener {
     this.#context.metrics.transactionEnded(this.#topicName(half.topicId), how === Ended.committed, logTimeMs - half.storedMs);
   }
 
+  /** They are not counted: the metrics of a topic are deleted with it. */
+  onHalvesGone(halves: readonly HalfMessage[]): void {
+    if (this.#context.leadership.ready) this.#checks.allEnded(halves);
+  }
+
   becameReady(): void {
     this.#checks.becameReady();
   }

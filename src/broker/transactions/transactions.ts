@@ -20,6 +20,19 @@ import { halfMessageId, readHalf } from './half-batch.ts';
 import { type HalfMessage, HalfMessages, type PackedHalves } from './half-messages.ts';
 
 const NO_OFFSET = -1;
+/** The entry that deletes a topic ends up to this many transactions one by one. For more, it adopts prepared tables. */
+const MAX_ENDED_BY_ENTRY = 2_000;
+const US_PER_LOOK = 0.1;
+const US_PER_COPY = 1;
+
+/** The tables as the deletion of a topic leaves them. */
+interface PreparedDrop {
+  /** Of the entry that deletes the topic. */
+  readonly index: number;
+  readonly gone: readonly HalfMessage[];
+  readonly halves: HalfMessages;
+  readonly ended: EndedTransactions;
+}
 
 /** The parts of the state machine that transactions use. */
 export interface TransactionsPorts {
@@ -33,6 +46,15 @@ export interface TransactionsPorts {
 export interface TransactionsListener {
   onHalf(half: HalfMessage): void;
   onHalfEnded(half: HalfMessage, how: Ended, logTimeMs: number): void;
+  /** Replaces onHalfEnded() if a deleted topic had many transactions. */
+  onHalvesGone(halves: readonly HalfMessage[]): void;
+}
+
+/** Time of the outcome `gone`. Log time is not known at a deletion. The time of the newest outcome keeps the outcomes in order. */
+const goneMs = (half: HalfMessage, ended: EndedTransactions): number => Math.max(ended.newestMs, half.storedMs);
+
+function addOutcome(ended: EndedTransactions, half: HalfMessage, how: Ended, offset: number, endedMs: number): void {
+  ended.add(half.transaction, { how, endedMs, offset, proof: proofOf(half.messageId, half.producerGroup) });
 }
 
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: [] });
@@ -66,6 +88,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   readonly ended = new EndedTransactions();
   readonly #ports: TransactionsPorts;
   #listener: TransactionsListener | null = null;
+  #prepared: PreparedDrop | null = null;
 
   constructor(ports: TransactionsPorts) {
     this.#ports = ports;
@@ -78,6 +101,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   clear(): void {
     this.halves.clear();
     this.ended.clear();
+    this.#prepared = null;
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
@@ -103,11 +127,37 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     this.ended.adopt(other.ended);
   }
 
+  /** Does the long work of topicDropped(), without changing the state. */
+  *prepareDrop(topic: TopicState, index: number, effort: Effort): InPieces {
+    const gone: HalfMessage[] = [];
+    for (const half of this.halves.all()) {
+      if (half.topicId === topic.id) gone.push(half);
+      if (effort.spend(US_PER_LOOK)) yield;
+    }
+    if (gone.length <= MAX_ENDED_BY_ENTRY) return;
+    const halves = new HalfMessages();
+    const ended = this.ended.copy();
+    yield;
+    for (const half of this.halves.all()) {
+      if (half.topicId === topic.id) addOutcome(ended, half, Ended.gone, NO_OFFSET, goneMs(half, ended));
+      else halves.add(half);
+      if (effort.spend(US_PER_COPY)) yield;
+    }
+    this.#prepared = { index, gone, halves, ended };
+  }
+
   /** Ends the transactions of a deleted topic. Later commits get TOPIC_NOT_FOUND. */
-  topicDropped(topic: TopicState): void {
+  topicDropped(topic: TopicState, index?: number): void {
+    const prepared = this.#prepared;
+    this.#prepared = null;
+    if (prepared !== null && prepared.index === index) {
+      this.halves.adopt(prepared.halves);
+      this.ended.adopt(prepared.ended);
+      this.#listener?.onHalvesGone(prepared.gone);
+      return;
+    }
     for (const half of [...this.halves.all()]) {
-      // Log time is not known here. The time of the newest outcome keeps the outcomes in order.
-      if (half.topicId === topic.id) this.#finish(half, Ended.gone, NO_OFFSET, Math.max(this.ended.newestMs, half.storedMs));
+      if (half.topicId === topic.id) this.#finish(half, Ended.gone, NO_OFFSET, goneMs(half, this.ended));
     }
   }
 
@@ -248,7 +298,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
   #finish(half: HalfMessage, how: Ended, offset: number, logTimeMs: number): void {
     this.halves.delete(half);
-    this.ended.add(half.transaction, { how, endedMs: logTimeMs, offset, proof: proofOf(half.messageId, half.producerGroup) });
+    addOutcome(this.ended, half, how, offset, logTimeMs);
     this.#listener?.onHalfEnded(half, how, logTimeMs);
   }
 }
