@@ -112,28 +112,31 @@ export class QuotaMeters {
     const namespace = namespaceOf(topic);
     const quota = namespace === '' ? undefined : this.#quotas.ofNamespace(namespace);
     if (quota === undefined || quota.topics === NO_LIMIT) return true;
-    const room = this.#topicsIn(namespace) < quota.topics;
+    const room = (this.#topicsByNamespace().get(namespace) ?? 0) < quota.topics;
     if (!room) this.#refused.set(keyOf(quota), (this.#refused.get(keyOf(quota)) ?? 0) + 1);
     return room;
   }
 
   use(): QuotaUse[] {
     this.#refresh();
-    return this.#quotas.all().map((quota) => ({ ...quota, used: this.#used(quota), refused: this.#refused.get(keyOf(quota)) ?? 0 }));
+    if (this.#quotas.size === 0) return [];
+    const topics = this.#topicsByNamespace();
+    const connections = new Map<Quota, number>();
+    for (const meter of this.#sessions.values()) if (meter) connections.set(meter.quota, (connections.get(meter.quota) ?? 0) + 1);
+    return this.#quotas.all().map((quota) => ({
+      ...quota,
+      used: (quota.kind === 'namespace' ? topics.get(quota.name) : connections.get(quota)) ?? 0,
+      refused: this.#refused.get(keyOf(quota)) ?? 0,
+    }));
   }
 
-  /** Connections for a client's quota, topics for a namespace's. */
-  #used(quota: Quota): number {
-    if (quota.kind === 'namespace') return this.#topicsIn(quota.name);
-    let connections = 0;
-    for (const meter of this.#sessions.values()) if (meter?.quota === quota) connections++;
-    return connections;
-  }
-
-  #topicsIn(namespace: string): number {
-    let count = 0;
-    for (const { name } of this.#topics.public()) if (namespaceOf(name) === namespace) count++;
-    return count;
+  #topicsByNamespace(): ReadonlyMap<string, number> {
+    const counts = new Map<string, number>();
+    for (const { name } of this.#topics.public()) {
+      const namespace = namespaceOf(name);
+      counts.set(namespace, (counts.get(namespace) ?? 0) + 1);
+    }
+    return counts;
   }
 
   #count({ quota }: Meter): void {

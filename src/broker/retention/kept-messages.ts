@@ -2,6 +2,7 @@ import { assert } from '../../base/assert.ts';
 import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import { sortedInPieces } from '../../base/sorted.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
+import type { LongerRetention } from '../../protocol/operations/retentions.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { CommandsIn } from '../commands/command.ts';
 import type { KEEP_COMMANDS } from '../commands/retention.ts';
@@ -53,19 +54,21 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
   }
 
   get bytes(): number {
-    return this.#sum(() => true, 'bytes');
+    return sumOf(this.#queues.values(), 'bytes');
   }
 
-  /** Use of one longer retention. */
-  use(name: string): { readonly keptBytes: number; readonly keptMessages: number } {
-    const isOf = (queue: QueueState): boolean => this.#ports.retentions.of(queue.topic)?.name === name;
-    return { keptBytes: this.#sum(isOf, 'bytes'), keptMessages: this.#sum(isOf, 'messages') };
+  /** All longer retentions, sorted by name, with their use. */
+  uses(): (LongerRetention & { readonly keptBytes: number; readonly keptMessages: number })[] {
+    const byRetention = this.#byRetention();
+    return this.#ports.retentions.all().map((retention) => {
+      const queues = byRetention.get(retention) ?? [];
+      return { ...retention, keptBytes: sumOf(queues, 'bytes'), keptMessages: sumOf(queues, 'messages') };
+    });
   }
 
-  #sum(isOf: (queue: QueueState) => boolean, what: 'bytes' | 'messages'): number {
-    let sum = 0;
-    for (const queue of this.#queues.values()) if (isOf(queue)) sum += (queue.kept as KeptQueue)[what];
-    return sum;
+  /** The queues with kept messages. One pass serves all retentions: there can be 1,000 of them, and 100,000 queues. */
+  #byRetention(): ReadonlyMap<LongerRetention | undefined, readonly QueueState[]> {
+    return Map.groupBy(this.#queues.values(), ({ topic }) => this.#ports.retentions.of(topic));
   }
 
   /** Queues of topics with a longer retention, and the name of that retention. */
@@ -130,9 +133,8 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
       const young = units.findIndex((unit) => unit.logTimeMs >= oldest);
       this.#drop(queue, Math.max(lost, young < 0 ? units.length : young));
     }
-    for (const { name, maxBytes } of this.#ports.retentions.all()) {
-      const ofThis = [...this.#queues.values()].filter((queue) => this.#ports.retentions.of(queue.topic)?.name === name);
-      if (this.use(name).keptBytes > maxBytes) this.#dropOldest(ofThis, maxBytes, ownBytes);
+    for (const [retention, queues] of this.#byRetention()) {
+      if (retention !== undefined && sumOf(queues, 'bytes') > retention.maxBytes) this.#dropOldest(queues, retention.maxBytes, ownBytes);
     }
     if (this.#size > StateLimits.maxKeptUnits) this.#dropOldest([...this.#queues.values()], StateLimits.maxKeptUnits, () => 1);
   }
@@ -155,6 +157,7 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
   }
 
   #drop(queue: QueueState, units: number): void {
+    if (units === 0) return;
     const kept = queue.kept as KeptQueue;
     this.#size -= units;
     kept.drop(units);
@@ -212,6 +215,12 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
     this.#queues = other.#queues;
     this.#size = other.#size;
   }
+}
+
+function sumOf(queues: Iterable<QueueState>, what: 'bytes' | 'messages'): number {
+  let sum = 0;
+  for (const { kept } of queues) sum += (kept as KeptQueue)[what];
+  return sum;
 }
 
 /** A copy that several rows refer to counts once. */

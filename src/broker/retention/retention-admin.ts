@@ -44,8 +44,7 @@ export class RetentionAdmin {
   }
 
   list(session: Session, requestId: number): void {
-    const { retentions, kept } = this.#context.state;
-    session.respond(Op.retentionList, requestId, { retentions: retentions.all().map((one) => ({ ...one, ...kept.use(one.name) })) });
+    session.respond(Op.retentionList, requestId, { retentions: this.#context.state.kept.uses() });
   }
 
   #note(session: Session, requestId: number, event: EventName, fields: EventFields): void {
