@@ -5,3 +5,12 @@ import type { Clock } from '../io/clock.ts';
 export function inTurns(clock: Pick<Clock, 'defer'>, work: InPieces): void {
   if (work.next().done !== true) clock.defer(() => inTurns(clock, work));
 }
+
+/** Like inTurns(), for work that has a result. */
+export async function resultInTurns<T>(clock: Pick<Clock, 'defer'>, work: InPieces<T>): Promise<T> {
+  for (;;) {
+    const step = work.next();
+    if (step.done === true) return step.value;
+    await new Promise<void>((resolve) => clock.defer(resolve));
+  }
+}

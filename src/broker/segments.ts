@@ -1,5 +1,5 @@
 import { assert } from '../base/assert.ts';
-import type { InPieces } from '../base/in-pieces.ts';
+import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import { plainPackr } from './commands.ts';
 import { packedList } from './packed-list.ts';
 import type { PackedReader } from './packed-reader.ts';
@@ -20,6 +20,12 @@ export interface SegmentStart {
 /** `offsets`: pairs [queue key, next offset] of the queues that grew since the segment before; by key, ascending. */
 export type PackedStart = readonly [position: number, logTimeMs: number, offsets: readonly number[]];
 
+/** Cost of unpacking a noted offset and of a look-up by its key. */
+const US_PER_NOTE = 0.15;
+
+/** Offsets by queue key. */
+type Offsets = ReadonlyMap<number, number>;
+
 /** Finds the start of the segment that holds a position. */
 export type SegmentBases = Pick<Segments, 'baseOf'>;
 
@@ -33,6 +39,8 @@ export type SegmentBases = Pick<Segments, 'baseOf'>;
 export class Segments {
   readonly #topics: Topics;
   #starts: SegmentStart[] = [];
+  /** Result of prepareCut(). It is valid for any entry while the log's start and the last segment start that it read are the same. */
+  #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
   /** The log's start. */
   startPosition = 0;
 
@@ -42,6 +50,7 @@ export class Segments {
 
   clear(): void {
     this.#starts = [];
+    this.#prepared = [];
     this.startPosition = 0;
   }
 
@@ -80,11 +89,18 @@ export class Segments {
     return this.#starts.some((start) => start.position === position);
   }
 
+  /** Does the long work of cut() and cutCarried(): a cut can remove hundreds of segments with 100,000 notes each. */
+  *prepareCut(position: number, expired: number, effort: Effort): InPieces {
+    const prepared = [];
+    for (const end of new Set([Math.min(position, expired), expired])) {
+      prepared.push({ last: this.#upTo(end).at(-1), offsets: yield* this.offsetsAt(end, effort) });
+    }
+    this.#prepared = prepared;
+  }
+
   /** @param position must be one for which isStart() is true */
   cut(position: number): void {
-    for (const start of this.#upTo(position)) {
-      this.#raise(start, (queue, offset) => queue.logBegins(offset));
-    }
+    for (const [key, offset] of this.#offsetsAt(position)) this.#queueOf(key)?.logBegins(offset);
     this.#begin(position);
   }
 
@@ -93,42 +109,46 @@ export class Segments {
    *   which `waits` returns true: these begin at `position`
    */
   cutCarried(position: number, expired: number, waits: (topic: TopicState) => boolean): void {
-    for (const start of this.#upTo(expired)) {
-      this.#raise(start, (queue, offset) => {
-        if (start.position <= position || !waits(queue.topic)) queue.logBegins(Math.max(queue.logMinOffset, offset));
-      });
+    const ofWaiting = this.#offsetsAt(Math.min(position, expired));
+    for (const [key, ofOthers] of this.#offsetsAt(expired)) {
+      const queue = this.#queueOf(key);
+      const offset = queue !== undefined && waits(queue.topic) ? ofWaiting.get(key) : ofOthers;
+      if (offset !== undefined) queue?.logBegins(Math.max(queue.logMinOffset, offset));
     }
     this.#begin(position);
   }
 
   /** First offset of each queue, by key, if the log were truncated to `position`. Queues that are missing keep their first offset. */
-  offsetsAt(position: number): ReadonlyMap<number, number> {
+  *offsetsAt(position: number, effort: Effort): InPieces<Offsets> {
     const found = new Map<number, number>();
     for (const start of this.#upTo(position)) {
       const offsets = offsetsOf(start);
-      for (let i = 0; i < offsets.length; i += 2) found.set(offsets[i] as number, offsets[i + 1] as number);
+      for (let i = 0; i < offsets.length; i += 2) {
+        found.set(offsets[i] as number, offsets[i + 1] as number);
+        if (effort.spend(US_PER_NOTE)) yield;
+      }
     }
     return found;
+  }
+
+  #offsetsAt(position: number): Offsets {
+    const last = this.#upTo(position).at(-1);
+    return this.#prepared.find((one) => one.last === last)?.offsets ?? atOnce(this.offsetsAt(position, new Effort()));
   }
 
   #upTo(position: number): SegmentStart[] {
     return this.#starts.filter((start) => start.position <= position);
   }
 
-  #raise(start: SegmentStart, raise: (queue: QueueState, offset: number) => void): void {
-    const offsets = offsetsOf(start);
-    for (let i = 0; i < offsets.length; i += 2) {
-      const key = offsets[i] as number;
-      const queue = this.#topics.queue(topicIdOf(key), queueIdOf(key));
-      // The topic was deleted. Ids are never reused, so the note cannot mean another topic.
-      if (queue === undefined) continue;
-      raise(queue, offsets[i + 1] as number);
-    }
+  /** @returns undefined if the topic was deleted. Ids are never reused, so a note cannot mean another topic */
+  #queueOf(key: number): QueueState | undefined {
+    return this.#topics.queue(topicIdOf(key), queueIdOf(key));
   }
 
   #begin(position: number): void {
     this.#starts = this.#starts.filter((start) => start.position > position);
     this.startPosition = position;
+    this.#prepared = [];
   }
 
   /** The log's start, then each PackedStart. */
@@ -145,6 +165,7 @@ export class Segments {
   adopt(other: Segments): void {
     this.startPosition = other.startPosition;
     this.#starts = other.#starts;
+    this.#prepared = [];
   }
 }
 
@@ -154,6 +175,7 @@ function startOf(start: PackedStart): SegmentStart {
   return { position, logTimeMs, packed: new Uint8Array(plainPackr.pack(start)) };
 }
 
-function offsetsOf({ packed }: SegmentStart): readonly number[] {
+/** Pairs [queue key, next offset] of the queues that grew in the segment before this start. */
+export function offsetsOf({ packed }: SegmentStart): readonly number[] {
   return (plainPackr.unpack(packed) as PackedStart)[2];
 }

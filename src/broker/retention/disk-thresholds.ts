@@ -1,4 +1,6 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import type { DiskSpace } from '../../io/disk.ts';
+import { offsetsOf } from '../segments.ts';
 import type { BrokerStateMachine } from '../state-machine.ts';
 import { queueIdOf, topicIdOf } from '../topics.ts';
 
@@ -34,35 +36,51 @@ export function majorityIsFull(disks: readonly DiskSpace[]): boolean {
   return 2 * disks.filter((disk) => usedPercent(disk) >= DISK_THRESHOLDS.refusing).length > disks.length;
 }
 
+/** Cost of reading an offset and of a look-up by its key. */
+const US_PER_OFFSET = 0.2;
+
 /**
  * @returns the last start of a segment, up to `wanted`, before which every consumer group has consumed everything; null if there is none
  */
-export function consumedUpTo(state: BrokerStateMachine, wanted: number): number | null {
-  const committed = lowestOffsets(state, state.segments.offsetsAt(wanted));
+export function* consumedUpTo(state: BrokerStateMachine, wanted: number, effort: Effort): InPieces<number | null> {
+  const committed = yield* lowestOffsets(state, effort);
   let consumed: number | null = null;
-  for (const { position } of state.segments.starts) {
-    if (position > wanted || !isConsumed(state, state.segments.offsetsAt(position), committed)) break;
-    consumed = position;
+  for (const start of state.segments.starts) {
+    // Only the queues that grew in this segment: the others were checked with the segments before it.
+    if (start.position > wanted || !(yield* isConsumed(state, offsetsOf(start), committed, effort))) break;
+    consumed = start.position;
   }
   return consumed;
 }
 
-/** For each of these queues, the offset of the group that is furthest behind. */
-function lowestOffsets(state: BrokerStateMachine, queues: ReadonlyMap<number, number>): ReadonlyMap<number, number> {
+/** For each queue, the offset of the group that is furthest behind. */
+function* lowestOffsets(state: BrokerStateMachine, effort: Effort): InPieces<ReadonlyMap<number, number>> {
   const lowest = new Map<number, number>();
-  for (const name of state.groups.names()) {
-    for (const [key, offset] of state.groups.named(name)?.offsets ?? []) {
-      if (queues.has(key)) lowest.set(key, Math.min(offset, lowest.get(key) ?? offset));
+  for (const group of state.groups.all()) {
+    for (const [key, offset] of group.offsets) {
+      lowest.set(key, Math.min(offset, lowest.get(key) ?? offset));
+      if (effort.spend(US_PER_OFFSET)) yield;
     }
   }
   return lowest;
 }
 
-/** A queue without a committed offset counts as not consumed, since a group may still begin to consume it. */
-function isConsumed(state: BrokerStateMachine, ends: ReadonlyMap<number, number>, committed: ReadonlyMap<number, number>): boolean {
-  for (const [key, end] of ends) {
+/**
+ * A queue without a committed offset counts as not consumed, since a group may still begin to consume it.
+ * @param ends pairs [queue key, offset]
+ */
+function* isConsumed(
+  state: BrokerStateMachine,
+  ends: readonly number[],
+  committed: ReadonlyMap<number, number>,
+  effort: Effort,
+): InPieces<boolean> {
+  for (let i = 0; i < ends.length; i += 2) {
+    const key = ends[i] as number;
+    const end = ends[i + 1] as number;
     const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
     if (queue !== undefined && queue.logMinOffset < end && (committed.get(key) ?? 0) < end) return false;
+    if (effort.spend(US_PER_OFFSET)) yield;
   }
   return true;
 }

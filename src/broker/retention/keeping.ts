@@ -1,8 +1,10 @@
+import { Effort } from '../../base/in-pieces.ts';
 import { UnitBatch } from '../../log/consume-queue-types.ts';
 import type { LongerRetention } from '../../protocol/operations/retentions.ts';
 import type { BrokerContext } from '../context.ts';
 import type { WaitingRows, WaitingUnit } from '../delay/waiting-rows.ts';
 import { type DeliveryRow, ROW_BYTES } from '../delivery.ts';
+import { resultInTurns } from '../in-turns.ts';
 import { StateLimits } from '../limits.ts';
 import { type QueueState, queueKey } from '../topics.ts';
 import type { KeptUnit } from './kept-queue.ts';
@@ -82,8 +84,8 @@ export class Keeping {
 
   /** @param position where the log is to begin @param expired where the retained messages of queues begin; both are bases of segments */
   async plan(position: number, expired: number): Promise<KeepPlan> {
-    const { state } = this.#context;
-    const ends = state.segments.offsetsAt(expired);
+    const { clock, state } = this.#context;
+    const ends = await resultInTurns(clock, state.segments.offsetsAt(expired, new Effort()));
     const byRetention = Map.groupBy(state.kept.queues(), ({ retention }) => retention);
     const queues: QueuePlan[] = [];
     let bytes = 0;

@@ -45,9 +45,15 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
 
   prepare(command: CommandsIn<typeof CUT_COMMANDS>, index: number, effort: Effort): InPieces | null {
     if (command.type !== 'cut' && command.type !== 'cutCarried') return null;
-    const { carried, segments } = this.#ports;
     // A cut that will be refused, or was made already, needs no scan.
-    return this.#isAllowed(command) && segments.isStart(command.position) ? carried.prepareCut(command.position, index, effort) : null;
+    return this.#isAllowed(command) && this.#ports.segments.isStart(command.position) ? this.#prepare(command, index, effort) : null;
+  }
+
+  *#prepare(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, index: number, effort: Effort): InPieces {
+    const { carried, segments } = this.#ports;
+    const { position } = command;
+    yield* segments.prepareCut(position, command.type === 'cut' ? position : command.expired, effort);
+    yield* carried.prepareCut(position, index, effort);
   }
 
   #isAllowed(command: CommandOf<'cut'> | CommandOf<'cutCarried'>): boolean {

@@ -1,7 +1,9 @@
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
 import type { DiskSpace } from '../../io/disk.ts';
 import type { Command } from '../commands.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
+import { inTurns } from '../in-turns.ts';
 import type { PendingCommands } from '../pending-commands.ts';
 import type { SegmentStart } from '../segments.ts';
 import type { BrokerStateMachine } from '../state-machine.ts';
@@ -175,8 +177,13 @@ export class Retention implements Deadline {
    * @param cleanBytes the same, for messages that every consumer group has consumed
    */
   #cut(diskBytes: number, cleanBytes = 0): void {
-    const { state, replica, metrics } = this.#context;
+    inTurns(this.#context.clock, this.#cutInPieces(diskBytes, cleanBytes));
+  }
+
+  *#cutInPieces(diskBytes: number, cleanBytes: number): InPieces {
+    const { leadership, state, replica, metrics } = this.#context;
     if (this.#proposed) return;
+    const startPosition = state.startPosition();
     const retentionBytes = state.setting('retentionBytes');
     const retentionMs = state.setting('retentionMs');
     const logTimeMs = replica.logTimeMs();
@@ -185,7 +192,9 @@ export class Retention implements Deadline {
       cutPosition(state.startPosition(), state.segments.starts, state.endPosition, logTimeMs, ageMs, bytes);
     const due = cutAt(retentionMs, sizes.length === 0 ? 0 : Math.min(...sizes));
     const clean = cleanBytes === 0 ? null : cutAt(0, cleanBytes);
-    const consumed = clean === null || clean <= (due ?? 0) ? null : consumedUpTo(state, clean);
+    const consumed = clean === null || clean <= (due ?? 0) ? null : yield* consumedUpTo(state, clean, new Effort());
+    // The search can take several turns. If the log was cut meanwhile, the next check decides anew.
+    if (this.#proposed || !leadership.ready || state.startPosition() !== startPosition) return;
     const wanted = consumed !== null && consumed > (due ?? 0) ? consumed : due;
     const position = wanted === null ? null : allowedCut(state, wanted);
     if (wanted !== null && position !== wanted && this.#carrying.isKnown) {
