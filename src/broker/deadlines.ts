@@ -9,6 +9,8 @@ export interface Deadline {
   dueMs: number;
   /** Index in the heap; −1 while it is not in one. */
   slot: number;
+  /** How many ordinary deadlines due() is as expensive as; default 1. */
+  readonly weight?: number;
   /** Called once, after the deadline was removed from the heap. */
   due(): void;
 }
@@ -79,9 +81,10 @@ export class Deadlines {
     this.#timer = null;
     this.#armedMs = Number.POSITIVE_INFINITY;
     const now = this.#clock.monotonicMs();
-    for (let count = 0; count < MAX_DUE_PER_TURN; count++) {
+    for (let count = 0; count < MAX_DUE_PER_TURN; ) {
       const first = this.#heap[0];
       if (first === undefined || first.dueMs > now) break;
+      count += first.weight ?? 1;
       this.remove(first);
       first.due();
     }

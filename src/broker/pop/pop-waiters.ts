@@ -7,10 +7,16 @@ import { inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
 import type { TopicState } from '../topics.ts';
 
-const US_PER_RELEASE = 5;
-/** A woken pop may read messages and propose an entry. */
-const US_PER_WAKE = 25;
-const US_PER_LOOK = 0.1;
+/** Cost of an attempt to serve a pop, and how many queues that it searches double that cost. */
+const US_PER_TRY = 10;
+const QUEUES_PER_TRY = 100;
+
+/** The held pops of one group on one topic, oldest first. */
+interface Held {
+  readonly topicId: number;
+  readonly group: string;
+  readonly waiters: Set<PopWaiter>;
+}
 
 type Wanted = (waiter: PopWaiter) => boolean;
 const ALL: Wanted = () => true;
@@ -33,6 +39,7 @@ export class PopWaiter implements Deadline {
   /** The consumer has closed and wants no more messages, or it may not have them any more. */
   ended = false;
   topicId = 0;
+  weight = 1;
   dueMs = 0;
   slot = -1;
   home: PopWaiters | null = null;
@@ -61,10 +68,12 @@ export class PopWaiter implements Deadline {
  */
 class VisibleAgain implements Deadline {
   readonly #due: () => void;
+  readonly weight: number;
   dueMs = 0;
   slot = -1;
 
-  constructor(due: () => void) {
+  constructor(weight: number, due: () => void) {
+    this.weight = weight;
     this.#due = due;
   }
 
@@ -73,22 +82,24 @@ class VisibleAgain implements Deadline {
   }
 }
 
-/** Held pops by topic, since any queue of a topic may serve them. One message wakes one pop of a group, not all. */
+/**
+ * Held pops by topic and group, since any queue of a topic may serve them. One message wakes one pop of a group, not all. An event of one
+ * group looks at no other group's pops: with thousands of groups on a topic, that would take quadratic time.
+ */
 export class PopWaiters {
   readonly #context: BrokerContext;
   readonly #resume: (waiter: PopWaiter, last: boolean) => void;
-  /** Oldest first. */
-  readonly #byTopic = new Map<number, Set<PopWaiter>>();
+  readonly #byTopic = new Map<number, Map<string, Held>>();
   readonly #bySession = new Map<Session, Set<PopWaiter>>();
-  /** Number of held pops by group. */
-  readonly #ofGroup = new Map<string, number>();
+  readonly #ofGroup = new Map<string, Set<Held>>();
   /** Armed timers, by topic id and group. */
   readonly #visible = new Map<string, VisibleAgain>();
   readonly #grown = new Set<number>();
-  #changedGroups = new Set<string>();
+  readonly #changedGroups = new Set<string>();
+  #isWakingGrown = false;
   #size = 0;
-  /** The pops that are still to be woken, by topic id. */
-  readonly #toWake = new Map<number, Wanted>();
+  /** Pops that are woken after the current wake. */
+  readonly #again = new Set<Held>();
   #waking = false;
 
   constructor(context: BrokerContext, resume: (waiter: PopWaiter, last: boolean) => void) {
@@ -105,24 +116,30 @@ export class PopWaiters {
     const { limits, clock, deadlines } = this.#context;
     const leftMs = waiter.endMs - clock.monotonicMs();
     if (leftMs <= 0 || this.#size >= limits.maxWaiters) return false;
-    let ofTopic = this.#byTopic.get(topic.id);
-    if (ofTopic === undefined) {
-      ofTopic = new Set();
-      this.#byTopic.set(topic.id, ofTopic);
-    }
-    ofTopic.add(waiter);
+    const { group, queueId } = waiter.request;
+    this.#demand(topic.id, group).waiters.add(waiter);
     const ofSession = this.#bySession.get(waiter.session);
     if (ofSession === undefined) this.#bySession.set(waiter.session, new Set([waiter]));
     else ofSession.add(waiter);
-    const { group } = waiter.request;
-    this.#ofGroup.set(group, (this.#ofGroup.get(group) ?? 0) + 1);
+    waiter.weight = queueId >= 0 ? 1 : weightOf(topic);
     waiter.tries = 0;
     waiter.topicId = topic.id;
     waiter.home = this;
     this.#size++;
     deadlines.set(waiter, Math.max(1, leftMs));
-    if (visibleInMs < leftMs) this.#visibleIn(topic.id, group, visibleInMs);
+    if (visibleInMs < leftMs) this.#visibleIn(topic, group, visibleInMs);
     return true;
+  }
+
+  #demand(topicId: number, group: string): Held {
+    const ofTopic = this.#byTopic.get(topicId) ?? new Map<string, Held>();
+    let held = ofTopic.get(group);
+    if (held === undefined) {
+      held = { topicId, group, waiters: new Set() };
+      this.#byTopic.set(topicId, ofTopic.set(group, held));
+      this.#ofGroup.set(group, (this.#ofGroup.get(group) ?? new Set<Held>()).add(held));
+    }
+    return held;
   }
 
   grew(topicId: number): void {
@@ -139,17 +156,22 @@ export class PopWaiters {
   }
 
   wakeGrown(): void {
-    if (this.#changedGroups.size > 0) {
-      const changed = this.#changedGroups;
-      this.#changedGroups = new Set();
-      const isChanged: Wanted = ({ request }) => changed.has(request.group);
-      for (const topicId of this.#byTopic.keys()) this.#note(topicId, isChanged);
-    }
-    if (this.#grown.size > 0) {
-      for (const topicId of this.#grown) this.#note(topicId, ALL);
+    if (this.#changedGroups.size + this.#grown.size > 0 && !this.#isWakingGrown)
+      inTurns(this.#context.clock, this.#wakeGrown(new Effort()));
+  }
+
+  /** A topic that grows or a group that changes between the pieces is woken again. */
+  *#wakeGrown(effort: Effort): InPieces {
+    this.#isWakingGrown = true;
+    while (this.#changedGroups.size + this.#grown.size > 0) {
+      const due = new Set<Held>();
+      for (const group of this.#changedGroups) for (const held of this.#ofGroup.get(group) ?? []) due.add(held);
+      for (const topicId of this.#grown) for (const held of this.#byTopic.get(topicId)?.values() ?? []) due.add(held);
+      this.#changedGroups.clear();
       this.#grown.clear();
+      for (const { topicId, group } of due) if (effort.spend(US_PER_TRY * this.#wake(topicId, group, ALL))) yield;
     }
-    this.#beginWaking();
+    this.#isWakingGrown = false;
   }
 
   /** Releases the held pops of a topic, over several turns if they are many. */
@@ -158,92 +180,78 @@ export class PopWaiters {
     if (ofTopic !== undefined) inTurns(this.#context.clock, this.#release([ofTopic], released));
   }
 
-  wakeTopic(topicId: number): void {
-    this.#wake(topicId, ALL);
+  /** A pop of the group has stopped reading or taking from a queue of the topic. */
+  wakeGroup(topicId: number, group: string): void {
+    this.#wake(topicId, group, ALL);
   }
 
   /** An acknowledgement may have freed a queue for the next delivery in order. */
   wakeOrdered(topic: string, group: string): void {
-    this.#wakeNamed(topic, group, ({ request }) => request.ordered);
+    this.#wake(this.#context.state.topics.named(topic)?.id ?? 0, group, ({ request }) => request.ordered);
   }
 
   /** Messages become visible again in `delayMs`, which may be sooner than the held pops expect. */
-  visibleIn(topic: string, group: string, delayMs: number): void {
-    const topicId = this.#context.state.topics.named(topic)?.id ?? 0;
-    if (this.#byTopic.has(topicId)) this.#visibleIn(topicId, group, delayMs);
+  visibleIn(name: string, group: string, delayMs: number): void {
+    const topic = this.#context.state.topics.named(name);
+    if (topic !== undefined && this.#byTopic.has(topic.id)) this.#visibleIn(topic, group, delayMs);
   }
 
-  #visibleIn(topicId: number, group: string, delayMs: number): void {
+  #visibleIn(topic: TopicState, group: string, delayMs: number): void {
     const { clock, deadlines } = this.#context;
+    const topicId = topic.id;
     const key = `${topicId} ${group}`;
     let visible = this.#visible.get(key);
     if (visible === undefined) {
-      visible = new VisibleAgain(() => {
+      visible = new VisibleAgain(weightOf(topic), () => {
         this.#visible.delete(key);
-        this.#wake(topicId, ({ request }) => request.group === group);
+        this.wakeGroup(topicId, group);
       });
       this.#visible.set(key, visible);
     } else if (visible.dueMs <= clock.monotonicMs() + delayMs) return;
     deadlines.set(visible, Math.max(1, delayMs));
   }
 
-  #wakeNamed(topic: string, group: string, wanted: Wanted): void {
-    const topicId = this.#context.state.topics.named(topic)?.id ?? 0;
-    this.#wake(topicId, (waiter) => waiter.request.group === group && wanted(waiter));
-  }
-
-  #wake(topicId: number, wanted: Wanted): void {
-    this.#note(topicId, wanted);
-    this.#beginWaking();
-  }
-
-  #note(topicId: number, wanted: Wanted): void {
-    if (this.#byTopic.has(topicId)) this.#toWake.set(topicId, this.#toWake.has(topicId) ? ALL : wanted);
-  }
-
   /**
-   * Only one wake runs, over several turns if the pops are many. A pop that is refused while it is being woken wakes the others: nested,
-   * these calls would take quadratic time and exhaust the stack.
+   * Calls during a wake are queued. A pop that is refused while it is being woken wakes the others: nested, these calls would take
+   * quadratic time and exhaust the stack.
+   * @returns the total weight of the pops that were tried
    */
-  #beginWaking(): void {
-    if (!this.#waking && this.#toWake.size > 0) inTurns(this.#context.clock, this.#wakeNoted(new Effort()));
-  }
-
-  /** A topic that is noted during its wake gets another one. */
-  *#wakeNoted(effort: Effort): InPieces {
+  #wake(topicId: number, group: string, wanted: Wanted): number {
+    const held = this.#byTopic.get(topicId)?.get(group);
+    if (held === undefined) return 0;
+    if (this.#waking) {
+      this.#again.add(held);
+      return 0;
+    }
     this.#waking = true;
     try {
-      for (const [topicId, wanted] of this.#toWake) {
-        this.#toWake.delete(topicId);
-        const ofTopic = this.#byTopic.get(topicId);
-        if (ofTopic !== undefined) yield* this.#wakeOnce(ofTopic, wanted, effort);
+      let weight = this.#wakeOnce(held, wanted);
+      for (const next of this.#again) {
+        this.#again.delete(next);
+        // The entry is replaced when its last pop is woken and held again.
+        weight += this.#wakeOnce(this.#byTopic.get(next.topicId)?.get(next.group) ?? next, ALL);
       }
+      return weight;
     } finally {
       this.#waking = false;
     }
   }
 
-  *#wakeOnce(ofTopic: ReadonlySet<PopWaiter>, wanted: Wanted, effort: Effort): InPieces {
-    const served = new Set<string>();
-    let lastServed: PopRequest | null = null;
-    for (const waiter of [...ofTopic]) {
-      if (effort.spend(US_PER_LOOK)) yield;
-      // Closed or answered between two pieces, or as a consequence of an earlier pop in this loop.
+  #wakeOnce({ waiters }: Held, wanted: Wanted): number {
+    const served = new Set<number>();
+    let weight = 0;
+    for (const waiter of [...waiters]) {
+      // Closed or answered as a consequence of an earlier pop in this loop.
       if (waiter.slot < 0) continue;
       // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
-      const { group, queueId, ordered } = waiter.request;
-      // Saves building and hashing a string for each of thousands of equal pops.
-      if (lastServed?.group === group && lastServed.queueId === queueId && lastServed.ordered === ordered) continue;
-      const asked = `${queueId} ${ordered} ${group}`;
+      const asked = 2 * waiter.request.queueId + Number(waiter.request.ordered);
       if (served.has(asked) || !wanted(waiter)) continue;
+      weight += waiter.weight;
       this.#drop(waiter);
       this.#resume(waiter, false);
-      if (waiter.slot >= 0) {
-        served.add(asked);
-        lastServed = waiter.request;
-      }
-      if (effort.spend(US_PER_WAKE)) yield;
+      if (waiter.slot >= 0) served.add(asked);
     }
+    return weight;
   }
 
   timedOut(waiter: PopWaiter): void {
@@ -257,15 +265,14 @@ export class PopWaiters {
     inTurns(this.#context.clock, this.#release([...this.#byTopic.values()], resume));
   }
 
-  *#release(ofTopics: readonly Set<PopWaiter>[], released: (waiter: PopWaiter) => void): InPieces {
+  *#release(ofTopics: readonly ReadonlyMap<string, Held>[], released: (waiter: PopWaiter) => void): InPieces {
     const effort = new Effort();
     for (const ofTopic of ofTopics) {
-      for (const waiter of [...ofTopic]) {
+      for (const waiter of waitersOf(ofTopic)) {
         // Answered between two pieces, or as a consequence of an earlier pop in this loop.
-        if (!ofTopic.has(waiter)) continue;
-        this.#drop(waiter);
+        if (!this.release(waiter)) continue;
         released(waiter);
-        if (effort.spend(US_PER_RELEASE)) yield;
+        if (effort.spend(US_PER_TRY * waiter.weight)) yield;
       }
     }
   }
@@ -287,16 +294,29 @@ export class PopWaiters {
   #drop(waiter: PopWaiter): void {
     this.#context.deadlines.remove(waiter);
     const ofTopic = this.#byTopic.get(waiter.topicId);
-    if (ofTopic === undefined || !ofTopic.delete(waiter)) return;
-    this.#size--;
     const { group } = waiter.request;
-    const ofGroup = (this.#ofGroup.get(group) ?? 0) - 1;
-    if (ofGroup > 0) this.#ofGroup.set(group, ofGroup);
-    else this.#ofGroup.delete(group);
-    if (ofTopic.size === 0) this.#byTopic.delete(waiter.topicId);
+    const held = ofTopic?.get(group);
+    if (ofTopic === undefined || held === undefined || !held.waiters.delete(waiter)) return;
+    this.#size--;
+    if (held.waiters.size === 0) {
+      ofTopic.delete(group);
+      if (ofTopic.size === 0) this.#byTopic.delete(waiter.topicId);
+      const ofGroup = this.#ofGroup.get(group);
+      ofGroup?.delete(held);
+      if (ofGroup?.size === 0) this.#ofGroup.delete(group);
+    }
     const { session } = waiter;
     const ofSession = this.#bySession.get(session);
     ofSession?.delete(waiter);
     if (ofSession?.size === 0) this.#bySession.delete(session);
   }
+}
+
+/** Cost of a pop that searches all queues of the topic, in attempts with one queue. */
+const weightOf = ({ queues }: TopicState): number => 1 + Math.floor(queues.length / QUEUES_PER_TRY);
+
+function waitersOf(ofTopic: ReadonlyMap<string, Held>): PopWaiter[] {
+  const all: PopWaiter[] = [];
+  for (const { waiters } of ofTopic.values()) for (const waiter of waiters) all.push(waiter);
+  return all;
 }

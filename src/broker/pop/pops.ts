@@ -269,7 +269,7 @@ export class Pops {
       this.#leases.taken(source, true);
       this.#failed(waiter, last, source.queue, codeOf(error));
       // Wakes pops that were held while this one was reading the queue.
-      this.#waiters.wakeTopic(source.queue.topic.id);
+      this.#waiters.wakeGroup(source.queue.topic.id, source.group);
     };
     const take = (read: ReadResult | null): void => {
       if (read === null || read.nextOffset <= source.from) {
@@ -300,7 +300,7 @@ export class Pops {
       this.#leases.taken(source, true);
       if (error === null) this.#try(waiter, last);
       else this.#again(waiter, last, error);
-      this.#waiters.wakeTopic(source.queue.topic.id);
+      this.#waiters.wakeGroup(source.queue.topic.id, source.group);
     });
   }
 
@@ -312,7 +312,7 @@ export class Pops {
       if (before !== null) this.#repeat(waiter, before);
       else if (error === null) this.#respond(waiter, queue, { checkpoint, baseOffset: from, count, acked: [], attempts: 0 }, read);
       else this.#failed(waiter, last, queue, error);
-      this.#waiters.wakeTopic(queue.topic.id);
+      this.#waiters.wakeGroup(queue.topic.id, group);
     };
     this.#commands.propose(command, done, [], askedBy(waiter, queue));
   }
@@ -419,8 +419,7 @@ export class Pops {
     const { state, replica } = this.#context;
     const reviving = this.#leases.reviving(group);
     let next = Number.POSITIVE_INFINITY;
-    for (const { queueId } of topic.queues) {
-      if (wanted >= 0 && queueId !== wanted) continue;
+    for (const { queueId } of wanted >= 0 ? topic.queues.slice(wanted, wanted + 1) : topic.queues) {
       next = Math.min(next, state.pop.queue(group, topic.id, queueId)?.nextVisibleMs(ordered, reviving) ?? next);
     }
     return next - replica.logTimeMs();

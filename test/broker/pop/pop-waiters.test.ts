@@ -22,7 +22,7 @@ test('many connections that close at once: each looks at its own pops only', () 
         return session;
       },
     });
-    expect(waiters.hold(waiter, { id: i % 3 } as TopicState, 30_000)).toBe(true);
+    expect(waiters.hold(waiter, { id: i % 3, queues: [] } as unknown as TopicState, 30_000)).toBe(true);
   }
   looks = 0;
   for (const [closed, session] of sessions.entries()) {
