@@ -19,8 +19,9 @@ import { OffsetRanges } from './offset-ranges.ts';
 import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
-import type { Topics } from './topics.ts';
-import { queueKey, topicIdOf } from './topics.ts';
+import { removeTopic } from './topic-keys.ts';
+import type { TopicState, Topics } from './topics.ts';
+import { queueKey } from './topics.ts';
 
 /** Delays rows until they are due (implemented by Timers). */
 export interface RowDeferral {
@@ -270,9 +271,13 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     this.#marks.delete(group);
   }
 
-  topicDropped(topic: { readonly id: number }): void {
-    for (const [group, queues] of [...this.#sentBack])
-      for (const key of [...queues.keys()]) if (topicIdOf(key) === topic.id) this.#forgetQueue(group, key);
+  topicDropped(topic: TopicState): void {
+    for (const [group, queues] of this.#sentBack) {
+      removeTopic(queues, topic, ({ size }) => {
+        this.#sentBackCount -= size;
+      });
+      if (queues.size === 0) this.#sentBack.delete(group);
+    }
   }
 
   #note({ group, offsets }: CommandOf<'deadLetterMark'>, logTimeMs: number): CommandResult {

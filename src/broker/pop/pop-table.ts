@@ -13,8 +13,9 @@ import { StateLimits } from '../limits.ts';
 import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
+import { removeTopic } from '../topic-keys.ts';
 import type { TopicState, Topics } from '../topics.ts';
-import { queueKey, topicIdOf } from '../topics.ts';
+import { queueKey } from '../topics.ts';
 import { Checkpoint } from './checkpoints.ts';
 import { type PreparedDrop, withoutTopic } from './pop-drops.ts';
 import { type PackedPopQueue, PopQueue } from './pop-queue.ts';
@@ -239,12 +240,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       return;
     }
     for (const [group, queues] of this.#byGroup) {
-      for (const [key, queue] of queues) {
-        if (topicIdOf(key) !== topic.id) continue;
-        this.#checkpoints -= queue.checkpoints.size;
-        queues.delete(key);
+      removeTopic(queues, topic, ({ checkpoints }) => {
+        this.#checkpoints -= checkpoints.size;
         this.#queues--;
-      }
+      });
       if (queues.size === 0) this.#byGroup.delete(group);
     }
   }

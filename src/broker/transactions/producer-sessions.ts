@@ -21,7 +21,7 @@ export class ProducerSessions {
   readonly #timeoutMs: number;
   readonly #maxMembers: number;
   /** The member that is asked next is the first one. */
-  readonly #byGroup = new Map<string, Member[]>();
+  readonly #byGroup = new Map<string, Set<Member>>();
   readonly #bySession = new Map<Session, Map<string, Member>>();
   /** The member that has been silent for the longest time is the first one. */
   readonly #members = new Set<Member>();
@@ -58,8 +58,8 @@ export class ProducerSessions {
     const member = { group, session, owner, heardMs };
     this.#members.add(member);
     const ofGroup = this.#byGroup.get(group);
-    if (ofGroup === undefined) this.#byGroup.set(group, [member]);
-    else ofGroup.push(member);
+    if (ofGroup === undefined) this.#byGroup.set(group, new Set([member]));
+    else ofGroup.add(member);
     const ofSession = this.#bySession.get(session);
     if (ofSession === undefined) this.#bySession.set(session, new Map([[group, member]]));
     else ofSession.set(group, member);
@@ -76,11 +76,14 @@ export class ProducerSessions {
 
   /** The next live member that may be asked, in turn; null if there is none. */
   pick(group: string, mayAsk: (session: Session) => boolean = () => true): Session | null {
-    const members = this.#byGroup.get(group) ?? [];
+    const members = this.#byGroup.get(group) ?? new Set<Member>();
     const oldestMs = this.#clock.monotonicMs() - this.#timeoutMs;
-    for (let i = 0; i < members.length; i++) {
-      const member = members.shift() as Member;
-      members.push(member);
+    let left = members.size;
+    for (const member of members) {
+      // Each member moves to the end, where the loop would meet it again.
+      if (left-- === 0) break;
+      members.delete(member);
+      members.add(member);
       if (!member.session.closed && member.heardMs >= oldestMs && mayAsk(member.session)) return member.session;
     }
     return null;
@@ -96,9 +99,9 @@ export class ProducerSessions {
     const owned = (this.#owned.get(member.owner) ?? 0) - 1;
     if (owned > 0) this.#owned.set(member.owner, owned);
     else this.#owned.delete(member.owner);
-    const others = (this.#byGroup.get(group) ?? []).filter((each) => each !== member);
-    if (others.length > 0) this.#byGroup.set(group, others);
-    else this.#byGroup.delete(group);
+    const ofGroup = this.#byGroup.get(group);
+    ofGroup?.delete(member);
+    if (ofGroup?.size === 0) this.#byGroup.delete(group);
   }
 
   closed(session: Session): void {
