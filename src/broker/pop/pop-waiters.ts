@@ -5,11 +5,12 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import { inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
-import type { TopicState } from '../topics.ts';
+import type { QueueState, TopicState } from '../topics.ts';
 
-/** Cost of an attempt to serve a pop, and how many queues that it searches double that cost. */
+/** Cost of an attempt to serve a pop, and how many queues or invisible deliveries in its search add as much again. */
 const US_PER_TRY = 10;
 const QUEUES_PER_TRY = 100;
+const CHECKPOINTS_PER_TRY = 1_000;
 
 /** The held pops of one group on one topic, oldest first. */
 interface Held {
@@ -121,7 +122,7 @@ export class PopWaiters {
     const ofSession = this.#bySession.get(waiter.session);
     if (ofSession === undefined) this.#bySession.set(waiter.session, new Set([waiter]));
     else ofSession.add(waiter);
-    waiter.weight = queueId >= 0 ? 1 : weightOf(topic);
+    waiter.weight = this.#weightOf(group, queueId >= 0 ? topic.queues.slice(queueId, queueId + 1) : topic.queues);
     waiter.tries = 0;
     waiter.topicId = topic.id;
     waiter.home = this;
@@ -129,6 +130,13 @@ export class PopWaiters {
     deadlines.set(waiter, Math.max(1, leftMs));
     if (visibleInMs < leftMs) this.#visibleIn(topic, group, visibleInMs);
     return true;
+  }
+
+  /** Cost of a pop that searches these queues, in attempts with one empty queue. */
+  #weightOf(group: string, queues: readonly QueueState[]): number {
+    let checkpoints = 0;
+    for (const { topic, queueId } of queues) checkpoints += this.#context.state.pop.queue(group, topic.id, queueId)?.checkpoints.size ?? 0;
+    return 1 + Math.floor(queues.length / QUEUES_PER_TRY + checkpoints / CHECKPOINTS_PER_TRY);
   }
 
   #demand(topicId: number, group: string): Held {
@@ -202,7 +210,7 @@ export class PopWaiters {
     const key = `${topicId} ${group}`;
     let visible = this.#visible.get(key);
     if (visible === undefined) {
-      visible = new VisibleAgain(weightOf(topic), () => {
+      visible = new VisibleAgain(this.#weightOf(group, topic.queues), () => {
         this.#visible.delete(key);
         this.wakeGroup(topicId, group);
       });
@@ -311,9 +319,6 @@ export class PopWaiters {
     if (ofSession?.size === 0) this.#bySession.delete(session);
   }
 }
-
-/** Cost of a pop that searches all queues of the topic, in attempts with one queue. */
-const weightOf = ({ queues }: TopicState): number => 1 + Math.floor(queues.length / QUEUES_PER_TRY);
 
 function waitersOf(ofTopic: ReadonlyMap<string, Held>): PopWaiter[] {
   const all: PopWaiter[] = [];
