@@ -17,6 +17,7 @@ import { collecting, loggedIn } from './collections.ts';
 import { CROWDS } from './crowds.ts';
 import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets, withProducers } from './states.ts';
 import { Stopwatch, type Work } from './stopwatch.ts';
+import { SWEEPS } from './sweeps.ts';
 import {
   answering,
   answeringFirstMember,
@@ -141,6 +142,7 @@ export const WORKS: Record<string, () => Work> = {
   'scrape: 10,000 busy topics': () => scraping(StateLimits.maxTopics),
   'routes: the leader checks 100,000 records of other broker groups': reconciling,
   ...CROWDS,
+  ...SWEEPS,
   'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {
     const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
     const heap = new TimerHeap();

@@ -24,7 +24,7 @@ const DAY_MS = 24 * 3_600_000;
  * Measures an event, and the turns of the time that follows. Each timer, deferred call and run of entries is a piece.
  * @param build makes the leader of each run
  */
-function crowd(build: () => BrokerHarness | Promise<BrokerHarness>, event: (leader: BrokerHarness) => unknown, forMs = 0): Work {
+export function crowd(build: () => BrokerHarness | Promise<BrokerHarness>, event: (leader: BrokerHarness) => unknown, forMs = 0): Work {
   return async (watch) => {
     const leader = await build();
     leader.clock.runDeferred();
@@ -45,7 +45,7 @@ function endTurn({ replica }: BrokerHarness, watch: Stopwatch): void {
 }
 
 /** Clients send `count` requests through the gateway, which stay unanswered. */
-async function holding(
+export async function holding(
   leader: BrokerHarness,
   count: number,
   frameOf: (requestId: number, i: number) => Uint8Array,
