@@ -11,6 +11,7 @@ import type { QueueState, TopicState } from '../topics.ts';
 const US_PER_TRY = 10;
 const QUEUES_PER_TRY = 100;
 const CHECKPOINTS_PER_TRY = 1_000;
+const US_PER_LOOK = 0.1;
 
 /** The held pops of one group on one topic, oldest first. */
 interface Held {
@@ -97,10 +98,10 @@ export class PopWaiters {
   readonly #visible = new Map<string, VisibleAgain>();
   readonly #grown = new Set<number>();
   readonly #changedGroups = new Set<string>();
-  #isWakingGrown = false;
   #size = 0;
-  /** Pops that are woken after the current wake. */
-  readonly #again = new Set<Held>();
+  /** Groups, and whole topics, whose pops are still to be woken. */
+  readonly #dueGroups = new Map<Held, Wanted>();
+  readonly #dueTopics = new Set<number>();
   #waking = false;
 
   constructor(context: BrokerContext, resume: (waiter: PopWaiter, last: boolean) => void) {
@@ -164,22 +165,12 @@ export class PopWaiters {
   }
 
   wakeGrown(): void {
-    if (this.#changedGroups.size + this.#grown.size > 0 && !this.#isWakingGrown)
-      inTurns(this.#context.clock, this.#wakeGrown(new Effort()));
-  }
-
-  /** A topic that grows or a group that changes between the pieces is woken again. */
-  *#wakeGrown(effort: Effort): InPieces {
-    this.#isWakingGrown = true;
-    while (this.#changedGroups.size + this.#grown.size > 0) {
-      const due = new Set<Held>();
-      for (const group of this.#changedGroups) for (const held of this.#ofGroup.get(group) ?? []) due.add(held);
-      for (const topicId of this.#grown) for (const held of this.#byTopic.get(topicId)?.values() ?? []) due.add(held);
-      this.#changedGroups.clear();
-      this.#grown.clear();
-      for (const { topicId, group } of due) if (effort.spend(US_PER_TRY * this.#wake(topicId, group, ALL))) yield;
-    }
-    this.#isWakingGrown = false;
+    if (this.#changedGroups.size + this.#grown.size === 0) return;
+    for (const group of this.#changedGroups) for (const held of this.#ofGroup.get(group) ?? []) this.#dueGroups.set(held, ALL);
+    for (const topicId of this.#grown) this.#dueTopics.add(topicId);
+    this.#changedGroups.clear();
+    this.#grown.clear();
+    this.#beginWaking();
   }
 
   /** Releases the held pops of a topic, over several turns if they are many. */
@@ -219,47 +210,53 @@ export class PopWaiters {
     deadlines.set(visible, Math.max(1, delayMs));
   }
 
-  /**
-   * Calls during a wake are queued. A pop that is refused while it is being woken wakes the others: nested, these calls would take
-   * quadratic time and exhaust the stack.
-   * @returns the total weight of the pops that were tried
-   */
-  #wake(topicId: number, group: string, wanted: Wanted): number {
+  #wake(topicId: number, group: string, wanted: Wanted): void {
     const held = this.#byTopic.get(topicId)?.get(group);
-    if (held === undefined) return 0;
-    if (this.#waking) {
-      this.#again.add(held);
-      return 0;
-    }
+    if (held === undefined) return;
+    this.#dueGroups.set(held, this.#dueGroups.has(held) ? ALL : wanted);
+    this.#beginWaking();
+  }
+
+  /**
+   * Only one wake runs, over several turns if the pops are many. A pop that is refused while it is being woken wakes the others: nested,
+   * these calls would take quadratic time and exhaust the stack.
+   */
+  #beginWaking(): void {
+    if (!this.#waking) inTurns(this.#context.clock, this.#wakeDue(new Effort()));
+  }
+
+  /** A topic or group that becomes due during its wake gets another one. */
+  *#wakeDue(effort: Effort): InPieces {
     this.#waking = true;
     try {
-      let weight = this.#wakeOnce(held, wanted);
-      for (const next of this.#again) {
-        this.#again.delete(next);
-        // The entry is replaced when its last pop is woken and held again.
-        weight += this.#wakeOnce(this.#byTopic.get(next.topicId)?.get(next.group) ?? next, ALL);
+      yield* this.#wakeDueGroups(effort);
+      for (const topicId of this.#dueTopics) {
+        this.#dueTopics.delete(topicId);
+        for (const held of [...(this.#byTopic.get(topicId)?.values() ?? [])]) {
+          this.#dueGroups.set(held, ALL);
+          yield* this.#wakeDueGroups(effort);
+        }
       }
-      return weight;
     } finally {
       this.#waking = false;
     }
   }
 
-  #wakeOnce({ waiters }: Held, wanted: Wanted): number {
-    const served = new Set<number>();
-    let weight = 0;
-    for (const waiter of [...waiters]) {
-      // Closed or answered as a consequence of an earlier pop in this loop.
-      if (waiter.slot < 0) continue;
-      // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
-      const asked = 2 * waiter.request.queueId + Number(waiter.request.ordered);
-      if (served.has(asked) || !wanted(waiter)) continue;
-      weight += waiter.weight;
-      this.#drop(waiter);
-      this.#resume(waiter, false);
-      if (waiter.slot >= 0) served.add(asked);
+  *#wakeDueGroups(effort: Effort): InPieces {
+    for (const [held, wanted] of this.#dueGroups) {
+      this.#dueGroups.delete(held);
+      const served = new Set<number>();
+      // The entry is replaced when its last pop is woken and held again.
+      for (const waiter of [...(this.#byTopic.get(held.topicId)?.get(held.group)?.waiters ?? [])]) {
+        // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
+        const asked = 2 * waiter.request.queueId + Number(waiter.request.ordered);
+        // It may have been closed or answered between two pieces, or as a consequence of an earlier pop in this loop.
+        const wakes = !served.has(asked) && wanted(waiter) && this.release(waiter);
+        if (wakes) this.#resume(waiter, false);
+        if (wakes && waiter.slot >= 0) served.add(asked);
+        if (effort.spend(wakes ? US_PER_TRY * waiter.weight : US_PER_LOOK)) yield;
+      }
     }
-    return weight;
   }
 
   timedOut(waiter: PopWaiter): void {
