@@ -278,6 +278,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#reconciler?.close();
     this.#groups.leadershipLost();
     this.#groupRemoval.leadershipLost();
+    this.#timers.leadershipLost();
     this.#transactions.leadershipLost();
     this.#context.deadlines.clear();
   }

@@ -56,7 +56,7 @@ export class Produce {
   readonly #isFull: () => boolean;
   readonly #uncommitted = new UncommittedSequences();
   /** For replication mode `all`: a step-down, or a follower that falls silent, ends the wait of all such sends together. */
-  readonly #inSyncAnswers: PacedAnswers;
+  readonly #inSyncFailures: PacedAnswers;
 
   /** @param isFull whether sends are rejected because the disks are full */
   constructor(context: BrokerContext, isFull: () => boolean) {
@@ -65,7 +65,7 @@ export class Produce {
     this.#context = context;
     this.#limits = { ...limits, maxCount: 65_535, maxCodec: NEWEST_CODEC, knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS };
     this.#pending = new PendingSends(limits.maxPendingSends);
-    this.#inSyncAnswers = new PacedAnswers(context.clock);
+    this.#inSyncFailures = new PacedAnswers(context.clock);
   }
 
   get pendingCount(): number {
@@ -199,7 +199,8 @@ export class Produce {
       return;
     }
     this.#context.replica.whenAllInSync(index, (ok) => {
-      this.#inSyncAnswers.give(() => gather.set(part, ok ? 0 : ERRORS.OUTCOME_UNKNOWN.number, ok ? baseOffset : NO_OFFSET, logTimeMs));
+      if (ok) gather.set(part, 0, baseOffset, logTimeMs);
+      else this.#inSyncFailures.give(() => gather.set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, logTimeMs));
     });
   }
 

@@ -43,3 +43,12 @@ test('sends that still wait for their answer do not get the results of the entri
   expect(ids.map((id) => (young.answers.get(id) as number[]).slice(0, 2))).toEqual(ids.map((_, offset) => [0, offset]));
   expect([...old.answers.values()]).toEqual(new Array(CROWD).fill([ERRORS.OUTCOME_UNKNOWN.number, -1, 0]));
 });
+
+test('a busy turn of sends that all replicas have stored is acknowledged at once', () => {
+  const broker = BrokerHarness.ready();
+  const session = broker.session();
+  for (let i = 0; i < CROWD; i++) broker.send(session, 'T', 0, makeBatch(), ReplicationMode.all);
+  broker.clock.defer = () => undefined;
+  broker.replica.commit();
+  expect(session.answerCount).toBe(CROWD);
+});

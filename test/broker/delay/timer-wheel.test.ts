@@ -294,3 +294,58 @@ test('a new leader puts many timers on its heap over several turns, and delivers
   pushes.mockRestore();
   expect(timers.delivered()).toBe(count);
 });
+
+describe('between two pieces of loading the heap', () => {
+  const COUNT = 8_900;
+
+  /** A leader that was just elected has loaded the first piece. `event` happens, and then it may finish. */
+  async function interrupted(areDue: boolean, event: (timers: TimerHarness, startMs: number) => void) {
+    const timers = new TimerHarness({ T: 2 }, undefined, { maxNearTimers: COUNT + 100 });
+    const { replica, clock } = timers.broker;
+    const startMs = (Math.floor(timers.now / BUCKET_MS) + 2) * BUCKET_MS;
+    for (let i = 0; i < COUNT; i++) timers.send({ deliverAt: startMs + 100 + ((i * 7_919) % 500) });
+    replica.follow(9);
+    if (areDue) replica.passTime(startMs + 1_000 - timers.now);
+    const { defer } = clock;
+    const turns: (() => void)[] = [];
+    clock.defer = (resume) => void turns.push(resume);
+    const turn = async (): Promise<void> => {
+      for (const resume of turns.splice(0)) resume();
+      await new Promise(setImmediate);
+    };
+    const pushes = vi.spyOn(TimerHeap.prototype, 'push');
+    replica.leadReady(10);
+    for (let i = 0; i < 30 && pushes.mock.calls.length === 0; i++) await turn();
+    const loaded = pushes.mock.calls.length;
+    pushes.mockRestore();
+    expect([loaded > 0, loaded < COUNT]).toEqual([true, true]);
+    const entries = replica.positions.length;
+    event(timers, startMs);
+    for (let i = 0; i < 20; i++) await turn();
+    clock.defer = defer;
+    return { timers, startMs, proposed: replica.positions.length - entries };
+  }
+
+  test('the broker closes: it proposes nothing', async () => {
+    expect((await interrupted(true, ({ broker }) => broker.broker.close())).proposed).toBe(0);
+  });
+
+  const overflow = (timers: TimerHarness, startMs: number): void => {
+    for (let i = 0; i < 3_000; i++) timers.send({ deliverAt: startMs + (i % 300) });
+  };
+  const leadAgain = ({ broker: { replica } }: TimerHarness): void => {
+    replica.follow(11);
+    replica.leadReady(12);
+  };
+  test.each([
+    ['earlier timers overflow the heap', overflow, COUNT + 3_000],
+    ['the leader steps down and is elected again', leadAgain, COUNT],
+  ])('%s: each timer is delivered once, and none early', async (_, event, count) => {
+    const { timers, startMs } = await interrupted(false, event);
+    await timers.pass(startMs - 1 - timers.now);
+    expect(timers.delivered()).toBe(0);
+    await timers.pass(2_000, 200);
+    for (let i = 0; i < 10; i++) await timers.settle();
+    expect(timers.delivered()).toBe(count);
+  });
+});
