@@ -104,6 +104,8 @@ export class BrokerStateMachine implements StateMachine {
   readonly kept: KeptMessages;
   readonly #cuts: LogCuts;
   readonly #preparation: Preparation;
+  /** The last entry for which the tables prepared the deletion of a topic. */
+  #dropIndex = 0;
   /** The request being applied, when it has a key by which a repeated attempt is recognised. */
   #once: Once | null = null;
   #listener: ApplyListener | null = null;
@@ -312,6 +314,7 @@ export class BrokerStateMachine implements StateMachine {
         return;
       case EntryType.command:
         this.#applyCommand(this.#preparation.commandOf(entry), entry, NO_ROWS);
+        if (entry.index === this.#dropIndex) for (const table of this.#added) table.discardDrop?.();
         return;
       case EntryType.delivery: {
         const delivery = new Delivery(entry.body, entry.position);
@@ -393,6 +396,7 @@ export class BrokerStateMachine implements StateMachine {
 
   *#prepareTopic(name: string, after: AssignableTopic | undefined, index: number, effort: Effort): InPieces {
     const dropped = after === undefined ? this.topics.named(name) : undefined;
+    if (dropped !== undefined) this.#dropIndex = index;
     if (dropped !== undefined) for (const table of this.#added) yield* table.prepareDrop?.(dropped, index, effort) ?? [];
     yield* this.groups.prepareTopic(name, after, index, effort);
   }

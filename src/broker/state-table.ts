@@ -24,6 +24,8 @@ export interface StateTable {
   topicDropped?(topic: TopicState, index?: number): void;
   /** Long work that makes topicDropped() quick for the entry with this index. It must not change the state. */
   prepareDrop?(topic: TopicState, index: number, effort: Effort): InPieces;
+  /** Frees the result of prepareDrop(). Called after the entry, which may not have deleted the topic: a repeated request does not. */
+  discardDrop?(): void;
 }
 
 /** A table that can be too large to be packed or unpacked in one turn of the event loop. */

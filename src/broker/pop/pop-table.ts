@@ -230,6 +230,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     this.#prepared = yield* withoutTopic(this.#byGroup, topic.id, index, effort);
   }
 
+  discardDrop(): void {
+    this.#prepared = null;
+  }
+
   topicDropped(topic: TopicState, index?: number): void {
     const prepared = this.#prepared;
     this.#prepared = null;

@@ -146,6 +146,10 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     this.#prepared = { index, gone, halves, ended };
   }
 
+  discardDrop(): void {
+    this.#prepared = null;
+  }
+
   /** Ends the transactions of a deleted topic. Later commits get TOPIC_NOT_FOUND. */
   topicDropped(topic: TopicState, index?: number): void {
     const prepared = this.#prepared;
