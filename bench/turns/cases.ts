@@ -15,6 +15,7 @@ import { BrokerHarness } from '../../test/support/fake-broker.ts';
 import { FakeClock } from '../../test/support/fake-clock.ts';
 import { collecting, loggedIn } from './collections.ts';
 import { CROWDS } from './crowds.ts';
+import { POPS } from './pops.ts';
 import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets, withProducers } from './states.ts';
 import { Stopwatch, type Work } from './stopwatch.ts';
 import { SWEEPS } from './sweeps.ts';
@@ -143,6 +144,7 @@ export const WORKS: Record<string, () => Work> = {
   'routes: the leader checks 100,000 records of other broker groups': reconciling,
   ...CROWDS,
   ...SWEEPS,
+  ...POPS,
   'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {
     const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
     const heap = new TimerHeap();

@@ -280,6 +280,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#groupRemoval.leadershipLost();
     this.#timers.leadershipLost();
     this.#transactions.leadershipLost();
+    this.#pops.close();
     this.#context.deadlines.clear();
   }
 

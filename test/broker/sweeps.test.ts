@@ -35,7 +35,7 @@ function holdingPops(queues: number, groups: readonly string[], invisible = 0) {
   const checkpoints = times(invisible, (i) => [i + 1, i, 1, broker.replica.logTimeMs() + 2 * WAIT_MS, 1, [0]]);
   if (invisible > 0) broker.machine.pop.unpack(times(queues, (queueId) => ['g', 1, queueId, invisible, checkpoints]));
   const session = broker.session();
-  for (const group of groups) broker.request(session, Op.pop, { ...POP, group, from: 'first', ordered: false, tagHashes: [] });
+  for (const group of groups) broker.request(session, Op.pop, { ...POP, group, from: 'first', ordered: invisible > 0, tagHashes: [] });
   expect(session.answerCount).toBe(0);
   return { broker, session };
 }
@@ -99,6 +99,7 @@ test('a message wakes the pops of many groups over several turns, and a take wak
     times(2 * GROUPS, (i) => `g${i >> 1}`),
   );
   const searches = vi.spyOn(broker.machine.pop, 'queue');
+  const groupSearches = vi.spyOn(broker.machine.pop, 'queuesOf');
   const defer = vi.spyOn(broker.clock, 'defer');
   broker.sent(broker.session(), 'T', 0, makeBatch());
   expect(defer).toHaveBeenCalled();
@@ -107,6 +108,7 @@ test('a message wakes the pops of many groups over several turns, and a take wak
   broker.replica.settle();
   expect(session.answerCount).toBe(GROUPS);
   expect(searches.mock.calls.length).toBeLessThan(50 * GROUPS);
+  expect(groupSearches.mock.calls.length).toBeLessThan(50 * GROUPS);
 });
 
 test.each([

@@ -4,6 +4,9 @@ import type { PendingCommands } from '../pending-commands.ts';
 import type { PopLeases } from './pop-leases.ts';
 import type { PopQueue } from './pop-queue.ts';
 
+/** Queues whose entries are proposed together. All deliveries of the group are checked before each round, not before each queue. */
+const QUEUES_PER_ROUND = 512;
+
 /**
  * Popped messages that were never acknowledged because their consumer crashed. A group accepts no members while it has such messages, and
  * otherwise only another pop would finish them.
@@ -12,6 +15,8 @@ export class AbandonedPops {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #leases: PopLeases;
+  /** Callbacks by group, while its pops are being forgotten: members often join together. */
+  readonly #waiting = new Map<string, (() => void)[]>();
 
   constructor(context: BrokerContext, commands: PendingCommands, leases: PopLeases) {
     this.#context = context;
@@ -24,23 +29,47 @@ export class AbandonedPops {
    * @param done called in any case
    */
   forget(group: string, done: () => void): void {
-    const queue = this.#first(group);
-    if (queue === null) {
-      done();
+    const waiting = this.#waiting.get(group);
+    if (waiting !== undefined) {
+      waiting.push(done);
       return;
     }
-    forgetPops(this.#commands, queue, (error) => {
-      if (error === null) this.forget(group, done);
-      else done();
-    });
+    this.#waiting.set(group, [done]);
+    this.#round(group);
   }
 
-  /** @returns null if there is none, or if a consumer may still be handling one */
-  #first(group: string): PopQueue | null {
+  #round(group: string): void {
+    const queues = this.#next(group);
+    if (queues.length === 0) this.#end(group);
+    let pending = queues.length;
+    let advanced = false;
+    for (const queue of queues) {
+      forgetPops(this.#commands, queue, (error) => {
+        advanced ||= error === null;
+        if (--pending > 0) return;
+        if (advanced) this.#round(group);
+        else this.#end(group);
+      });
+    }
+  }
+
+  #end(group: string): void {
+    const waiting = this.#waiting.get(group) ?? [];
+    this.#waiting.delete(group);
+    for (const done of waiting) done();
+  }
+
+  /** @returns the queues of the next round; none if a consumer may still be handling a message */
+  #next(group: string): PopQueue[] {
+    if (this.#leases.isGiving(group)) return [];
     const logTimeMs = this.#context.replica.logTimeMs();
-    const queues = this.#context.state.pop.undone(group);
-    const abandoned = queues.every(({ checkpoints }) => [...checkpoints.values()].every((one) => one.invisibleUntilMs <= logTimeMs));
-    return abandoned && !this.#leases.isGiving(group) ? (queues[0] ?? null) : null;
+    const queues: PopQueue[] = [];
+    for (const queue of this.#context.state.pop.queuesOf(group)?.values() ?? []) {
+      if (queue.checkpoints.size === 0) continue;
+      for (const { invisibleUntilMs } of queue.checkpoints.values()) if (invisibleUntilMs > logTimeMs) return [];
+      if (queues.length < QUEUES_PER_ROUND) queues.push(queue);
+    }
+    return queues;
   }
 }
 

@@ -4,6 +4,8 @@ import type { BrokerStateMachine } from '../state-machine.ts';
 import type { QueueState, TopicState } from '../topics.ts';
 import { queueKey } from '../topics.ts';
 import type { Checkpoint } from './checkpoints.ts';
+import type { PopBudget } from './pop-budget.ts';
+import { NO_IDS, type PopQueue } from './pop-queue.ts';
 
 /** Where the next delivery comes from: messages from `from` on, or a checkpoint whose invisible time is over. */
 export interface PopSource {
@@ -13,7 +15,6 @@ export interface PopSource {
   readonly checkpoint: Checkpoint | null;
 }
 
-const NO_IDS: ReadonlySet<number> = new Set();
 /**
  * A queue that could not be read is skipped for this time. Otherwise it could be tried first each time and keep pops from the messages in
  * other queues.
@@ -34,39 +35,66 @@ export class PopLeases {
   readonly #reviving = new Map<string, Set<number>>();
   /** group and queue → monotonic ms until which the queue is skipped. */
   readonly #resting = new Map<string, number>();
+  /** Monotonic ms from which the expired entries of #resting are removed again. */
+  #sweepMs = 0;
   /** group and topic → the queue that is tried first. Bounded by the groups and topics of the state. */
   readonly #next = new Map<string, number>();
 
   readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #budget: PopBudget;
 
-  constructor(state: BrokerStateMachine, clock: Pick<Clock, 'monotonicMs'>) {
+  constructor(state: BrokerStateMachine, clock: Pick<Clock, 'monotonicMs'>, budget: PopBudget) {
     this.#state = state;
     this.#clock = clock;
+    this.#budget = budget;
   }
 
-  /** Prefers messages that have become visible again, since they have waited longest. */
-  find(topic: TopicState, request: PopRequest, logTimeMs: number): PopSource | null {
+  /**
+   * Prefers messages that have become visible again, since they have waited longest.
+   * @returns without a source, the log time at which messages become visible again in the requested queues, except those that are being
+   * delivered again already; Infinity: none are invisible
+   */
+  find(topic: TopicState, request: PopRequest, logTimeMs: number): PopSource | number {
     const { group, queueId } = request;
     const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
     const turn = `${topic.id} ${group}`;
     const first = this.#next.get(turn) ?? 0;
+    const ofGroup = this.#state.pop.queuesOf(group);
+    const reviving = this.reviving(group);
     let found: PopSource | null = null;
-    for (let i = 0; i < queues.length; i++) {
-      const queue = queues[(first + i) % queues.length] as QueueState;
-      if (this.#isResting(group, queue)) continue;
-      const source = this.#sourceOf(queue, request, logTimeMs);
-      if (source !== null && (found === null || source.checkpoint !== null)) found = source;
-      if (found !== null && found.checkpoint !== null) break;
+    let visibleMs = Number.POSITIVE_INFINITY;
+    let searched = 0;
+    let checkpoints = 0;
+    while (searched < queues.length) {
+      const queue = queues[(first + searched++) % queues.length] as QueueState;
+      const popped = ofGroup?.get(queueKey(topic.id, queue.queueId));
+      const hasExpired = popped?.hasExpired(logTimeMs) === true;
+      if (hasExpired || request.ordered) checkpoints += popped?.checkpoints.size ?? 0;
+      if (hasExpired) {
+        const checkpoint = request.ordered ? popped.firstIfExpired(logTimeMs, reviving) : popped.expired(logTimeMs, reviving);
+        if (checkpoint !== null && !this.#isResting(group, queue)) {
+          found = { group, queue, from: 0, checkpoint };
+          break;
+        }
+      }
+      if (found !== null) continue;
+      const source = this.#unpopped(queue, popped, request);
+      if (source !== null && !this.#isResting(group, queue)) found = source;
+      else if (popped !== undefined) visibleMs = Math.min(visibleMs, popped.nextVisibleMs(request.ordered, reviving));
     }
+    this.#budget.searched(searched, checkpoints);
     if (found !== null) this.#next.set(turn, found.queue.queueId + 1);
-    return found;
+    return found ?? visibleMs;
   }
 
   /** Skips a queue for REST_MS after it could not be read: damage is being repaired, or there are too many reads at once. */
   rest(group: string, queue: QueueState): void {
     const now = this.#clock.monotonicMs();
-    // Removes expired entries. Otherwise the entry of a queue that is never popped again would stay.
-    for (const [key, untilMs] of this.#resting) if (untilMs <= now) this.#resting.delete(key);
+    // The entry of a queue that is never popped again would stay. A pass in each call would take quadratic time.
+    if (now >= this.#sweepMs) {
+      for (const [key, untilMs] of this.#resting) if (untilMs <= now) this.#resting.delete(key);
+      this.#sweepMs = now + REST_MS;
+    }
     this.#resting.set(restingKey(group, queue), now + REST_MS);
   }
 
@@ -84,14 +112,13 @@ export class PopLeases {
     return this.#cursors.has(group) || this.#reviving.has(group);
   }
 
-  #sourceOf(queue: QueueState, { group, ordered, from }: PopRequest, logTimeMs: number): PopSource | null {
+  /** The messages of the queue that the group has never popped, if it may take them now. */
+  #unpopped(queue: QueueState, popped: PopQueue | undefined, { group, ordered, from }: PopRequest): PopSource | null {
     const { pop } = this.#state;
     const topicId = queue.topic.id;
-    const popped = pop.queue(group, topicId, queue.queueId);
-    const reviving = this.reviving(group);
-    const checkpoint = (ordered ? popped?.firstIfExpired(logTimeMs, reviving) : popped?.expired(logTimeMs, reviving)) ?? null;
-    if (checkpoint !== null) return { group, queue, from: 0, checkpoint };
     const onItsWay = this.#cursors.get(group)?.get(queueKey(topicId, queue.queueId));
+    // Most queues of a large topic end here, without a look-up in the state.
+    if ((onItsWay ?? Math.max(popped?.cursor ?? 0, queue.minOffset)) >= queue.nextOffset) return null;
     if (ordered && (onItsWay !== undefined || (popped?.first() ?? null) !== null)) return null;
     const cursor = onItsWay ?? pop.cursor(group, topicId, queue.queueId, from === 'first' ? queue.minOffset : queue.nextOffset);
     return cursor < queue.nextOffset ? { group, queue, from: cursor, checkpoint: null } : null;

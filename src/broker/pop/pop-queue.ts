@@ -1,6 +1,8 @@
 import { FrozenTable } from '../packed-writer.ts';
 import { Checkpoint } from './checkpoints.ts';
 
+export const NO_IDS: ReadonlySet<number> = new Set();
+
 /** The pop state of one group in one queue. */
 export class PopQueue {
   readonly group: string;
@@ -8,14 +10,56 @@ export class PopQueue {
   readonly queueId: number;
   /** Offset of the first message that was never popped. */
   cursor: number;
-  /** By id, in the order in which they were made. */
-  readonly checkpoints = new Map<number, Checkpoint>();
+  readonly #checkpoints = new Map<number, Checkpoint>();
+  /** Result of #earliest(); undefined: not known. */
+  #knownEarliest: Checkpoint | null | undefined = null;
 
   constructor(group: string, topicId: number, queueId: number, cursor: number) {
     this.group = group;
     this.topicId = topicId;
     this.queueId = queueId;
     this.cursor = cursor;
+  }
+
+  /** By id, in the order in which they were made. */
+  get checkpoints(): ReadonlyMap<number, Checkpoint> {
+    return this.#checkpoints;
+  }
+
+  put(checkpoint: Checkpoint): void {
+    const known = this.#knownEarliest;
+    if (known?.id === checkpoint.id) this.#knownEarliest = undefined;
+    else if (known === null || (known !== undefined && checkpoint.invisibleUntilMs < known.invisibleUntilMs))
+      this.#knownEarliest = checkpoint;
+    this.#checkpoints.set(checkpoint.id, checkpoint);
+  }
+
+  /** @returns whether it was there */
+  remove({ id }: Checkpoint): boolean {
+    if (this.#knownEarliest?.id === id) this.#knownEarliest = undefined;
+    return this.#checkpoints.delete(id);
+  }
+
+  /** The checkpoint whose invisible time ends first. It is remembered, since each pop asks every queue for it. */
+  #earliest(): Checkpoint | null {
+    if (this.#knownEarliest === undefined) this.#knownEarliest = this.#earliestExcept(NO_IDS);
+    return this.#knownEarliest;
+  }
+
+  /** Of checkpoints with equal times, the one that was made first. */
+  #earliestExcept(skip: ReadonlySet<number>): Checkpoint | null {
+    const known = this.#knownEarliest;
+    if (known === null || (known !== undefined && !skip.has(known.id))) return known;
+    let earliest: Checkpoint | null = null;
+    for (const checkpoint of this.#checkpoints.values())
+      if ((earliest === null || checkpoint.invisibleUntilMs < earliest.invisibleUntilMs) && !skip.has(checkpoint.id)) earliest = checkpoint;
+    return earliest;
+  }
+
+  /** Whether the invisible time of any checkpoint is over. */
+  hasExpired(logTimeMs: number): boolean {
+    const earliest = this.#earliest();
+    return earliest !== null && earliest.invisibleUntilMs <= logTimeMs;
   }
 
   /** All messages below are done: acknowledged, dead, or cut by retention. */
@@ -27,12 +71,8 @@ export class PopQueue {
 
   /** The checkpoint that has been visible again for longest. @param skip ids of checkpoints that are being delivered again already */
   expired(logTimeMs: number, skip: ReadonlySet<number>): Checkpoint | null {
-    let oldest: Checkpoint | null = null;
-    for (const checkpoint of this.checkpoints.values()) {
-      if (checkpoint.invisibleUntilMs > logTimeMs || skip.has(checkpoint.id)) continue;
-      if (oldest === null || checkpoint.invisibleUntilMs < oldest.invisibleUntilMs) oldest = checkpoint;
-    }
-    return oldest;
+    const oldest = this.hasExpired(logTimeMs) ? this.#earliestExcept(skip) : null;
+    return oldest !== null && oldest.invisibleUntilMs <= logTimeMs ? oldest : null;
   }
 
   /**
@@ -56,9 +96,7 @@ export class PopQueue {
   nextVisibleMs(ordered: boolean, skip: ReadonlySet<number>): number {
     const first = ordered ? this.first() : null;
     if (first !== null) return skip.has(first.id) ? Number.POSITIVE_INFINITY : first.invisibleUntilMs;
-    let next = Number.POSITIVE_INFINITY;
-    for (const { id, invisibleUntilMs } of this.checkpoints.values()) if (invisibleUntilMs < next && !skip.has(id)) next = invisibleUntilMs;
-    return next;
+    return this.#earliestExcept(skip)?.invisibleUntilMs ?? Number.POSITIVE_INFINITY;
   }
 
   /** Writes a PackedPopQueue. Acknowledgements are the only part of a checkpoint that changes, so only they are copied. */
@@ -84,7 +122,7 @@ export class PopQueue {
   static unpack([group, topicId, queueId, cursor, checkpoints]: PackedPopQueue): PopQueue {
     const queue = new PopQueue(group, topicId, queueId, cursor);
     for (const [id, baseOffset, count, invisibleUntilMs, attempts, acked] of checkpoints)
-      queue.checkpoints.set(id, new Checkpoint(id, baseOffset, count, invisibleUntilMs, attempts, acked));
+      queue.put(new Checkpoint(id, baseOffset, count, invisibleUntilMs, attempts, acked));
     return queue;
   }
 }

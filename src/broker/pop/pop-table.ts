@@ -56,9 +56,15 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return this.#byGroup.get(group)?.get(queueKey(topicId, queueId));
   }
 
+  /** The group's popped queues, by queueKey(). */
+  queuesOf(group: string): ReadonlyMap<number, PopQueue> | undefined {
+    return this.#byGroup.get(group);
+  }
+
   /** Whether the group has popped messages that are not done: still invisible, or visible again and not popped since. */
   isPopping(group: string): boolean {
-    return this.undone(group).length > 0;
+    for (const { checkpoints } of this.#byGroup.get(group)?.values() ?? []) if (checkpoints.size > 0) return true;
+    return false;
   }
 
   /** Queues from which the group has popped messages that are not done. */
@@ -305,12 +311,12 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   #put(queue: PopQueue, checkpoint: Checkpoint): void {
-    queue.checkpoints.set(checkpoint.id, checkpoint);
+    queue.put(checkpoint);
     this.#checkpoints++;
   }
 
   #remove(queue: PopQueue, checkpoint: Checkpoint): void {
-    if (queue.checkpoints.delete(checkpoint.id)) this.#checkpoints--;
+    if (queue.remove(checkpoint)) this.#checkpoints--;
   }
 
   #moved(queue: PopQueue): void {

@@ -5,13 +5,12 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import { inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
-import type { QueueState, TopicState } from '../topics.ts';
+import type { TopicState } from '../topics.ts';
+import { US_PER_TRY } from './pop-budget.ts';
 
-/** Cost of an attempt to serve a pop, and how many queues or invisible deliveries in its search add as much again. */
-const US_PER_TRY = 10;
-const QUEUES_PER_TRY = 100;
-const CHECKPOINTS_PER_TRY = 1_000;
 const US_PER_LOOK = 0.1;
+/** What a woken pop costs in addition if it reads messages and proposes an entry. */
+const US_PER_DELIVERY = 30;
 
 /** The held pops of one group on one topic, oldest first. */
 interface Held {
@@ -20,6 +19,8 @@ interface Held {
   readonly waiters: Set<PopWaiter>;
 }
 
+/** @param atOnce the caller spreads its attempts over turns, and needs to see whether the pop is held again */
+type Resume = (waiter: PopWaiter, last: boolean, atOnce?: boolean) => void;
 type Wanted = (waiter: PopWaiter) => boolean;
 const ALL: Wanted = () => true;
 
@@ -41,6 +42,7 @@ export class PopWaiter implements Deadline {
   /** The consumer has closed and wants no more messages, or it may not have them any more. */
   ended = false;
   topicId = 0;
+  /** Cost of its last attempt, in attempts on an ordinary topic. */
   weight = 1;
   dueMs = 0;
   slot = -1;
@@ -70,12 +72,10 @@ export class PopWaiter implements Deadline {
  */
 class VisibleAgain implements Deadline {
   readonly #due: () => void;
-  readonly weight: number;
   dueMs = 0;
   slot = -1;
 
-  constructor(weight: number, due: () => void) {
-    this.weight = weight;
+  constructor(due: () => void) {
     this.#due = due;
   }
 
@@ -90,7 +90,7 @@ class VisibleAgain implements Deadline {
  */
 export class PopWaiters {
   readonly #context: BrokerContext;
-  readonly #resume: (waiter: PopWaiter, last: boolean) => void;
+  readonly #resume: Resume;
   readonly #byTopic = new Map<number, Map<string, Held>>();
   readonly #bySession = new Map<Session, Set<PopWaiter>>();
   readonly #ofGroup = new Map<string, Set<Held>>();
@@ -103,8 +103,10 @@ export class PopWaiters {
   readonly #dueGroups = new Map<Held, Wanted>();
   readonly #dueTopics = new Set<number>();
   #waking = false;
+  /** Shared by all wakes: hundreds can begin in one turn, each shorter than a piece. */
+  readonly #effort = new Effort();
 
-  constructor(context: BrokerContext, resume: (waiter: PopWaiter, last: boolean) => void) {
+  constructor(context: BrokerContext, resume: Resume) {
     this.#context = context;
     this.#resume = resume;
   }
@@ -118,12 +120,11 @@ export class PopWaiters {
     const { limits, clock, deadlines } = this.#context;
     const leftMs = waiter.endMs - clock.monotonicMs();
     if (leftMs <= 0 || this.#size >= limits.maxWaiters) return false;
-    const { group, queueId } = waiter.request;
+    const { group } = waiter.request;
     this.#demand(topic.id, group).waiters.add(waiter);
     const ofSession = this.#bySession.get(waiter.session);
     if (ofSession === undefined) this.#bySession.set(waiter.session, new Set([waiter]));
     else ofSession.add(waiter);
-    waiter.weight = this.#weightOf(group, queueId >= 0 ? topic.queues.slice(queueId, queueId + 1) : topic.queues);
     waiter.tries = 0;
     waiter.topicId = topic.id;
     waiter.home = this;
@@ -131,13 +132,6 @@ export class PopWaiters {
     deadlines.set(waiter, Math.max(1, leftMs));
     if (visibleInMs < leftMs) this.#visibleIn(topic, group, visibleInMs);
     return true;
-  }
-
-  /** Cost of a pop that searches these queues, in attempts with one empty queue. */
-  #weightOf(group: string, queues: readonly QueueState[]): number {
-    let checkpoints = 0;
-    for (const { topic, queueId } of queues) checkpoints += this.#context.state.pop.queue(group, topic.id, queueId)?.checkpoints.size ?? 0;
-    return 1 + Math.floor(queues.length / QUEUES_PER_TRY + checkpoints / CHECKPOINTS_PER_TRY);
   }
 
   #demand(topicId: number, group: string): Held {
@@ -201,7 +195,7 @@ export class PopWaiters {
     const key = `${topicId} ${group}`;
     let visible = this.#visible.get(key);
     if (visible === undefined) {
-      visible = new VisibleAgain(this.#weightOf(group, topic.queues), () => {
+      visible = new VisibleAgain(() => {
         this.#visible.delete(key);
         this.wakeGroup(topicId, group);
       });
@@ -222,7 +216,7 @@ export class PopWaiters {
    * these calls would take quadratic time and exhaust the stack.
    */
   #beginWaking(): void {
-    if (!this.#waking) inTurns(this.#context.clock, this.#wakeDue(new Effort()));
+    if (!this.#waking) inTurns(this.#context.clock, this.#wakeDue(this.#effort));
   }
 
   /** A topic or group that becomes due during its wake gets another one. */
@@ -252,9 +246,10 @@ export class PopWaiters {
         const asked = 2 * waiter.request.queueId + Number(waiter.request.ordered);
         // It may have been closed or answered between two pieces, or as a consequence of an earlier pop in this loop.
         const wakes = !served.has(asked) && wanted(waiter) && this.release(waiter);
-        if (wakes) this.#resume(waiter, false);
-        if (wakes && waiter.slot >= 0) served.add(asked);
-        if (effort.spend(wakes ? US_PER_TRY * waiter.weight : US_PER_LOOK)) yield;
+        if (wakes) this.#resume(waiter, false, true);
+        const isHeld = waiter.slot >= 0;
+        if (wakes && isHeld) served.add(asked);
+        if (effort.spend(wakes ? US_PER_TRY * waiter.weight + (isHeld ? 0 : US_PER_DELIVERY) : US_PER_LOOK)) yield;
       }
     }
   }

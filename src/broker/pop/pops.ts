@@ -18,6 +18,7 @@ import type { QueueState, TopicState } from '../topics.ts';
 import { queueKey } from '../topics.ts';
 import { AbandonedPops, forgetPops } from './abandoned-pops.ts';
 import type { Checkpoint } from './checkpoints.ts';
+import { PopBudget, searchWeight, US_PER_TRY } from './pop-budget.ts';
 import { PopBurials } from './pop-burials.ts';
 import { PopLeases, type PopSource, READING, REST_MS } from './pop-leases.ts';
 import { MAX_INVISIBLE_MS, PopReceipts, popRefusal } from './pop-receipts.ts';
@@ -41,6 +42,7 @@ export class Pops {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reader: Reader;
+  readonly #budget: PopBudget;
   readonly #leases: PopLeases;
   readonly #starts: PopStarts;
   readonly #waiters: PopWaiters;
@@ -58,12 +60,13 @@ export class Pops {
     this.#context = context;
     this.#commands = commands;
     this.#reader = reader;
-    this.#leases = new PopLeases(context.state, context.clock);
+    this.#budget = new PopBudget(context.clock);
+    this.#leases = new PopLeases(context.state, context.clock, this.#budget);
     this.#sqlFilters = new SqlFilters(context.limits.maxSqlFilters);
     this.#starts = new PopStarts(context, commands);
     this.abandoned = new AbandonedPops(context, commands, this.#leases);
-    this.#waiters = new PopWaiters(context, (waiter, last) => this.#resume(waiter, last));
-    this.#burials = new PopBurials(context, commands, reader);
+    this.#waiters = new PopWaiters(context, (waiter, last, atOnce) => this.#resume(waiter, last, atOnce));
+    this.#burials = new PopBurials(context, commands, reader, this.#budget);
     const parts = { context, commands, burials: this.#burials, leases: this.#leases, waiters: this.#waiters };
     this.receipts = new PopReceipts({ ...parts, acks: gathered });
   }
@@ -179,13 +182,13 @@ export class Pops {
   }
 
   /** The pops of a deleted topic are refused over several turns. Meanwhile another topic may get its name. */
-  #resume(waiter: PopWaiter, last: boolean): void {
-    if (this.#context.state.topics.withId(waiter.topicId) !== undefined) this.#try(waiter, last);
+  #resume(waiter: PopWaiter, last: boolean, atOnce = false): void {
+    if (this.#context.state.topics.withId(waiter.topicId) !== undefined) this.#try(waiter, last, atOnce);
     else this.#refuse(waiter, 'TOPIC_NOT_FOUND', noTopicText(waiter.request.topic));
   }
 
-  /** @param last answer now, even without messages */
-  #try(waiter: PopWaiter, last: boolean): void {
+  /** @param last answer now, even without messages @param atOnce do not wait for the budget, even with a long search */
+  #try(waiter: PopWaiter, last: boolean, atOnce = false): void {
     const { request } = waiter;
     if (waiter.isGone) {
       this.#giveNothing(waiter);
@@ -196,6 +199,29 @@ export class Pops {
       this.#refuse(waiter, topic, refusalText(topic, request));
       return;
     }
+    if (atOnce || !this.#isLong(topic, request)) this.#search(waiter, last, topic);
+    else {
+      waiter.topicId = topic.id;
+      this.#budget.run(topic.id, () => this.#resume(waiter, last, true));
+    }
+  }
+
+  /** Whether the search can cost more than the rest of an attempt. Other pops never wait for the budget. */
+  #isLong(topic: TopicState, { group, queueId, from }: PopRequest): boolean {
+    const queues = queueId < 0 || from === 'last' ? topic.queues.length : 1;
+    if (searchWeight(queues, 0) > 0) return true;
+    const { pop } = this.#context.state;
+    if (searchWeight(queues, pop.checkpointCount) === 0) return false;
+    let checkpoints = 0;
+    for (const queue of queueId < 0 ? topic.queues : topic.queues.slice(queueId, queueId + 1))
+      checkpoints += pop.queue(group, topic.id, queue.queueId)?.checkpoints.size ?? 0;
+    return searchWeight(queues, checkpoints) > 0;
+  }
+
+  #search(waiter: PopWaiter, last: boolean, topic: TopicState): void {
+    const { request } = waiter;
+    const beforeUs = this.#budget.totalUs;
+    if (request.from === 'last') this.#budget.searched(topic.queues.length, 0);
     if (request.from === 'last' && !this.#starts.areKnown(topic, request.group)) {
       this.#starts.commit(topic, request.group, request.young === true, (error) => {
         if (error === null) this.#try(waiter, last);
@@ -203,9 +229,11 @@ export class Pops {
       });
       return;
     }
-    const source = this.#leases.find(topic, request, this.#context.replica.logTimeMs());
-    if (source === null) {
-      if (last || this.#draining || waiter.tries >= MAX_TRIES || !this.#waiters.hold(waiter, topic, this.#nextVisibleMs(topic, request)))
+    const logTimeMs = this.#context.replica.logTimeMs();
+    const source = this.#leases.find(topic, request, logTimeMs);
+    waiter.weight = 1 + (this.#budget.totalUs - beforeUs) / US_PER_TRY;
+    if (typeof source === 'number') {
+      if (last || this.#draining || waiter.tries >= MAX_TRIES || !this.#waiters.hold(waiter, topic, source - logTimeMs))
         this.#giveNothing(waiter);
       return;
     }
@@ -227,10 +255,15 @@ export class Pops {
     const { name, id } = queue.topic;
     this.#leases.rest(group, queue);
     this.#waiters.visibleIn(name, group, REST_MS);
-    const topic = this.#context.state.topics.withId(id);
-    const others = topic !== undefined && this.#leases.find(topic, waiter.request, this.#context.replica.logTimeMs()) !== null;
-    if (others && waiter.tries < MAX_TRIES) this.#try(waiter, last);
-    else this.#refuse(waiter, code);
+    const tryOthers = (): void => {
+      const { state, replica } = this.#context;
+      const topic = waiter.isGone ? undefined : state.topics.withId(id);
+      const others = topic !== undefined && typeof this.#leases.find(topic, waiter.request, replica.logTimeMs()) !== 'number';
+      if (waiter.isGone || (others && waiter.tries < MAX_TRIES)) this.#try(waiter, last);
+      else this.#refuse(waiter, code);
+    };
+    if (this.#isLong(queue.topic, waiter.request)) this.#budget.run(id, tryOthers);
+    else tryOthers();
   }
 
   /** Another entry took the messages first, or none of them was left. Tries again, since there may be more. */
@@ -411,20 +444,6 @@ export class Pops {
     }
   }
 
-  /**
-   * Time in ms until messages of the group become visible again in the requested queues, except those that are being delivered again
-   * already.
-   */
-  #nextVisibleMs(topic: TopicState, { group, queueId: wanted, ordered }: PopRequest): number {
-    const { state, replica } = this.#context;
-    const reviving = this.#leases.reviving(group);
-    let next = Number.POSITIVE_INFINITY;
-    for (const { queueId } of wanted >= 0 ? topic.queues.slice(wanted, wanted + 1) : topic.queues) {
-      next = Math.min(next, state.pop.queue(group, topic.id, queueId)?.nextVisibleMs(ordered, reviving) ?? next);
-    }
-    return next - replica.logTimeMs();
-  }
-
   // ---- events ------------------------------------------------------------------------------------------------------------
 
   /** A queue grew. Costs one look-up if no pop waits for its topic. */
@@ -465,6 +484,10 @@ export class Pops {
   drain(): void {
     this.#draining = true;
     this.#waiters.wakeAll();
+  }
+
+  close(): void {
+    this.#budget.clear();
   }
 
   leadershipLost(): void {
