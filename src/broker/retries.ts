@@ -18,6 +18,7 @@ import { StateLimits } from './limits.ts';
 import { OffsetRanges } from './offset-ranges.ts';
 import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
+import { type PreparedSentBack, sentBackWithout } from './sent-back-drops.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
 import { removeTopic } from './topic-keys.ts';
 import type { TopicState, Topics } from './topics.ts';
@@ -115,6 +116,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   /** By group, then by queue key: offsets at or above the committed one. */
   #sentBack = new Map<string, Map<number, OffsetRanges>>();
   #sentBackCount = 0;
+  #prepared: PreparedSentBack | null = null;
   /** By group, then by offset in its dead-letter queue. */
   #marks = new Map<string, SortedRows>();
   #markCount = 0;
@@ -271,7 +273,19 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     this.#marks.delete(group);
   }
 
-  topicDropped(topic: TopicState): void {
+  /** Does the long work of topicDropped(), without changing the state. */
+  *prepareDrop(topic: TopicState, index: number, effort: Effort): InPieces {
+    this.#prepared = yield* sentBackWithout(this.#sentBack, topic, index, effort);
+  }
+
+  topicDropped(topic: TopicState, index?: number): void {
+    const prepared = this.#prepared;
+    this.#prepared = null;
+    if (prepared !== null && prepared.index === index) {
+      this.#sentBack = prepared.sentBack;
+      this.#sentBackCount -= prepared.removed;
+      return;
+    }
     for (const [group, queues] of this.#sentBack) {
       removeTopic(queues, topic, ({ size }) => {
         this.#sentBackCount -= size;
@@ -299,6 +313,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   clear(): void {
+    this.#prepared = null;
     this.#sentBack.clear();
     this.#marks.clear();
     this.#sentBackCount = 0;
