@@ -150,7 +150,10 @@ export const SWEEPS: Record<string, () => Work> = {
     }
     clock.advance(producerSessionMs + 1);
     watch.begin();
+    clock.afterTurn = () => watch.end();
     producers.heard('group-0', new FakeSession());
+    watch.end();
+    clock.runDeferred();
   },
   'sweep: deleting a topic beside sent-back messages in 1,000,000 queues of groups': () =>
     deleting(() => withSentBack(stateWith(maxTopics, 10))),

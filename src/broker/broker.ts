@@ -197,7 +197,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#sendBacks = new SendBacks(this.#context, this.#commands, this.#pulls.reader);
     this.#transactions = new TransactionRequests(this.#context, this.#commands, gathered, this.#pulls.reader);
     this.#topics = new TopicPublisher(clock, state, options.routes, options.brokerName);
-    this.#routes = new RoutePushes(options.routes, access);
+    this.#routes = new RoutePushes(clock, options.routes, access);
     this.#dispatcher = new Dispatcher(this.#context, {
       admin: this.#admin,
       commits: this.#commits,
@@ -217,7 +217,7 @@ export class Broker implements RequestHandler, ApplyListener {
       transactions: this.#transactions,
       users: new UserAdmin(this.#context, this.#commands, accounts),
     });
-    this.#revocation = new Revocation(access, accounts, [this.#pulls, this.#pops]);
+    this.#revocation = new Revocation(clock, access, accounts, [this.#pulls, this.#pops]);
     state.users.onChange = (name) => this.#revocation.changed(name);
     state.listen(this, (role) => this.#roleChanged(role));
     this.onRestored();
@@ -274,6 +274,7 @@ export class Broker implements RequestHandler, ApplyListener {
   /** Cancels all timers. The gateway closes the sessions. */
   close(): void {
     this.#routes.close();
+    this.#revocation.close();
     this.#topics.close();
     this.#reconciler?.close();
     this.#groups.leadershipLost();

@@ -42,7 +42,7 @@ export class Pulls {
   readonly waiters: Waiters;
   readonly #sqlFilters: SqlFilters;
   /** Pulls of congested sessions; bounded by the requests that a connection may have open. */
-  readonly #parked = new Map<Session, Waiter[]>();
+  readonly #parked = new Map<Session, Set<Waiter>>();
 
   constructor(context: BrokerContext) {
     this.#context = context;
@@ -67,7 +67,7 @@ export class Pulls {
 
   #resume(waiter: Waiter, timedOut: boolean): void {
     const { session, requestId, request, key } = waiter;
-    if (session.closed) return;
+    if (session.closed || this.#isWithdrawn(waiter)) return;
     // A pull can be woken some turns after its topic was deleted. Its offset means nothing in another topic of that name.
     if (key < 0 || this.#context.state.topics.withId(topicIdOf(key)) !== undefined) this.#try(waiter, timedOut);
     else if (!refuseUnlessReady(this.#context, session, requestId))
@@ -182,7 +182,7 @@ export class Pulls {
     else this.#try(waiter, true);
   }
 
-  /** Ends a pull whose permission was withdrawn while it was reading. recheck() ends those that are held. */
+  /** Ends a pull whose permission was withdrawn while it was reading, or before recheck() has reached it. */
   #isWithdrawn({ session, requestId, request }: Waiter): boolean {
     const refusal = this.#context.access.refusalSince(session, 'pull', OPERATIONS.pull.needs, request);
     if (refusal !== null) session.refuse(requestId, 'NO_PERMISSION', refusal);
@@ -253,8 +253,8 @@ export class Pulls {
 
   #park(waiter: Waiter): void {
     const parked = this.#parked.get(waiter.session);
-    if (parked === undefined) this.#parked.set(waiter.session, [waiter]);
-    else parked.push(waiter);
+    if (parked === undefined) this.#parked.set(waiter.session, new Set([waiter]));
+    else parked.add(waiter);
   }
 
   drained(session: Session): void {
@@ -264,19 +264,17 @@ export class Pulls {
   }
 
   /** Ends the held pulls for which the session has no permission any more. */
-  recheck(session: Session): void {
-    const parked = this.#parked.get(session) ?? [];
-    const kept: Waiter[] = [];
-    for (const waiter of [...this.waiters.of(session), ...parked]) {
-      const refusal = this.#context.access.refusalSince(session, 'pull', OPERATIONS.pull.needs, waiter.request);
-      if (refusal === null) {
-        if (waiter.slot < 0) kept.push(waiter);
-        continue;
+  *recheck(session: Session): Iterable<boolean> {
+    for (const waiter of [...this.waiters.of(session), ...(this.#parked.get(session) ?? [])]) {
+      const parked = this.#parked.get(session);
+      // It may have been resumed between two steps.
+      const isRefused = (waiter.slot >= 0 || parked?.has(waiter) === true) && this.#isWithdrawn(waiter);
+      if (isRefused) {
+        parked?.delete(waiter);
+        this.waiters.release(waiter);
       }
-      this.waiters.release(waiter);
-      session.refuse(waiter.requestId, 'NO_PERMISSION', refusal);
+      yield isRefused;
     }
-    if (parked.length > 0) this.#parked.set(session, kept);
   }
 
   closed(session: Session): void {

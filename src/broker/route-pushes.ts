@@ -1,8 +1,11 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Clock } from '../io/clock.ts';
 import { ACTIONS, onTopic } from '../protocol/access/actions.ts';
 import type { RouteResponse } from '../protocol/operations/routes.ts';
 import { PushKind } from '../protocol/operations.ts';
 import type { RouteChange } from '../routing/routing.ts';
 import type { Access } from './access/access.ts';
+import { inTurns } from './in-turns.ts';
 import type { OwnRoutes } from './ports.ts';
 import type { Session } from './session.ts';
 
@@ -13,19 +16,40 @@ import type { Session } from './session.ts';
 const MAX_CHECKED = 10_000;
 /** Maximum number of refused topics that a response names. Finding a reason costs much more than the refusal itself. */
 const MAX_REASONS = 100;
+const MAX_TOPICS_PER_PUSH = 200;
+const US_PER_LOOK = 0.2;
+/** Mostly the write to the socket. */
+const US_PER_PUSH = 15;
+const US_PER_ROUTE = 3;
 
-/** Answers route requests, and pushes route changes to the sessions that asked for the topics. */
+/** Names of the broker groups and topics whose routes have changed. */
+interface Changed {
+  readonly brokers: Set<string>;
+  readonly topics: Set<string>;
+}
+
+/**
+ * Answers route requests, and pushes route changes to the sessions that asked for the topics. A pass over many sessions takes several
+ * turns of the event loop. Changes that occur meanwhile share the next pass.
+ */
 export class RoutePushes {
+  readonly #clock: Clock;
   readonly #routes: OwnRoutes;
   readonly #access: Access;
   /** Topics that each session has asked for. */
   readonly #asked = new Map<Session, Set<string>>();
   readonly #endListener: () => void;
+  /** For the next pass. */
+  #changed: Changed | null = null;
+  #isPushing = false;
+  /** Shared by the passes that begin in one turn, since thousands of topics can change in it. */
+  #effort: Effort | null = null;
 
-  constructor(routes: OwnRoutes, access: Access) {
+  constructor(clock: Clock, routes: OwnRoutes, access: Access) {
+    this.#clock = clock;
     this.#routes = routes;
     this.#access = access;
-    this.#endListener = routes.onChange((change) => this.#push(change));
+    this.#endListener = routes.onChange((change) => this.#note(change));
   }
 
   get sessions(): number {
@@ -54,13 +78,50 @@ export class RoutePushes {
 
   close(): void {
     this.#endListener();
+    this.#asked.clear();
   }
 
   /** A push can't say that a topic was deleted: clients find out at their next request for it. */
-  #push(change: RouteChange): void {
-    for (const [session, wanted] of this.#asked) {
-      const topics = change.topics.filter(({ topic }) => wanted.has(topic) && this.#access.seesTopic(session, topic));
-      if (change.brokers.length > 0 || topics.length > 0) session.push(PushKind.routeChanged, { brokers: change.brokers, topics });
+  #note({ brokers, topics }: RouteChange): void {
+    if (this.#asked.size === 0 || brokers.length + topics.length === 0) return;
+    this.#changed ??= { brokers: new Set(), topics: new Set() };
+    for (const { brokerName } of brokers) this.#changed.brokers.add(brokerName);
+    for (const { topic } of topics) this.#changed.topics.add(topic);
+    if (!this.#isPushing) inTurns(this.#clock, this.#pushAll(this.#effortOfTurn()));
+  }
+
+  #effortOfTurn(): Effort {
+    if (this.#effort !== null) return this.#effort;
+    this.#effort = new Effort();
+    this.#clock.defer(() => {
+      this.#effort = null;
+    });
+    return this.#effort;
+  }
+
+  *#pushAll(effort: Effort): InPieces {
+    this.#isPushing = true;
+    for (let changed = this.#changed; changed !== null; changed = this.#changed) {
+      this.#changed = null;
+      for (const [session, wanted] of this.#asked) {
+        const [few, many] = wanted.size < changed.topics.size ? [wanted, changed.topics] : [changed.topics, wanted];
+        const topics = [...few].filter((topic) => many.has(topic));
+        const lookUs = US_PER_LOOK * (1 + few.size);
+        if (topics.length > 0 || changed.brokers.size > 0) yield* this.#pushTo(session, changed.brokers, topics, effort);
+        if (effort.spend(lookUs)) yield;
+      }
+    }
+    this.#isPushing = false;
+  }
+
+  /** Reads routes and permissions when it sends, so that a push is never older than an answer that the session got before it. */
+  *#pushTo(session: Session, brokerNames: ReadonlySet<string>, names: readonly string[], effort: Effort): InPieces {
+    for (let at = 0; (at === 0 || at < names.length) && this.#asked.has(session); at += MAX_TOPICS_PER_PUSH) {
+      const part = names.slice(at, at + MAX_TOPICS_PER_PUSH);
+      const { brokers: all, topics } = this.#routes.route(part.filter((topic) => this.#access.seesTopic(session, topic)));
+      const brokers = at === 0 && brokerNames.size > 0 ? all.filter(({ brokerName }) => brokerNames.has(brokerName)) : [];
+      if (brokers.length > 0 || topics.length > 0) session.push(PushKind.routeChanged, { brokers, topics });
+      if (effort.spend(US_PER_PUSH + US_PER_ROUTE * (part.length + brokers.length))) yield;
     }
   }
 }

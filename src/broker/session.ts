@@ -52,6 +52,8 @@ export interface Session {
   push<K extends PushKindNumber>(kind: K, body: Pushes[K]): void;
   /** See respondInPieces(). */
   pushInPieces<K extends PushKindNumber>(kind: K, body: LargeBody<Pushes[K]>): void;
+  /** Ignores the client's further requests, and sends it nothing but the reason of end(), which must follow. Much cheaper than end(). */
+  mute(): void;
   /** Tells the client the reason and closes the connection. Its further requests are ignored. */
   end(code: ErrorCode, detail: string): void;
 }

@@ -86,8 +86,10 @@ export class ClientSession implements Session {
   #closed = false;
   /** Whether the client has sent a message. */
   isProducer = false;
-  /** end() or destroy() was called. */
+  /** mute(), end() or destroy() was called. */
   isEnding = false;
+  /** Between mute() and end(). */
+  #isMuted = false;
 
   constructor(
     id: number,
@@ -242,9 +244,20 @@ export class ClientSession implements Session {
     if (!this.#closed) this.#sendInPieces(body, (built) => pushHeader(kind, built));
   }
 
-  end(code: ErrorCode, detail: string): void {
+  mute(): void {
     if (this.isEnding) return;
     this.flushAcks();
+    this.isEnding = true;
+    this.#isMuted = true;
+    this.#backlog.clear();
+  }
+
+  end(code: ErrorCode, detail: string): void {
+    if (this.#isMuted) {
+      this.#isMuted = false;
+      this.isEnding = false;
+    } else if (this.isEnding) return;
+    else this.flushAcks();
     this.push(PushKind.goAway, { error: ERRORS[code].number, detail });
     this.isEnding = true;
     this.#backlog.clear();
@@ -268,6 +281,7 @@ export class ClientSession implements Session {
 
   /** Closes the connection, and drops the frames in both directions. */
   destroy(): void {
+    this.#isMuted = false;
     this.isEnding = true;
     this.#backlog.clear();
     this.#connection.destroy();
@@ -395,6 +409,7 @@ export class ClientSession implements Session {
 
   readonly #onEncoded = (): void => {
     this.#owner.answered(this);
+    if (this.#isMuted) return;
     if (this.isEnding) this.#connection.close();
     else if (!this.congested && !this.#closed) this.#backlog.drained();
   };

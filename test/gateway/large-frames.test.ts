@@ -240,6 +240,20 @@ test('a session that is ended gets its unfinished frames before the reason', asy
   expect([read(), connection.closing]).toMatchObject([[{ topics: [{ topic: 'T' }] }, { detail: 'why' }], true]);
 });
 
+test('a muted session is not served, and gets only its earlier frames and the reason of its end', async () => {
+  const { client, finish } = await world();
+  const { ask, read, session, connection } = client();
+  ask(Op.topicList, { topics: [] });
+  session.mute();
+  ask(Op.ping, {});
+  session.push(PushKind.goAway, { error: 0, detail: 'too late' });
+  finish();
+  expect([read(), connection.closing]).toMatchObject([[{ topics: [{ topic: 'T' }] }], false]);
+  session.end('AUTHENTICATION_FAILED', 'why');
+  session.end('AUTHENTICATION_FAILED', 'again');
+  expect([read(), connection.closing]).toMatchObject([[{ detail: 'why' }], true]);
+});
+
 test('a stopping gateway closes a connection when its unfinished frames are sent', async () => {
   const { client, gateway, finish } = await world();
   const { ask, read, connection } = client();

@@ -19,6 +19,7 @@ export class FakeSession implements Session {
   identity: Identity | null = null;
   congested = false;
   closed = false;
+  isMuted = false;
   /** Response body or error code, by request id. */
   readonly answers = new Map<number, unknown>();
   /** Detail texts of errors, by request id. */
@@ -49,6 +50,9 @@ export class FakeSession implements Session {
   }
   sendAckParts(requestId: number, results: ArrayLike<number>): void {
     this.#answer(requestId, Array.from(results));
+  }
+  mute(): void {
+    this.isMuted = true;
   }
   end(code: ErrorCode, detail: string): void {
     this.ended.push(`${code}: ${detail}`);

@@ -37,6 +37,8 @@ const NO_RULES = new PermissionRules([]);
 class Rights {
   /** Sessions that use this object. */
   sessions = 0;
+  /** Its key among the shared rights. Building it again would double the time to forget thousands of sessions. */
+  owner = '';
   readonly isSuper: boolean;
   /** Topics to which the session may send. Sends are the most frequent requests, and this saves most of their check. */
   readonly sendable = new Set<string>();
@@ -162,7 +164,7 @@ export class Access {
     if (rights === undefined) return;
     this.#rights.delete(session);
     rights.sessions--;
-    if (rights.sessions === 0) this.#shared.delete(ownerOf(session));
+    if (rights.sessions === 0) this.#shared.delete(rights.owner);
   }
 
   /**
@@ -182,6 +184,7 @@ export class Access {
     // Requests of a closed session may still be checked, but nothing would remove it again.
     if (session.closed) return rights;
     rights.sessions++;
+    rights.owner = key;
     this.#rights.set(session, rights);
     this.#shared.set(key, rights);
     return rights;

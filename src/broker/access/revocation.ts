@@ -1,21 +1,42 @@
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
+import type { Clock } from '../../io/clock.ts';
+import { inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
 import type { Access } from './access.ts';
 import type { Accounts } from './accounts.ts';
 import { isStillValid } from './identity.ts';
 
+const US_PER_SESSION = 5;
+const US_PER_END = 30;
+const US_PER_CHECK = 2;
+const US_PER_REFUSAL = 15;
+
 /** Held requests of a session, which end when their permission is withdrawn. */
 export interface HeldRequests {
-  recheck(session: Session): void;
+  /**
+   * Checks one request in each step, and yields whether it was refused. Turns can pass between the steps and before the first, so each
+   * request must also be checked before it gets messages.
+   */
+  recheck(session: Session): Iterable<boolean>;
 }
 
-/** Applies changes of users to the sessions that are open. */
+/**
+ * Applies changes of users to the sessions that are open. A change takes effect at once: rights are looked up again, and sessions with an
+ * invalid login are muted. Refusing held requests and closing connections takes several turns of the event loop if there are many.
+ */
 export class Revocation {
+  readonly #clock: Clock;
   readonly #access: Access;
   readonly #accounts: Accounts;
   readonly #held: readonly HeldRequests[];
   readonly #byUser = new Map<string, Set<Session>>();
+  /** Sessions that wait for their turn, with the reason for their end; null: only their held requests are checked. */
+  readonly #due = new Map<Session, string | null>();
+  #isWorking = false;
+  #isClosed = false;
 
-  constructor(access: Access, accounts: Accounts, held: readonly HeldRequests[]) {
+  constructor(clock: Clock, access: Access, accounts: Accounts, held: readonly HeldRequests[]) {
+    this.#clock = clock;
     this.#access = access;
     this.#accounts = accounts;
     this.#held = held;
@@ -31,10 +52,15 @@ export class Revocation {
 
   closed(session: Session): void {
     this.#access.forget(session);
+    this.#due.delete(session);
     const user = session.identity?.user ?? '';
     const sessions = this.#byUser.get(user);
     sessions?.delete(session);
     if (sessions?.size === 0) this.#byUser.delete(user);
+  }
+
+  close(): void {
+    this.#isClosed = true;
   }
 
   /** The record of a user was replaced. */
@@ -45,9 +71,33 @@ export class Revocation {
     const user = this.#accounts.credentials(name);
     // All sessions first: one that is checked again would otherwise share the former rights of the others.
     for (const session of sessions) this.#access.forget(session);
+    const who = `user ${JSON.stringify(name)}`;
     for (const session of [...sessions]) {
-      if (session.identity !== null && isStillValid(session.identity, user)) for (const held of this.#held) held.recheck(session);
-      else session.end('AUTHENTICATION_FAILED', `user ${JSON.stringify(name)} ${reasonOf(session, user)}`);
+      if (session.identity === null || !isStillValid(session.identity, user)) {
+        this.#due.set(session, `${who} ${reasonOf(session, user)}`);
+        session.mute();
+      } else if (!this.#due.has(session)) this.#due.set(session, null);
+    }
+    if (!this.#isWorking && !this.#isClosed) inTurns(this.#clock, this.#work());
+  }
+
+  *#work(): InPieces {
+    this.#isWorking = true;
+    const effort = new Effort();
+    for (const us of this.#steps()) {
+      if (effort.spend(us)) yield;
+      if (this.#isClosed) break;
+    }
+    this.#isWorking = false;
+  }
+
+  /** Yields the cost of each step in microseconds. A session whose user changes again after its turn has begun gets another one. */
+  *#steps(): Generator<number, void> {
+    for (const [session, reason] of this.#due) {
+      this.#due.delete(session);
+      if (reason !== null) session.end('AUTHENTICATION_FAILED', reason);
+      else for (const held of this.#held) for (const isRefused of held.recheck(session)) yield isRefused ? US_PER_REFUSAL : US_PER_CHECK;
+      yield reason === null ? US_PER_SESSION : US_PER_END;
     }
   }
 }

@@ -183,7 +183,9 @@ export class Pops {
 
   /** The pops of a deleted topic are refused over several turns. Meanwhile another topic may get its name. */
   #resume(waiter: PopWaiter, last: boolean, atOnce = false): void {
-    if (this.#context.state.topics.withId(waiter.topicId) !== undefined) this.#try(waiter, last, atOnce);
+    const withdrawal = this.#withdrawal(waiter);
+    if (withdrawal !== null) this.#refuse(waiter, 'NO_PERMISSION', withdrawal);
+    else if (this.#context.state.topics.withId(waiter.topicId) !== undefined) this.#try(waiter, last, atOnce);
     else this.#refuse(waiter, 'TOPIC_NOT_FOUND', noTopicText(waiter.request.topic));
   }
 
@@ -427,7 +429,7 @@ export class Pops {
   ): void {
     const asks = waiter.heir ?? waiter;
     const { session, requestId, request } = asks;
-    if (asks.isGone) {
+    if (asks.isGone || this.#withdrawal(asks) !== null) {
       const { checkpoint, baseOffset: from, count } = delivery;
       const returned = { ...placeOf(request.group, queue), checkpoint, from, to: from + count, invisibleMs: 0 };
       this.receipts.giveBack(returned, request.topic, () => this.#giveNothing(waiter));
@@ -467,13 +469,21 @@ export class Pops {
   }
 
   /** Ends the pops for which the session has no permission any more. One that is being served gets no messages. */
-  recheck(session: Session): void {
-    for (const waiter of [...(this.#open.get(session) ?? [])]) {
-      const refusal = this.#context.access.refusalSince(session, 'pop', OPERATIONS.pop.needs, waiter.request);
-      if (refusal === null) continue;
-      waiter.ended = true;
-      if (this.#waiters.release(waiter)) this.#refuse(waiter, 'NO_PERMISSION', refusal);
+  *recheck(session: Session): Iterable<boolean> {
+    const open = this.#open.get(session) ?? new Set();
+    for (const waiter of [...open]) {
+      const refusal = open.has(waiter) ? this.#withdrawal(waiter) : null;
+      if (refusal !== null) {
+        waiter.ended = true;
+        if (this.#waiters.release(waiter)) this.#refuse(waiter, 'NO_PERMISSION', refusal);
+      }
+      yield refusal !== null;
     }
+  }
+
+  /** @returns why the pop is not allowed any more; null if it is */
+  #withdrawal({ session, request }: PopWaiter): string | null {
+    return this.#context.access.refusalSince(session, 'pop', OPERATIONS.pop.needs, request);
   }
 
   closed(session: Session): void {

@@ -1,7 +1,11 @@
 import { hasFairRoom } from '../../base/fair-share.ts';
 import { hostOf } from '../../base/host-port.ts';
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
 import type { Clock } from '../../io/clock.ts';
+import { inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
+
+const US_PER_DROP = 1;
 
 interface Member {
   readonly group: string;
@@ -27,6 +31,7 @@ export class ProducerSessions {
   readonly #members = new Set<Member>();
   /** Number of members by owner. */
   readonly #owned = new Map<string, number>();
+  #isSweeping = false;
 
   /** @param timeoutMs a member that was silent for longer is not asked */
   constructor(clock: Clock, timeoutMs: number, maxMembers: number) {
@@ -50,11 +55,10 @@ export class ProducerSessions {
       this.#members.add(known);
       return true;
     }
-    this.#dropSilent();
+    if (!this.#isSweeping) inTurns(this.#clock, this.#sweep());
     const owner = session.identity === null ? `host ${hostOf(session.address)}` : `user ${session.identity.user}`;
-    const owned = this.#owned.get(owner) ?? 0;
-    if (!hasFairRoom(this.#members.size, owned, this.#maxMembers)) return false;
-    this.#owned.set(owner, owned + 1);
+    if (!this.#makeRoom(owner)) return false;
+    this.#owned.set(owner, (this.#owned.get(owner) ?? 0) + 1);
     const member = { group, session, owner, heardMs };
     this.#members.add(member);
     const ofGroup = this.#byGroup.get(group);
@@ -66,11 +70,32 @@ export class ProducerSessions {
     return true;
   }
 
-  #dropSilent(): void {
+  /** Silent members that the sweep has not reached must not keep a live one out. This drops a tenth of the limit at most. */
+  #makeRoom(owner: string): boolean {
+    const silent = this.#silent();
+    while (!hasFairRoom(this.#members.size, this.#owned.get(owner) ?? 0, this.#maxMembers)) {
+      const { done, value } = silent.next();
+      if (done === true) return false;
+      this.left(value.group, value.session);
+    }
+    return true;
+  }
+
+  *#sweep(): InPieces {
+    this.#isSweeping = true;
+    const effort = new Effort();
+    for (const { group, session } of this.#silent()) {
+      this.left(group, session);
+      if (effort.spend(US_PER_DROP)) yield;
+    }
+    this.#isSweeping = false;
+  }
+
+  *#silent(): Generator<Member, void> {
     const oldestMs = this.#clock.monotonicMs() - this.#timeoutMs;
     for (const member of this.#members) {
       if (member.heardMs >= oldestMs) return;
-      this.left(member.group, member.session);
+      yield member;
     }
   }
 
