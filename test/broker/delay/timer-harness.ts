@@ -55,7 +55,8 @@ export class TimerHarness {
 
   /** Commits and applies entries until applying them proposes no new ones. */
   async settle(): Promise<void> {
-    for (let quiet = 0; quiet < 2; quiet++) {
+    // A loop that has proposed many rows pauses, so a round without entries need not be the last.
+    for (let quiet = 0; quiet < 3; quiet++) {
       const before = this.broker.replica.positions.length;
       // Lets the callbacks of resolved promises run first.
       await new Promise(setImmediate);
