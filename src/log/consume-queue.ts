@@ -126,12 +126,21 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return this.#atLeastMin(unit < tail.end ? tail.field(unit, QueueUnit.baseOffset) : this.nextOffset);
   }
 
+  /** Whether takeFlushable() would return any units. */
+  hasFlushable(durablePosition: number): boolean {
+    return this.#flushableEnd(durablePosition) > this.files.end;
+  }
+
   /** Bytes of the unflushed units whose entries end at or before the durable position. Empty when there are none. */
   takeFlushable(durablePosition: number): Uint8Array {
+    return this.#tail.copy(this.files.end, this.#flushableEnd(durablePosition));
+  }
+
+  #flushableEnd(durablePosition: number): number {
     const from = this.files.end;
     let to = this.#tail.end;
     while (to > from && this.#tail.endPosition(to - 1) > durablePosition) to--;
-    return this.#tail.copy(from, to);
+    return to;
   }
 
   /** Whether the queue has a unit whose entry starts at or after `position`. */

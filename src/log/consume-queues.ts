@@ -176,26 +176,33 @@ export class ConsumeQueues {
    * next flush writes them. Their number stays bounded, because the log cannot grow on a full disk either.
    */
   flush(durablePosition: number): Promise<void> {
-    return this.#work.runPoisoning(() => {
-      const dirty = [...this.#dirty];
-      return inParallel(dirty, async (queue) => {
-        if (!queue.removed && queue.files.hasSurplus) await queue.files.trim();
-        const units = queue.removed ? new Uint8Array(0) : queue.takeFlushable(durablePosition);
-        if (units.length > 0) {
-          this.#unsynced.add(queue);
-          await queue.files.write(units);
-        }
-        if (queue.removed || queue.unflushedUnits === 0) this.#dirty.delete(queue);
-      });
-    });
+    const forgetIfClean = (queue: StoredConsumeQueue): void => {
+      if (queue.removed || queue.unflushedUnits === 0) this.#dirty.delete(queue);
+    };
+    const write = async (queue: StoredConsumeQueue): Promise<void> => {
+      if (queue.files.hasSurplus) await queue.files.trim();
+      const units = queue.removed ? new Uint8Array(0) : queue.takeFlushable(durablePosition);
+      if (units.length > 0) {
+        this.#unsynced.add(queue);
+        await queue.files.write(units);
+      }
+      forgetIfClean(queue);
+    };
+    return this.#work.runPoisoning(() =>
+      inParallel([...this.#dirty], (queue) => {
+        if (!queue.removed && (queue.files.hasSurplus || queue.hasFlushable(durablePosition))) return write(queue);
+        forgetIfClean(queue);
+        return null;
+      }),
+    );
   }
 
   /** Brings everything flushed to stable storage. Rejects like flush(). */
   sync(): Promise<void> {
     return this.#work.runPoisoning(async () => {
-      const unsynced = [...this.#unsynced];
-      await inParallel(unsynced, (queue) => (queue.removed ? Promise.resolve() : queue.files.sync()));
-      for (const queue of unsynced) this.#unsynced.delete(queue);
+      await inParallel([...this.#unsynced], (queue) => (queue.removed ? null : queue.files.sync()));
+      // Only a flush adds queues, and none runs meanwhile.
+      this.#unsynced.clear();
     });
   }
 
@@ -308,14 +315,17 @@ export class ConsumeQueues {
   }
 }
 
-/** Runs `work` for all items, a few at a time. After a failure no further item is started; the first failure is thrown at the end. */
-async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>, lanes = PARALLEL): Promise<void> {
+/**
+ * Runs `work` for all items, a few at a time. After a failure no further item is started; the first failure is thrown at the end.
+ * @param work returns null for an item that needs no disk, which costs much less than a resolved promise
+ */
+async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void> | null, lanes = PARALLEL): Promise<void> {
   let next = 0;
   const failures: Error[] = [];
   const lane = async (): Promise<void> => {
     while (next < items.length && failures.length === 0) {
-      const item = items[next++] as T;
-      await work(item).catch((error: Error) => failures.push(error));
+      const working = work(items[next++] as T);
+      if (working !== null) await working.catch((error: Error) => failures.push(error));
     }
   };
   await Promise.all(Array.from({ length: Math.min(lanes, items.length) }, lane));
