@@ -121,7 +121,13 @@ export class AntiEntropy {
         wanted.push(id);
         if (own !== null) this.#queueId(id, from);
       }
-      for (const id of this.#fingerprints.within(start, end)) if (!listed.has(id)) this.#queueId(id, from);
+      for (const id of this.#fingerprints.within(start, end)) {
+        if (listed.has(id)) continue;
+        const isFull = this.#queue.length >= MAX_QUEUED_ROWS;
+        this.#queueId(id, from);
+        // One datagram of a broker without rows covers the whole table.
+        if (isFull) break;
+      }
     }
     if (wanted.length === 0) return;
     const datagram = this.#ports.begin('want', from);

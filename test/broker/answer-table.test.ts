@@ -56,3 +56,12 @@ test('a client that never says that it is done loses its own oldest answers, and
   expect(packedForm(copy)).toEqual(packedForm(table));
   expect(ask(copy, once(2, 1))).toBe(FORGOTTEN);
 });
+
+test.each([1, 4, 5])('%i of 5 clients expire together, and the others keep their order', (count) => {
+  const [table, expected] = [new AnswerTable(), new AnswerTable()];
+  for (let client = 0; client < 5; client++) {
+    for (const each of client < count ? [table] : [table, expected]) ask(each, once(client, 1), client);
+  }
+  for (const each of [table, expected]) ask(each, once(9, 1), StateLimits.answerMs + count - 1);
+  expect([packedForm(table), table.size]).toEqual([packedForm(expected), expected.size]);
+});

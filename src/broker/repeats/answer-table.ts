@@ -80,11 +80,14 @@ export class AnswerTable implements LargeStateTable {
   }
 
   #expire(logTimeMs: number): void {
-    for (const [id, client] of this.#clients) {
-      if (client.usedMs + StateLimits.answerMs > logTimeMs && this.#clients.size < StateLimits.maxAnsweredClients) return;
-      this.#size -= client.size;
-      this.#clients.delete(id);
+    const clients = this.#clients;
+    let expired = 0;
+    for (const { usedMs, size } of clients.values()) {
+      if (usedMs + StateLimits.answerMs > logTimeMs && clients.size - expired < StateLimits.maxAnsweredClients) break;
+      this.#size -= size;
+      expired++;
     }
+    if (expired > 0) this.#clients = withoutFirst(clients, expired);
   }
 
   #raise(client: ClientAnswers, open: number): void {
@@ -169,6 +172,23 @@ export class AnswerTable implements LargeStateTable {
     this.#clients = other.#clients;
     this.#size = other.#size;
   }
+}
+
+/** Deletes the first keys or copies the others, whichever are fewer: deleting 65,536 keys takes 20 ms. */
+function withoutFirst<K, V>(map: Map<K, V>, count: number): Map<K, V> {
+  let left = count;
+  if (2 * count > map.size) {
+    const rest = new Map<K, V>();
+    map.forEach((value, key) => {
+      if (left-- <= 0) rest.set(key, value);
+    });
+    return rest;
+  }
+  for (const key of map.keys()) {
+    if (left-- === 0) break;
+    map.delete(key);
+  }
+  return map;
 }
 
 function packAnswer([number, { index, results, note, topic }]: [number, Answer]): PackedAnswer {
