@@ -16,9 +16,11 @@ import { FakeClock } from '../../test/support/fake-clock.ts';
 import { collecting, loggedIn } from './collections.ts';
 import { CROWDS } from './crowds.ts';
 import { POPS } from './pops.ts';
+import { SESSION_WORKS } from './sessions.ts';
 import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets, withProducers } from './states.ts';
 import { Stopwatch, type Work } from './stopwatch.ts';
 import { SWEEPS } from './sweeps.ts';
+import { UPKEEP } from './upkeep.ts';
 import {
   answering,
   answeringFirstMember,
@@ -145,6 +147,8 @@ export const WORKS: Record<string, () => Work> = {
   ...CROWDS,
   ...SWEEPS,
   ...POPS,
+  ...SESSION_WORKS,
+  ...UPKEEP,
   'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {
     const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
     const heap = new TimerHeap();
