@@ -7,9 +7,13 @@ test('thousands of due timers are proposed over several turns', async () => {
   const { replica, clock } = timers.broker;
   for (let i = 0; i < 5_000; i++) timers.send({ delayMs: 1_000 });
   await timers.settle();
-  const entries = replica.positions.length;
   replica.passTime(1_000);
   clock.advance(1_000);
+  await nextTurn();
+  // The others wait until the first entry has advanced the log time of the state.
+  replica.settle();
+  const entries = replica.positions.length;
+  clock.runDeferred();
   await nextTurn();
   expect(replica.positions.length - entries).toBe(1);
   await timers.settle();
