@@ -130,7 +130,8 @@ export class PopWaiters {
     waiter.home = this;
     this.#size++;
     deadlines.set(waiter, Math.max(1, leftMs));
-    if (visibleInMs < leftMs) this.#visibleIn(topic, group, visibleInMs);
+    // The time also counts for equal pops, which are not tried and may wait longer than this one.
+    if (visibleInMs < limits.maxPullWaitMs) this.#visibleIn(topic, group, visibleInMs);
     return true;
   }
 
@@ -216,19 +217,22 @@ export class PopWaiters {
    * these calls would take quadratic time and exhaust the stack.
    */
   #beginWaking(): void {
-    if (!this.#waking) inTurns(this.#context.clock, this.#wakeDue(this.#effort));
+    if (!this.#waking) inTurns(this.#context.clock, this.#wakeDue());
   }
 
-  /** A topic or group that becomes due during its wake gets another one. */
-  *#wakeDue(effort: Effort): InPieces {
+  /** Works in rounds. What becomes due during one waits for the next, so that busy groups do not hold up the others. */
+  *#wakeDue(): InPieces {
     this.#waking = true;
     try {
-      yield* this.#wakeDueGroups(effort);
-      for (const topicId of this.#dueTopics) {
-        this.#dueTopics.delete(topicId);
-        for (const held of [...(this.#byTopic.get(topicId)?.values() ?? [])]) {
-          this.#dueGroups.set(held, ALL);
-          yield* this.#wakeDueGroups(effort);
+      while (this.#dueGroups.size + this.#dueTopics.size > 0) {
+        for (const held of [...this.#dueGroups.keys()]) {
+          const wanted = this.#dueGroups.get(held) as Wanted;
+          this.#dueGroups.delete(held);
+          yield* this.#wakeHeld(held, wanted);
+        }
+        for (const topicId of [...this.#dueTopics]) {
+          this.#dueTopics.delete(topicId);
+          for (const held of [...(this.#byTopic.get(topicId)?.values() ?? [])]) yield* this.#wakeHeld(held, ALL);
         }
       }
     } finally {
@@ -236,21 +240,18 @@ export class PopWaiters {
     }
   }
 
-  *#wakeDueGroups(effort: Effort): InPieces {
-    for (const [held, wanted] of this.#dueGroups) {
-      this.#dueGroups.delete(held);
-      const served = new Set<number>();
-      // The entry is replaced when its last pop is woken and held again.
-      for (const waiter of [...(this.#byTopic.get(held.topicId)?.get(held.group)?.waiters ?? [])]) {
-        // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
-        const asked = 2 * waiter.request.queueId + Number(waiter.request.ordered);
-        // It may have been closed or answered between two pieces, or as a consequence of an earlier pop in this loop.
-        const wakes = !served.has(asked) && wanted(waiter) && this.release(waiter);
-        if (wakes) this.#resume(waiter, false, true);
-        const isHeld = waiter.slot >= 0;
-        if (wakes && isHeld) served.add(asked);
-        if (effort.spend(wakes ? US_PER_TRY * waiter.weight + (isHeld ? 0 : US_PER_DELIVERY) : US_PER_LOOK)) yield;
-      }
+  *#wakeHeld({ topicId, group }: Held, wanted: Wanted): InPieces {
+    const served = new Set<number>();
+    // The entry is replaced when its last pop is woken and held again.
+    for (const waiter of [...(this.#byTopic.get(topicId)?.get(group)?.waiters ?? [])]) {
+      // If a pop finds nothing, pops with the same request would find nothing either: they stay held.
+      const asked = 2 * waiter.request.queueId + Number(waiter.request.ordered);
+      // It may have been closed or answered between two pieces, or as a consequence of an earlier pop in this loop.
+      const wakes = !served.has(asked) && wanted(waiter) && this.release(waiter);
+      if (wakes) this.#resume(waiter, false, true);
+      const isHeld = waiter.slot >= 0;
+      if (wakes && isHeld) served.add(asked);
+      if (this.#effort.spend(wakes ? US_PER_TRY * waiter.weight + (isHeld ? 0 : US_PER_DELIVERY) : US_PER_LOOK)) yield;
     }
   }
 

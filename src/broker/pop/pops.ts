@@ -235,8 +235,9 @@ export class Pops {
     const source = this.#leases.find(topic, request, logTimeMs);
     waiter.weight = 1 + (this.#budget.totalUs - beforeUs) / US_PER_TRY;
     if (typeof source === 'number') {
-      if (last || this.#draining || waiter.tries >= MAX_TRIES || !this.#waiters.hold(waiter, topic, source - logTimeMs))
-        this.#giveNothing(waiter);
+      // A later attempt of the same pop waits in its place.
+      const ends = last || this.#draining || waiter.tries >= MAX_TRIES || waiter.heir !== null;
+      if (ends || !this.#waiters.hold(waiter, topic, source - logTimeMs)) this.#giveNothing(waiter);
       return;
     }
     waiter.tries++;

@@ -5,6 +5,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/feature-level.ts';
 import { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
 import { PopLeases } from '../../../src/broker/pop/pop-leases.ts';
 import { PopQueue } from '../../../src/broker/pop/pop-queue.ts';
+import { PopWaiters } from '../../../src/broker/pop/pop-waiters.ts';
 import type { PopRequest } from '../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { EntryType } from '../../../src/replica/types.ts';
@@ -126,4 +127,18 @@ test('a queue knows its earliest invisible time after each change', () => {
   expect(queue.nextVisibleMs(false, new Set())).toBe(30);
   queue.remove(late);
   expect(queue.hasExpired(99)).toBe(false);
+});
+
+test('a pop that is repeated while it waits for its search, and once more, is held once', () => {
+  const { leader, pop } = leaderWith();
+  pop(2);
+  const attempt = (): number =>
+    leader.request(leader.session(), Op.pop, { ...POP, waitMs: 20_000 }, undefined, { client: 7, number: 1, open: 1 });
+  attempt();
+  attempt();
+  leader.clock.runDeferred();
+  const holds = vi.spyOn(PopWaiters.prototype, 'hold');
+  attempt();
+  leader.clock.runDeferred();
+  expect(holds).toHaveBeenCalledTimes(1);
 });

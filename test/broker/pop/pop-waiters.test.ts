@@ -32,3 +32,46 @@ test('many connections that close at once: each looks at its own pops only', () 
   expect(looks).toBeLessThanOrEqual(4 * sessions.length);
   clock.advance(30_000);
 });
+
+/** Pops that find nothing when they are woken, and learn that messages become visible in `visibleInMs`. */
+function fruitless(visibleInMs: number) {
+  const clock = new FakeClock();
+  const context = { clock, deadlines: new Deadlines(clock), limits: DEFAULT_BROKER_LIMITS } as unknown as BrokerContext;
+  const woken: PopWaiter[] = [];
+  const waiters = new PopWaiters(context, (waiter) => {
+    woken.push(waiter);
+    waiters.hold(waiter, { id: waiter.topicId } as TopicState, visibleInMs);
+  });
+  const hold = (id: number, group: string, waitMs: number): PopWaiter => {
+    const request = { group, queueId: -1, ordered: false } as PopRequest;
+    const waiter = new PopWaiter(new FakeSession(), 1, request, waitMs, clock.monotonicMs());
+    waiters.hold(waiter, { id } as TopicState, Number.POSITIVE_INFINITY);
+    return waiter;
+  };
+  return { clock, waiters, woken, hold };
+}
+
+test('groups that are woken all the time do not keep a message from the pops of another topic', () => {
+  const { clock, waiters, woken, hold } = fruitless(Number.POSITIVE_INFINITY);
+  const deferred: (() => void)[] = [];
+  clock.defer = (resume) => void deferred.push(resume);
+  const busy = Array.from({ length: 1_000 }, (_, i) => hold(1, `g${i}`, 20_000));
+  const quiet = hold(2, 'quiet', 20_000);
+  for (let turn = 0; turn < 30; turn++) {
+    for (const { request } of busy) waiters.wakeGroup(1, request.group);
+    if (turn === 3) waiters.grew(2);
+    waiters.wakeGrown();
+    for (const resume of deferred.splice(0)) resume();
+  }
+  expect(woken.includes(quiet)).toBe(true);
+});
+
+test('a pop is woken when messages become visible, although the equal pop that learned the time has ended', () => {
+  const { clock, waiters, woken, hold } = fruitless(5_000);
+  hold(1, 'g', 1_000);
+  const patient = hold(1, 'g', 20_000);
+  waiters.wakeGroup(1, 'g');
+  waiters.release(woken[0] as PopWaiter);
+  clock.advance(5_000);
+  expect(woken.includes(patient)).toBe(true);
+});
