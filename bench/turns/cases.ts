@@ -15,6 +15,7 @@ import { BrokerHarness } from '../../test/support/fake-broker.ts';
 import { FakeClock } from '../../test/support/fake-clock.ts';
 import { collecting, loggedIn } from './collections.ts';
 import { CROWDS } from './crowds.ts';
+import { CUTS } from './cuts.ts';
 import { POPS } from './pops.ts';
 import { SESSION_WORKS } from './sessions.ts';
 import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets, withProducers } from './states.ts';
@@ -149,6 +150,7 @@ export const WORKS: Record<string, () => Work> = {
   ...POPS,
   ...SESSION_WORKS,
   ...UPKEEP,
+  ...CUTS,
   'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {
     const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
     const heap = new TimerHeap();

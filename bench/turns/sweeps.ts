@@ -14,12 +14,12 @@ import type { Work } from './stopwatch.ts';
 import { answering, leaderOf } from './works.ts';
 
 const { maxKeptUnits, maxLongerRetentions, maxOffsets, maxQueuesPerTopic, maxQuotas, maxTopics } = StateLimits;
-const SEGMENT_BYTES = 2 ** 30;
+export const SEGMENT_BYTES = 2 ** 30;
 const WAIT_MS = 15_000;
 const POP = { topic: 't0', maxBytes: 1_024, maxMessages: 1, waitMs: WAIT_MS, tagHashes: [], invisibleMs: 30_000, maxAttempts: 16 };
 
 /** Every queue grows in each of the segments. */
-function withSegments(state: BrokerStateMachine, count: number): BrokerStateMachine {
+export function withSegments(state: BrokerStateMachine, count: number): BrokerStateMachine {
   const queues = queuesOf(state);
   for (const queue of queues) queue.openIndex();
   for (let segment = 1; segment <= count; segment++) {
@@ -30,7 +30,7 @@ function withSegments(state: BrokerStateMachine, count: number): BrokerStateMach
 }
 
 /** Each topic has a longer retention, and all queues together have `units` kept batches of 100 bytes. */
-function withKept(state: BrokerStateMachine, units: number, maxBytes: number): BrokerStateMachine {
+export function withKept(state: BrokerStateMachine, units: number, maxBytes: number): BrokerStateMachine {
   for (const { name } of state.topics.public()) state.retentions.unpack([[name, StateLimits.maxLongerRetentionMs, maxBytes]]);
   const queues = queuesOf(state);
   const rows = times(Math.floor(units / queues.length), (i) => [i, 1, 2 ** 40 + i, 2 ** 40 + i, 100, 0, NOW_MS]);
@@ -40,7 +40,7 @@ function withKept(state: BrokerStateMachine, units: number, maxBytes: number): B
 }
 
 /** @param segments how many the cut removes */
-const cutting =
+export const cutting =
   (build: () => BrokerStateMachine, segments = 1): Work =>
   (watch) => {
     const state = withSegments(build(), segments);

@@ -35,7 +35,8 @@ export class Preparation {
     this.#index = entry.index;
     this.#command = decodeCommand(entry.body, this.#newestLevel);
     const command = this.#command.type === 'once' ? this.#command.command : this.#command;
-    const work = this.#handlers.get(command.type)?.prepare?.(command as never, entry.index, new Effort(this.#pieceUs)) ?? null;
+    const work =
+      this.#handlers.get(command.type)?.prepare?.(command as never, entry.index, new Effort(this.#pieceUs), entry.logTimeMs) ?? null;
     if (work === null || work.next().done === true) return null;
     this.#command = null;
     return work;

@@ -23,8 +23,8 @@ export type PackedStart = readonly [position: number, logTimeMs: number, offsets
 /** Cost of unpacking a noted offset and of a look-up by its key. */
 const US_PER_NOTE = 0.15;
 
-/** Offsets by queue key. */
-type Offsets = ReadonlyMap<number, number>;
+/** Offsets by topic id and queue id. A cut walks them beside each topic's queues, without a look-up for each queue. */
+type Offsets = ReadonlyMap<number, readonly (number | undefined)[]>;
 
 /** Finds the start of the segment that holds a position. */
 export type SegmentBases = Pick<Segments, 'baseOf'>;
@@ -72,14 +72,18 @@ export class Segments {
     const last = this.#starts.at(-1);
     if (position === 0 || position <= this.startPosition || position === last?.position) return false;
     assert(last === undefined || position > last.position, 'segments start in the order of the log');
-    const offsets: number[] = [];
+    // Growing a list of 200,000 numbers takes longer than filling it.
+    const offsets = new Array<number>(2 * this.#topics.queueCount);
+    let length = 0;
     for (const topic of this.#topics.all()) {
       for (const queue of topic.queues) {
         if (queue.notedOffset === queue.nextOffset) continue;
-        offsets.push(queueKey(topic.id, queue.queueId), queue.nextOffset);
+        offsets[length++] = queueKey(topic.id, queue.queueId);
+        offsets[length++] = queue.nextOffset;
         queue.notedOffset = queue.nextOffset;
       }
     }
+    offsets.length = length;
     this.#starts.push(startOf([position, logTimeMs, offsets]));
     return true;
   }
@@ -100,7 +104,9 @@ export class Segments {
 
   /** @param position must be one for which isStart() is true */
   cut(position: number): void {
-    for (const [key, offset] of this.#offsetsAt(position)) this.#queueOf(key)?.logBegins(offset);
+    for (const [topicId, offsets] of this.#offsetsAt(position)) {
+      this.#eachQueue(topicId, offsets, (queue, offset) => queue.logBegins(offset));
+    }
     this.#begin(position);
   }
 
@@ -110,21 +116,35 @@ export class Segments {
    */
   cutCarried(position: number, expired: number, waits: (topic: TopicState) => boolean): void {
     const ofWaiting = this.#offsetsAt(Math.min(position, expired));
-    for (const [key, ofOthers] of this.#offsetsAt(expired)) {
-      const queue = this.#queueOf(key);
-      const offset = queue !== undefined && waits(queue.topic) ? ofWaiting.get(key) : ofOthers;
-      if (offset !== undefined) queue?.logBegins(Math.max(queue.logMinOffset, offset));
+    const begin = (queue: QueueState, offset: number): void => queue.logBegins(Math.max(queue.logMinOffset, offset));
+    for (const [topicId, ofOthers] of this.#offsetsAt(expired)) {
+      const topic = this.#topics.withId(topicId);
+      this.#eachQueue(topicId, topic !== undefined && waits(topic) ? (ofWaiting.get(topicId) ?? []) : ofOthers, begin);
     }
     this.#begin(position);
   }
 
-  /** First offset of each queue, by key, if the log were truncated to `position`. Queues that are missing keep their first offset. */
+  /** @returns a function for the logMinOffset that cutCarried() would give a queue. Call prepareCut() before, or this can take long */
+  afterCutCarried(position: number, expired: number, waits: (topic: TopicState) => boolean): (queue: QueueState) => number {
+    const ofWaiting = this.#offsetsAt(Math.min(position, expired));
+    const ofOthers = this.#offsetsAt(expired);
+    return ({ topic, queueId, logMinOffset }) =>
+      Math.max(logMinOffset, (waits(topic) ? ofWaiting : ofOthers).get(topic.id)?.[queueId] ?? 0);
+  }
+
+  /** First offset of each queue if the log were truncated to `position`. Queues that are missing keep their first offset. */
   *offsetsAt(position: number, effort: Effort): InPieces<Offsets> {
-    const found = new Map<number, number>();
+    const found = new Map<number, number[]>();
     for (const start of this.#upTo(position)) {
       const offsets = offsetsOf(start);
       for (let i = 0; i < offsets.length; i += 2) {
-        found.set(offsets[i] as number, offsets[i + 1] as number);
+        const key = offsets[i] as number;
+        let ofTopic = found.get(topicIdOf(key));
+        if (ofTopic === undefined) {
+          ofTopic = [];
+          found.set(topicIdOf(key), ofTopic);
+        }
+        ofTopic[queueIdOf(key)] = offsets[i + 1] as number;
         if (effort.spend(US_PER_NOTE)) yield;
       }
     }
@@ -140,9 +160,12 @@ export class Segments {
     return this.#starts.filter((start) => start.position <= position);
   }
 
-  /** @returns undefined if the topic was deleted. Ids are never reused, so a note cannot mean another topic */
-  #queueOf(key: number): QueueState | undefined {
-    return this.#topics.queue(topicIdOf(key), queueIdOf(key));
+  /** Visits no queue if the topic was deleted. Ids are never reused, so a note cannot mean another topic. */
+  #eachQueue(topicId: number, offsets: readonly (number | undefined)[], visit: (queue: QueueState, offset: number) => void): void {
+    for (const queue of this.#topics.withId(topicId)?.queues ?? []) {
+      const offset = offsets[queue.queueId];
+      if (offset !== undefined) visit(queue, offset);
+    }
   }
 
   #begin(position: number): void {

@@ -55,7 +55,7 @@ export interface CommandResult {
 export interface CommandHandler<S> {
   handle(command: CommandsIn<S>, entry: AppliedEntry, rows: PlacedRows): CommandResult;
   /** Long work that makes handle() quick. It must not change the state, and handle() must have the same result without it. @param index of the entry */
-  prepare?(command: CommandsIn<S>, index: number, effort: Effort): InPieces | null;
+  prepare?(command: CommandsIn<S>, index: number, effort: Effort, logTimeMs: number): InPieces | null;
 }
 
 /** The rows of a delivery entry, which the handler of its command places in queues. */

@@ -6,7 +6,7 @@ import type { WaitingRows, WaitingUnit } from '../delay/waiting-rows.ts';
 import { type DeliveryRow, ROW_BYTES } from '../delivery.ts';
 import { resultInTurns } from '../in-turns.ts';
 import { StateLimits } from '../limits.ts';
-import { type QueueState, queueKey } from '../topics.ts';
+import type { QueueState } from '../topics.ts';
 import type { KeptUnit } from './kept-queue.ts';
 
 const UNITS_PER_READ = 4_096;
@@ -86,15 +86,17 @@ export class Keeping {
   async plan(position: number, expired: number): Promise<KeepPlan> {
     const { clock, state } = this.#context;
     const ends = await resultInTurns(clock, state.segments.offsetsAt(expired, new Effort()));
-    const byRetention = Map.groupBy(state.kept.queues(), ({ retention }) => retention);
+    const byRetention = Map.groupBy(state.kept.topics(), (topic) => state.retentions.of(topic));
     const queues: QueuePlan[] = [];
     let bytes = 0;
     let units = 0;
     for (const retention of state.retentions.all()) {
-      const ofThis = (byRetention.get(retention.name) ?? []).map(({ queue }) => {
-        const from = Math.max(queue.logMinOffset, queue.kept?.end ?? 0);
-        return { queue, from, to: ends.get(queueKey(queue.topic.id, queue.queueId)) ?? queue.logMinOffset };
-      });
+      const ofThis = (byRetention.get(retention) ?? [])
+        .flatMap(({ queues }) => queues)
+        .map((queue) => {
+          const from = Math.max(queue.logMinOffset, queue.kept?.end ?? 0);
+          return { queue, from, to: ends.get(queue.topic.id)?.[queue.queueId] ?? queue.logMinOffset };
+        });
       const found = await this.#planOne(retention, ofThis, position, StateLimits.maxKeptUnits - units);
       queues.push(...found.queues);
       bytes += found.bytes;

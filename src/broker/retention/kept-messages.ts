@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts';
-import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { atOnce, Effort, type InPieces } from '../../base/in-pieces.ts';
 import { sortedInPieces } from '../../base/sorted.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { LongerRetention } from '../../protocol/operations/retentions.ts';
@@ -15,6 +15,7 @@ import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
 import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../topics.ts';
+import { type KeptCut, keptAfter, type LogCut } from './kept-cut.ts';
 import { KEPT_COLUMNS, KeptQueue, type KeptUnit } from './kept-queue.ts';
 import type { LongerRetentions } from './longer-retentions.ts';
 
@@ -44,6 +45,8 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
   #queues = new Map<number, QueueState>();
   /** Number of units in all queues. */
   #size = 0;
+  /** Result of the last prepareCut(), and the index of its entry. Not part of the state. */
+  #prepared: { readonly index: number; readonly cut: KeptCut } | null = null;
 
   constructor(ports: KeptPorts) {
     this.#ports = ports;
@@ -54,37 +57,35 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
   }
 
   get bytes(): number {
-    return sumOf(this.#queues.values(), 'bytes');
+    let bytes = 0;
+    for (const { kept } of this.#queues.values()) bytes += (kept as KeptQueue).bytes;
+    return bytes;
   }
 
   /** All longer retentions, sorted by name, with their use. */
   uses(): (LongerRetention & { readonly keptBytes: number; readonly keptMessages: number })[] {
-    const byRetention = this.#byRetention();
-    return this.#ports.retentions.all().map((retention) => {
-      const queues = byRetention.get(retention) ?? [];
-      return { ...retention, keptBytes: sumOf(queues, 'bytes'), keptMessages: sumOf(queues, 'messages') };
-    });
-  }
-
-  /** The queues with kept messages. One pass serves all retentions: there can be 1,000 of them, and 100,000 queues. */
-  #byRetention(): ReadonlyMap<LongerRetention | undefined, readonly QueueState[]> {
-    return Map.groupBy(this.#queues.values(), ({ topic }) => this.#ports.retentions.of(topic));
-  }
-
-  /** Queues of topics with a longer retention, and the name of that retention. */
-  *queues(): Generator<{ readonly queue: QueueState; readonly retention: string }> {
-    if (this.#ports.retentions.size === 0) return;
-    for (const topic of this.#ports.topics.all()) {
-      const retention = this.#ports.retentions.of(topic)?.name;
-      if (retention !== undefined) for (const queue of topic.queues) yield { queue, retention };
+    const { retentions } = this.#ports;
+    const uses = new Map(retentions.all().map((retention) => [retention, { ...retention, keptBytes: 0, keptMessages: 0 }]));
+    // One pass serves all retentions: there can be 1,000 of them, and 100,000 queues.
+    for (const topic of this.topics()) {
+      const use = uses.get(retentions.of(topic) as LongerRetention) as { keptBytes: number; keptMessages: number };
+      for (const { kept } of topic.queues) {
+        use.keptBytes += kept?.bytes ?? 0;
+        use.keptMessages += kept?.messages ?? 0;
+      }
     }
+    return [...uses.values()];
+  }
+
+  /** Topics with a longer retention, by id. */
+  topics(): TopicState[] {
+    const { retentions, topics } = this.#ports;
+    return retentions.size === 0 ? [] : topics.all().filter((topic) => retentions.of(topic) !== undefined);
   }
 
   /** Whether a cut may remove messages that have to be kept. Then only a cut that is proposed after copying them is allowed. */
   get isAtWork(): boolean {
-    if (this.#size > 0) return true;
-    for (const { queue } of this.queues()) if (queue.nextOffset > queue.logMinOffset) return true;
-    return false;
+    return this.#size > 0 || this.topics().some(({ queues }) => queues.some((queue) => queue.nextOffset > queue.logMinOffset));
   }
 
   handle(command: CommandsIn<typeof KEEP_COMMANDS>, entry: AppliedEntry, rows: PlacedRows): CommandResult {
@@ -121,59 +122,40 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
     return { error: 0, results: [units.length] };
   }
 
-  /** Called when the log begins at `position`: drops messages whose copies were before it, that are too old, or that exceed the quota. */
-  cut(position: number, logTimeMs: number): void {
+  /** Does the long work of cut(), before the queues have their new first offsets. It changes no state. @param index of the entry */
+  *prepareCut(cut: LogCut, index: number, effort: Effort): InPieces {
+    if (this.#size > 0) this.#prepared = { index, cut: yield* keptAfter(cut, this.#queues, this.#ports.retentions, effort) };
+  }
+
+  /**
+   * Called when the log begins at `position`: drops messages whose copies were before it, that are too old, or that exceed the quota.
+   * @param index of the entry
+   */
+  cut(position: number, logTimeMs: number, index?: number): void {
+    const prepared = this.#prepared?.index === index ? this.#prepared?.cut : undefined;
+    this.#prepared = null;
     if (this.#size === 0) return;
-    for (const queue of [...this.#queues.values()]) {
-      const { units } = queue.kept as KeptQueue;
-      const oldest = logTimeMs - (this.#ports.retentions.of(queue.topic)?.retentionMs ?? 0);
-      const isGone = (unit: KeptUnit): boolean => unit.position < position;
-      // Messages before a gap could not be read, so they are dropped, too.
-      const lost = (queue.kept as KeptQueue).end < queue.logMinOffset ? units.length : units.findLastIndex(isGone) + 1;
-      const young = units.findIndex((unit) => unit.logTimeMs >= oldest);
-      this.#drop(queue, Math.max(lost, young < 0 ? units.length : young));
-    }
-    for (const [retention, queues] of this.#byRetention()) {
-      if (retention !== undefined && sumOf(queues, 'bytes') > retention.maxBytes) this.#dropOldest(queues, retention.maxBytes, ownBytes);
-    }
-    if (this.#size > StateLimits.maxKeptUnits) this.#dropOldest([...this.#queues.values()], StateLimits.maxKeptUnits, () => 1);
-  }
-
-  /** Drops the oldest units until the others cost no more than `budget`. */
-  #dropOldest(queues: readonly QueueState[], budget: number, cost: (unit: KeptUnit, before: KeptUnit | undefined) => number): void {
-    const all = queues.flatMap((queue) => {
-      const { units } = queue.kept as KeptQueue;
-      return units.map((unit, i) => ({ queue, unit, costs: cost(unit, units[i - 1]) }));
-    });
-    all.sort((x, y) => y.unit.logTimeMs - x.unit.logTimeMs || keyOf(x.queue) - keyOf(y.queue) || y.unit.baseOffset - x.unit.baseOffset);
-    const left = new Map<QueueState, number>();
-    let spent = 0;
-    for (const { queue, costs } of all) {
-      spent += costs;
-      if (spent > budget) break;
-      left.set(queue, (left.get(queue) ?? 0) + 1);
-    }
-    for (const queue of queues) this.#drop(queue, (queue.kept as KeptQueue).units.length - (left.get(queue) ?? 0));
-  }
-
-  #drop(queue: QueueState, units: number): void {
-    if (units === 0) return;
-    const kept = queue.kept as KeptQueue;
-    this.#size -= units;
-    kept.drop(units);
-    if (kept.units.length > 0) return;
-    queue.kept = null;
-    this.#queues.delete(keyOf(queue));
+    const cut: LogCut = { position, logTimeMs, logMinOffsetOf: (queue) => queue.logMinOffset };
+    const { queues, size, changed, rests } = prepared ?? atOnce(keptAfter(cut, this.#queues, this.#ports.retentions, new Effort()));
+    for (let at = 0; at < changed.length; at++) (changed[at] as QueueState).kept = rests[at] as KeptQueue | null;
+    this.#queues = queues;
+    this.#size = size;
   }
 
   topicDropped(topic: TopicState): void {
-    for (const queue of topic.queues) if (queue.kept !== null) this.#drop(queue, queue.kept.units.length);
+    for (const queue of topic.queues) {
+      if (queue.kept === null) continue;
+      this.#size -= queue.kept.units.length;
+      queue.kept = null;
+      this.#queues.delete(queueKey(topic.id, queue.queueId));
+    }
   }
 
   clear(): void {
     for (const queue of this.#queues.values()) queue.kept = null;
     this.#queues.clear();
     this.#size = 0;
+    this.#prepared = null;
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
@@ -216,14 +198,3 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
     this.#size = other.#size;
   }
 }
-
-function sumOf(queues: Iterable<QueueState>, what: 'bytes' | 'messages'): number {
-  let sum = 0;
-  for (const { kept } of queues) sum += (kept as KeptQueue)[what];
-  return sum;
-}
-
-/** A copy that several rows refer to counts once. */
-const ownBytes = ({ position, sizeBytes }: KeptUnit, before: KeptUnit | undefined): number =>
-  position === before?.position ? 0 : sizeBytes;
-const keyOf = (queue: QueueState): number => queueKey(queue.topic.id, queue.queueId);

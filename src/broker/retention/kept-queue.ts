@@ -25,23 +25,38 @@ export const KEPT_COLUMNS = 7;
 
 /** The kept units of one queue, without a gap, by offset; never empty. */
 export class KeptQueue {
-  readonly #units: KeptUnit[] = [];
+  #units: KeptUnit[] = [];
+  /** Both sums are stored, because lists and scrapes add them up over all queues. */
+  #bytes = 0;
+  #messages = 0;
 
   get units(): readonly KeptUnit[] {
     return this.#units;
   }
 
   get messages(): number {
-    return this.end - this.begin;
+    return this.#messages;
   }
 
   /** Size of the copies. One that several rows share counts once. */
   get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The part of `bytes` that the units from one index up to another add. It depends on the unit before them, too. */
+  #bytesOf(from: number, to: number): number {
     let bytes = 0;
-    this.#units.forEach(({ position, sizeBytes }, i) => {
-      if (position !== this.#units[i - 1]?.position) bytes += sizeBytes;
-    });
+    for (let at = from; at < Math.min(to, this.#units.length); at++) {
+      const { position, sizeBytes } = this.#units[at] as KeptUnit;
+      if (at === 0 || position !== (this.#units[at - 1] as KeptUnit).position) bytes += sizeBytes;
+    }
     return bytes;
+  }
+
+  /** Updates the sums after units were added from one index up to another. */
+  #added(from: number, to: number): void {
+    this.#bytes += this.#bytesOf(from, to);
+    this.#messages = this.end - this.begin;
   }
 
   /** Offset of the first message. */
@@ -65,12 +80,18 @@ export class KeptQueue {
     assert(this.#units.length === 0 || (first.baseOffset >= this.begin && first.baseOffset <= this.end), 'kept units have no gap');
     const from = this.#at(first.baseOffset);
     const to = this.#at(last.baseOffset + last.count);
+    this.#bytes -= this.#bytesOf(from, to + 1);
     this.#units.splice(from, to - from, ...units);
+    this.#added(from, from + units.length + 1);
   }
 
-  /** Drops the first `n` units. */
-  drop(n: number): void {
-    this.#units.splice(0, n);
+  /** A copy without the first `n` units; null if none is left. */
+  without(n: number): KeptQueue | null {
+    if (n >= this.#units.length) return null;
+    const rest = new KeptQueue();
+    rest.#units = this.#units.slice(n);
+    rest.#added(0, rest.#units.length);
+    return rest;
   }
 
   /** Reads units from the one with an offset on, as ConsumeQueue.readUnits() does, but none from `before` on. */
@@ -133,6 +154,7 @@ export class KeptQueue {
   unpack(bytes: Uint8Array): number {
     // Copies the bytes, since they may begin at any address, and numbers have to begin at a multiple of 8.
     const numbers = new Float64Array(Uint8Array.from(bytes).buffer);
+    const before = this.#units.length;
     for (let at = 0; at < numbers.length; at += KEPT_COLUMNS) {
       const [baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs] = numbers.subarray(
         at,
@@ -140,6 +162,7 @@ export class KeptQueue {
       ) as unknown as [number, number, number, number, number, number, number];
       this.#units.push({ baseOffset, count, rowPosition, position, sizeBytes, tagBloom, logTimeMs });
     }
+    this.#added(before, this.#units.length);
     return numbers.length / KEPT_COLUMNS;
   }
 }

@@ -34,7 +34,7 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
   /** Whether no pending reference, no retained delivery and no longer retention needs the log before `position`. */
   mayCut(position: number): boolean {
     const { kept, held, pending } = this.#ports;
-    return !kept.isAtWork && held.allows(position) && !pending.some((one) => one.referBefore(position));
+    return held.allows(position) && !pending.some((one) => one.referBefore(position)) && !kept.isAtWork;
   }
 
   handle(command: CommandsIn<typeof CUT_COMMANDS>, entry: AppliedEntry): CommandResult {
@@ -43,24 +43,29 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
       : { error: ERRORS.UNKNOWN_OPERATION.number, results: [] };
   }
 
-  prepare(command: CommandsIn<typeof CUT_COMMANDS>, index: number, effort: Effort): InPieces | null {
+  prepare(command: CommandsIn<typeof CUT_COMMANDS>, index: number, effort: Effort, logTimeMs: number): InPieces | null {
     if (command.type !== 'cut' && command.type !== 'cutCarried') return null;
     // A cut that will be refused, or was made already, needs no scan.
-    return this.#isAllowed(command) && this.#ports.segments.isStart(command.position) ? this.#prepare(command, index, effort) : null;
+    if (!this.#isAllowed(command) || !this.#ports.segments.isStart(command.position)) return null;
+    return this.#prepare(command, index, effort, logTimeMs);
   }
 
-  *#prepare(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, index: number, effort: Effort): InPieces {
-    const { carried, segments } = this.#ports;
+  *#prepare(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, index: number, effort: Effort, logTimeMs: number): InPieces {
+    const { carried, kept, segments, waitIn } = this.#ports;
     const { position } = command;
-    yield* segments.prepareCut(position, command.type === 'cut' ? position : command.expired, effort);
+    const expired = command.type === 'cut' ? position : command.expired;
+    yield* segments.prepareCut(position, expired, effort);
     yield* carried.prepareCut(position, index, effort);
+    // A segment can begin between preparation and apply. Its note leaves the first offsets as they are only if `expired` is noted already.
+    if (command.type === 'cut' || !segments.isStart(expired)) return;
+    yield* kept.prepareCut({ position, logTimeMs, logMinOffsetOf: segments.afterCutCarried(position, expired, waitIn) }, index, effort);
   }
 
   #isAllowed(command: CommandOf<'cut'> | CommandOf<'cutCarried'>): boolean {
     return command.type === 'cut' ? this.mayCut(command.position) : this.#ports.carried.mayCut(command.position, command.asOf);
   }
 
-  #cut(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, { logTimeMs }: AppliedEntry): CommandResult {
+  #cut(command: CommandOf<'cut'> | CommandOf<'cutCarried'>, { index, logTimeMs }: AppliedEntry): CommandResult {
     const { segments, carried, held, kept, waitIn } = this.#ports;
     const { position } = command;
     // The log before `position` was referred to after the proposal.
@@ -70,7 +75,7 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
       carried.cut(position);
       if (command.type === 'cut') segments.cut(position);
       else segments.cutCarried(position, command.expired, waitIn);
-      kept.cut(position, logTimeMs);
+      kept.cut(position, logTimeMs, index);
       held.cut(position);
     }
     return { error: 0, results: [] };

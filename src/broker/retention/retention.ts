@@ -57,6 +57,8 @@ interface Bounds {
 
 /** The last start of a segment, up to `wanted`, before which nothing is needed any more; null if there is none. */
 function allowedCut(state: BrokerStateMachine, wanted: number): number | null {
+  // Checked once here, because it can pass over all queues.
+  if (state.kept.isAtWork) return null;
   for (const { position } of state.segments.starts.toReversed()) {
     if (position <= wanted && state.mayCut(position)) return position;
   }
