@@ -90,6 +90,8 @@ export class Groups {
    * topics for retries and dead letters, and must not search all other groups for offsets there. Not part of the state.
    */
   #consumers = new Map<number, string | null>();
+  /** Grows when a group may need messages that counted as consumed: it got an offset, or one moved back. Not part of the state. */
+  setbacks = 0;
   /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
   #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drop?: TopicDrop | undefined } | null = null;
 
@@ -346,6 +348,7 @@ export class Groups {
   /** The group gets an offset in a queue in which it had none. */
   #countOffset({ name }: GroupState, topicId: number): void {
     this.#offsetCount++;
+    this.setbacks++;
     const known = this.#consumers.get(topicId);
     if (known !== name && known !== null) this.#consumers.set(topicId, known === undefined ? name : null);
   }
@@ -373,6 +376,7 @@ export class Groups {
       this.#countOffset(group, topicId);
       if (this.#featureLevel() >= FEATURE_LEVELS.answering) group.preset.add(key);
     }
+    if (offset < (group.offsets.get(key) ?? 0)) this.setbacks++;
     group.offsets.set(key, offset);
     this.#listener.reset(group, key);
     const queue = group.owned.get(key);
@@ -389,6 +393,7 @@ export class Groups {
     const group = this.#demand(groupName);
     if (group === null) return 'TOO_MANY';
     if (isNew) this.#countOffset(group, topicId);
+    if (offset < (group.offsets.get(key) ?? 0)) this.setbacks++;
     group.offsets.set(key, offset);
     group.preset.delete(key);
     return null;

@@ -56,6 +56,8 @@ export class Carrying {
   readonly #notBefore = { expired: 0, ahead: 0 };
   /** Position of the cut in progress. */
   #position = 0;
+  /** Whether the reason for the cut in progress still holds. */
+  #isStillWanted: () => boolean = () => true;
   /** Since this process started. */
   carriedBytes = 0;
 
@@ -89,9 +91,10 @@ export class Carrying {
    * Copies what is needed before one of `positions` to the log's head, and cuts the log there. During a run, further calls change nothing.
    * @param positions the best first: the next one is for when too much is needed before it
    * @param expired where the retained messages of queues begin: the base of a segment, like `positions`
+   * @param isStillWanted asked after the copies are made: if it returns false, the log is not cut
    * @returns where the log is about to begin; null if it is not cut, since too much of it is needed
    */
-  cutAt(positions: readonly number[], expired: number): number | null {
+  cutAt(positions: readonly number[], expired: number, isStillWanted: () => boolean): number | null {
     if (this.#running) return this.#position;
     // A full disk gets another try where too much was needed before. The log does not grow then, so it would never pass `#notBefore`, and
     // the disk would stay full for ever.
@@ -101,6 +104,7 @@ export class Carrying {
     if (first === undefined) return null;
     this.#running = true;
     this.#position = first;
+    this.#isStillWanted = isStillWanted;
     this.#cutAtFirst(open, expired, this.#leadership)
       .catch((error: unknown) => {
         if (error instanceof AssertionError) throw error;
@@ -150,8 +154,8 @@ export class Carrying {
     for (let tries = 0; tries < MAX_TRIES; tries++) {
       if (!(await this.#carryWaiting(scan, position, leadership))) return true;
       while (names.size > 0) await this.#carryNames(names, leadership);
-      // The longer retentions have changed, so other messages may have to be kept: the next check starts again.
-      if (state.retentions.changes !== planned) return true;
+      // After a change of the longer retentions, or of what groups have consumed, other messages may have to stay: the next check starts again.
+      if (state.retentions.changes !== planned || !this.#isStillWanted()) return true;
       // At this point, everything that is referred to has been copied.
       const asOf = state.appliedIndex;
       try {

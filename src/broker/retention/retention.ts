@@ -183,26 +183,41 @@ export class Retention implements Deadline {
   }
 
   *#cutInPieces(diskBytes: number, cleanBytes: number): InPieces {
-    const { leadership, state, replica, metrics } = this.#context;
+    const { leadership, state } = this.#context;
     if (this.#proposed) return;
     const startPosition = state.startPosition();
-    const retentionBytes = state.setting('retentionBytes');
-    const retentionMs = state.setting('retentionMs');
-    const logTimeMs = replica.logTimeMs();
-    const sizes = [retentionBytes, diskBytes].filter((bytes) => bytes > 0);
-    const cutAt = (ageMs: number, bytes: number): number | null =>
-      cutPosition(state.startPosition(), state.segments.starts, state.endPosition, logTimeMs, ageMs, bytes);
-    const due = cutAt(retentionMs, sizes.length === 0 ? 0 : Math.min(...sizes));
-    const clean = cleanBytes === 0 ? null : cutAt(0, cleanBytes);
-    const consumed = clean === null || clean <= (due ?? 0) ? null : yield* consumedUpTo(state, clean, new Effort());
-    // The search can take several turns. If the log was cut meanwhile, the next check decides anew.
+    const { setbacks } = state.groups;
+    const clean = cleanBytes === 0 ? null : this.#cutPosition(0, cleanBytes);
+    const consumed = clean === null || clean <= (this.#due(diskBytes) ?? 0) ? null : yield* consumedUpTo(state, clean, new Effort());
+    // The search can take several turns. If the log was cut meanwhile, or a group needs earlier messages, the next check searches again.
     if (this.#proposed || !leadership.ready || state.startPosition() !== startPosition) return;
-    const wanted = consumed !== null && consumed > (due ?? 0) ? consumed : due;
+    const isStillConsumed = (): boolean => state.groups.setbacks === setbacks;
+    const due = this.#due(diskBytes);
+    if (consumed !== null && consumed > (due ?? 0) && isStillConsumed()) this.#cutAt(consumed, diskBytes, isStillConsumed);
+    else this.#cutAt(due, diskBytes, () => true);
+  }
+
+  /** Where the log should start by age and size, consumed or not. */
+  #due(diskBytes: number): number | null {
+    const { state } = this.#context;
+    const sizes = [state.setting('retentionBytes'), diskBytes].filter((bytes) => bytes > 0);
+    return this.#cutPosition(state.setting('retentionMs'), sizes.length === 0 ? 0 : Math.min(...sizes));
+  }
+
+  #cutPosition(ageMs: number, bytes: number): number | null {
+    const { state, replica } = this.#context;
+    return cutPosition(state.startPosition(), state.segments.starts, state.endPosition, replica.logTimeMs(), ageMs, bytes);
+  }
+
+  /** @param isStillWanted asked again if copies have to be made before the cut */
+  #cutAt(wanted: number | null, diskBytes: number, isStillWanted: () => boolean): void {
+    const { state, replica, metrics } = this.#context;
     const position = wanted === null ? null : allowedCut(state, wanted);
     if (wanted !== null && position !== wanted && this.#carrying.isKnown) {
       const isFull = replica.diskFull?.() === true;
-      const positions = carriedCuts(state, wanted, { retentionBytes, diskBytes, retentionMs, logTimeMs, isFull });
-      this.heldBytes = wanted - (this.#carrying.cutAt(positions, wanted) ?? state.startPosition());
+      const [retentionBytes, retentionMs] = [state.setting('retentionBytes'), state.setting('retentionMs')];
+      const positions = carriedCuts(state, wanted, { retentionBytes, diskBytes, retentionMs, logTimeMs: replica.logTimeMs(), isFull });
+      this.heldBytes = wanted - (this.#carrying.cutAt(positions, wanted, isStillWanted) ?? state.startPosition());
       return;
     }
     this.heldBytes = wanted === null ? 0 : wanted - (position ?? state.startPosition());
