@@ -7,7 +7,7 @@ import { CarryScan } from '../../src/broker/retention/carry-scan.ts';
 import { Keeping } from '../../src/broker/retention/keeping.ts';
 import type { BrokerStateMachine } from '../../src/broker/state-machine.ts';
 import { queueKey } from '../../src/broker/topics.ts';
-import { NOW_MS, stateWith, times } from './states.ts';
+import { NOW_MS, queuesOf, stateWith, times } from './states.ts';
 import type { Work } from './stopwatch.ts';
 import { cutting, SEGMENT_BYTES, withKept, withSegments } from './sweeps.ts';
 
@@ -55,6 +55,7 @@ export const CUTS: Record<string, () => Work> = {
     planning(
       () => stateWith(StateLimits.maxTopics, 10),
       (context, rows) => {
+        for (const queue of queuesOf(context.state)) queue.logMinOffset = queue.nextOffset;
         context.state.held.unpack([0, SEGMENT_BYTES]);
         return new CarryScan(context, rows, SEGMENT_BYTES, SEGMENT_BYTES).names(() => undefined);
       },

@@ -6,11 +6,16 @@ export function inTurns(clock: Pick<Clock, 'defer'>, work: InPieces): void {
   if (work.next().done !== true) clock.defer(() => inTurns(clock, work));
 }
 
+/** Resolves in a later turn of the event loop. */
+export function laterTurn(clock: Pick<Clock, 'defer'>): Promise<void> {
+  return new Promise((resolve) => clock.defer(resolve));
+}
+
 /** Like inTurns(), for work that has a result. */
 export async function resultInTurns<T>(clock: Pick<Clock, 'defer'>, work: InPieces<T>): Promise<T> {
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
-    await new Promise<void>((resolve) => clock.defer(resolve));
+    await laterTurn(clock);
   }
 }

@@ -1,14 +1,18 @@
+import { Effort } from '../../base/in-pieces.ts';
 import { UnitBatch } from '../../log/consume-queue-types.ts';
 import type { BrokerContext } from '../context.ts';
 import { isAfter } from '../delay/timer-wheel.ts';
 import type { WaitingRows, WaitingUnit } from '../delay/waiting-rows.ts';
 import { type DeliveryRow, ROW_BYTES } from '../delivery.ts';
+import { laterTurn } from '../in-turns.ts';
 import { firstOffsetFrom } from '../stored-entries.ts';
 import type { QueueState } from '../topics.ts';
 
 const UNITS_PER_READ = 4_096;
 /** Maximum number of units that one round moves, since all of them are in memory. */
 const UNITS_PER_ROUND = 16_384;
+/** Cost of the search for a queue's first retained unit, if its index is in memory. */
+const US_PER_QUEUE = 8;
 /** Messages that are due within this time are left to their delivery. */
 const DUE_SOON_MS = 2_000;
 
@@ -135,9 +139,14 @@ export class CarryScan {
     const newest = state.held.newestReferring(this.#before);
     if (newest < this.#retainedFrom) return;
     end = state.segments.starts.find(({ position }) => position > newest)?.position ?? end;
+    const effort = new Effort();
     for (const topic of state.topics.all()) {
       if (state.timers.waitIn(topic)) continue;
-      for (const queue of topic.queues) await see(queue, await firstOffsetFrom(queue, this.#retainedFrom), () => true);
+      for (const queue of topic.queues) {
+        await see(queue, await firstOffsetFrom(queue, this.#retainedFrom), () => true);
+        // A queue without retained units is not read, and so gives the event loop no turn.
+        if (effort.spend(US_PER_QUEUE)) await laterTurn(this.#context.clock);
+      }
     }
   }
 
@@ -196,7 +205,7 @@ export class CarryScan {
   /** @param visit called for each unit from an offset on; returns false to stop */
   async #visit(queue: QueueState, from: number, visit: (units: UnitBatch, i: number) => boolean | Promise<boolean>): Promise<void> {
     for (let offset = from; offset < queue.nextOffset; ) {
-      await new Promise<void>((resolve) => this.#context.clock.defer(resolve));
+      await laterTurn(this.#context.clock);
       const length = await queue.index.readUnits(offset, UNITS_PER_READ, this.#units);
       if (length === 0) return;
       for (let i = 0; i < length; i++) {

@@ -1,10 +1,11 @@
-import { Effort } from '../../base/in-pieces.ts';
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
+import { sortedInPieces } from '../../base/sorted.ts';
 import { UnitBatch } from '../../log/consume-queue-types.ts';
 import type { LongerRetention } from '../../protocol/operations/retentions.ts';
 import type { BrokerContext } from '../context.ts';
 import type { WaitingRows, WaitingUnit } from '../delay/waiting-rows.ts';
 import { type DeliveryRow, ROW_BYTES } from '../delivery.ts';
-import { resultInTurns } from '../in-turns.ts';
+import { laterTurn, resultInTurns } from '../in-turns.ts';
 import { StateLimits } from '../limits.ts';
 import type { QueueState } from '../topics.ts';
 import type { KeptUnit } from './kept-queue.ts';
@@ -14,6 +15,10 @@ const UNITS_PER_READ = 4_096;
 const UNITS_PER_ROUND = 1_024;
 /** Precision with which the messages that fit into a quota are chosen. The state drops the excess at the cut. */
 const BUCKET_MS = 10_000;
+const US_PER_QUEUE = 1;
+const US_PER_UNIT = 0.1;
+/** Cost of a look-up or a change of a bucket. */
+const US_PER_BUCKET = 0.3;
 
 /** Messages of one queue that have to be copied. */
 interface QueuePlan {
@@ -38,36 +43,47 @@ export interface KeepRound {
   readonly logTimesMs: readonly number[];
 }
 
+type QueueRange = Omit<QueuePlan, 'again'>;
+
 type Unit = WaitingUnit & Pick<KeptUnit, 'baseOffset' | 'logTimeMs'>;
+
+interface Bucket {
+  bytes: number;
+  units: number;
+  /** The part of `bytes` that has to be copied. */
+  copyBytes: number;
+}
 
 /** Chooses the newest messages that fit into the quota of a longer retention. */
 class Budget {
-  readonly #buckets = new Map<number, { bytes: number; units: number }>();
+  readonly #buckets = new Map<number, Bucket>();
 
-  add(logTimeMs: number, bytes: number): void {
+  /** @param needsCopy false for a message whose copy is behind the cut already */
+  add(logTimeMs: number, bytes: number, needsCopy: boolean): void {
     const bucket = Math.floor(logTimeMs / BUCKET_MS);
-    const { bytes: before = 0, units = 0 } = this.#buckets.get(bucket) ?? {};
-    this.#buckets.set(bucket, { bytes: before + bytes, units: units + 1 });
+    const found = this.#buckets.get(bucket) ?? { bytes: 0, units: 0, copyBytes: 0 };
+    if (found.units === 0) this.#buckets.set(bucket, found);
+    found.bytes += bytes;
+    found.units++;
+    if (needsCopy) found.copyBytes += bytes;
   }
 
-  bytesSince(sinceMs: number): number {
-    let sum = 0;
-    for (const [bucket, { bytes }] of this.#buckets) if (bucket * BUCKET_MS >= sinceMs) sum += bytes;
-    return sum;
-  }
-
-  /** @returns the time from which on all messages are taken, and their number of units; the oldest of them may exceed the quota */
-  spend(maxBytes: number, maxUnits: number): { readonly sinceMs: number; readonly units: number } {
+  /** @returns the time from which on all messages are taken, and their sums; the oldest of them may exceed the quota */
+  *spend(maxBytes: number, maxUnits: number, effort: Effort): InPieces<Bucket & { readonly sinceMs: number }> {
     let bytes = 0;
     let units = 0;
+    let copyBytes = 0;
     let sinceMs = Number.POSITIVE_INFINITY;
-    for (const [bucket, found] of [...this.#buckets].sort(([a], [b]) => b - a)) {
+    for (const bucket of (yield* sortedInPieces(this.#buckets.keys(), effort)).reverse()) {
       if (bytes >= maxBytes || units >= maxUnits) break;
+      const found = this.#buckets.get(bucket) as Bucket;
       sinceMs = bucket * BUCKET_MS;
       bytes += found.bytes;
       units += found.units;
+      copyBytes += found.copyBytes;
+      if (effort.spend(US_PER_BUCKET)) yield;
     }
-    return { sinceMs, units: Math.min(units, maxUnits) };
+    return { sinceMs, bytes, units: Math.min(units, maxUnits), copyBytes };
   }
 }
 
@@ -85,20 +101,23 @@ export class Keeping {
   /** @param position where the log is to begin @param expired where the retained messages of queues begin; both are bases of segments */
   async plan(position: number, expired: number): Promise<KeepPlan> {
     const { clock, state } = this.#context;
-    const ends = await resultInTurns(clock, state.segments.offsetsAt(expired, new Effort()));
+    const effort = new Effort();
+    const ends = await resultInTurns(clock, state.segments.offsetsAt(expired, effort));
     const byRetention = Map.groupBy(state.kept.topics(), (topic) => state.retentions.of(topic));
     const queues: QueuePlan[] = [];
     let bytes = 0;
     let units = 0;
     for (const retention of state.retentions.all()) {
-      const ofThis = (byRetention.get(retention) ?? [])
-        .flatMap(({ queues }) => queues)
-        .map((queue) => {
+      const ofThis: QueueRange[] = [];
+      for (const topic of byRetention.get(retention) ?? []) {
+        for (const queue of topic.queues) {
           const from = Math.max(queue.logMinOffset, queue.kept?.end ?? 0);
-          return { queue, from, to: ends.get(queue.topic.id)?.[queue.queueId] ?? queue.logMinOffset };
-        });
-      const found = await this.#planOne(retention, ofThis, position, StateLimits.maxKeptUnits - units);
-      queues.push(...found.queues);
+          ofThis.push({ queue, from, to: ends.get(topic.id)?.[queue.queueId] ?? queue.logMinOffset });
+          if (effort.spend(US_PER_QUEUE)) await laterTurn(clock);
+        }
+      }
+      const found = await this.#planOne(retention, ofThis, position, StateLimits.maxKeptUnits - units, effort);
+      for (const queue of found.queues) queues.push(queue);
       bytes += found.bytes;
       units += found.units;
     }
@@ -107,18 +126,19 @@ export class Keeping {
 
   async #planOne(
     { retentionMs, maxBytes }: LongerRetention,
-    queues: readonly { readonly queue: QueueState; readonly from: number; readonly to: number }[],
+    queues: readonly QueueRange[],
     position: number,
     maxUnits: number,
+    effort: Effort,
   ): Promise<KeepPlan & { readonly units: number }> {
+    const { clock } = this.#context;
     const oldestMs = this.#context.replica.logTimeMs() - retentionMs;
     const budget = new Budget();
-    const copied = new Budget();
     for (const { queue, from, to } of queues) {
+      if (effort.spend(US_PER_QUEUE)) await laterTurn(clock);
       for (const { logTimeMs, sizeBytes, position: copy } of queue.kept?.units ?? []) {
-        if (logTimeMs < oldestMs) continue;
-        budget.add(logTimeMs, sizeBytes);
-        if (copy < position) copied.add(logTimeMs, sizeBytes);
+        if (effort.spend(2 * US_PER_BUCKET)) await laterTurn(clock);
+        if (logTimeMs >= oldestMs) budget.add(logTimeMs, sizeBytes, copy < position);
       }
       for (let offset = from; offset < to; ) {
         const read = await this.#read(queue, offset, to, UNITS_PER_READ);
@@ -126,21 +146,24 @@ export class Keeping {
         const young = read.filter(({ logTimeMs }) => logTimeMs >= oldestMs);
         const rows = await this.#rows.of(young);
         rows.forEach(({ sizeBytes }, i) => {
-          const { logTimeMs } = young[i] as Unit;
-          budget.add(logTimeMs, sizeBytes);
-          copied.add(logTimeMs, sizeBytes);
+          budget.add((young[i] as Unit).logTimeMs, sizeBytes, true);
         });
         offset = endOf(read);
       }
     }
-    const { sinceMs, units } = budget.spend(maxBytes, maxUnits);
+    const { sinceMs, units, copyBytes } = await resultInTurns(clock, budget.spend(maxBytes, maxUnits, effort));
     const planned: QueuePlan[] = [];
     for (const { queue, from, to } of queues) {
-      const again = (queue.kept?.units ?? []).filter((unit) => unit.position < position && unit.logTimeMs >= Math.max(sinceMs, oldestMs));
+      const again: KeptUnit[] = [];
+      for (const unit of queue.kept?.units ?? []) {
+        if (unit.position < position && unit.logTimeMs >= Math.max(sinceMs, oldestMs)) again.push(unit);
+        if (effort.spend(US_PER_UNIT)) await laterTurn(clock);
+      }
       const first = Number.isFinite(sinceMs) ? await queue.index.offsetAtTime(Math.max(sinceMs, oldestMs)) : to;
       if (again.length > 0 || Math.max(from, first) < to) planned.push({ queue, again, from: Math.max(from, first), to });
+      if (effort.spend(US_PER_QUEUE)) await laterTurn(clock);
     }
-    return { bytes: copied.bytesSince(sinceMs), units, queues: planned };
+    return { bytes: copyBytes, units, queues: planned };
   }
 
   /** The rounds of a plan, in the order of offsets: those of a queue must be proposed one after the other. */
@@ -163,7 +186,7 @@ export class Keeping {
 
   /** Reads units from one offset up to another. The event loop can run other work first. */
   async #read(queue: QueueState, from: number, to: number, maxUnits: number): Promise<Unit[]> {
-    await new Promise<void>((resolve) => this.#context.clock.defer(resolve));
+    await laterTurn(this.#context.clock);
     const length = await queue.index.readUnits(from, maxUnits, this.#units);
     const units: Unit[] = [];
     for (let i = 0; i < length && (this.#units.baseOffset[i] as number) < to; i++) {
@@ -194,14 +217,15 @@ const asRow = ({ baseOffset, rowPosition, count, tagBloom, logTimeMs }: KeptUnit
 });
 
 /** Splits units into runs without gaps, none longer than a round. */
-function runsOf(units: readonly KeptUnit[]): KeptUnit[][] {
-  const runs: KeptUnit[][] = [];
+function* runsOf(units: readonly KeptUnit[]): Generator<KeptUnit[]> {
+  let run: KeptUnit[] = [];
   for (const unit of units) {
-    const run = runs.at(-1);
-    const last = run?.at(-1);
-    const follows = last !== undefined && last.baseOffset + last.count === unit.baseOffset;
-    if (run !== undefined && follows && run.length < UNITS_PER_ROUND) run.push(unit);
-    else runs.push([unit]);
+    const last = run.at(-1);
+    if (last !== undefined && (last.baseOffset + last.count !== unit.baseOffset || run.length >= UNITS_PER_ROUND)) {
+      yield run;
+      run = [];
+    }
+    run.push(unit);
   }
-  return runs;
+  if (run.length > 0) yield run;
 }

@@ -158,9 +158,9 @@ function* resultOf(lefts: readonly Left[], effort: Effort): InPieces<KeptCut> {
     if (from < units.length) queues.set(key, queue);
     if (from > 0) {
       changed.push(queue);
-      rests.push((queue.kept as KeptQueue).without(from));
+      rests.push(yield* (queue.kept as KeptQueue).without(from, effort));
     }
-    if (effort.spend(US_PER_QUEUE + 0.02 * units.length)) yield;
+    if (effort.spend(US_PER_QUEUE)) yield;
   }
   return { queues, size, changed, rests };
 }

@@ -22,6 +22,7 @@ export interface KeptUnit {
 
 /** Numbers in a packed unit. */
 export const KEPT_COLUMNS = 7;
+const UNITS_PER_STEP = 4_096;
 
 /** The kept units of one queue, without a gap, by offset; never empty. */
 export class KeptQueue {
@@ -86,11 +87,14 @@ export class KeptQueue {
   }
 
   /** A copy without the first `n` units; null if none is left. */
-  without(n: number): KeptQueue | null {
+  *without(n: number, effort: Effort): InPieces<KeptQueue | null> {
     if (n >= this.#units.length) return null;
     const rest = new KeptQueue();
     rest.#units = this.#units.slice(n);
-    rest.#added(0, rest.#units.length);
+    for (let at = 0; at < rest.#units.length; at += UNITS_PER_STEP) {
+      rest.#added(at, at + UNITS_PER_STEP);
+      if (effort.spend(0.1 * Math.min(UNITS_PER_STEP, rest.#units.length - at))) yield;
+    }
     return rest;
   }
 

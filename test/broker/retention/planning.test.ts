@@ -1,0 +1,46 @@
+/** The planning before a cut pauses, also where it reads nothing. */
+import { expect, test } from 'vitest';
+import { NOW_MS, queuesOf, stateWith, times } from '../../../bench/turns/states.ts';
+import type { BrokerContext } from '../../../src/broker/context.ts';
+import type { WaitingRows } from '../../../src/broker/delay/waiting-rows.ts';
+import { CarryScan } from '../../../src/broker/retention/carry-scan.ts';
+import { Keeping } from '../../../src/broker/retention/keeping.ts';
+import type { BrokerStateMachine } from '../../../src/broker/state-machine.ts';
+import { queueKey } from '../../../src/broker/topics.ts';
+
+const SEGMENT = 2 ** 30;
+const NO_ROWS = { of: () => [] } as unknown as WaitingRows;
+
+function contextOf(state: BrokerStateMachine) {
+  const clock = {
+    pauses: 0,
+    defer(resume: () => void): void {
+      this.pauses++;
+      queueMicrotask(resume);
+    },
+  };
+  return { clock, context: { state, clock, replica: { logTimeMs: () => NOW_MS } } as unknown as BrokerContext };
+}
+
+test('the plan for many kept batches pauses, and takes the newest that fit into the quota', async () => {
+  const state = stateWith(1, 1);
+  state.retentions.unpack([['t0', 10 ** 9, 1_000]]);
+  const rows = times(20_000, (i) => [i, 1, i, i, 100, 0, NOW_MS - 10_000 * (20_000 - i)]);
+  state.kept.unpack([[queueKey(1, 0), new Uint8Array(Float64Array.from(rows.flat()).buffer)]]);
+  const { clock, context } = contextOf(state);
+  const { bytes, queues } = await new Keeping(context, NO_ROWS).plan(SEGMENT, SEGMENT);
+  expect([bytes, queues[0]?.again.map(({ baseOffset }) => baseOffset)]).toEqual([1_000, times(10, (i) => 19_990 + i)]);
+  expect(clock.pauses).toBeGreaterThan(5);
+});
+
+test('the plans for many empty queues pause', async () => {
+  const state = stateWith(1, 6_000);
+  state.retentions.unpack([['t0', 1_000, 1_000]]);
+  state.held.unpack([0, SEGMENT]);
+  const keep = contextOf(state);
+  await new Keeping(keep.context, NO_ROWS).plan(SEGMENT, SEGMENT);
+  expect(keep.clock.pauses).toBeGreaterThan(7);
+  const carry = contextOf(state);
+  await new CarryScan(carry.context, NO_ROWS, SEGMENT, SEGMENT).names(() => undefined);
+  expect(carry.clock.pauses).toBeGreaterThan(queuesOf(state).length / 1_000);
+});
