@@ -106,7 +106,11 @@ export const SWEEPS: Record<string, () => Work> = {
     return (watch, run) => {
       for (const queue of queuesOf(state)) queue.nextOffset++;
       watch.begin();
-      state.segments.note((run + 1) * SEGMENT_BYTES, NOW_MS);
+      const rest = state.prepareSegmentStart((run + 1) * SEGMENT_BYTES);
+      do watch.end();
+      while (rest?.next().done === false);
+      watch.waitedFor = watch.piecesMs.length + 1;
+      state.onSegmentStart((run + 1) * SEGMENT_BYTES);
     };
   },
   'sweep: a cut removes 30 segments of 100,000 queues': () => cutting(() => stateWith(maxTopics, 10), 30),

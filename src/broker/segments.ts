@@ -1,7 +1,7 @@
 import { assert } from '../base/assert.ts';
 import { atOnce, Effort, type InPieces } from '../base/in-pieces.ts';
 import { plainPackr } from './commands.ts';
-import { packedList } from './packed-list.ts';
+import { listHead, packedList } from './packed-list.ts';
 import type { PackedReader } from './packed-reader.ts';
 import type { QueueState, TopicState, Topics } from './topics.ts';
 import { queueIdOf, queueKey, topicIdOf } from './topics.ts';
@@ -23,6 +23,17 @@ export type PackedStart = readonly [position: number, logTimeMs: number, offsets
 /** Cost of unpacking a noted offset and of a look-up by its key. */
 const US_PER_NOTE = 0.15;
 
+/** Cost of checking a queue and of packing its offset. */
+const US_PER_QUEUE = 0.2;
+/** Numbers that are packed at once. */
+const NUMBERS_PER_PART = 4_096;
+
+/** A segment start, and the queues whose offsets it notes. */
+interface Note {
+  readonly start: SegmentStart;
+  readonly grown: readonly QueueState[];
+}
+
 /** Offsets by topic id and queue id. A cut walks them beside each topic's queues, without a look-up for each queue. */
 type Offsets = ReadonlyMap<number, readonly (number | undefined)[]>;
 
@@ -41,6 +52,8 @@ export class Segments {
   #starts: SegmentStart[] = [];
   /** Result of prepareCut(). It is valid for any entry while the log's start and the last segment start that it read are the same. */
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
+  /** Result of prepareNote(), and the index of the last entry applied before it. */
+  #preparedNote: { readonly index: number; readonly note: Note } | null = null;
   /** The log's start. */
   startPosition = 0;
 
@@ -51,6 +64,7 @@ export class Segments {
   clear(): void {
     this.#starts = [];
     this.#prepared = [];
+    this.#preparedNote = null;
     this.startPosition = 0;
   }
 
@@ -67,25 +81,54 @@ export class Segments {
     return this.startPosition;
   }
 
-  /** @returns false when this segment start is noted already */
-  note(position: number, logTimeMs: number): boolean {
+  /** Does the long work of note(). It changes no state, and is safe to repeat. @param index of the last entry applied */
+  *prepareNote(position: number, logTimeMs: number, index: number, effort: Effort): InPieces {
+    if (this.#isNoted(position) || this.#noteFor(position, index) !== null) return;
+    this.#preparedNote = { index, note: yield* this.#noteOf(position, logTimeMs, effort) };
+  }
+
+  /** @param index of the last entry applied @returns false when this segment start is noted already */
+  note(position: number, logTimeMs: number, index?: number): boolean {
+    const prepared = this.#noteFor(position, index);
+    this.#preparedNote = null;
+    if (this.#isNoted(position)) return false;
     const last = this.#starts.at(-1);
-    if (position === 0 || position <= this.startPosition || position === last?.position) return false;
     assert(last === undefined || position > last.position, 'segments start in the order of the log');
-    // Growing a list of 200,000 numbers takes longer than filling it.
-    const offsets = new Array<number>(2 * this.#topics.queueCount);
-    let length = 0;
+    const { start, grown } = prepared ?? atOnce(this.#noteOf(position, logTimeMs, new Effort()));
+    for (const queue of grown) queue.notedOffset = queue.nextOffset;
+    this.#starts.push(start);
+    return true;
+  }
+
+  #isNoted(position: number): boolean {
+    return position === 0 || position <= this.startPosition || position === this.#starts.at(-1)?.position;
+  }
+
+  #noteFor(position: number, index: number | undefined): Note | null {
+    const prepared = this.#preparedNote;
+    return prepared !== null && prepared.index === index && prepared.note.start.position === position ? prepared.note : null;
+  }
+
+  /** The bytes are the same as when the PackedStart is packed in one piece. */
+  *#noteOf(position: number, logTimeMs: number, effort: Effort): InPieces<Note> {
+    const grown: QueueState[] = [];
+    const parts: Uint8Array[] = [];
+    const numbers: number[] = [];
+    const packPart = (): void => {
+      const headBytes = listHead(numbers.length).length;
+      parts.push(plainPackr.pack(numbers.splice(0)).subarray(headBytes));
+    };
     for (const topic of this.#topics.all()) {
       for (const queue of topic.queues) {
+        if (effort.spend(US_PER_QUEUE)) yield;
         if (queue.notedOffset === queue.nextOffset) continue;
-        offsets[length++] = queueKey(topic.id, queue.queueId);
-        offsets[length++] = queue.nextOffset;
-        queue.notedOffset = queue.nextOffset;
+        grown.push(queue);
+        if (numbers.push(queueKey(topic.id, queue.queueId), queue.nextOffset) >= NUMBERS_PER_PART) packPart();
       }
     }
-    offsets.length = length;
-    this.#starts.push(startOf([position, logTimeMs, offsets]));
-    return true;
+    packPart();
+    const offsets = packedList(parts, 2 * grown.length);
+    return { start: { position, logTimeMs, packed: packedList([plainPackr.pack(position), plainPackr.pack(logTimeMs), offsets]) }, grown };
   }
 
   /** Whether the log may be truncated to this position: it must be the start of a segment that is not removed yet. */
@@ -188,6 +231,7 @@ export class Segments {
   adopt(other: Segments): void {
     this.startPosition = other.startPosition;
     this.#starts = other.#starts;
+    this.#preparedNote = null;
     this.#prepared = [];
   }
 }

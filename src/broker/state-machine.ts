@@ -282,12 +282,17 @@ export class BrokerStateMachine implements StateMachine {
     return this.#checkpoint.last;
   }
 
+  prepareSegmentStart(basePosition: number): InPieces | null {
+    const work = this.segments.prepareNote(basePosition, this.#logTimeMs, this.#appliedIndex, new Effort(this.#options.pieceUs));
+    return work.next().done === true ? null : work;
+  }
+
   onSegmentStart(basePosition: number): void {
     this.#preparation.finishCopy();
     // The note is not in the digest. A snapshot at a segment's start already has the note, but a replica that replayed the log to the
     // same index does not have it yet, and both states are equal. If notes differ, the truncation that uses them has another result,
     // which is in the digest.
-    this.segments.note(basePosition, this.#logTimeMs);
+    this.segments.note(basePosition, this.#logTimeMs, this.#appliedIndex);
   }
 
   prepare(entry: AppliedEntry): InPieces | null {

@@ -186,8 +186,11 @@ export class Applier {
   #offer(entry: EntryView): boolean {
     if (this.#turnIsOver || this.#stopped) return false;
     assert(entry.index === this.#appliedIndex + 1, `apply out of order: ${entry.index} after ${this.#appliedIndex}`);
+    const { segmentBytes, stateMachine } = this.#ports;
+    const segment = Math.floor(entry.position / segmentBytes);
+    // This comes first: a prepared entry may be decoded already, and its memory does not last over another pause.
+    if (segment !== this.#segment && !this.#isDone(stateMachine.prepareSegmentStart?.(segment * segmentBytes))) return false;
     if (!this.#isPrepared(entry)) return false;
-    const segment = Math.floor(entry.position / this.#ports.segmentBytes);
     if (segment !== this.#segment) {
       this.#ports.segmentStarts(this.#appliedIndex, this.#logTimeMs, segment * this.#ports.segmentBytes);
       this.#segment = segment;
@@ -204,7 +207,12 @@ export class Applier {
   }
 
   #isPrepared(entry: EntryView): boolean {
-    this.#preparing = this.#ports.stateMachine.prepare?.(entry as AppliedEntry) ?? null;
+    return this.#isDone(this.#ports.stateMachine.prepare?.(entry as AppliedEntry));
+  }
+
+  /** Ends the turn if a preparation has further pieces. */
+  #isDone(rest: Iterator<void, void> | null | undefined): boolean {
+    this.#preparing = rest ?? null;
     this.#turnIsOver = this.#preparing !== null;
     return !this.#turnIsOver;
   }

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { apply, entryOf, NOW_MS, prepare, queuesOf, stateWith, times } from '../../../bench/turns/states.ts';
 import { atOnce, Effort } from '../../../src/base/in-pieces.ts';
+import { plainPackr } from '../../../src/broker/commands.ts';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { KeptQueue, type KeptUnit } from '../../../src/broker/retention/kept-queue.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state-machine.ts';
@@ -99,7 +100,7 @@ test('a cut leaves the same kept messages, snapshot and digest with and without 
 /** One queue with kept batches of 1 byte, of which 10 fit into the quota. */
 function aboveQuota(count: number): BrokerStateMachine {
   const units = times(count, () => ({ position: 0, sizeBytes: 1, ageMs: 0 })).map((one, i) => ({ ...one, position: 3 * SEGMENT + i }));
-  const queues = times(6, (i) => ({ units: i === 0 ? units : [], gap: 0 }));
+  const queues = times(6, (i) => ({ units: i === 0 ? units : [], gap: 0 as const }));
   return build({ retentions: [{ retentionMs: 1_000, maxBytes: 10 }, null], queues, maxUnits: 0, expired: 1 });
 }
 
@@ -124,6 +125,41 @@ test('a cut does not use what was prepared for another entry, or before a restor
   restored.restore(restored.snapshot());
   restored.apply(cutOf(restored));
   expect((queuesOf(restored)[0] as QueueState).kept?.messages).toBe(10);
+});
+
+test.each([0, 7, 8, 2_048, 40_000])(
+  'the note of a segment in which %i queues grew has the same bytes with and without preparation',
+  (count) => {
+    const [prepared, unprepared] = [true, false].map((isPrepared) => {
+      const state = stateWith(2, 1 + Math.ceil(count / 2));
+      const grown = queuesOf(state).slice(1, 1 + count);
+      for (const one of grown) one.nextOffset = 1 + one.queueId ** 3;
+      if (isPrepared) {
+        const rest = state.prepareSegmentStart(5 * SEGMENT);
+        expect(rest !== null).toBe(count === 40_000);
+        if (rest !== null) atOnce(rest);
+        expect(state.prepareSegmentStart(5 * SEGMENT)).toBeNull();
+      }
+      const passes = vi.spyOn(state.topics, 'all');
+      state.onSegmentStart(5 * SEGMENT);
+      expect(passes).toHaveBeenCalledTimes(isPrepared ? 0 : 1);
+      const offsets = grown.flatMap(({ topic, queueId, nextOffset }) => [queueKey(topic.id, queueId), nextOffset]);
+      expect(Buffer.compare(state.segments.starts[0]?.packed ?? Buffer.of(), plainPackr.pack([5 * SEGMENT, NOW_MS, offsets]))).toBe(0);
+      expect(grown.every((one) => one.notedOffset === one.nextOffset)).toBe(true);
+      return Buffer.from(state.snapshot()).toString('base64');
+    });
+    expect(prepared).toBe(unprepared);
+  },
+);
+
+test('a note that was prepared before another entry is not used', () => {
+  const state = stateWith(1, 1);
+  state.prepareSegmentStart(SEGMENT);
+  const one = queuesOf(state)[0] as QueueState;
+  one.nextOffset = 1;
+  apply(state, { type: 'setSetting', name: 'retentionMs', value: 0 });
+  state.onSegmentStart(SEGMENT);
+  expect(one.notedOffset).toBe(1);
 });
 
 test('the sums of a kept queue follow its units when some are replaced', () => {
