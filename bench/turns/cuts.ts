@@ -53,9 +53,12 @@ export const CUTS: Record<string, () => Work> = {
   'cut: planning what to keep of 262,144 batches of different times': () => planning(() => spread(2 ** 40), keep),
   'cut: planning what to carry with 100,000 queues': () =>
     planning(
-      () => stateWith(StateLimits.maxTopics, 10),
+      () => {
+        const state = stateWith(StateLimits.maxTopics, 10);
+        for (const queue of queuesOf(state)) queue.logMinOffset = 1;
+        return state;
+      },
       (context, rows) => {
-        for (const queue of queuesOf(context.state)) queue.logMinOffset = queue.nextOffset;
         context.state.held.unpack([0, SEGMENT_BYTES]);
         return new CarryScan(context, rows, SEGMENT_BYTES, SEGMENT_BYTES).names(() => undefined);
       },

@@ -23,7 +23,7 @@ export type PackedStart = readonly [position: number, logTimeMs: number, offsets
 /** Cost of unpacking a noted offset and of a look-up by its key. */
 const US_PER_NOTE = 0.15;
 
-/** Cost of checking a queue and of packing its offset. */
+/** Cost of checking a queue and of collecting its offset. */
 const US_PER_QUEUE = 0.2;
 /** Numbers that are packed at once. */
 const NUMBERS_PER_PART = 4_096;
@@ -34,7 +34,13 @@ interface Note {
   readonly grown: readonly QueueState[];
 }
 
-/** Offsets by topic id and queue id. A cut walks them beside each topic's queues, without a look-up for each queue. */
+/** Queues, and the first offset that a cut gives each, in the same order. */
+interface Begins {
+  readonly queues: readonly QueueState[];
+  readonly offsets: readonly number[];
+}
+
+/** Offsets by topic id and queue id. */
 type Offsets = ReadonlyMap<number, readonly (number | undefined)[]>;
 
 /** Finds the start of the segment that holds a position. */
@@ -52,6 +58,8 @@ export class Segments {
   #starts: SegmentStart[] = [];
   /** Result of prepareCut(). It is valid for any entry while the log's start and the last segment start that it read are the same. */
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
+  /** Result of prepareBegins(), and the index of its entry. */
+  #preparedBegins: { readonly index: number; readonly begins: Begins } | null = null;
   /** Result of prepareNote(), and the index of the last entry applied before it. */
   #preparedNote: { readonly index: number; readonly note: Note } | null = null;
   /** The log's start. */
@@ -65,6 +73,7 @@ export class Segments {
     this.#starts = [];
     this.#prepared = [];
     this.#preparedNote = null;
+    this.#preparedBegins = null;
     this.startPosition = 0;
   }
 
@@ -147,24 +156,49 @@ export class Segments {
 
   /** @param position must be one for which isStart() is true */
   cut(position: number): void {
-    for (const [topicId, offsets] of this.#offsetsAt(position)) {
-      this.#eachQueue(topicId, offsets, (queue, offset) => queue.logBegins(offset));
-    }
+    const { queues, offsets } = atOnce(this.#beginsOf(position, position, () => false, new Effort()));
+    for (let at = 0; at < queues.length; at++) (queues[at] as QueueState).logBegins(offsets[at] as number);
     this.#begin(position);
   }
 
   /**
    * @param expired must be one for which isStart() is true: `position` or a later one. Queues begin there, except those of topics for
    *   which `waits` returns true: these begin at `position`
+   * @param index of the entry
    */
-  cutCarried(position: number, expired: number, waits: (topic: TopicState) => boolean): void {
-    const ofWaiting = this.#offsetsAt(Math.min(position, expired));
-    const begin = (queue: QueueState, offset: number): void => queue.logBegins(Math.max(queue.logMinOffset, offset));
-    for (const [topicId, ofOthers] of this.#offsetsAt(expired)) {
-      const topic = this.#topics.withId(topicId);
-      this.#eachQueue(topicId, topic !== undefined && waits(topic) ? (ofWaiting.get(topicId) ?? []) : ofOthers, begin);
+  cutCarried(position: number, expired: number, waits: (topic: TopicState) => boolean, index?: number): void {
+    const prepared = this.#preparedBegins?.index === index ? this.#preparedBegins?.begins : undefined;
+    const { queues, offsets } = prepared ?? atOnce(this.#beginsOf(position, expired, waits, new Effort()));
+    for (let at = 0; at < queues.length; at++) {
+      const queue = queues[at] as QueueState;
+      queue.logBegins(Math.max(queue.logMinOffset, offsets[at] as number));
     }
     this.#begin(position);
+  }
+
+  /** Finds the queues for cutCarried(). Call prepareCut() before. @param index of the entry */
+  *prepareBegins(position: number, expired: number, waits: (topic: TopicState) => boolean, index: number, effort: Effort): InPieces {
+    this.#preparedBegins = { index, begins: yield* this.#beginsOf(position, expired, waits, effort) };
+  }
+
+  *#beginsOf(position: number, expired: number, waits: (topic: TopicState) => boolean, effort: Effort): InPieces<Begins> {
+    const ofWaiting = this.#offsetsAt(Math.min(position, expired));
+    const queues: QueueState[] = [];
+    const offsets: number[] = [];
+    for (const [topicId, ofOthers] of this.#offsetsAt(expired)) {
+      // The topic may be deleted. Ids are never reused, so a note cannot mean another topic.
+      const topic = this.#topics.withId(topicId);
+      if (topic === undefined) continue;
+      const ofTopic = waits(topic) ? ofWaiting.get(topicId) : ofOthers;
+      for (const queue of topic.queues) {
+        if (effort.spend(US_PER_QUEUE)) yield;
+        const offset = ofTopic?.[queue.queueId];
+        if (offset === undefined) continue;
+        queues.push(queue);
+        offsets.push(offset);
+      }
+    }
+    return { queues, offsets };
   }
 
   /** @returns a function for the logMinOffset that cutCarried() would give a queue. Call prepareCut() before, or this can take long */
@@ -203,17 +237,10 @@ export class Segments {
     return this.#starts.filter((start) => start.position <= position);
   }
 
-  /** Visits no queue if the topic was deleted. Ids are never reused, so a note cannot mean another topic. */
-  #eachQueue(topicId: number, offsets: readonly (number | undefined)[], visit: (queue: QueueState, offset: number) => void): void {
-    for (const queue of this.#topics.withId(topicId)?.queues ?? []) {
-      const offset = offsets[queue.queueId];
-      if (offset !== undefined) visit(queue, offset);
-    }
-  }
-
   #begin(position: number): void {
     this.#starts = this.#starts.filter((start) => start.position > position);
     this.startPosition = position;
+    this.#preparedBegins = null;
     this.#prepared = [];
   }
 
@@ -231,6 +258,7 @@ export class Segments {
   adopt(other: Segments): void {
     this.startPosition = other.startPosition;
     this.#starts = other.#starts;
+    this.#preparedBegins = null;
     this.#preparedNote = null;
     this.#prepared = [];
   }

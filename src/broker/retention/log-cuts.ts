@@ -58,6 +58,7 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
     yield* carried.prepareCut(position, index, effort);
     // A segment can begin between preparation and apply. Its note leaves the first offsets as they are only if `expired` is noted already.
     if (command.type === 'cut' || !segments.isStart(expired)) return;
+    yield* segments.prepareBegins(position, expired, waitIn, index, effort);
     yield* kept.prepareCut({ position, logTimeMs, logMinOffsetOf: segments.afterCutCarried(position, expired, waitIn) }, index, effort);
   }
 
@@ -74,7 +75,7 @@ export class LogCuts implements CommandHandler<typeof CUT_COMMANDS> {
     if (segments.isStart(position)) {
       carried.cut(position);
       if (command.type === 'cut') segments.cut(position);
-      else segments.cutCarried(position, command.expired, waitIn);
+      else segments.cutCarried(position, command.expired, waitIn, index);
       kept.cut(position, logTimeMs, index);
       held.cut(position);
     }

@@ -116,15 +116,17 @@ test('the preparation of a cut pauses, and apply does not look at kept messages 
 test('a cut does not use what was prepared for another entry, or before a restore', () => {
   const state = aboveQuota(20);
   atOnce(state.kept.prepareCut({ position: SEGMENT, logTimeMs: NOW_MS, logMinOffsetOf: () => 0 }, state.appliedIndex + 1, new Effort()));
+  atOnce(state.segments.prepareBegins(0, 0, () => false, state.appliedIndex + 1, new Effort()));
   apply(state, { type: 'retentionSet', name: 't0', retentionMs: 1_000, maxBytes: 15 });
   state.apply(cutOf(state));
-  expect(state.kept.size).toBe(15);
+  expect([state.kept.size, queuesOf(state)[0]?.logMinOffset]).toEqual([15, 20]);
 
   const restored = aboveQuota(20);
   prepare(restored, cutOf(restored));
   restored.restore(restored.snapshot());
   restored.apply(cutOf(restored));
   expect((queuesOf(restored)[0] as QueueState).kept?.messages).toBe(10);
+  expect(queuesOf(restored)[0]?.logMinOffset).toBe(20);
 });
 
 test.each([0, 7, 8, 2_048, 40_000])(
