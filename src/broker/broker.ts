@@ -273,6 +273,7 @@ export class Broker implements RequestHandler, ApplyListener {
 
   /** Cancels all timers. The gateway closes the sessions. */
   close(): void {
+    this.#context.leadership.close();
     this.#routes.close();
     this.#revocation.close();
     this.#topics.close();

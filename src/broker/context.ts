@@ -29,9 +29,10 @@ export class Leadership {
   /** Term in which this replica leads; 0 if it does not lead. */
   #leaderTerm = 0;
   #appliedTerm = 0;
+  #isClosed = false;
 
   get ready(): boolean {
-    return this.#leaderTerm !== 0 && this.#appliedTerm === this.#leaderTerm;
+    return this.#leaderTerm !== 0 && this.#appliedTerm === this.#leaderTerm && !this.#isClosed;
   }
 
   get leader(): boolean {
@@ -50,6 +51,11 @@ export class Leadership {
     const before = this.ready;
     this.#appliedTerm = term;
     return this.ready && !before;
+  }
+
+  /** The broker is never ready again, which ends the leader's work that waits for a turn or a read. */
+  close(): void {
+    this.#isClosed = true;
   }
 
   refusal(): ErrorCode | null {

@@ -278,6 +278,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     this.#prepared = yield* sentBackWithout(this.#sentBack, topic, index, effort);
   }
 
+  discardDrop(): void {
+    this.#prepared = null;
+  }
+
   topicDropped(topic: TopicState, index?: number): void {
     const prepared = this.#prepared;
     this.#prepared = null;

@@ -349,3 +349,22 @@ describe('between two pieces of loading the heap', () => {
     expect(timers.delivered()).toBe(count);
   });
 });
+
+test('a broker that closes during a burst of due messages proposes no more of them', async () => {
+  const timers = new TimerHarness();
+  const { replica, clock, broker } = timers.broker;
+  for (let i = 0; i < 5_000; i++) timers.send({ level: 1 });
+  await timers.settle();
+  replica.passTime(1_000);
+  clock.advance(1_000);
+  await new Promise(setImmediate);
+  replica.settle();
+  expect(timers.delivered()).toBeLessThan(5_000);
+  const entries = replica.positions.length;
+  broker.close();
+  for (let turn = 0; turn < 3; turn++) {
+    clock.runDeferred();
+    await new Promise(setImmediate);
+  }
+  expect(replica.positions.length).toBe(entries);
+});
