@@ -112,6 +112,8 @@ export class Retention implements Deadline {
   readonly #carrying: Carrying;
   readonly #watermark: DiskWatermark | null;
   #proposed = false;
+  /** The last cut of consumed segments was given up. The next check cuts only what is due, which must not wait for a quiet moment. */
+  #wasSetBack = false;
   /** Bytes that should be removed by now, but cannot be because something pending refers to them. */
   heldBytes = 0;
   /** The disks are nearly full, and cuts of the log have not freed enough space yet. */
@@ -187,11 +189,16 @@ export class Retention implements Deadline {
     if (this.#proposed) return;
     const startPosition = state.startPosition();
     const { setbacks } = state.groups;
-    const clean = cleanBytes === 0 ? null : this.#cutPosition(0, cleanBytes);
+    const isOnlyDue = this.#wasSetBack && this.#due(diskBytes) !== null;
+    this.#wasSetBack = false;
+    const clean = cleanBytes === 0 || isOnlyDue ? null : this.#cutPosition(0, cleanBytes);
     const consumed = clean === null || clean <= (this.#due(diskBytes) ?? 0) ? null : yield* consumedUpTo(state, clean, new Effort());
     // The search can take several turns. If the log was cut meanwhile, or a group needs earlier messages, the next check searches again.
     if (this.#proposed || !leadership.ready || state.startPosition() !== startPosition) return;
-    const isStillConsumed = (): boolean => state.groups.setbacks === setbacks;
+    const isStillConsumed = (): boolean => {
+      this.#wasSetBack = state.groups.setbacks !== setbacks;
+      return !this.#wasSetBack;
+    };
     const due = this.#due(diskBytes);
     if (consumed !== null && consumed > (due ?? 0) && isStillConsumed()) this.#cutAt(consumed, diskBytes, isStillConsumed);
     else this.#cutAt(due, diskBytes, () => true);

@@ -82,3 +82,37 @@ test('segments that are too old are deleted although an offset is reset during t
 test('a retention that is raised during the search counts', async () => {
   expect(await firstOffsetAfter(retainFor(72 * HOUR), [retainFor(HOUR), commit('slow', 0)])).toBe(0);
 });
+
+test('segments that are too old are deleted although a new group interrupts the copies of every check', async () => {
+  const space = () => Promise.resolve({ freeBytes: 20_000_000, totalBytes: 100_000_000 });
+  const broker = BrokerHarness.ready({ T: 1, U: 1, K: 2_000 }, {}, SEGMENT, { diskWatermark: { percent: null, space } });
+  const { machine, replica, clock } = broker;
+  const run = (command: Command): void => {
+    replica.propose(EntryType.command, 0, 0, 0, encodeCommand(command));
+    replica.settle();
+  };
+  run({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL });
+  run(retainFor(HOUR));
+  run({ type: 'retentionSet', name: 'K', retentionMs: 100 * HOUR, maxBytes: 1_000_000 });
+  const session = broker.session();
+  broker.sent(session, 'K', 0, makeBatch({ bodyBytes: 100 }));
+  for (let i = 0; i < 12; i++) {
+    if (i === 5) replica.passTime(2 * HOUR);
+    broker.sent(session, 'T', 0, makeBatch({ bodyBytes: 14_000 }));
+  }
+  machine.groups.setOffset('g', 1, 0, 12);
+  machine.groups.setOffset('g', 3, 0, 1);
+  const firstOffsets = [];
+  for (const [check, waitMs] of [1_000, 10_000].entries()) {
+    clock.advance(waitMs);
+    await nextTurn();
+    run({ type: 'offsetCommit', commits: [[`new${check}`, '', [[2, 0, 0, 0]]]] });
+    for (let turn = 0; turn < 50; turn++) {
+      clock.runDeferred();
+      replica.settle();
+      await nextTurn();
+    }
+    firstOffsets.push(machine.topics.queue(1, 0)?.minOffset);
+  }
+  expect(firstOffsets).toEqual([0, 4]);
+});
