@@ -29,6 +29,8 @@ export interface Session {
    */
   readonly congested: boolean;
   readonly closed: boolean;
+  /** The session was muted or ended. Its connection may still be open, but no answer or push reaches the client. */
+  readonly isEnding: boolean;
   /**
    * Answers one request; Op.send uses sendAck() instead.
    * @param raw record batches, after `headroomBytes` free bytes for the frame's header (pullHeadroomBytes() returns how many a pull

@@ -25,10 +25,11 @@ function start() {
   return {
     secured,
     harness,
+    admin,
     sessions,
     last,
     send: () => harness.sent(admin, 'T', 0, makeBatch()),
-    pop: () => harness.request(last, Op.pop, { ...POP, maxAttempts: 16, from: 'first', ordered: false, tagHashes: [] }),
+    pop: (session = last) => harness.request(session, Op.pop, { ...POP, maxAttempts: 16, from: 'first', ordered: false, tagHashes: [] }),
     publish: (name: string, perm: number) => harness.routing.publishTopic({ ...record, name, perm }, 1),
   };
 }
@@ -72,6 +73,33 @@ test('the sessions of a disabled user are muted at once and end in turns, even i
   secured.put('app', []);
   harness.clock.runDeferred();
   expect(new Set(sessions.map(({ ended }) => ended.join()))).toEqual(new Set(['AUTHENTICATION_FAILED: user "app" was disabled']));
+});
+
+test('the held pop of a muted session leaves the message to another session', () => {
+  const { secured, harness, admin, sessions, last, send, pop } = start();
+  const [muted, other] = [pop(), pop(admin)];
+  // The user keeps its permissions, so only the login is invalid.
+  for (const session of sessions) session.identity = { user: 'app', storedKey: 'a former password', tls: undefined };
+  secured.put('app', ['Sub Topic:T', 'Sub Group:g']);
+  send();
+  harness.replica.settle();
+  expect([last.isMuted, last.ended]).toEqual([true, []]);
+  expect(last.answers.get(muted)).toMatchObject({ count: 0 });
+  harness.clock.runDeferred();
+  harness.replica.settle();
+  expect(admin.answers.get(other)).toMatchObject({ count: 1, attempts: 0 });
+});
+
+test('the changes of many users in one turn share its budget', () => {
+  const secured = new SecuredBroker();
+  const names = times(500, (i) => `user-${i}`);
+  for (const name of names) secured.put(name, []);
+  const sessions = names.map((name) => secured.harness.session(name));
+  for (const name of names) secured.put(name, [], { enabled: false });
+  expect(sessions.every(({ isMuted }) => isMuted)).toBe(true);
+  expect(sessions.filter(({ ended }) => ended.length > 0).length).toBeLessThan(100);
+  secured.harness.clock.runDeferred();
+  expect(sessions.every(({ ended }) => ended.length === 1)).toBe(true);
 });
 
 test('a route change reaches all sessions over several turns, and none gets an outdated route', () => {

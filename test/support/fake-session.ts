@@ -29,6 +29,10 @@ export class FakeSession implements Session {
   readonly ended: string[] = [];
   answerCount = 0;
 
+  get isEnding(): boolean {
+    return this.isMuted || this.ended.length > 0;
+  }
+
   #answer(requestId: number, answer: unknown): void {
     if (this.answers.has(requestId)) throw new Error(`request ${requestId} is answered twice`);
     this.answerCount++;

@@ -34,6 +34,8 @@ export class Revocation {
   readonly #due = new Map<Session, string | null>();
   #isWorking = false;
   #isClosed = false;
+  /** Shared by the work that begins in one turn, since thousands of users can change in it. */
+  #effort: Effort | null = null;
 
   constructor(clock: Clock, access: Access, accounts: Accounts, held: readonly HeldRequests[]) {
     this.#clock = clock;
@@ -78,12 +80,20 @@ export class Revocation {
         session.mute();
       } else if (!this.#due.has(session)) this.#due.set(session, null);
     }
-    if (!this.#isWorking && !this.#isClosed) inTurns(this.#clock, this.#work());
+    if (!this.#isWorking && !this.#isClosed) inTurns(this.#clock, this.#work(this.#effortOfTurn()));
   }
 
-  *#work(): InPieces {
+  #effortOfTurn(): Effort {
+    if (this.#effort !== null) return this.#effort;
+    this.#effort = new Effort();
+    this.#clock.defer(() => {
+      this.#effort = null;
+    });
+    return this.#effort;
+  }
+
+  *#work(effort: Effort): InPieces {
     this.#isWorking = true;
-    const effort = new Effort();
     for (const us of this.#steps()) {
       if (effort.spend(us)) yield;
       if (this.#isClosed) break;

@@ -62,7 +62,7 @@ export class PopWaiter implements Deadline {
 
   /** The pop has ended or its connection has closed: messages taken for this pop are returned. */
   get isGone(): boolean {
-    return this.ended || this.session.closed;
+    return this.ended || this.session.closed || this.session.isEnding;
   }
 }
 

@@ -109,7 +109,8 @@ export class ProducerSessions {
       if (left-- === 0) break;
       members.delete(member);
       members.add(member);
-      if (!member.session.closed && member.heardMs >= oldestMs && mayAsk(member.session)) return member.session;
+      const { session, heardMs } = member;
+      if (!session.closed && !session.isEnding && heardMs >= oldestMs && mayAsk(session)) return session;
     }
     return null;
   }

@@ -38,3 +38,11 @@ test('silent members give up their places, and members with heartbeats stay', ()
   expect(sessions.size).toBe(2);
   expect([sessions.pick('g0'), sessions.pick('g1'), sessions.pick('new')]).toEqual([one, null, two]);
 });
+
+test('a muted session is not asked', () => {
+  const { sessions } = start();
+  const [muted, other] = [from('10.0.0.1'), from('10.0.0.2')];
+  for (const session of [muted, other]) sessions.heard('g', session);
+  muted.mute();
+  expect([sessions.pick('g'), sessions.pick('g')]).toEqual([other, other]);
+});
