@@ -123,7 +123,7 @@ export class Gossip {
     );
     this.#retirement = new Retirement(clock, this.members, this.table, this.own, {
       forget: (row) => this.#forget(row),
-      forgetGroup: (brokerName) => this.#forgetGroup(brokerName),
+      forgetGroup: (brokerName, maxTopics) => this.#forgetGroup(brokerName, maxTopics),
       hide: (row) => this.#fingerprints.delete(`b/${row.key}`),
       slept: (forMs) => this.#slept(forMs),
     });
@@ -467,9 +467,10 @@ export class Gossip {
     this.#options.onForgotten(row);
   }
 
-  #forgetGroup(brokerName: string): void {
-    this.#forgetRecord(`g/${brokerName}`);
-    this.#forgetTopics(brokerName, this.table.forgetGroup(brokerName));
+  #forgetGroup(brokerName: string, maxTopics: number): void {
+    const topics = this.table.forgetGroup(brokerName, maxTopics);
+    if (!this.table.groups.has(brokerName)) this.#forgetRecord(`g/${brokerName}`);
+    this.#forgetTopics(brokerName, topics);
   }
 
   #forgetTopics(brokerName: string, topics: readonly string[]): void {

@@ -95,13 +95,22 @@ export class RecordTable {
     return this.topics.get(brokerName)?.get(name);
   }
 
-  /** Removes a group without members. @returns the names of its topics */
-  forgetGroup(brokerName: string): string[] {
-    this.groups.delete(brokerName);
-    const names = [...(this.topics.get(brokerName)?.keys() ?? [])];
-    this.topics.delete(brokerName);
+  /**
+   * Removes up to `maxTopics` topics of a group without members. The group's own record goes with the last of them.
+   * @returns the names of the removed topics
+   */
+  forgetGroup(brokerName: string, maxTopics: number): string[] {
+    const rows = this.topics.get(brokerName) ?? new Map<string, TopicRow>();
+    const names = [...rows.keys()].slice(0, maxTopics);
+    for (const name of names) {
+      rows.delete(name);
+      this.#deleted.delete(`${brokerName}/${name}`);
+    }
     this.#topicRows -= names.length;
-    for (const name of names) this.#deleted.delete(`${brokerName}/${name}`);
+    if (rows.size === 0) {
+      this.topics.delete(brokerName);
+      this.groups.delete(brokerName);
+    }
     return names;
   }
 

@@ -10,6 +10,8 @@ const GROUP_RETENTION_MS = 24 * 3_600_000;
 /** Maximum number of groups without members. Above it, the one that has been without members longest is removed first. */
 export const MAX_ORPHANED_GROUPS = 64;
 const SWEEP_INTERVAL_MS = 1_000;
+/** Topics of expired groups that one sweep removes, in about 2 ms. */
+export const TOPICS_PER_SWEEP = 500;
 /**
  * A pause this long counts as a sleep. It is far below DEAD_RETENTION_MS, so a shorter pause cannot miss that a dead member was forgotten.
  */
@@ -19,7 +21,8 @@ const CONFIRM_MS = 10_000;
 
 export interface RetirementPorts {
   forget(row: MemberRow): void;
-  forgetGroup(brokerName: string): void;
+  /** Removes up to `maxTopics` topics of the group, and the group itself if none is left. */
+  forgetGroup(brokerName: string, maxTopics: number): void;
   /** Stops passing the member on to others. */
   hide(row: MemberRow): void;
   /** This process or its machine slept. */
@@ -88,13 +91,23 @@ export class Retirement {
     for (const row of [...this.#members.values()]) {
       if (row.state === 'dead' && nowMs - row.sinceMs > DEAD_RETENTION_MS) this.#retire(row, nowMs);
     }
-    for (const [brokerName, sinceMs] of [...this.#orphans]) {
-      if (this.#orphans.size > MAX_ORPHANED_GROUPS || nowMs - sinceMs > GROUP_RETENTION_MS) {
-        this.#orphans.delete(brokerName);
-        this.#ports.forgetGroup(brokerName);
-      }
-    }
+    this.#forgetOrphans(nowMs);
     this.#timer = this.#clock.setTimer(SWEEP_INTERVAL_MS, () => this.#sweep());
+  }
+
+  /** A group with many topics takes several sweeps. If it gets a member meanwhile, anti-entropy brings the removed topics back. */
+  #forgetOrphans(nowMs: number): void {
+    let maxTopics = TOPICS_PER_SWEEP;
+    for (const [brokerName, sinceMs] of [...this.#orphans]) {
+      if (this.#orphans.size <= MAX_ORPHANED_GROUPS && nowMs - sinceMs <= GROUP_RETENTION_MS) continue;
+      const topics = this.#table.topics.get(brokerName)?.size ?? 0;
+      // An unfinished removal continues even if the number of groups falls below its limit.
+      if (topics > maxTopics) this.#orphans.set(brokerName, Number.NEGATIVE_INFINITY);
+      else this.#orphans.delete(brokerName);
+      this.#ports.forgetGroup(brokerName, maxTopics);
+      maxTopics -= topics;
+      if (maxTopics <= 0) return;
+    }
   }
 
   #retire(row: MemberRow, nowMs: number): void {

@@ -1,0 +1,43 @@
+import { expect, test } from 'vitest';
+import { DEAD_RETENTION_MS, TOPICS_PER_SWEEP } from '../../src/routing/retirement.ts';
+import { ORDERS } from '../support/heard-topics.ts';
+import { Node, PORT, World } from './world.ts';
+
+const TOPICS = 2 * TOPICS_PER_SWEEP + 1;
+const NAMES = Array.from({ length: TOPICS }, (_, i) => `t${i}`);
+
+function startB(world: World, a: Node): Node {
+  const b = new Node(world, { brokerName: 'b', replicaId: 1, seeds: [{ host: a.name, port: PORT }] });
+  b.start();
+  b.routing.publishGroup({ brokerName: 'b', term: 1, configVersion: 0, logIndex: 1, leader: 1, voters: [], learners: [] });
+  for (const name of NAMES) b.routing.publishTopic({ ...ORDERS, name, placement: [{ brokerName: 'b', queues: 1 }] }, 1);
+  return b;
+}
+
+/** The group b has been gone for a day, and the broker a-1 has begun to remove its topics. */
+function expiring() {
+  const world = new World(1);
+  const a = new Node(world, { brokerName: 'a', replicaId: 1, seeds: [] });
+  a.start();
+  const b = startB(world, a);
+  const routes = (): number => a.routing.route(NAMES).topics.length;
+  const knowsB = (): boolean => a.routing.route([]).brokers.some(({ brokerName }) => brokerName === 'b');
+  expect(world.until(120_000, () => routes() === TOPICS)).toBe(true);
+  b.crash();
+  world.run(24 * 3_600_000 + 2 * DEAD_RETENTION_MS, () => a.routing.gossip.table.topicRows < TOPICS);
+  return { world, a, routes, knowsB };
+}
+
+test('an expired group loses its topics over several sweeps, and its own route last', () => {
+  const { world, a, routes, knowsB } = expiring();
+  expect([routes(), knowsB()]).toEqual([TOPICS - TOPICS_PER_SWEEP, true]);
+  world.run(2_500);
+  expect([routes(), knowsB(), a.routing.gossip.table.topicRows]).toEqual([0, false, 0]);
+});
+
+test('a group that returns during its removal gets all its routes back', () => {
+  const { world, a, routes, knowsB } = expiring();
+  startB(world, a);
+  world.run(120_000);
+  expect([routes(), knowsB()]).toEqual([TOPICS, true]);
+});
