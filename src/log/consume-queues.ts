@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.ts';
+import type { Clock } from '../io/clock.ts';
 import type { Disk } from '../io/disk.ts';
 import { type QueueOwner, StoredConsumeQueue } from './consume-queue.ts';
 import { DamagedQueueError, QueueFiles } from './consume-queue-files.ts';
@@ -18,6 +19,8 @@ export interface ConsumeQueuesOptions {
   readonly hotUnits?: number;
   /** Maximum number of idle file handles. */
   readonly maxOpenFiles?: number;
+  /** Lets a flush pause between queues that have nothing to write. Without it, the flush passes over them in one turn of the event loop. */
+  readonly clock?: Pick<Clock, 'defer'>;
 }
 
 /** 2.6 MB. */
@@ -29,6 +32,8 @@ const MAX_OPEN_FILES = 256;
 const PARALLEL = 8;
 /** Number of queues that are loaded at the same time. With many, the threads and the event loop rarely have to wake each other. */
 const PARALLEL_LOADS = 64;
+/** Queues with nothing to write after which one of the PARALLEL lanes of a flush pauses. All lanes together take about 2 ms. */
+const SKIPS_PER_PAUSE = 1_000;
 
 /**
  * All ConsumeQueues of a replica. They are derived from the CommitLog: units are added when entries are applied, flushed after the log is
@@ -176,6 +181,8 @@ export class ConsumeQueues {
    * next flush writes them. Their number stays bounded, because the log cannot grow on a full disk either.
    */
   flush(durablePosition: number): Promise<void> {
+    const { clock } = this.#options;
+    let skips = 0;
     const forgetIfClean = (queue: StoredConsumeQueue): void => {
       if (queue.removed || queue.unflushedUnits === 0) this.#dirty.delete(queue);
     };
@@ -192,7 +199,7 @@ export class ConsumeQueues {
       inParallel([...this.#dirty], (queue) => {
         if (!queue.removed && (queue.files.hasSurplus || queue.hasFlushable(durablePosition))) return write(queue);
         forgetIfClean(queue);
-        return null;
+        return ++skips % SKIPS_PER_PAUSE === 0 && clock !== undefined ? new Promise((resolve) => clock.defer(resolve)) : null;
       }),
     );
   }

@@ -1,4 +1,5 @@
 import type { KeyHits, MessageIdIndex, QueueStore } from '../broker/ports.ts';
+import type { Clock } from '../io/clock.ts';
 import type { Disk } from '../io/disk.ts';
 import type { ConsumeQueue } from '../log/consume-queue-types.ts';
 import { ConsumeQueues } from '../log/consume-queues.ts';
@@ -37,12 +38,14 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
     onDamage: (what: string, cause: Error) => void,
     sizes?: IndexFileSizes,
     maxOpenQueueFiles?: number,
+    clock?: Clock,
   ): Promise<DerivedStores> {
     const queues = await ConsumeQueues.unread({
       disk,
       directory: `${dataDirectory}/consumequeue`,
       onDamage: (topic, queueId, cause) => onDamage(`consumequeue ${topic}/${queueId}`, cause),
       ...(maxOpenQueueFiles !== undefined && { maxOpenFiles: maxOpenQueueFiles }),
+      ...(clock && { clock }),
     });
     const openIndex = (name: string): Promise<IndexFiles> =>
       IndexFiles.open({ disk, directory: `${dataDirectory}/${name}`, onDamage: (cause) => onDamage(name, cause), ...(sizes && { sizes }) });

@@ -201,7 +201,8 @@ export class Server implements ServerView {
     const { disk, clock } = this.#io;
     const config = this.#config;
     const damaged = (what: string, cause: Error): void => this.#event('derived file damaged', { what, cause: cause.message });
-    const derived = await DerivedStores.open(disk, config.dataDir, damaged, this.#options.indexFileSizes, this.#descriptors.queueFiles);
+    const { indexFileSizes } = this.#options;
+    const derived = await DerivedStores.open(disk, config.dataDir, damaged, indexFileSizes, this.#descriptors.queueFiles, clock);
     this.#derived = derived;
     this.#stateMachine = new BrokerStateMachine({
       brokerName: config.brokerName,

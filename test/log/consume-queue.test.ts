@@ -1,11 +1,13 @@
 import { existsSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '../../src/io/disk.ts';
 import { NodeDisk } from '../../src/io/node/disk.ts';
 import { CONSUME_QUEUE_UNIT_BYTES, type ConsumeQueue, UnitBatch } from '../../src/log/consume-queue-types.ts';
 import { ConsumeQueues, type ConsumeQueuesOptions } from '../../src/log/consume-queues.ts';
+import { FakeClock } from '../support/fake-clock.ts';
 import { hookedDisk, spoiledDisk, tempDisk } from '../support/temp-disk.ts';
 
 const TOPIC = 'orders';
@@ -475,6 +477,29 @@ describe('ConsumeQueue', () => {
     failing = false;
     await expect(store.flush(endOf(log))).rejects.toThrow('EIO');
     expect(await readAll(store.queue(TOPIC, 1, 0))).toEqual(log);
+  });
+
+  test('a flush pauses between queues whose entries are not durable, and still writes those after them', async () => {
+    const clock = new FakeClock();
+    const store = await setup({ clock }).open();
+    const WAITING = 9_000;
+    for (let queueId = 1; queueId <= WAITING; queueId++) store.queue(TOPIC, 1, queueId).append(0, 8_192 + queueId, 1, 1, 1, 0);
+    store.queue(TOPIC, 1, 0).append(0, 4_096, 1, 100, 1, 0);
+    // Waits for the background work of the start.
+    await store.sync();
+    let pauses = 0;
+    clock.afterTurn = () => pauses++;
+    let isDone = false;
+    const flushed = store.flush(8_192).finally(() => {
+      isDone = true;
+    });
+    while (!isDone) {
+      await nextTurn();
+      clock.runDeferred();
+    }
+    await flushed;
+    expect([pauses, store.unflushedUnits]).toEqual([9, WAITING]);
+    await store.close();
   });
 
   test('sync() syncs each written file and its directory once', async () => {
