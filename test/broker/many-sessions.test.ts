@@ -57,6 +57,16 @@ test('a withdrawn permission stops the requests and deliveries of a session whos
   expect(last.raws.size).toBe(0);
 });
 
+test('sessions that close with outdated rights do not shield a later session from a second change', () => {
+  const { secured, harness, sessions } = start();
+  secured.put('app', ['Sub Topic:T']);
+  const staying = harness.session('app');
+  expect(staying.answers.get(harness.pull(staying, { waitMs: 10_000 }))).toBeUndefined();
+  for (const session of sessions) harness.broker.closed(session);
+  secured.put('app', []);
+  expect(staying.answers.get(harness.pull(staying, {}))).toBe('NO_PERMISSION');
+});
+
 test('a pop that is being served when its permission is withdrawn gets no messages', () => {
   const { secured, harness, last, send, pop } = start();
   send();

@@ -33,23 +33,31 @@ const SAME_MS = 60_000;
 
 const NO_RULES = new PermissionRules([]);
 
+/** The rights of a user on all hosts. One flag withdraws them, however many sessions use them. */
+interface UserRights {
+  /** Empty without a login. */
+  readonly name: string;
+  readonly byHost: Map<string, Rights>;
+  isOutdated: boolean;
+}
+
 /** What a user may do from one host. Valid until the user's record changes. It must not refer to that record, which is hundreds of objects. */
 class Rights {
   /** Sessions that use this object. */
   sessions = 0;
-  /** Its key among the shared rights. Building it again would double the time to forget thousands of sessions. */
-  owner = '';
+  readonly ofUser: UserRights;
+  readonly host: string;
   readonly isSuper: boolean;
   /** Topics to which the session may send. Sends are the most frequent requests, and this saves most of their check. */
   readonly sendable = new Set<string>();
   readonly #rules: PermissionRules;
-  readonly #host: string;
   readonly #allowed: { readonly [K in ResourceKind]: Map<string, ActionBits> } = { Topic: new Map(), Group: new Map(), Cluster: new Map() };
 
-  constructor(isSuper: boolean, rules: PermissionRules, host: string) {
+  constructor(ofUser: UserRights, isSuper: boolean, rules: PermissionRules, host: string) {
+    this.ofUser = ofUser;
     this.isSuper = isSuper;
     this.#rules = rules;
-    this.#host = host;
+    this.host = host;
   }
 
   allows({ kind, name, actions }: Need): boolean {
@@ -57,7 +65,7 @@ class Rights {
     const known = this.#allowed[kind];
     let allowed = known.get(name);
     if (allowed === undefined) {
-      allowed = this.#rules.allowed(kind, name, this.#host);
+      allowed = this.#rules.allowed(kind, name, this.host);
       if (known.size >= MAX_REMEMBERED) known.clear();
       known.set(name, allowed);
     }
@@ -66,7 +74,7 @@ class Rights {
 
   /** The entry that refuses the need, in words. */
   reason({ kind, name, actions }: Need): string {
-    const entries = actionsIn(actions).map((action) => this.#rules.verdict(kind, name, action, this.#host).by);
+    const entries = actionsIn(actions).map((action) => this.#rules.verdict(kind, name, action, this.host).by);
     const by = entries.find((entry) => entry !== null);
     return by ? `the entry "${showPermission(by)}" decides` : 'no entry matches';
   }
@@ -79,8 +87,8 @@ export class Access {
   readonly #clock: Clock;
   readonly #event: ReportEvent;
   readonly #rights = new Map<Session, Rights>();
-  /** By user and host. All sessions of a user on one host share them, so that many connections need no more memory than one. */
-  readonly #shared = new Map<string, Rights>();
+  /** By user. All sessions of a user on one host share their rights, so that many connections need no more memory than one. */
+  readonly #shared = new Map<string, UserRights>();
   /** For the sessions of a user on different hosts, which all ask at once after a change of the user. */
   readonly #rules = new WeakMap<UserRecord, PermissionRules>();
   /** Refusals that were reported, with the time. */
@@ -158,13 +166,23 @@ export class Access {
     return this.mode !== 'enforce' || this.#rightsOf(session).allows({ kind: 'Group', name: group, actions: ALL_ACTIONS });
   }
 
-  /** The session was closed, or the record of its user changed. After a change, forget all sessions of the user before any check. */
+  /** The record of a user was replaced: each of its sessions looks up its rights again at its next check. */
+  changed(name: string): void {
+    const ofUser = this.#shared.get(name);
+    if (ofUser !== undefined) ofUser.isOutdated = true;
+    this.#shared.delete(name);
+  }
+
+  /** Frees the rights of a session, which is closed or whose user has changed. */
   forget(session: Session): void {
     const rights = this.#rights.get(session);
     if (rights === undefined) return;
     this.#rights.delete(session);
     rights.sessions--;
-    if (rights.sessions === 0) this.#shared.delete(rights.owner);
+    const { ofUser, host } = rights;
+    if (rights.sessions > 0 || ofUser.isOutdated) return;
+    ofUser.byHost.delete(host);
+    if (ofUser.byHost.size === 0) this.#shared.delete(ofUser.name);
   }
 
   /**
@@ -178,24 +196,26 @@ export class Access {
 
   #rightsOf(session: Session): Rights {
     const known = this.#rights.get(session);
-    if (known !== undefined) return known;
-    const key = ownerOf(session);
-    const rights = this.#shared.get(key) ?? this.#lookUp(session);
+    if (known !== undefined && !known.ofUser.isOutdated) return known;
+    const name = session.identity?.user ?? '';
+    const host = hostOf(session.address);
+    const ofUser = this.#shared.get(name) ?? { name, byHost: new Map(), isOutdated: false };
+    const rights = ofUser.byHost.get(host) ?? this.#lookUp(session, ofUser, host);
     // Requests of a closed session may still be checked, but nothing would remove it again.
     if (session.closed) return rights;
     rights.sessions++;
-    rights.owner = key;
     this.#rights.set(session, rights);
-    this.#shared.set(key, rights);
+    ofUser.byHost.set(host, rights);
+    this.#shared.set(name, ofUser);
     return rights;
   }
 
-  #lookUp({ identity, address }: Session): Rights {
+  #lookUp({ identity }: Session, ofUser: UserRights, host: string): Rights {
     const user = identity === null ? undefined : this.#accounts.get(identity.user);
-    if (user?.enabled !== true) return new Rights(false, NO_RULES, hostOf(address));
+    if (user?.enabled !== true) return new Rights(ofUser, false, NO_RULES, host);
     const rules = this.#rules.get(user) ?? new PermissionRules(user.permissions);
     this.#rules.set(user, rules);
-    return new Rights(user.type === 'super', rules, hostOf(address));
+    return new Rights(ofUser, user.type === 'super', rules, host);
   }
 
   /** @param need null: a super user is needed @returns the text of the refusal; null if the request passes nevertheless */
@@ -230,6 +250,3 @@ export class Access {
     return false;
   }
 }
-
-/** The user and the host of a session. Hosts have no spaces. */
-const ownerOf = ({ identity, address }: Session): string => `${hostOf(address)} ${identity?.user ?? ''}`;

@@ -67,12 +67,11 @@ export class Revocation {
 
   /** The record of a user was replaced. */
   changed(name: string): void {
+    this.#access.changed(name);
     const sessions = this.#byUser.get(name);
     // A restore reports every user, and looking one up decodes its record.
     if (sessions === undefined) return;
     const user = this.#accounts.credentials(name);
-    // All sessions first: one that is checked again would otherwise share the former rights of the others.
-    for (const session of sessions) this.#access.forget(session);
     const who = `user ${JSON.stringify(name)}`;
     for (const session of [...sessions]) {
       if (session.identity === null || !isStillValid(session.identity, user)) {
@@ -105,6 +104,8 @@ export class Revocation {
   *#steps(): Generator<number, void> {
     for (const [session, reason] of this.#due) {
       this.#due.delete(session);
+      // An idle session would keep its outdated rights in memory.
+      this.#access.forget(session);
       if (reason !== null) session.end('AUTHENTICATION_FAILED', reason);
       else for (const held of this.#held) for (const isRefused of held.recheck(session)) yield isRefused ? US_PER_REFUSAL : US_PER_CHECK;
       yield reason === null ? US_PER_SESSION : US_PER_END;
