@@ -304,7 +304,7 @@ export const SETTINGS = {
     'bytes',
     8 * MIB,
     GIB,
-    'Maximum bytes queued for one connection. Above it, its pulls wait; at twice this size, the connection is closed.',
+    'Maximum bytes queued for one connection. Above it, its pulls and lists wait; at twice this size, the connection is closed.',
   ),
   maxBufferBytes: num(
     512 * MIB,

@@ -280,6 +280,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#reconciler?.close();
     this.#groups.leadershipLost();
     this.#groupRemoval.leadershipLost();
+    this.#carrying.leadershipLost();
     this.#timers.leadershipLost();
     this.#transactions.leadershipLost();
     this.#pops.close();

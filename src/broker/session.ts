@@ -29,7 +29,7 @@ export interface Session {
    */
   readonly congested: boolean;
   readonly closed: boolean;
-  /** The session was muted or ended. Its connection may still be open, but no answer or push reaches the client. */
+  /** The session was muted or ended, or its client has gone. It is not closed yet, but no answer or push reaches the client. */
   readonly isEnding: boolean;
   /**
    * Answers one request; Op.send uses sendAck() instead.

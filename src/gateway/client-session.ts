@@ -87,7 +87,9 @@ export class ClientSession implements Session {
   /** Whether the client has sent a message. */
   isProducer = false;
   /** mute(), end() or destroy() was called. */
-  isEnding = false;
+  #isEnding = false;
+  /** The connection has closed, and the session ends when its waiting frames are handled. */
+  isGone = false;
   /** Between mute() and end(). */
   #isMuted = false;
 
@@ -123,7 +125,11 @@ export class ClientSession implements Session {
   }
 
   get congested(): boolean {
-    return this.#congested || this.#frames.count > 0 || this.#outputUs >= this.#mostOutputUs;
+    // Answers to an ending session are dropped, so the broker must not build them.
+    return this.#congested || this.#frames.count > 0 || this.#outputUs >= this.#mostOutputUs || this.isEnding;
+  }
+  get isEnding(): boolean {
+    return !this.#closed && (this.#isEnding || this.isGone);
   }
   get closed(): boolean {
     return this.#closed;
@@ -245,9 +251,9 @@ export class ClientSession implements Session {
   }
 
   mute(): void {
-    if (this.isEnding) return;
+    if (this.#isEnding) return;
     this.flushAcks();
-    this.isEnding = true;
+    this.#isEnding = true;
     this.#isMuted = true;
     this.#backlog.clear();
   }
@@ -255,11 +261,11 @@ export class ClientSession implements Session {
   end(code: ErrorCode, detail: string): void {
     if (this.#isMuted) {
       this.#isMuted = false;
-      this.isEnding = false;
-    } else if (this.isEnding) return;
+      this.#isEnding = false;
+    } else if (this.#isEnding) return;
     else this.flushAcks();
     this.push(PushKind.goAway, { error: ERRORS[code].number, detail });
-    this.isEnding = true;
+    this.#isEnding = true;
     this.#backlog.clear();
     // Otherwise #onEncoded closes it.
     if (this.#frames.count === 0) this.#connection.close();
@@ -282,7 +288,7 @@ export class ClientSession implements Session {
   /** Closes the connection, and drops the frames in both directions. */
   destroy(): void {
     this.#isMuted = false;
-    this.isEnding = true;
+    this.#isEnding = true;
     this.#backlog.clear();
     this.#connection.destroy();
   }
@@ -350,7 +356,7 @@ export class ClientSession implements Session {
   }
 
   #sendInPieces<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[]): void {
-    if (this.isEnding) return;
+    if (this.#isEnding) return;
     const effort = new Effort();
     const encoding = frameOf(body, headerOf, effort);
     const first = encoding.next();
@@ -372,7 +378,7 @@ export class ClientSession implements Session {
   }
 
   #send(frame: Uint8Array): void {
-    if (this.isEnding) return;
+    if (this.#isEnding) return;
     this.#outputUs += sentFrameUs(frame.length);
     // The bound of #write() also applies to the frames that wait for an unfinished one.
     if (this.#frames.waitingBytes > 2 * this.#owner.limits.maxConnectionBufferBytes) this.destroy();
@@ -410,7 +416,7 @@ export class ClientSession implements Session {
   readonly #onEncoded = (): void => {
     this.#owner.answered(this);
     if (this.#isMuted) return;
-    if (this.isEnding) this.#connection.close();
+    if (this.#isEnding) this.#connection.close();
     else if (!this.congested && !this.#closed) this.#backlog.drained();
   };
 }

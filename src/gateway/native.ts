@@ -175,7 +175,7 @@ export class NativeGateway {
     if (this.#bufferTimer !== null) this.#options.clock.clearTimer(this.#bufferTimer);
     for (const guest of this.#guests) {
       (guest.session ?? guest.connection).destroy();
-      if (guest.isGone) this.#onClose(guest);
+      if (guest.session?.isGone === true) this.#onClose(guest);
     }
     await this.#listener?.close();
   }
@@ -218,7 +218,6 @@ export class NativeGateway {
       helloTimer: null,
       lastFrameMs: 0,
       leaving: false,
-      isGone: false,
       framesBeforeDrain: 0,
     };
     return {
@@ -265,7 +264,7 @@ export class NativeGateway {
       if (guest.login !== null) this.#onAuthenticate(guest, guest.login, request);
       else if (guest.session === null) this.#onHello(guest, request);
       else if ('error' in request) guest.session.refuseUnadmitted(request.requestId, request.error.code, request.error.detail);
-      else if (!guest.isGone || !NEEDS_ITS_CLIENT.has(request.op)) this.#onRequest(guest.session, request, cameBeforeDrain);
+      else if (!guest.session.isGone || !NEEDS_ITS_CLIENT.has(request.op)) this.#onRequest(guest.session, request, cameBeforeDrain);
     } catch (error) {
       // Any other error is a defect of this program and must end it.
       if (!(error instanceof LedgerError)) throw error;
@@ -409,20 +408,21 @@ export class NativeGateway {
   }
 
   #onCaughtUp(guest: Guest): void {
-    if (!guest.isGone) this.#onProgress?.();
+    const session = guest.session as ClientSession;
+    if (!session.isGone) this.#onProgress?.();
     // The broker may have ended the session itself, and does not expect to be told during that call.
-    else this.#options.clock.defer(() => guest.isGone && this.#onClose(guest));
+    else this.#options.clock.defer(() => session.isGone && this.#onClose(guest));
   }
 
   #onClose(guest: Guest): void {
     // A client may close right after its last one-way sends. The session ends when they are handled.
-    guest.isGone = (guest.session?.waitingFrames ?? 0) > 0;
-    if (guest.isGone) return;
+    const { session } = guest;
+    if (session !== null) session.isGone = session.waitingFrames > 0;
+    if (session?.isGone === true) return;
     guest.leaving = true;
     this.#clearHelloTimer(guest);
     this.#isKnown(guest);
     if (this.#guests.delete(guest)) this.#shares.closed(guest.address);
-    const { session } = guest;
     if (session !== null) {
       session.markClosed();
       this.#sessions.delete(session);
@@ -508,8 +508,6 @@ interface Guest {
   lastFrameMs: number;
   /** The connection was rejected or closed; frames that still arrive are ignored. */
   leaving: boolean;
-  /** The connection has closed, but frames that it delivered still wait. */
-  isGone: boolean;
   /** Number of waiting frames that arrived before drain(). */
   framesBeforeDrain: number;
 }

@@ -146,6 +146,15 @@ test('a join that waits when its client closes is dropped: it would take the mem
   expect(broker.of('a')).toEqual([...handled, 20, 'closed']);
 });
 
+test('a session that is muted, or whose client is gone, takes no more answers', async () => {
+  const { broker, client } = await world();
+  client('muted');
+  client('gone', range(20).map(join)).destroy();
+  broker.sessions.get('muted')?.mute();
+  for (const session of broker.sessions.values())
+    expect([session.closed, session.isEnding, session.congested]).toEqual([false, true, true]);
+});
+
 test('a storm of logins leaves part of each turn to the waiting requests', async () => {
   const { broker, client, clock } = await world();
   client('a', range(20).map(join));

@@ -196,8 +196,9 @@ export class Retention implements Deadline {
     // The search can take several turns. If the log was cut meanwhile, or a group needs earlier messages, the next check searches again.
     if (this.#proposed || !leadership.ready || state.startPosition() !== startPosition) return;
     const isStillConsumed = (): boolean => {
-      this.#wasSetBack = state.groups.setbacks !== setbacks;
-      return !this.#wasSetBack;
+      if (state.groups.setbacks === setbacks) return true;
+      this.#wasSetBack = true;
+      return false;
     };
     const due = this.#due(diskBytes);
     if (consumed !== null && consumed > (due ?? 0) && isStillConsumed()) this.#cutAt(consumed, diskBytes, isStillConsumed);
