@@ -63,8 +63,8 @@ describe('npm scripts', () => {
 
   test('sim and canary say how they are used, and refuse what they do not know', () => {
     for (const name of ['sim', 'canary']) {
-      const program = join(ROOT, (scripts[name] as string).replace('exec node ', ''));
-      const run = (argument: string) => spawnSync(process.execPath, [program, argument], { encoding: 'utf8' });
+      const words = (scripts[name] as string).replace('exec node ', '').split(' ');
+      const run = (argument: string) => spawnSync(process.execPath, [...words, argument], { cwd: ROOT, encoding: 'utf8' });
       expect(run('--help')).toMatchObject({ status: 0, stderr: '', stdout: expect.stringContaining(`npm run ${name}`) });
       expect(run('--nonsense')).toMatchObject({ status: 2, stdout: '', stderr: expect.stringContaining(`npm run ${name}`) });
     }

@@ -70,8 +70,11 @@ export class BrokerGroups {
     const session = broker.session(this.withAdmin.has(brokerName) ? ADMIN : undefined);
     const requestId = broker.request(session, op, body);
     broker.replica.settle();
-    // Some answers wait for a read.
-    for (let turn = 0; turn < MAX_TURNS && !session.answers.has(requestId); turn++) await new Promise((resolve) => setImmediate(resolve));
+    // Some answers wait for a read, or for a later turn.
+    for (let turn = 0; turn < MAX_TURNS && !session.answers.has(requestId); turn++) {
+      await new Promise((resolve) => setImmediate(resolve));
+      broker.clock.runDeferred();
+    }
     const answer = session.answers.get(requestId);
     if (typeof answer === 'string') throw new LedgerError(answer as ErrorCode);
     return { body: answer, raw: session.raws.get(requestId) ?? new Uint8Array(0) } as Reply<O>;
