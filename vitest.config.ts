@@ -30,6 +30,11 @@ const TAKE_MINUTES = [
   'test/e2e/repair.test.ts',
   'test/sim/seeds-1.test.ts',
   'test/sim/reuse.test.ts',
+  'test/sim/replay.test.ts',
+  'test/sim/async-flush.test.ts',
+  'test/sim/pieces.test.ts',
+  'test/sim/upgrades.test.ts',
+  'test/routing/gossip.test.ts',
 ];
 const isWholeRun = process.argv.slice(2).every((word) => word === 'run');
 const withAll = process.env['LEDGERMQ_CI'] === '1';
