@@ -26,7 +26,7 @@ const TYPED = ['index', 'server', 'testing'];
 /** What a CommonJS program in TypeScript imports. */
 const REQUIRED = ['index', 'testing'];
 /** Users reach the types of these parts only through the inside of a `Server`. Their comments would be 4 % of the installation. */
-const INNER_PARTS = ['broker', 'gateway', 'log', 'raft', 'replica', 'routing'];
+const INNER_PARTS = ['broker', 'gateway', 'io', 'log', 'raft', 'replica', 'routing'];
 const DOC_COMMENT = /^\t*\/\*\*(?:[^*]|\*(?!\/))*\*\/\n/gm;
 const RELATIVE_IMPORT = /(?:from |import |import\()['"](\.[^'"]*)\.js['"]/g;
 const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { readonly dependencies: Record<string, string> };
@@ -103,7 +103,9 @@ function writeTypes(): void {
 /** Node 22 lets CommonJS require a module; TypeScript with `module: node16` or `node18` allows it when the types are called CommonJS, too. */
 function writeCommonJsTypes(path: string): void {
   if (existsSync(`${path}.d.cts`)) return;
-  const text = readFileSync(`${path}.d.ts`, 'utf8');
+  const declared = readFileSync(`${path}.d.ts`, 'utf8');
+  // The comments on the wire protocol are installed once, with the types for modules.
+  const text = path.startsWith(join(DIST, 'protocol', 'operations')) ? declared.replace(DOC_COMMENT, '') : declared;
   writeFileSync(
     `${path}.d.cts`,
     text.replace(RELATIVE_IMPORT, (found) => found.replace(/js(?=['"]$)/, 'cjs')),

@@ -120,7 +120,11 @@ export const WORKS: Record<string, () => Work> = {
   'users: a page of the list of 10,000 users with 100 permissions each': () => {
     const leader = BrokerHarness.ready();
     fillUsers(leader.machine);
-    return () => encodeResponse(Op.userList, 1, leader.ask(leader.session(), Op.userList, { name: '', after: '', keys: false }));
+    return () => {
+      // Lists of a large state get a turn each.
+      leader.clock.runDeferred();
+      encodeResponse(Op.userList, 1, leader.ask(leader.session(), Op.userList, { name: '', after: '', keys: false }));
+    };
   },
   'users: gossip first compares 10,000 users with 100 permissions each': () => {
     const { users } = filled(fillUsers);
