@@ -15,8 +15,8 @@ import { TurnBudget } from './turn-budget.ts';
 import { FrameTurns } from './unfinished-frames.ts';
 
 /**
- * Waiting requests that are dropped when their connection has closed. They would hand messages to nobody, or bind a member to this session
- * after it has come back with another.
+ * The gateway drops these requests if they are still in the backlog when their connection closes. A pull or pop would take messages that no
+ * client receives. A join or heartbeat would bind its member to the closed session, although the member may have connected again.
  */
 const NEEDS_ITS_CLIENT: ReadonlySet<number> = new Set([Op.pull, Op.pop, Op.groupJoin, Op.groupHeartbeat, Op.producerHeartbeat]);
 
