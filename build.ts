@@ -9,6 +9,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve, sep } from 'node:path';
 import { rolldown } from 'rolldown';
+import { parseAst } from 'rolldown/parseAst';
 import { bundlePage, type PageBundle } from './src/dashboard/bundle.ts';
 
 const ROOT = import.meta.dirname;
@@ -34,6 +35,22 @@ const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as
 /** The module that bundles the dashboard's page in a checkout. In the package it has the finished script. */
 const PAGE_SCRIPT = join(ROOT, 'src', 'dashboard', 'page-script.ts');
 
+/** Chunks with code from here lose their indentation, which is 2 % of the installation. The client's stays, for users who debug it. */
+const BROKER = join(ROOT, 'src', 'broker', sep);
+
+/** Removes the tabs at the start of each line, except inside literals. */
+function unindented(code: string): string {
+  const literals: { readonly start: number; readonly end: number }[] = [];
+  const visit = (node: unknown): void => {
+    if (typeof node !== 'object' || node === null) return;
+    const { type, start, end } = node as { readonly type?: string; readonly start: number; readonly end: number };
+    if (type !== 'TemplateLiteral' && type !== 'Literal') for (const child of Object.values(node)) visit(child);
+    else if (code.slice(start, end).includes('\n')) literals.push({ start, end });
+  };
+  visit(parseAst(code));
+  return code.replace(/^\t+/gm, (tabs, at: number) => (literals.some(({ start, end }) => start < at && at < end) ? tabs : ''));
+}
+
 /** @returns paths of all modules that are built in */
 async function writePrograms(page: PageBundle): Promise<readonly string[]> {
   const bundle = await rolldown({
@@ -46,6 +63,13 @@ async function writePrograms(page: PageBundle): Promise<readonly string[]> {
       {
         name: 'dashboard-page',
         load: (id) => (resolve(id) === PAGE_SCRIPT ? `export const pageScript = async () => ${JSON.stringify(page.code)};` : null),
+      },
+      {
+        name: 'unindented-server',
+        generateBundle: (_options, files) => {
+          for (const file of Object.values(files))
+            if (file.type === 'chunk' && file.moduleIds.some((id) => resolve(id).startsWith(BROKER))) file.code = unindented(file.code);
+        },
       },
     ],
     // The client runs on Node 22, which does not know `await using`.
