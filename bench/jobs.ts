@@ -1,6 +1,7 @@
 /**
  * Measures the ways of consuming jobs, all with default options and an empty handler: `push` and `pop` drain a backlog, `pop256` runs 256
- * handlers at the same time, `retried` fails each message once, and `transactions` sends messages in 256 transactions at a time.
+ * handlers at the same time, `retried` throws once for each message, `declined` returns 'RECONSUME_LATER' instead, and `transactions`
+ * sends messages in 256 transactions at a time.
  * `node bench/jobs.ts [--messages 100000] [--ways push,pop,…] [--endpoint ws://…]` prints one JSON line for each. Without endpoints it
  * starts its own three replicas, and also counts their CPU time and log entries for each message.
  */
@@ -30,7 +31,26 @@ const WAYS: Readonly<Record<string, Way>> = {
   pop: (client, topic, messages) => drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, handler: handled })),
   pop256: (client, topic, messages) =>
     drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, concurrency: MANY_HANDLERS, handler: handled })),
-  retried: async (client, topic, messages) => {
+  retried: retriedOnce((failures) => {
+    throw new Error(`not yet: ${failures}`);
+  }),
+  declined: retriedOnce(() => 'RECONSUME_LATER'),
+  transactions: async (client, topic, messages) => {
+    const producer = client.transactionProducer({ group: `of-${topic}`, checkLocalTransaction: async () => 'unknown' });
+    const body = new Uint8Array(BODY_BYTES);
+    const startMs = performance.now();
+    let left = messages;
+    const worker = async (): Promise<void> => {
+      while (left-- > 0) await producer.sendInTransaction({ topic, body }, async () => 'commit');
+    };
+    await Promise.all(Array.from({ length: TRANSACTIONS }, worker));
+    return performance.now() - startMs;
+  },
+};
+
+/** @param fail what the handler does at a message's first attempt */
+function retriedOnce(fail: (failures: number) => string): Way {
+  return async (client, topic, messages) => {
     let failures = 0;
     let allFailedMs: number | undefined;
     let idleMs: number | undefined;
@@ -44,27 +64,16 @@ const WAYS: Readonly<Record<string, Way>> = {
         handler: ({ reconsumeTimes }) => {
           if (reconsumeTimes === 0) {
             if (++failures === messages) allFailedMs = performance.now();
-            throw new Error(`not yet: ${failures}`);
+            return fail(failures);
           }
           idleMs ??= allFailedMs === undefined ? 0 : performance.now() - allFailedMs;
-          handled();
+          return handled();
         },
       }),
     );
     return tookMs - (idleMs ?? 0);
-  },
-  transactions: async (client, topic, messages) => {
-    const producer = client.transactionProducer({ group: `of-${topic}`, checkLocalTransaction: async () => 'unknown' });
-    const body = new Uint8Array(BODY_BYTES);
-    const startMs = performance.now();
-    let left = messages;
-    const worker = async (): Promise<void> => {
-      while (left-- > 0) await producer.sendInTransaction({ topic, body }, async () => 'commit');
-    };
-    await Promise.all(Array.from({ length: TRANSACTIONS }, worker));
-    return performance.now() - startMs;
-  },
-};
+  };
+}
 
 interface Consuming {
   start(): Promise<void>;

@@ -208,6 +208,11 @@ describe('functions of the user', () => {
     expect(failureOf(word)?.message).toBe(`the handler returned ${word}`);
   });
 
+  test('the error of such a result has no stack, and later errors have theirs', () => {
+    expect(failureOf('FAILURE')?.stack).not.toMatch(/\n +at /);
+    expect(new Error('later').stack).toMatch(/\n +at /);
+  });
+
   // Checked by the compiler: each option takes a handler with RocketMQ's results, and one that is declared without.
   test('TypeScript accepts the results of RocketMQ’s listeners', () => {
     const plain: MessageHandler = () => undefined;
