@@ -18,7 +18,7 @@ import { CROWDS } from './crowds.ts';
 import { CUTS } from './cuts.ts';
 import { POPS } from './pops.ts';
 import { SESSION_WORKS } from './sessions.ts';
-import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withOffsets, withProducers } from './states.ts';
+import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withMembers, withOffsets, withProducers } from './states.ts';
 import { Stopwatch, type Work } from './stopwatch.ts';
 import { SWEEPS } from './sweeps.ts';
 import { UPKEEP } from './upkeep.ts';
@@ -53,6 +53,15 @@ export const WORKS: Record<string, () => Work> = {
   'rebalance: 1,000 members, 65,535 queues': () => rebalance(1, maxQueuesPerTopic),
   'rebalance: 1,000 members, 1,000 topics of 100 queues': () => rebalance(1_000, 100),
   'rebalance: 1,000 members, 1,000 topics of 100 queues, consistentHash': () => rebalance(1_000, 100, 'consistentHash'),
+  'rejoin: all of 1,000 members, 100,000 queues': () => {
+    const join = withMembers(stateWith(1_000, 100), 'sticky');
+    return (watch) => {
+      for (let i = 0; i < StateLimits.maxMembersPerGroup; i++) {
+        join(`member-${i}`, watch);
+        watch.end();
+      }
+    };
+  },
   'rejoin: one of 1,000 members, 1,000 queues': () => rejoin(1, 1_000),
   'rejoin: one of 1,000 members, 65,535 queues': () => rejoin(1, maxQueuesPerTopic),
   'rebalance: the first member of 1,000 topics of 100 queues': () => {

@@ -5,6 +5,7 @@ import { ERRORS } from '../protocol/errors.ts';
 import { retryTopicOf } from '../protocol/names.ts';
 import { type AssignableTopic, type Assigned, samePlan } from './assignment/assign.ts';
 import { type AssignableGroup, Assignments, type FindTopic } from './assignment/assignments.ts';
+import { SettledGroups } from './assignment/settled-groups.ts';
 import { type AssignableMember, type AssignmentPlan, STICKY } from './assignment/types.ts';
 import type { GatheredCommit, QueueOffset } from './commands/groups.ts';
 import type { CommandOf } from './commands.ts';
@@ -81,6 +82,7 @@ export class Groups {
   #sorted: GroupState[] = [];
   readonly #assignments: Assignments;
   readonly #findTopic: FindTopic = (name) => this.#topics.named(name);
+  readonly #settled = new SettledGroups(this.#findTopic);
   readonly #listener: OffsetListener;
   readonly #featureLevel: () => number;
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
@@ -189,9 +191,13 @@ export class Groups {
     if (refusal !== null) return refusal;
     const group = this.#demand(command.group);
     if (group === null) return 'TOO_MANY';
-    group.members.set(command.member, memberOf(command, index));
+    const member = memberOf(command, index);
+    const isUnmoved = this.#settled.isUnmovedBy(group, member, planOf(command));
+    group.members.set(member.name, member);
+    if (isUnmoved) return null;
     group.plan = planOf(command);
     this.#rebalance(group, index);
+    this.#settled.settle(group, member);
     return null;
   }
 
@@ -207,7 +213,10 @@ export class Groups {
   /** Does the long work of join(). Like the other preparations, it changes no state. @param index of the entry */
   *prepareJoin(command: Join, index: number, effort: Effort): InPieces {
     if (this.#refusalOf(command) !== null) return;
-    const members = new Map(this.#byName.get(command.group)?.members).set(command.member, memberOf(command, index));
+    const group = this.#byName.get(command.group);
+    const member = memberOf(command, index);
+    if (group !== undefined && this.#settled.isUnmovedBy(group, member, planOf(command))) return;
+    const members = new Map(group?.members).set(member.name, member);
     const change = yield* this.#changeOf({ name: command.group, plan: planOf(command), members }, this.#findTopic, index, effort);
     this.#prepared = { index, changes: [change] };
   }
@@ -437,6 +446,7 @@ export class Groups {
   #make({ name, memorable, rebalance }: Change, index: number): boolean {
     const group = this.#byName.get(name) as GroupState;
     this.#assignments.remember(name, memorable);
+    this.#settled.unsettle(group);
     const changed = rebalance.applyTo(group);
     if (changed) group.epoch = index;
     return changed;
@@ -502,6 +512,8 @@ function agrees(group: GroupState, { member, topics }: Join, plan: AssignmentPla
  */
 function filtersAlike(group: GroupState, command: Join): boolean {
   if (command.type === 'groupJoin' || command.filterHash === NO_FILTER_HASH) return true;
+  // The member was compared with the others when it joined before.
+  if (group.members.get(command.member)?.filterHash === command.filterHash) return true;
   for (const { name, filterHash } of group.members.values()) {
     if (name !== command.member && filterHash !== NO_FILTER_HASH && filterHash !== command.filterHash) return false;
   }

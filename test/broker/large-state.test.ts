@@ -133,6 +133,36 @@ describe('beside the first release', () => {
     );
   });
 
+  const joining = (name: string, other: object = {}): Command =>
+    ({ ...join(name, 'byConfig', '', Number(name.at(-1))), topics: ['%DLQ%g1', 't0', 't1'], retries: false, ...other }) as Command;
+  test.each<[string, Command[], Command]>([
+    ['it wants other queues', [], joining('m0', { queues: [['t0', 'a', 4]] })],
+    ['it handles retries', [], joining('m0', { retries: true })],
+    ['it is alone and has another strategy', [{ type: 'groupLeave', group: 'g0', member: 'm1' }], joining('m0', { strategy: 'sticky' })],
+    ['a topic of dead letters was made', [{ type: 'retryTopicMake', group: 'g1', dead: true }], joining('m0')],
+  ])('a member that joins again moves queues if %s', (_, before, again) => {
+    const pair = new Pair(RELEASED_LEVEL);
+    pair.apply(create('t0', 5));
+    pair.apply({ type: 'groupResetOffset', group: 'g1', topicId: 1, queueId: 0, offset: 0 });
+    for (const entry of [joining('m0'), { type: 'retryTopicMake', group: 'g0', dead: false } as const, joining('m1'), ...before])
+      pair.apply(entry);
+    pair.apply(again, () => undefined);
+    expect(pair.today.groups.named('g0')?.epoch).toBe(pair.today.appliedIndex);
+    expect(pair.today.digest()).toBe(pair.released.digest());
+  });
+
+  test('only the first of the members that join again unchanged costs a rebalance', () => {
+    const pair = new Pair(RELEASED_LEVEL);
+    const names = ['m0', 'm1', 'm2', 'm3'];
+    pair.apply(create('t0', 8));
+    for (const name of names) pair.apply(join(name));
+    pair.apply(create('t1', 8));
+    using rebalances = vi.spyOn(Rebalance, 'of');
+    for (const [i, name] of names.entries()) pair.apply(join(name), i % 2 === 0 ? () => undefined : undefined);
+    expect(rebalances).toHaveBeenCalledTimes(1);
+    expect(pair.today.digest()).toBe(pair.released.digest());
+  });
+
   test.each([1, 2, 3, RELEASED_LEVEL])(
     'a large state of level %i takes many pieces, between which entries change nothing of it',
     (level) => {

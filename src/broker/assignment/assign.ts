@@ -92,7 +92,7 @@ function sameMembers(some: readonly AssignableMember[], others: readonly Assigna
   return some.length === others.length && some.every((member, i) => sameMember(member, others[i] as AssignableMember));
 }
 
-function sameMember(a: AssignableMember, b: AssignableMember): boolean {
+export function sameMember(a: AssignableMember, b: AssignableMember): boolean {
   if (a === b) return true;
   const sameWishes =
     a.queues.length === b.queues.length && a.queues.every((queue, i) => queue.every((part, j) => part === b.queues[i]?.[j]));

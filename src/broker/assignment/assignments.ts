@@ -6,7 +6,7 @@ import { type AssignableMember, type AssignmentPlan, STICKY } from './types.ts';
 /** The last assignment of a group is remembered if its queues in this broker group times its members are at least this many. */
 const MIN_REMEMBERED_PAIRS = 1_024;
 
-interface Subscriber extends AssignableMember {
+export interface Subscriber extends AssignableMember {
   readonly topics: readonly string[];
   readonly retries: boolean;
 }
