@@ -92,7 +92,10 @@ export class Groups {
    * topics for retries and dead letters, and must not search all other groups for offsets there. Not part of the state.
    */
   #consumers = new Map<number, string | null>();
-  /** Grows when a group may need messages that counted as consumed: it got an offset, or one moved back. Not part of the state. */
+  /**
+   * Grows when a group may need messages that counted as consumed: it got a member or an offset, an offset moved back, or the state was
+   * replaced. Not part of the state.
+   */
   setbacks = 0;
   /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
   #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drop?: TopicDrop | undefined } | null = null;
@@ -196,6 +199,7 @@ export class Groups {
     group.members.set(member.name, member);
     if (isUnmoved) return null;
     group.plan = planOf(command);
+    this.setbacks++;
     this.#rebalance(group, index);
     this.#settled.settle(group, member);
     return null;
@@ -478,6 +482,7 @@ export class Groups {
     this.#prepared = null;
     this.#offsetCount = 0;
     this.#consumers.clear();
+    this.setbacks++;
   }
 }
 

@@ -49,8 +49,8 @@ const NOTHING_ASKED: Asked = { key: null };
 /** Commands that are proposed but not applied yet. Their callbacks run at the end of a run of entries, when the state may be read. */
 export class PendingCommands {
   readonly #context: BrokerContext;
-  /** By index of the entry; one callback for each of its commands. */
-  readonly #waiting = new Map<number, CommandDone[]>();
+  /** By index of the entry; its commands in their order. */
+  readonly #waiting = new Map<number, Pick<Proposed, 'command' | 'done'>[]>();
   #applied: Applied[] = [];
   /** Truncations in flight: index of the entry → the log's start after it. */
   readonly #cuts = new Map<number, number>();
@@ -63,6 +63,12 @@ export class PendingCommands {
 
   get size(): number {
     return this.#waiting.size;
+  }
+
+  /** Whether a command in flight passes the test. On a ready leader, the log has no other commands that are not applied. */
+  some(test: (command: PlainCommand) => boolean): boolean {
+    for (const commands of this.#waiting.values()) if (commands.some(({ command }) => test(command))) return true;
+    return false;
   }
 
   /**
@@ -119,7 +125,7 @@ export class PendingCommands {
     if (levelOf(command) > this.#context.state.featureLevel && command.type !== 'featureLevelRaise') return 'FEATURE_LEVEL';
     const index = this.#append(this.#named(command, asked), rows);
     if (typeof index === 'string') return index;
-    this.#waiting.set(index, [done]);
+    this.#waiting.set(index, [{ command, done }]);
     if (isCut) this.#cuts.set(index, command.position);
     if (command.type === 'retentionSet') this.#retentions.add(index);
     return null;
@@ -144,9 +150,8 @@ export class PendingCommands {
         { type: 'together', rowCounts, commands },
         requests.flatMap(({ rows }) => rows),
       );
-    const dones = requests.map(({ done }) => done);
-    if (typeof index === 'number') this.#waiting.set(index, dones);
-    else for (const done of dones) done(index, [], 0, null);
+    if (typeof index === 'number') this.#waiting.set(index, requests.slice());
+    else for (const { done } of requests) done(index, [], 0, null);
   }
 
   /** Adds the key by which a repeated attempt of the request is recognised. */
@@ -175,10 +180,10 @@ export class PendingCommands {
   }
 
   applied(index: number, error: number, results: readonly number[], before: Answer | null): void {
-    const dones = this.#waiting.get(index);
-    const done = dones?.shift();
-    if (dones === undefined || done === undefined) return;
-    if (dones.length === 0) this.#waiting.delete(index);
+    const commands = this.#waiting.get(index);
+    const done = commands?.shift()?.done;
+    if (commands === undefined || done === undefined) return;
+    if (commands.length === 0) this.#waiting.delete(index);
     this.#cuts.delete(index);
     this.#retentions.delete(index);
     this.#applied.push({ done, error, results, index: before?.index ?? index, before });
@@ -201,6 +206,6 @@ export class PendingCommands {
     this.#waiting.clear();
     this.#cuts.clear();
     this.#retentions.clear();
-    for (const done of lost) done('OUTCOME_UNKNOWN', [], 0, null);
+    for (const { done } of lost) done('OUTCOME_UNKNOWN', [], 0, null);
   }
 }

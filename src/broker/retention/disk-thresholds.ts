@@ -53,12 +53,23 @@ export function* consumedUpTo(state: BrokerStateMachine, wanted: number, effort:
   return consumed;
 }
 
-/** For each queue, the offset of the group that is furthest behind. */
+/** For each queue, the first offset that a group still needs. */
 function* lowestOffsets(state: BrokerStateMachine, effort: Effort): InPieces<ReadonlyMap<number, number>> {
   const lowest = new Map<number, number>();
+  const needFrom = (key: number, offset: number): void => void lowest.set(key, Math.min(offset, lowest.get(key) ?? offset));
   for (const group of state.groups.all()) {
+    // An owner without an offset may begin at the first message.
+    for (const [key, { owner }] of group.owned) {
+      if (owner !== '' && !group.offsets.has(key)) needFrom(key, 0);
+      if (effort.spend(US_PER_OFFSET)) yield;
+    }
+    // A commit can pass popped messages that are not done. The next acknowledgement moves the offset back to them.
+    for (const [key, queue] of state.pop.queuesOf(group.name) ?? []) {
+      if (queue.checkpoints.size > 0) needFrom(key, queue.doneOffset());
+      if (effort.spend(US_PER_OFFSET * (1 + queue.checkpoints.size))) yield;
+    }
     for (const [key, offset] of group.offsets) {
-      lowest.set(key, Math.min(offset, lowest.get(key) ?? offset));
+      needFrom(key, offset);
       if (effort.spend(US_PER_OFFSET)) yield;
     }
   }

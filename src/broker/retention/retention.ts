@@ -9,6 +9,7 @@ import type { SegmentStart } from '../segments.ts';
 import type { BrokerStateMachine } from '../state-machine.ts';
 import type { Carrying } from './carrying.ts';
 import { consumedUpTo, DISK_THRESHOLDS, majorityIsFull, roomForLog } from './disk-thresholds.ts';
+import { maySetBack } from './setbacks.ts';
 
 /**
  * Where the log should start: after every segment whose messages are all older than the retention, and so that the rest is not larger than
@@ -196,7 +197,8 @@ export class Retention implements Deadline {
     // The search can take several turns. If the log was cut meanwhile, or a group needs earlier messages, the next check searches again.
     if (this.#proposed || !leadership.ready || state.startPosition() !== startPosition) return;
     const isStillConsumed = (): boolean => {
-      if (state.groups.setbacks === setbacks) return true;
+      // The cut would be applied after every command in flight.
+      if (state.groups.setbacks === setbacks && !this.#commands.some((command) => maySetBack(command, state.groups))) return true;
       this.#wasSetBack = true;
       return false;
     };
