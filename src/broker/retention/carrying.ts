@@ -31,6 +31,9 @@ const MAX_NEEDED_SHARE_WHEN_FULL = 0.1;
 
 const NOTHING_KEPT: KeepPlan = { bytes: 0, queues: [] };
 
+type NotBefore = Record<'expired' | 'ahead', number>;
+const anywhere = (): NotBefore => ({ expired: 0, ahead: 0 });
+
 /** The leadership ended during a run. */
 class Ended extends Error {}
 
@@ -51,13 +54,14 @@ export class Carrying {
   readonly #copies = new Map<number, { readonly resolve: (position: number) => void; readonly reject: (error: Error) => void }>();
   /**
    * Positions before which no cut is tried again, because too much of the log there is still needed. `expired`: for cuts that remove
-   * everything expired; `ahead`: for earlier cuts, which spare what retained deliveries refer to.
+   * everything expired; `ahead`: for earlier cuts, which spare what retained deliveries refer to. Cuts of consumed segments reach
+   * further and have their own positions, so that their failures do not delay cuts that are due.
    */
-  readonly #notBefore = { expired: 0, ahead: 0 };
+  readonly #notBefore = { due: anywhere(), consumed: anywhere() };
   /** Position of the cut in progress. */
   #position = 0;
-  /** Whether the reason for the cut in progress still holds. */
-  #isStillWanted: () => boolean = () => true;
+  /** See cutAt(); for the cut in progress. */
+  #isStillConsumed: (() => boolean) | null = null;
   /** Since this process started. */
   carriedBytes = 0;
 
@@ -71,8 +75,8 @@ export class Carrying {
 
   leadershipLost(): void {
     this.#leadership++;
-    this.#notBefore.expired = 0;
-    this.#notBefore.ahead = 0;
+    this.#notBefore.due = anywhere();
+    this.#notBefore.consumed = anywhere();
     for (const { reject } of this.#copies.values()) reject(new Ended());
     this.#copies.clear();
   }
@@ -91,21 +95,22 @@ export class Carrying {
    * Copies what is needed before one of `positions` to the log's head, and cuts the log there. During a run, further calls change nothing.
    * @param positions the best first: the next one is for when too much is needed before it
    * @param expired where the retained messages of queues begin: the base of a segment, like `positions`
-   * @param isStillWanted asked after the copies are made: if it returns false, the log is not cut
+   * @param isStillConsumed null for a cut that is due. Asked after the copies are made: if it returns false, the log is not cut
    * @returns where the log is about to begin; null if it is not cut, since too much of it is needed
    */
-  cutAt(positions: readonly number[], expired: number, isStillWanted: () => boolean): number | null {
+  cutAt(positions: readonly number[], expired: number, isStillConsumed: (() => boolean) | null): number | null {
     if (this.#running) return this.#position;
     // A full disk gets another try where too much was needed before. The log does not grow then, so it would never pass `#notBefore`, and
     // the disk would stay full for ever.
     const isFull = this.#context.replica.diskFull?.() === true;
-    const open = positions.filter((position) => isFull || position >= this.#notBefore[position === expired ? 'expired' : 'ahead']);
+    const notBefore = this.#notBefore[isStillConsumed === null ? 'due' : 'consumed'];
+    const open = positions.filter((position) => isFull || position >= notBefore[position === expired ? 'expired' : 'ahead']);
     const [first] = open;
     if (first === undefined) return null;
     this.#running = true;
     this.#position = first;
-    this.#isStillWanted = isStillWanted;
-    this.#cutAtFirst(open, expired, this.#leadership)
+    this.#isStillConsumed = isStillConsumed;
+    this.#cutAtFirst(open, expired, notBefore, this.#leadership)
       .catch((error: unknown) => {
         if (error instanceof AssertionError) throw error;
         if (!(error instanceof Ended))
@@ -118,7 +123,7 @@ export class Carrying {
     return first;
   }
 
-  async #cutAtFirst(positions: readonly number[], expired: number, leadership: number): Promise<void> {
+  async #cutAtFirst(positions: readonly number[], expired: number, notBefore: NotBefore, leadership: number): Promise<void> {
     for (const position of positions) {
       this.#position = position;
       const cutBytes = position - this.#context.state.startPosition();
@@ -128,7 +133,7 @@ export class Carrying {
         if (!(error instanceof LedgerError && error.code === 'TOO_MANY')) throw error;
         this.#context.metrics.event('log not carried on', { position, error: String(error) });
       }
-      this.#notBefore[position === expired ? 'expired' : 'ahead'] = position + cutBytes;
+      notBefore[position === expired ? 'expired' : 'ahead'] = position + cutBytes;
     }
   }
 
@@ -155,7 +160,7 @@ export class Carrying {
       if (!(await this.#carryWaiting(scan, position, leadership))) return true;
       while (names.size > 0) await this.#carryNames(names, leadership);
       // After a change of the longer retentions, or of what groups have consumed, other messages may have to stay: the next check starts again.
-      if (state.retentions.changes !== planned || !this.#isStillWanted()) return true;
+      if (state.retentions.changes !== planned || this.#isStillConsumed?.() === false) return true;
       // At this point, everything that is referred to has been copied.
       const asOf = state.appliedIndex;
       try {

@@ -77,7 +77,8 @@ function* lowestOffsets(state: BrokerStateMachine, effort: Effort): InPieces<Rea
 }
 
 /**
- * A queue without a committed offset counts as not consumed, since a group may still begin to consume it.
+ * A queue without a committed offset counts as not consumed, since a group may still begin to consume it. No group consumes the
+ * queues in which delayed messages wait: the cut copies those that are not delivered.
  * @param ends pairs [queue key, offset]
  */
 function* isConsumed(
@@ -90,7 +91,8 @@ function* isConsumed(
     const key = ends[i] as number;
     const end = ends[i + 1] as number;
     const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
-    if (queue !== undefined && queue.logMinOffset < end && (committed.get(key) ?? 0) < end) return false;
+    const isBehind = queue !== undefined && queue.logMinOffset < end && (committed.get(key) ?? 0) < end;
+    if (isBehind && !state.timers.waitIn(queue.topic)) return false;
     if (effort.spend(US_PER_OFFSET)) yield;
   }
   return true;

@@ -113,8 +113,11 @@ export class Retention implements Deadline {
   readonly #carrying: Carrying;
   readonly #watermark: DiskWatermark | null;
   #proposed = false;
-  /** The last cut of consumed segments was given up. The next check cuts only what is due, which must not wait for a quiet moment. */
-  #wasSetBack = false;
+  /**
+   * The log's start, if a cut of consumed segments was tried since the last check began. If the log still begins there, the try was given
+   * up or needed too many copies. The next check then cuts only what is due, which must not wait for such a try to succeed.
+   */
+  #triedFrom: number | null = null;
   /** Bytes that should be removed by now, but cannot be because something pending refers to them. */
   heldBytes = 0;
   /** The disks are nearly full, and cuts of the log have not freed enough space yet. */
@@ -190,21 +193,26 @@ export class Retention implements Deadline {
     if (this.#proposed) return;
     const startPosition = state.startPosition();
     const { setbacks } = state.groups;
-    const isOnlyDue = this.#wasSetBack && this.#due(diskBytes) !== null;
-    this.#wasSetBack = false;
+    const isOnlyDue = this.#triedFrom === startPosition && this.#due(diskBytes) !== null;
+    this.#triedFrom = null;
     const clean = cleanBytes === 0 || isOnlyDue ? null : this.#cutPosition(0, cleanBytes);
     const consumed = clean === null || clean <= (this.#due(diskBytes) ?? 0) ? null : yield* consumedUpTo(state, clean, new Effort());
     // The search can take several turns. If the log was cut meanwhile, or a group needs earlier messages, the next check searches again.
     if (this.#proposed || !leadership.ready || state.startPosition() !== startPosition) return;
     const isStillConsumed = (): boolean => {
+      // Noted at each call, since copies can take longer than the time between two checks.
+      this.#triedFrom = startPosition;
       // The cut would be applied after every command in flight.
-      if (state.groups.setbacks === setbacks && !this.#commands.some((command) => maySetBack(command, state.groups))) return true;
-      this.#wasSetBack = true;
-      return false;
+      return state.groups.setbacks === setbacks && !this.#commands.some((command) => maySetBack(command, state.groups));
     };
     const due = this.#due(diskBytes);
-    if (consumed !== null && consumed > (due ?? 0) && isStillConsumed()) this.#cutAt(consumed, diskBytes, isStillConsumed);
-    else this.#cutAt(due, diskBytes, () => true);
+    if (consumed === null || consumed <= (due ?? 0) || !isStillConsumed()) {
+      this.#cutAt(due, diskBytes, null);
+      return;
+    }
+    // Segments that need no copies go first: later ones may need too many.
+    const free = allowedCut(state, consumed);
+    this.#cutAt(free !== null && free >= (due ?? 0) ? free : consumed, cleanBytes, isStillConsumed);
   }
 
   /** Where the log should start by age and size, consumed or not. */
@@ -219,15 +227,15 @@ export class Retention implements Deadline {
     return cutPosition(state.startPosition(), state.segments.starts, state.endPosition, replica.logTimeMs(), ageMs, bytes);
   }
 
-  /** @param isStillWanted asked again if copies have to be made before the cut */
-  #cutAt(wanted: number | null, diskBytes: number, isStillWanted: () => boolean): void {
+  /** @param isStillConsumed null for a cut that is due; asked again if copies have to be made before the cut */
+  #cutAt(wanted: number | null, diskBytes: number, isStillConsumed: (() => boolean) | null): void {
     const { state, replica, metrics } = this.#context;
     const position = wanted === null ? null : allowedCut(state, wanted);
     if (wanted !== null && position !== wanted && this.#carrying.isKnown) {
       const isFull = replica.diskFull?.() === true;
       const [retentionBytes, retentionMs] = [state.setting('retentionBytes'), state.setting('retentionMs')];
       const positions = carriedCuts(state, wanted, { retentionBytes, diskBytes, retentionMs, logTimeMs: replica.logTimeMs(), isFull });
-      this.heldBytes = wanted - (this.#carrying.cutAt(positions, wanted, isStillWanted) ?? state.startPosition());
+      this.heldBytes = wanted - (this.#carrying.cutAt(positions, wanted, isStillConsumed) ?? state.startPosition());
       return;
     }
     this.heldBytes = wanted === null ? 0 : wanted - (position ?? state.startPosition());
