@@ -278,6 +278,13 @@ export class Groups {
     return prepared?.index === index ? prepared.changes : null;
   }
 
+  /** Called after each command entry: frees a preparation that the entry has not taken. */
+  discardPrepared(): void {
+    const drop = this.#prepared?.drop;
+    this.#prepared = null;
+    if (drop !== undefined && drop.count > 0 && !drop.isApplied) for (const group of this.#sorted) group.discard(drop);
+  }
+
   /** @param joinIndex of the session that ended; 0 = any session (leave). @returns whether anything changed */
   remove(groupName: string, memberName: string, joinIndex: number, index: number): boolean {
     const group = this.#byName.get(groupName);

@@ -45,9 +45,14 @@ export class GroupOffsets {
     return this.#preset;
   }
 
-  /** @param drop computed from the current tables. It replaces one whose entry was refused */
+  /** @param drop computed from the current tables */
   expect(drop: OffsetDrop): void {
     this.#drop = drop;
+  }
+
+  /** Frees the change of a deletion that was prepared and not applied. */
+  discard(of: TopicDrop): void {
+    if (this.#drop?.of === of) this.#drop = null;
   }
 
   #follow({ of, keys, offsets, preset }: OffsetDrop): void {

@@ -320,6 +320,7 @@ export class BrokerStateMachine implements StateMachine {
       case EntryType.command:
         this.#applyCommand(this.#preparation.commandOf(entry), entry, NO_ROWS);
         if (entry.index === this.#dropIndex) for (const table of this.#added) table.discardDrop?.();
+        this.groups.discardPrepared();
         return;
       case EntryType.delivery: {
         const delivery = new Delivery(entry.body, entry.position);

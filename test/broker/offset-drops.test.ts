@@ -1,7 +1,9 @@
+import { queryObjects } from 'node:v8';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { atOnce, Effort } from '../../src/base/in-pieces.ts';
-import { type Command, encodeCommand } from '../../src/broker/commands.ts';
+import { type Command, encodeCommand, type PlainCommand } from '../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/feature-level.ts';
+import { Rebalance } from '../../src/broker/group-rebalance.ts';
 import type { GroupState } from '../../src/broker/groups.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
 import { MemberAssignments } from '../../src/broker/member-assignments.ts';
@@ -112,4 +114,36 @@ test('two deletions without a reader between them make room for exactly their of
   onTestFinished(() => void vi.restoreAllMocks());
   expect([0, 1].map((queueId) => state.groups.setOffset('few', 3, queueId, 0))).toEqual([null, 'TOO_MANY']);
   expect(state.groups.all().map(({ offsets }) => offsets.size)).toEqual([0, 1, 0, 0, 0]);
+});
+
+const once = (command: PlainCommand): Command => ({ type: 'once', client: 1, number: 1, open: 1, redo: false, note: [], command });
+
+test('a deletion that turns out to be a repetition leaves no copies of offsets in memory', () => {
+  const state = filled();
+  state.apply(prepared(state, once({ type: 'setSetting', name: 'retentionMs', value: 0 })));
+  const before = queryObjects(OffsetTable, { format: 'count' });
+  const entry = prepared(state, once({ type: 'topicDelete', name: 'gone' }));
+  expect(queryObjects(OffsetTable, { format: 'count' })).toBeGreaterThan(before);
+  state.apply(entry);
+  expect(queryObjects(OffsetTable, { format: 'count' })).toBe(before);
+  expect(state.groups.named('half')?.offsets.size).toBe(100);
+});
+
+test('a join that turns out to be a repetition leaves no rebalance in memory', () => {
+  const state = filled();
+  const join = once({
+    type: 'groupJoin',
+    group: 'g',
+    strategy: 'sticky',
+    member: 'm',
+    address: '',
+    topics: ['kept'],
+    sessionTimeoutMs: 10_000,
+  });
+  state.apply(prepared(state, join));
+  const before = queryObjects(Rebalance, { format: 'count' });
+  const entry = prepared(state, join);
+  expect(queryObjects(Rebalance, { format: 'count' })).toBe(before + 1);
+  state.apply(entry);
+  expect(queryObjects(Rebalance, { format: 'count' })).toBe(before);
 });
