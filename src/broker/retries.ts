@@ -18,9 +18,9 @@ import { StateLimits } from './limits.ts';
 import { OffsetRanges } from './offset-ranges.ts';
 import type { PackedReader } from './packed-reader.ts';
 import { FrozenTable } from './packed-writer.ts';
-import { type PreparedSentBack, sentBackWithout } from './sent-back-drops.ts';
+import { PreparedDrop } from './prepared-drop.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from './state-table.ts';
-import { removeTopic } from './topic-keys.ts';
+import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from './topic-keys.ts';
 import type { TopicState, Topics } from './topics.ts';
 import { queueKey } from './topics.ts';
 
@@ -57,6 +57,7 @@ export type SendBackCommand = CommandOf<'sendBack'> | CommandOf<'sendBackFor'> |
 const OK = 0;
 const NONE: readonly number[] = [];
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: NONE });
+const offsetsIn = ({ size }: OffsetRanges): number => size;
 
 /** Copies a list [group, rows…] for each group, sorted by name. */
 function* copyByGroup<T>(
@@ -116,7 +117,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   /** By group, then by queue key: offsets at or above the committed one. */
   #sentBack = new Map<string, Map<number, OffsetRanges>>();
   #sentBackCount = 0;
-  #prepared: PreparedSentBack | null = null;
+  readonly #prepared = new PreparedDrop<WithoutTopic<OffsetRanges>>();
   /** By group, then by offset in its dead-letter queue. */
   #marks = new Map<string, SortedRows>();
   #markCount = 0;
@@ -275,27 +276,17 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   /** Does the long work of topicDropped(), without changing the state. */
   *prepareDrop(topic: TopicState, index: number, effort: Effort): InPieces {
-    this.#prepared = yield* sentBackWithout(this.#sentBack, topic, index, effort);
+    this.#prepared.set(index, yield* copyWithoutTopic(this.#sentBack, topic, offsetsIn, effort));
   }
 
   discardDrop(): void {
-    this.#prepared = null;
+    this.#prepared.discard();
   }
 
   topicDropped(topic: TopicState, index?: number): void {
-    const prepared = this.#prepared;
-    this.#prepared = null;
-    if (prepared !== null && prepared.index === index) {
-      this.#sentBack = prepared.sentBack;
-      this.#sentBackCount -= prepared.removed;
-      return;
-    }
-    for (const [group, queues] of this.#sentBack) {
-      removeTopic(queues, topic, ({ size }) => {
-        this.#sentBackCount -= size;
-      });
-      if (queues.size === 0) this.#sentBack.delete(group);
-    }
+    const { byGroup, size } = this.#prepared.take(index) ?? removeTopicOfGroups(this.#sentBack, topic, offsetsIn);
+    this.#sentBack = byGroup;
+    this.#sentBackCount -= size;
   }
 
   #note({ group, offsets }: CommandOf<'deadLetterMark'>, logTimeMs: number): CommandResult {
@@ -317,7 +308,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   clear(): void {
-    this.#prepared = null;
+    this.#prepared.discard();
     this.#sentBack.clear();
     this.#marks.clear();
     this.#sentBackCount = 0;

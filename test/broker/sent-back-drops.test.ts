@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { entryOf, prepare, stateWith, times } from '../../bench/turns/states.ts';
 import { atOnce, Effort } from '../../src/base/in-pieces.ts';
 import { OffsetRanges } from '../../src/broker/offset-ranges.ts';
-import { sentBackWithout } from '../../src/broker/sent-back-drops.ts';
+import { copyWithoutTopic } from '../../src/broker/topic-keys.ts';
 import { queueKey, type TopicState } from '../../src/broker/topics.ts';
 
 const QUEUES = 8_000;
@@ -47,5 +47,6 @@ test('the preparation counts offsets, since they are what is limited', () => {
   const offsets = new OffsetRanges();
   offsets.add(0, 3);
   const table = new Map([['g', new Map(times(QUEUES, (queueId) => [queueKey(1 + (queueId % 2), queueId), offsets] as const))]]);
-  expect(atOnce(sentBackWithout(table, state.topics.named('t0') as TopicState, 1, new Effort()))?.removed).toBe((3 * QUEUES) / 2);
+  const left = atOnce(copyWithoutTopic(table, state.topics.named('t0') as TopicState, ({ size }) => size, new Effort()));
+  expect([left?.size, left?.queues]).toEqual([(3 * QUEUES) / 2, QUEUES / 2]);
 });

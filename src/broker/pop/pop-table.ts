@@ -12,12 +12,12 @@ import type { DeliveryRow } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
 import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
+import { PreparedDrop } from '../prepared-drop.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
-import { removeTopic } from '../topic-keys.ts';
+import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../topic-keys.ts';
 import type { TopicState, Topics } from '../topics.ts';
 import { queueKey } from '../topics.ts';
 import { Checkpoint } from './checkpoints.ts';
-import { type PreparedDrop, withoutTopic } from './pop-drops.ts';
 import { type PackedPopQueue, PopQueue } from './pop-queue.ts';
 
 /** The parts of the broker state that the table uses. */
@@ -34,6 +34,7 @@ export interface PopState {
 
 const DONE: CommandResult = { error: 0, results: [] };
 const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].number, results: [] });
+const checkpointsIn = ({ checkpoints }: PopQueue): number => checkpoints.size;
 
 /**
  * Pop consumption (RocketMQ 5's pop mode): no consumer owns a queue. Each delivery makes its messages invisible for a time, and those that
@@ -46,7 +47,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   #byGroup = new Map<string, Map<number, PopQueue>>();
   #queues = 0;
   #checkpoints = 0;
-  #prepared: PreparedDrop | null = null;
+  readonly #prepared = new PreparedDrop<WithoutTopic<PopQueue>>();
 
   constructor(state: PopState) {
     this.#state = state;
@@ -233,29 +234,18 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** Does the long work of topicDropped(), without changing the state. */
   *prepareDrop(topic: TopicState, index: number, effort: Effort): InPieces {
-    this.#prepared = yield* withoutTopic(this.#byGroup, topic.id, index, effort);
+    this.#prepared.set(index, yield* copyWithoutTopic(this.#byGroup, topic, checkpointsIn, effort));
   }
 
   discardDrop(): void {
-    this.#prepared = null;
+    this.#prepared.discard();
   }
 
   topicDropped(topic: TopicState, index?: number): void {
-    const prepared = this.#prepared;
-    this.#prepared = null;
-    if (prepared !== null && prepared.index === index) {
-      this.#byGroup = prepared.byGroup;
-      this.#queues -= prepared.queues;
-      this.#checkpoints -= prepared.checkpoints;
-      return;
-    }
-    for (const [group, queues] of this.#byGroup) {
-      removeTopic(queues, topic, ({ checkpoints }) => {
-        this.#checkpoints -= checkpoints.size;
-        this.#queues--;
-      });
-      if (queues.size === 0) this.#byGroup.delete(group);
-    }
+    const { byGroup, queues, size } = this.#prepared.take(index) ?? removeTopicOfGroups(this.#byGroup, topic, checkpointsIn);
+    this.#byGroup = byGroup;
+    this.#queues -= queues;
+    this.#checkpoints -= size;
   }
 
   /** Sorted by group and queue. */
@@ -296,7 +286,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   clear(): void {
     this.#byGroup.clear();
-    this.#prepared = null;
+    this.#prepared.discard();
     this.#queues = 0;
     this.#checkpoints = 0;
   }

@@ -12,6 +12,7 @@ import { type DeliveryRow, WHOLE_BATCH } from '../delivery.ts';
 import { StateLimits } from '../limits.ts';
 import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
+import { PreparedDrop } from '../prepared-drop.ts';
 import type { SettingName } from '../settings.ts';
 import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedRows } from '../state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics.ts';
@@ -26,9 +27,7 @@ const US_PER_LOOK = 0.1;
 const US_PER_COPY = 1;
 
 /** The tables as the deletion of a topic leaves them. */
-interface PreparedDrop {
-  /** Of the entry that deletes the topic. */
-  readonly index: number;
+interface AfterDrop {
   readonly gone: readonly HalfMessage[];
   readonly halves: HalfMessages;
   readonly ended: EndedTransactions;
@@ -88,7 +87,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   readonly ended = new EndedTransactions();
   readonly #ports: TransactionsPorts;
   #listener: TransactionsListener | null = null;
-  #prepared: PreparedDrop | null = null;
+  readonly #prepared = new PreparedDrop<AfterDrop>();
 
   constructor(ports: TransactionsPorts) {
     this.#ports = ports;
@@ -101,7 +100,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   clear(): void {
     this.halves.clear();
     this.ended.clear();
-    this.#prepared = null;
+    this.#prepared.discard();
   }
 
   *freeze(effort: Effort): InPieces<FrozenTable> {
@@ -143,18 +142,17 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       else halves.add(half);
       if (effort.spend(US_PER_COPY)) yield;
     }
-    this.#prepared = { index, gone, halves, ended };
+    this.#prepared.set(index, { gone, halves, ended });
   }
 
   discardDrop(): void {
-    this.#prepared = null;
+    this.#prepared.discard();
   }
 
   /** Ends the transactions of a deleted topic. Later commits get TOPIC_NOT_FOUND. */
   topicDropped(topic: TopicState, index?: number): void {
-    const prepared = this.#prepared;
-    this.#prepared = null;
-    if (prepared !== null && prepared.index === index) {
+    const prepared = this.#prepared.take(index);
+    if (prepared !== null) {
       this.halves.adopt(prepared.halves);
       this.ended.adopt(prepared.ended);
       this.#listener?.onHalvesGone(prepared.gone);
