@@ -1,4 +1,4 @@
-import type { InPieces } from '../base/in-pieces.ts';
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 
 /** Does the first piece of the work now, and each further one in a later turn of the event loop. Entries are applied between them. */
@@ -9,6 +9,19 @@ export function inTurns(clock: Pick<Clock, 'defer'>, work: InPieces): void {
 /** Resolves in a later turn of the event loop. */
 export function laterTurn(clock: Pick<Clock, 'defer'>): Promise<void> {
   return new Promise((resolve) => clock.defer(resolve));
+}
+
+/** @returns a function that gives all its callers in one turn of the event loop the same Effort */
+export function effortOfTurn(clock: Pick<Clock, 'defer'>): () => Effort {
+  let effort: Effort | null = null;
+  return () => {
+    if (effort !== null) return effort;
+    effort = new Effort();
+    clock.defer(() => {
+      effort = null;
+    });
+    return effort;
+  };
 }
 
 /** Like inTurns(), for work that has a result. */

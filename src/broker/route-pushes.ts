@@ -1,11 +1,11 @@
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import { ACTIONS, onTopic } from '../protocol/access/actions.ts';
 import type { RouteResponse } from '../protocol/operations/routes.ts';
 import { PushKind } from '../protocol/operations.ts';
 import type { RouteChange } from '../routing/routing.ts';
 import type { Access } from './access/access.ts';
-import { inTurns } from './in-turns.ts';
+import { effortOfTurn, inTurns } from './in-turns.ts';
 import type { OwnRoutes } from './ports.ts';
 import type { Session } from './session.ts';
 
@@ -43,10 +43,11 @@ export class RoutePushes {
   #changed: Changed | null = null;
   #isPushing = false;
   /** Shared by the passes that begin in one turn, since thousands of topics can change in it. */
-  #effort: Effort | null = null;
+  readonly #effortOfTurn: () => Effort;
 
   constructor(clock: Clock, routes: OwnRoutes, access: Access) {
     this.#clock = clock;
+    this.#effortOfTurn = effortOfTurn(clock);
     this.#routes = routes;
     this.#access = access;
     this.#endListener = routes.onChange((change) => this.#note(change));
@@ -88,15 +89,6 @@ export class RoutePushes {
     for (const { brokerName } of brokers) this.#changed.brokers.add(brokerName);
     for (const { topic } of topics) this.#changed.topics.add(topic);
     if (!this.#isPushing) inTurns(this.#clock, this.#pushAll(this.#effortOfTurn()));
-  }
-
-  #effortOfTurn(): Effort {
-    if (this.#effort !== null) return this.#effort;
-    this.#effort = new Effort();
-    this.#clock.defer(() => {
-      this.#effort = null;
-    });
-    return this.#effort;
   }
 
   *#pushAll(effort: Effort): InPieces {

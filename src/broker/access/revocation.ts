@@ -1,6 +1,6 @@
-import { Effort, type InPieces } from '../../base/in-pieces.ts';
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
 import type { Clock } from '../../io/clock.ts';
-import { inTurns } from '../in-turns.ts';
+import { effortOfTurn, inTurns } from '../in-turns.ts';
 import type { Session } from '../session.ts';
 import type { Access } from './access.ts';
 import type { Accounts } from './accounts.ts';
@@ -35,10 +35,11 @@ export class Revocation {
   #isWorking = false;
   #isClosed = false;
   /** Shared by the work that begins in one turn, since thousands of users can change in it. */
-  #effort: Effort | null = null;
+  readonly #effortOfTurn: () => Effort;
 
   constructor(clock: Clock, access: Access, accounts: Accounts, held: readonly HeldRequests[]) {
     this.#clock = clock;
+    this.#effortOfTurn = effortOfTurn(clock);
     this.#access = access;
     this.#accounts = accounts;
     this.#held = held;
@@ -80,15 +81,6 @@ export class Revocation {
       } else if (!this.#due.has(session)) this.#due.set(session, null);
     }
     if (!this.#isWorking && !this.#isClosed) inTurns(this.#clock, this.#work(this.#effortOfTurn()));
-  }
-
-  #effortOfTurn(): Effort {
-    if (this.#effort !== null) return this.#effort;
-    this.#effort = new Effort();
-    this.#clock.defer(() => {
-      this.#effort = null;
-    });
-    return this.#effort;
   }
 
   *#work(effort: Effort): InPieces {
