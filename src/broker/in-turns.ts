@@ -23,12 +23,3 @@ export function effortOfTurn(clock: Pick<Clock, 'defer'>): () => Effort {
     return effort;
   };
 }
-
-/** Like inTurns(), for work that has a result. */
-export async function resultInTurns<T>(clock: Pick<Clock, 'defer'>, work: InPieces<T>): Promise<T> {
-  for (;;) {
-    const step = work.next();
-    if (step.done === true) return step.value;
-    await laterTurn(clock);
-  }
-}

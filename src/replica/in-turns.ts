@@ -2,7 +2,7 @@ import type { Clock } from '../io/clock.ts';
 import type { StateMachine } from './types.ts';
 
 /** Gives the event loop a turn after each piece, so that a large state does not delay heartbeats and requests. */
-export async function inTurns<T>(clock: Pick<Clock, 'defer'>, pieces: Iterator<void, T>): Promise<T> {
+export async function resultInTurns<T>(clock: Pick<Clock, 'defer'>, pieces: Iterator<void, T>): Promise<T> {
   for (;;) {
     const piece = pieces.next();
     if (piece.done === true) return piece.value;
@@ -17,5 +17,5 @@ export async function prepareRestore(
   snapshot: Uint8Array,
 ): Promise<() => boolean> {
   const pieces = stateMachine.restoreInPieces?.(snapshot);
-  return pieces === undefined ? () => stateMachine.restore(snapshot) : await inTurns(clock, pieces);
+  return pieces === undefined ? () => stateMachine.restore(snapshot) : await resultInTurns(clock, pieces);
 }

@@ -5,7 +5,7 @@ import type { SnapshotStore } from '../log/snapshot-store.ts';
 import type { Log, LogBoundary } from '../log/types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import type { DerivedFiles } from './derived.ts';
-import { inTurns } from './in-turns.ts';
+import { resultInTurns } from './in-turns.ts';
 import type { StateMachine } from './types.ts';
 
 /** Interval at which derived files are written behind the log. */
@@ -122,7 +122,7 @@ export class Snapshots {
     const start = stateMachine.startPosition();
     this.#pending++;
     this.#run(async () => {
-      const state = packing instanceof Uint8Array ? packing : await inTurns(this.#ports.clock, packing);
+      const state = packing instanceof Uint8Array ? packing : await resultInTurns(this.#ports.clock, packing);
       try {
         if (await this.#save(index, logTimeMs, position, state, stateDigest)) this.#savedStart = Math.max(this.#savedStart, start);
       } catch (error) {
