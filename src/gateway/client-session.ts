@@ -273,10 +273,12 @@ export class ClientSession implements Session {
 
   /**
    * Refuses waiting pulls, because the broker is stopping. The clients repeat them elsewhere. Nothing is lost, since a pull changes no
-   * state.
+   * state. Yields after each pull.
    */
-  refusePulls(): void {
-    for (const [requestId, rawBytes] of this.#pending) if (rawBytes === HELD) this.refuse(requestId, 'NOT_READY', 'the broker is stopping');
+  *refusePulls(): InPieces {
+    for (const [requestId, rawBytes] of this.#pending) {
+      if (rawBytes === HELD) yield this.refuse(requestId, 'NOT_READY', 'the broker is stopping');
+    }
   }
 
   /** Refuses a request that was never admitted. */

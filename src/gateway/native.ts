@@ -1,5 +1,7 @@
+import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Identity } from '../broker/access/identity.ts';
 import type { Logins, OpenLogin } from '../broker/access/logins.ts';
+import { resultInTurns } from '../broker/in-turns.ts';
 import type { RequestHandler } from '../broker/session.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import type { FrameConnection, FrameHandlers, Listener, Net, SocketRefusal } from '../io/net.ts';
@@ -36,6 +38,11 @@ export interface NativeGatewayOptions {
 
 /** After draining: time for clients to read the last answers and close. */
 const CLOSE_WAIT_MS = 1_000;
+/** Cost of a goAway or of closing a connection, with the system call. */
+const US_PER_FAREWELL = 40;
+/** Cost of refusing a held pull, and of dropping a request of a destroyed connection. */
+const US_PER_REFUSAL = 8;
+const US_PER_DROP = 2;
 const BUFFERS_CHECKED_EVERY_MS = 1_000;
 /** Maximum number of sockets beyond `maxConnections`, on which further clients are told that there are too many. */
 const REFUSAL_SOCKETS = 64;
@@ -152,32 +159,67 @@ export class NativeGateway {
   /**
    * Shuts down in order. Clients are told to go elsewhere; new connections, waiting pulls and requests that have not begun are refused
    * with NOT_READY; other pending requests are answered. After that, or after `timeoutMs`, the connections are closed once everything
-   * queued was sent. Call close() afterwards.
+   * queued was sent. Call close() afterwards. Many connections are told and closed over several turns of the event loop.
    */
   async drain(timeoutMs: number): Promise<void> {
+    const { clock } = this.#options;
     this.#draining = true;
-    for (const guest of this.#guests) guest.framesBeforeDrain = guest.session?.waitingFrames ?? 0;
-    for (const session of this.#sessions) {
-      session.push(PushKind.goAway, { error: 0, detail: 'the broker is stopping' });
-      session.refusePulls();
-    }
-    await this.#until(() => this.counts().pendingRequests === 0, timeoutMs);
-    // Acknowledgements of this turn of the event loop have not been sent yet.
-    this.#flushAcks();
-    for (const guest of this.#guests) guest.connection.close();
+    const telling = resultInTurns(clock, this.#sendAway(new Effort()));
+    // The timeout includes the time in which the clients are told.
+    await this.#until(this.#allAnswered(), timeoutMs);
+    await telling;
+    await resultInTurns(clock, this.#closeAll(new Effort()));
     await this.#until(() => this.#guests.size === 0, CLOSE_WAIT_MS);
   }
 
   /** Destroys all connections. */
   async close(): Promise<void> {
+    const { clock } = this.#options;
     this.#draining = true;
-    if (this.#idleTimer !== null) this.#options.clock.clearTimer(this.#idleTimer);
-    if (this.#bufferTimer !== null) this.#options.clock.clearTimer(this.#bufferTimer);
+    if (this.#idleTimer !== null) clock.clearTimer(this.#idleTimer);
+    if (this.#bufferTimer !== null) clock.clearTimer(this.#bufferTimer);
+    await resultInTurns(clock, this.#destroyAll(new Effort()));
+    await this.#listener?.close();
+  }
+
+  *#sendAway(effort: Effort): InPieces {
     for (const guest of this.#guests) {
+      const { session } = guest;
+      guest.framesBeforeDrain = session?.waitingFrames ?? 0;
+      if (session === null) continue;
+      session.push(PushKind.goAway, { error: 0, detail: 'the broker is stopping' });
+      for (const _ of session.refusePulls()) if (effort.spend(US_PER_REFUSAL)) yield;
+      if (effort.spend(US_PER_FAREWELL)) yield;
+    }
+  }
+
+  /** @returns a test whether no request is pending. It runs after each answer, so it must not pass over all sessions each time */
+  #allAnswered(): () => boolean {
+    let busy: ClientSession[] = [];
+    return () => {
+      while (busy.at(-1)?.pending === 0) busy.pop();
+      // Sessions that were idle may have received frames since.
+      if (busy.length === 0) busy = [...this.#sessions].filter((session) => session.pending > 0);
+      return busy.length === 0;
+    };
+  }
+
+  *#closeAll(effort: Effort): InPieces {
+    for (const { session, connection } of this.#guests) {
+      // Acknowledgements of this turn of the event loop have not been sent yet.
+      session?.flushAcks();
+      connection.close();
+      if (effort.spend(US_PER_FAREWELL)) yield;
+    }
+  }
+
+  *#destroyAll(effort: Effort): InPieces {
+    for (const guest of this.#guests) {
+      const us = US_PER_FAREWELL + US_PER_DROP * (guest.session?.pending ?? 0);
       (guest.session ?? guest.connection).destroy();
       if (guest.session?.isGone === true) this.#onClose(guest);
+      if (effort.spend(us)) yield;
     }
-    await this.#listener?.close();
   }
 
   /** Resolves when `condition` holds after an answer or a close, or after `timeoutMs`. */
@@ -218,7 +260,7 @@ export class NativeGateway {
       helloTimer: null,
       lastFrameMs: 0,
       leaving: false,
-      framesBeforeDrain: 0,
+      framesBeforeDrain: null,
     };
     return {
       maxGuestFrameBytes: MAX_GUEST_FRAME_BYTES,
@@ -256,8 +298,7 @@ export class NativeGateway {
 
   /** @returns the cost in µs */
   #handle(guest: Guest, frame: Uint8Array): number {
-    const cameBeforeDrain = guest.framesBeforeDrain > 0;
-    if (cameBeforeDrain) guest.framesBeforeDrain--;
+    const cameBeforeDrain = guest.framesBeforeDrain === null || guest.framesBeforeDrain-- > 0;
     let request: ReturnType<typeof decodeRequest> | null = null;
     try {
       request = decodeRequest(frame);
@@ -508,6 +549,6 @@ interface Guest {
   lastFrameMs: number;
   /** The connection was rejected or closed; frames that still arrive are ignored. */
   leaving: boolean;
-  /** Number of waiting frames that arrived before drain(). */
-  framesBeforeDrain: number;
+  /** Number of waiting frames that arrived before drain() told the client; null: it has not been told. */
+  framesBeforeDrain: number | null;
 }
