@@ -27,6 +27,7 @@ export interface TlsPeer {
   /**
    * Whether the peer has shown a certificate that is valid for one of these DNS names and was issued by a CA of `TlsKeys.clientCa`.
    * Wildcards in the certificate do not count.
+   * @param dnsNames in lower case
    */
   holds(dnsNames: readonly string[]): boolean;
 }

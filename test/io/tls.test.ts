@@ -1,7 +1,8 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, test, vi } from 'vitest';
 import type { FrameConnection, FrameHandlers, Listener, PortTls, TlsKeys } from '../../src/io/net.ts';
 import { DialTls, type DialTlsOptions } from '../../src/io/node/dial-tls.ts';
 import { NodeNet } from '../../src/io/node/net.ts';
@@ -156,6 +157,29 @@ describe('a port with TLS', () => {
     expect(accepted.map(({ tls }) => tls?.holds(['other.example', 'billing.example']))).toEqual([true, false, false, false]);
     const [client] = accepted;
     for (const name of ['a.shop.example', '.example', '', 'broker', 'illing.example']) expect(client?.tls?.holds([name]), name).toBe(false);
+  });
+
+  test('reads the names of a client certificate once, in any case, and finds none inside another', async () => {
+    const { url, accepted } = await port('required', { ...broker, clientCa: ca.cert });
+    await dial(url, { ca: ca.cert, ...ca.issue({ names: ['first.example', 'Second.Example', 'x, DNS:third.example, y', '.example'] }) });
+    const peer = accepted[0]?.tls;
+    expect(peer?.holds(['first.example'])).toBe(true);
+    const checks = vi.spyOn(X509Certificate.prototype, 'checkHost');
+    const held = ['second.example', 'third.example', '.example'].map((name) => peer?.holds([name]));
+    const checkCount = checks.mock.calls.length;
+    checks.mockRestore();
+    expect([held, checkCount]).toEqual([[true, false, false], 0]);
+  });
+
+  test('checks only the wanted names of a client certificate that has hundreds', async () => {
+    const { url, accepted } = await port('required', { ...broker, clientCa: ca.cert });
+    await dial(url, { ca: ca.cert, ...ca.issue({ names: Array.from({ length: 200 }, (_, i) => `n${i}.example`) }) });
+    const peer = accepted[0]?.tls;
+    const checks = vi.spyOn(X509Certificate.prototype, 'checkHost');
+    const held = ['n199.example', 'n200.example'].map((name) => peer?.holds([name]));
+    const checkCount = checks.mock.calls.length;
+    checks.mockRestore();
+    expect([held, checkCount]).toEqual([[true, false], 2]);
   });
 
   test('resumes no session, because a resumed one may lack the client certificate', async () => {

@@ -1,4 +1,4 @@
-import { constants } from 'node:crypto';
+import { constants, type X509Certificate } from 'node:crypto';
 import type { Server, Socket } from 'node:net';
 import { createSecureContext, createServer, type TLSSocket, type TlsOptions, type Server as TlsServer } from 'node:tls';
 import { hasFairRoom } from '../../base/fair-share.ts';
@@ -11,6 +11,8 @@ import { remoteAddressOf } from './sockets.ts';
 const TLS_RECORD = 0x16;
 /** Timeout for the first byte, and again for the handshake. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
+/** Checking one name of a certificate decodes all of them, so that checking hundreds would stall a login. */
+const MAX_REMEMBERED_NAMES = 100;
 
 export interface TlsPortOptions {
   readonly minVersion?: 'TLSv1.3';
@@ -185,15 +187,33 @@ function addressOf({ remoteAddress }: Socket): string {
   return remoteAddress === undefined ? 'unknown' : plainAddress(remoteAddress);
 }
 
-/** The other end of an accepted connection. */
+/**
+ * The other end of an accepted connection. A change of a user asks all its connections in one turn, and each check by OpenSSL takes
+ * microseconds. So the first call, at the login, reads the names of the certificate for all later ones.
+ */
 export function peerOf(socket: TLSSocket): TlsPeer {
+  let own: readonly string[] | null | undefined;
   return {
     holds: (dnsNames) => {
-      const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
-      // A name that begins with a dot would match every subdomain.
-      const matches = (name: string): boolean =>
-        /^[^.]/.test(name) && certificate?.checkHost(name, { subject: 'never', wildcards: false }) !== undefined;
-      return certificate !== undefined && dnsNames.some(matches);
+      if (own === undefined) own = allNamesOf(socket);
+      if (own === null) return validNames(certificateOf(socket), dnsNames).length > 0;
+      return own.some((name) => dnsNames.includes(name));
     },
   };
+}
+
+const certificateOf = (socket: TLSSocket): X509Certificate | undefined => (socket.authorized ? socket.getPeerX509Certificate() : undefined);
+
+/** The DNS names for which the peer's certificate is valid, in lower case; null if it lists more than MAX_REMEMBERED_NAMES. */
+function allNamesOf(socket: TLSSocket): string[] | null {
+  const certificate = certificateOf(socket);
+  // The text only supplies candidates, since a name of another kind may contain anything.
+  const listed = certificate?.subjectAltName?.match(/(?<=DNS:)[^,]+/g) ?? [];
+  return listed.length > MAX_REMEMBERED_NAMES ? null : validNames(certificate, listed);
+}
+
+function validNames(certificate: X509Certificate | undefined, names: readonly string[]): string[] {
+  // A name that begins with a dot would match every subdomain.
+  const exact = names.filter((name) => /^[^.]/.test(name));
+  return exact.flatMap((name) => certificate?.checkHost(name, { subject: 'never', wildcards: false })?.toLowerCase() ?? []);
 }
