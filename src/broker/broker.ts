@@ -241,8 +241,8 @@ export class Broker implements RequestHandler, ApplyListener {
     };
   }
 
-  /** Sessions of the consumer group members that are connected to this replica. */
-  connectedMembers(): Iterable<{ readonly group: string; readonly session: Session }> {
+  /** For each consumer group, the sessions of its members that are connected to this replica. */
+  connectedMembers(): ReturnType<GroupSessions['connected']> {
     return this.#groups.connected();
   }
 

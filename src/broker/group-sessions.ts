@@ -178,10 +178,13 @@ export class GroupSessions {
     });
   }
 
-  /** Sessions of the group members that are connected to this replica. */
-  *connected(): Generator<{ readonly group: string; readonly session: Session }> {
-    for (const [group, members] of this.#memberships) {
-      for (const { session } of members.values()) if (session !== null) yield { group, session };
+  /** For each group, the sessions of its members that are connected to this replica. Turns may pass between the groups. */
+  *connected(): Generator<{ readonly group: string; readonly sessions: readonly Session[] }> {
+    // The map itself would list a group twice that loses its members and gets new ones meanwhile.
+    for (const group of [...this.#memberships.keys()]) {
+      const sessions: Session[] = [];
+      for (const { session } of this.#memberships.get(group)?.values() ?? []) if (session !== null) sessions.push(session);
+      yield { group, sessions };
     }
   }
 

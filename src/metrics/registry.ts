@@ -10,8 +10,11 @@ import { labelText, metricText } from './text-format.ts';
 /** Reports one series: its value and its label values in the order of the definition. */
 export type EmitValue = (value: number, ...labels: readonly string[]) => void;
 export type EmitHistogram = (counts: Omit<BucketCounts, 'observe'>, ...labels: readonly string[]) => void;
-/** Reports the series of a metric. A source with thousands of them is a generator that yields after each, so that a scrape can pause. */
-export type Source<Emit> = ((emit: Emit) => void) | ((emit: Emit) => Iterator<void>);
+/**
+ * Reports the series of a metric. A source with thousands of them is a generator that yields after each, so that a scrape can pause. If it
+ * has to compute its series, it yields the cost of that in µs.
+ */
+export type Source<Emit> = ((emit: Emit) => void) | ((emit: Emit) => Iterator<void> | Iterator<number>);
 
 export interface MetricsIdentity {
   readonly cluster: string;
@@ -163,9 +166,11 @@ export class MetricsRegistry {
       if (effort.spend(US_PER_SERIES)) isDue = true;
     };
     for (const read of this.#sources.get(name) ?? this.#histogramSources.get(name) ?? []) {
-      const steps = read(add) as Iterator<void> | undefined;
+      const steps = read(add) as Iterator<number | undefined> | undefined;
       for (let isDone = false; !isDone; ) {
-        isDone = steps?.next?.().done !== false;
+        const step = steps?.next?.();
+        isDone = step?.done !== false;
+        if (typeof step?.value === 'number' && effort.spend(step.value)) isDue = true;
         if (!isDue) continue;
         isDue = false;
         yield;

@@ -11,9 +11,12 @@ const PROTOCOL = 'native';
 /** Client libraries that get series of their own; further ones are counted as `other`. */
 const MAX_AGENTS = 32;
 const OTHER_AGENT = ['other', 'other'] as const;
+/** Cost of counting the connections of a consumer group. */
+const US_PER_GROUP = 1.5;
+const US_PER_MEMBER = 0.2;
 
 type OutMetric = 'rocketmq_messages_out_total' | 'rocketmq_throughput_out_total' | 'ledgermq_filtered_out_bytes_total';
-type CountsByAgent = Map<string, { readonly labels: readonly [string, string]; count: number }>;
+type AgentLabels = readonly [language: string, version: string];
 
 const isSystem = (topic: string, group = ''): string => String(isReservedTopic(topic) || isSystemGroup(group));
 
@@ -143,42 +146,40 @@ function bindLatencies(registry: MetricsRegistry, counters: BrokerCounters): voi
 
 function bindConnections(registry: MetricsRegistry, view: ServerView): void {
   registry.source('rocketmq_producer_connections', (emit) => {
-    const agents = new Agents();
-    const byAgent: CountsByAgent = new Map();
-    for (const agent of view.gateway?.producerAgents() ?? []) add(byAgent, agents.labels(agent));
-    for (const { labels, count } of byAgent.values()) emit(count, ...labels, PROTOCOL);
+    for (const [labels, count] of new Agents().count(view.gateway?.producerAgents() ?? [])) emit(count, ...labels, PROTOCOL);
   });
-  registry.source('rocketmq_consumer_connections', (emit) => {
+  registry.source('rocketmq_consumer_connections', function* (emit) {
     const agents = new Agents();
-    const byGroup = new Map<string, CountsByAgent>();
-    for (const { group, session } of view.broker?.connectedMembers() ?? []) {
-      const byAgent: CountsByAgent = byGroup.get(group) ?? new Map();
-      byGroup.set(group, byAgent);
-      add(byAgent, agents.labels(session.agent));
-    }
-    for (const [group, byAgent] of byGroup) {
-      for (const { labels, count } of byAgent.values()) emit(count, group, ...labels, 'push', PROTOCOL, isSystem('', group));
+    for (const { group, sessions } of view.broker?.connectedMembers() ?? []) {
+      for (const [[language, version], count] of agents.count(sessions.map(({ agent }) => agent))) {
+        emit(count, group, language, version, 'push', PROTOCOL, isSystem('', group));
+      }
+      yield US_PER_GROUP + US_PER_MEMBER * sessions.length;
     }
   });
-}
-
-function add(into: CountsByAgent, labels: readonly [string, string]): void {
-  const key = labels.join(' ');
-  const known = into.get(key);
-  if (known === undefined) into.set(key, { labels, count: 1 });
-  else known.count++;
 }
 
 /** Splits `name/version` of client libraries into label values. Their number is bounded, because clients can send any name. */
 class Agents {
-  readonly #known = new Set<string>();
+  /** Equal labels are the same object. */
+  readonly #known = new Map<string, AgentLabels>();
 
-  labels(agent: string): readonly [string, string] {
+  count(agents: Iterable<string>): Map<AgentLabels, number> {
+    const counts = new Map<AgentLabels, number>();
+    for (const agent of agents) {
+      const labels = this.#known.get(agent) ?? this.#add(agent);
+      counts.set(labels, (counts.get(labels) ?? 0) + 1);
+    }
+    return counts;
+  }
+
+  #add(agent: string): AgentLabels {
+    if (this.#known.size >= MAX_AGENTS) return OTHER_AGENT;
     const [, language, version] = /^([A-Za-z][A-Za-z0-9_-]{0,31})\/([0-9][0-9A-Za-z.-]{0,31})$/.exec(agent) ?? [];
     if (language === undefined || version === undefined) return OTHER_AGENT;
-    if (!this.#known.has(agent) && this.#known.size >= MAX_AGENTS) return OTHER_AGENT;
-    this.#known.add(agent);
-    return [language, version];
+    const labels = [language, version] as const;
+    this.#known.set(agent, labels);
+    return labels;
   }
 }
 
