@@ -7,12 +7,15 @@ import { type DeliveryRow, ROW_BYTES } from '../delivery.ts';
 import { laterTurn } from '../in-turns.ts';
 import { firstOffsetFrom } from '../stored-entries.ts';
 import type { QueueState } from '../topics.ts';
+import type { HalfMessage } from '../transactions/half-messages.ts';
 
-const UNITS_PER_READ = 4_096;
+/** Decoding and noting the rows of so many units takes about 3 ms. */
+const UNITS_PER_READ = 2_048;
 /** Maximum number of units that one round moves, since all of them are in memory. */
 const UNITS_PER_ROUND = 16_384;
 /** Cost of the search for a queue's first retained unit, if its index is in memory. */
 const US_PER_QUEUE = 8;
+const US_PER_HALF = 0.2;
 /** Messages that are due within this time are left to their delivery. */
 const DUE_SOON_MS = 2_000;
 
@@ -59,9 +62,10 @@ export class CarryScan {
 
   /** Size of the delayed messages and half messages in that part of the log. */
   async waitingBytes(): Promise<number> {
-    const { state } = this.#context;
     let bytes = 0;
-    for (const half of state.transactions.halves.all()) if (half.position < this.#before) bytes += half.sizeBytes;
+    await this.halves((half) => {
+      bytes += half.sizeBytes;
+    });
     for (const queue of this.#waitingQueues()) {
       await this.#visit(queue.queue, queue.from, (units, i) => {
         if ((units.position[i] as number) >= this.#before) return false;
@@ -70,6 +74,17 @@ export class CarryScan {
       });
     }
     return bytes;
+  }
+
+  /** @param visit called for each half message in that part of the log */
+  async halves(visit: (half: HalfMessage) => void): Promise<void> {
+    const effort = new Effort();
+    for (const half of this.#context.state.transactions.halves.all()) {
+      // They are in the order of `transaction`, and `position` is never lower than that.
+      if (half.transaction >= this.#before) return;
+      if (half.position < this.#before) visit(half);
+      if (effort.spend(US_PER_HALF)) await laterTurn(this.#context.clock);
+    }
   }
 
   /**
@@ -198,8 +213,15 @@ export class CarryScan {
   }
 
   async #withRows({ units, dueMs }: Found): Promise<CarriedUnit[]> {
-    const rows = await this.#rows.of(units);
-    return units.map(({ position }, i) => ({ position, dueMs: dueMs[i] as number, row: rows[i] as DeliveryRow }));
+    const carried: CarriedUnit[] = [];
+    for (let from = 0; from < units.length; from += UNITS_PER_READ) {
+      if (from > 0) await laterTurn(this.#context.clock);
+      const rows = await this.#rows.of(units.slice(from, from + UNITS_PER_READ));
+      rows.forEach(
+        (row, i) => void carried.push({ position: (units[from + i] as WaitingUnit).position, dueMs: dueMs[from + i] as number, row }),
+      );
+    }
+    return carried;
   }
 
   /** @param visit called for each unit from an offset on; returns false to stop */

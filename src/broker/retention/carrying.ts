@@ -13,6 +13,7 @@ import type { Reader } from '../reader.ts';
 import type { HalfMessage } from '../transactions/half-messages.ts';
 import { type CarriedUnit, CarryScan } from './carry-scan.ts';
 import { Keeping, type KeepPlan } from './keeping.ts';
+import { NeededBatches } from './needed-batches.ts';
 
 /** Maximum size and number of copies in flight: they must not fill the log's pipeline and delay what clients send. */
 const WINDOW_BYTES = 1024 * 1024;
@@ -143,21 +144,21 @@ export class Carrying {
     const scan = new CarryScan(this.#context, this.#rows, position, expired);
     const cutBytes = position - state.startPosition();
     /** Batches that rows refer to: those that the scan finds, and those of rows that are applied meanwhile. */
-    const names = new Map<number, number>();
+    const names = new NeededBatches();
     state.carried.onRefer = (name, place, sizeBytes) => {
-      if (place >= state.startPosition() && place < position) names.set(name, sizeBytes);
+      if (place >= state.startPosition() && place < position) names.add(name, sizeBytes);
     };
-    await scan.names((name, sizeBytes) => names.set(name, sizeBytes));
+    await scan.names((name, sizeBytes) => names.add(name, sizeBytes));
     const isFull = this.#context.replica.diskFull?.() === true;
     const planned = state.retentions.changes;
     // On a full disk, nothing is kept beyond the normal retention.
     const kept = isFull ? NOTHING_KEPT : await this.#keeping.plan(position, expired);
-    const neededBytes = [...names.values()].reduce((sum, sizeBytes) => sum + sizeBytes, kept.bytes + (await scan.waitingBytes()));
+    const neededBytes = names.bytes + kept.bytes + (await scan.waitingBytes());
     this.#check(leadership);
     if (neededBytes > (isFull ? MAX_NEEDED_SHARE_WHEN_FULL : MAX_NEEDED_SHARE) * cutBytes) return false;
     await this.#keep(kept, leadership);
     for (let tries = 0; tries < MAX_TRIES; tries++) {
-      if (!(await this.#carryWaiting(scan, position, leadership))) return true;
+      if (!(await this.#carryWaiting(scan, leadership))) return true;
       while (names.size > 0) await this.#carryNames(names, leadership);
       // After a change of the longer retentions, or of what groups have consumed, other messages may have to stay: the next check starts again.
       if (state.retentions.changes !== planned || this.#isStillConsumed?.() === false) return true;
@@ -175,9 +176,9 @@ export class Carrying {
   }
 
   /** @returns false if some messages are due soon: the cut has to wait for their delivery */
-  async #carryWaiting(scan: CarryScan, position: number, leadership: number): Promise<boolean> {
+  async #carryWaiting(scan: CarryScan, leadership: number): Promise<boolean> {
     const { levels } = this.#context.state.timers;
-    await this.#carryHalves(position, leadership);
+    await this.#carryHalves(scan, leadership);
     for (let level = 1; level <= levels.count; level++) {
       for (;;) {
         const { carried, soon } = await scan.level(level);
@@ -208,8 +209,9 @@ export class Carrying {
     }
   }
 
-  async #carryHalves(position: number, leadership: number): Promise<void> {
-    const halves: HalfMessage[] = [...this.#context.state.transactions.halves.all()].filter((half) => half.position < position);
+  async #carryHalves(scan: CarryScan, leadership: number): Promise<void> {
+    const halves: HalfMessage[] = [];
+    await scan.halves((half) => halves.push(half));
     for (let at = 0; at < halves.length; at += ITEMS_PER_COMMAND) {
       const some = halves
         .slice(at, at + ITEMS_PER_COMMAND)
@@ -236,10 +238,8 @@ export class Carrying {
     }
   }
 
-  async #carryNames(names: Map<number, number>, leadership: number): Promise<void> {
-    const some = [...names].slice(0, ITEMS_PER_COMMAND);
-    for (const [name] of some) names.delete(name);
-    const copies = await this.#copy(new Map(some), leadership);
+  async #carryNames(names: NeededBatches, leadership: number): Promise<void> {
+    const copies = await this.#copy(names.take(ITEMS_PER_COMMAND), leadership);
     const batches = [...copies].flatMap(([name, { position, storedMs }]) => [name, position, storedMs]);
     await this.#propose({ type: 'carry', batches }, leadership);
   }

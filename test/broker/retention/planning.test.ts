@@ -1,12 +1,13 @@
 /** The planning before a cut pauses, also where it reads nothing. */
 import { expect, test } from 'vitest';
-import { NOW_MS, queuesOf, stateWith, times } from '../../../bench/turns/states.ts';
+import { fillTransactions, NOW_MS, queuesOf, stateWith, times } from '../../../bench/turns/states.ts';
 import type { BrokerContext } from '../../../src/broker/context.ts';
-import type { WaitingRows } from '../../../src/broker/delay/waiting-rows.ts';
+import type { WaitingRows, WaitingUnit } from '../../../src/broker/delay/waiting-rows.ts';
 import { CarryScan } from '../../../src/broker/retention/carry-scan.ts';
 import { Keeping } from '../../../src/broker/retention/keeping.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state-machine.ts';
 import { queueKey } from '../../../src/broker/topics.ts';
+import type { HalfMessage } from '../../../src/broker/transactions/half-messages.ts';
 
 const SEGMENT = 2 ** 30;
 const NO_ROWS = { of: () => [] } as unknown as WaitingRows;
@@ -43,4 +44,30 @@ test('the plans for many empty queues pause', async () => {
   const carry = contextOf(state);
   await new CarryScan(carry.context, NO_ROWS, SEGMENT, SEGMENT).names(() => undefined);
   expect(carry.clock.pauses).toBeGreaterThan(queuesOf(state).length / 1_000);
+});
+
+test('the search for half messages pauses, and skips those that were copied or stored after the cut', async () => {
+  const state = stateWith(1, 1);
+  fillTransactions(state);
+  const before = 4_096 * 50_000;
+  (state.transactions.halves.get(4_096) as HalfMessage).position = before;
+  const { clock, context } = contextOf(state);
+  expect(await new CarryScan(context, NO_ROWS, before, before).waitingBytes()).toBe(100 * 49_999);
+  expect(clock.pauses).toBeGreaterThan(3);
+});
+
+test('the rows of many delayed messages are read over several turns, each for its own unit', async () => {
+  const state = stateWith(1, 1);
+  const queue = state.timers.levels.queue(18);
+  for (let i = 0; i < 5_000; i++) queue.openIndex().append(queue.nextOffset++, 100 * i, NOW_MS + i, 100, 1, 0);
+  const { clock, context } = contextOf(state);
+  const turns = new Set<number>();
+  const of = (units: readonly WaitingUnit[]): readonly WaitingUnit[] => {
+    turns.add(clock.pauses);
+    return units;
+  };
+  const { carried } = await new CarryScan(context, { of } as unknown as WaitingRows, SEGMENT, SEGMENT).level(18);
+  const firstDueMs = NOW_MS + state.timers.levels.waitMs(18);
+  const found = carried?.units.map(({ position, dueMs, row }) => [position, row.position, dueMs - firstDueMs]);
+  expect([found, turns.size]).toEqual([times(5_000, (i) => [100 * i, 100 * i, i]), 3]);
 });
