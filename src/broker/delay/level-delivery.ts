@@ -2,11 +2,14 @@ import { UnitBatch } from '../../log/consume-queue-types.ts';
 import type { BrokerContext } from '../context.ts';
 import type { DeliveryRow } from '../delivery.ts';
 import type { PendingCommands } from '../pending-commands.ts';
+import type { PieceQueue } from '../piece-queue.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposal-loop.ts';
 import { releasedBy, type WaitingRows, type WaitingUnit, withoutCancelled } from './waiting-rows.ts';
 
 /** Maximum number of rows in one entry: 64 KiB. */
 const ROWS_PER_ENTRY = 1_024;
+/** An entry with more rows gets a turn of the event loop in which no other level builds one. All 64 levels can be due at once. */
+const ROWS_WITHOUT_TURN = 16;
 
 /** Delivers the messages of one level's queue, at the leader. Continues from the replicated offset. */
 export class LevelDelivery implements ProposalSource {
@@ -15,17 +18,20 @@ export class LevelDelivery implements ProposalSource {
   readonly #level: number;
   readonly #context: BrokerContext;
   readonly #rows: WaitingRows;
+  readonly #turns: PieceQueue;
   #units: UnitBatch | null = null;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo = 0;
   /** Log time at which the first waiting message that is not proposed yet is due; −1 if there is none. */
   nextDueMs = -1;
 
-  constructor(level: number, context: BrokerContext, commands: PendingCommands, rows: WaitingRows) {
+  /** @param turns shared by all levels */
+  constructor(level: number, context: BrokerContext, commands: PendingCommands, rows: WaitingRows, turns: PieceQueue) {
     this.name = `delay level ${level}`;
     this.#level = level;
     this.#context = context;
     this.#rows = rows;
+    this.#turns = turns;
     this.loop = new ProposalLoop(context, commands, this);
   }
 
@@ -42,18 +48,46 @@ export class LevelDelivery implements ProposalSource {
     }
     this.#units ??= new UnitBatch(ROWS_PER_ENTRY);
     const read = this.#units;
-    const found = queue.index.readUnits(from, ROWS_PER_ENTRY, read);
+    let found = queue.index.readUnits(from, ROWS_WITHOUT_TURN + 1, read);
     if (typeof found !== 'number') await found;
+    const isLarge = this.#areManyDue(read);
+    if (isLarge) {
+      await this.#ownTurn();
+      if (!this.#continuesAt(from)) return true;
+      found = queue.index.readUnits(from, ROWS_PER_ENTRY, read);
+      if (typeof found !== 'number') await found;
+    }
     const units = this.#dueUnits(read);
     if (units.length === 0) return false;
     const rows = this.#rows.of(units);
     const ready = Array.isArray(rows) ? rows : await rows;
-    // While files were read, earlier entries may have failed, or the leadership may have ended and come back.
-    if (this.#context.leadership.ready && this.#from === from) this.#propose(from, read, units, ready);
+    // The reads of several levels can end in the same turn.
+    if (isLarge && (typeof found !== 'number' || ready !== rows)) await this.#ownTurn();
+    if (this.#continuesAt(from)) this.#propose(from, read, units, ready);
     return true;
   }
 
   restart(): void {}
+
+  /** During a wait, earlier entries may have failed, or the leadership may have ended and come back. */
+  #continuesAt(from: number): boolean {
+    return this.#context.leadership.ready && this.#from === from;
+  }
+
+  #areManyDue({ length, logTimeMs }: UnitBatch): boolean {
+    if (length <= ROWS_WITHOUT_TURN) return false;
+    const delayMs = this.#context.state.timers.levels.waitMs(this.#level);
+    return (logTimeMs[ROWS_WITHOUT_TURN] as number) + delayMs <= proposableLogTimeMs(this.#context);
+  }
+
+  /** Levels get their turns in the order in which they ask. */
+  #ownTurn(): Promise<void> {
+    return new Promise((resolve) =>
+      this.#turns.add(function* () {
+        yield resolve();
+      }),
+    );
+  }
 
   /** The units that are due: the first ones of those that were read. */
   #dueUnits({ length, position, sizeBytes, count, tagBloom, logTimeMs }: UnitBatch): WaitingUnit[] {

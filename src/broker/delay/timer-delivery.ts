@@ -1,5 +1,6 @@
 import type { BrokerContext } from '../context.ts';
 import type { PendingCommands } from '../pending-commands.ts';
+import { PieceQueue } from '../piece-queue.ts';
 import type { Reader } from '../reader.ts';
 import { LevelDelivery } from './level-delivery.ts';
 import type { TimersListener } from './timers.ts';
@@ -16,6 +17,7 @@ export class TimerDelivery implements TimersListener {
   readonly #rows: WaitingRows;
   /** Level n is at n − 1. */
   readonly #levels: LevelDelivery[] = [];
+  readonly #levelTurns: PieceQueue;
   readonly #wheel: WheelDelivery;
   /** Levels that got messages since the last run. */
   readonly #grown = new Set<number>();
@@ -24,6 +26,7 @@ export class TimerDelivery implements TimersListener {
     this.#context = context;
     this.#commands = commands;
     this.#rows = new WaitingRows(context, reader);
+    this.#levelTurns = new PieceQueue(context.clock);
     this.#wheel = new WheelDelivery(context, commands, this.#rows);
     context.state.timers.listen(this);
   }
@@ -87,7 +90,7 @@ export class TimerDelivery implements TimersListener {
 
   #level(level: number): LevelDelivery {
     while (this.#levels.length < level) {
-      this.#levels.push(new LevelDelivery(this.#levels.length + 1, this.#context, this.#commands, this.#rows));
+      this.#levels.push(new LevelDelivery(this.#levels.length + 1, this.#context, this.#commands, this.#rows, this.#levelTurns));
     }
     return this.#levels[level - 1] as LevelDelivery;
   }
