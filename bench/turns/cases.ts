@@ -13,9 +13,12 @@ import { UserExchange, type UserExchangePorts } from '../../src/routing/user-exc
 import { create } from '../../test/support/commands.ts';
 import { BrokerHarness } from '../../test/support/fake-broker.ts';
 import { FakeClock } from '../../test/support/fake-clock.ts';
+import { CARRIES } from './carries.ts';
 import { collecting, loggedIn } from './collections.ts';
+import { CONNECTIONS } from './connections.ts';
 import { CROWDS } from './crowds.ts';
 import { CUTS } from './cuts.ts';
+import { LEVELS } from './levels.ts';
 import { POPS } from './pops.ts';
 import { SESSION_WORKS } from './sessions.ts';
 import { apply, filled, fillUsers, NOW_MS, STATES, stateWith, times, withMembers, withOffsets, withProducers } from './states.ts';
@@ -162,6 +165,9 @@ export const WORKS: Record<string, () => Work> = {
   ...SWEEPS,
   ...POPS,
   ...SESSION_WORKS,
+  ...CONNECTIONS,
+  ...CARRIES,
+  ...LEVELS,
   ...UPKEEP,
   ...CUTS,
   'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {

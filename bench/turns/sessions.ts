@@ -4,6 +4,7 @@ import type { RequestHandler } from '../../src/broker/session.ts';
 import { recordOf, type TopicState } from '../../src/broker/topics.ts';
 import { SETTINGS } from '../../src/config.ts';
 import { NativeGateway } from '../../src/gateway/native.ts';
+import type { TlsPeer } from '../../src/io/net.ts';
 import { encodeRequest } from '../../src/protocol/frame.ts';
 import { Op } from '../../src/protocol/operations.ts';
 import { SecuredBroker } from '../../test/broker/access/secured.ts';
@@ -18,27 +19,31 @@ const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone
 const PULL = { topic: 't', offset: 0, group: '', member: '', epoch: 0, maxBytes: 1_024, maxMessages: 1, waitMs: 15_000, tagHashes: [] };
 const OTHERS = times(99, (i) => `Sub Topic:other-${i}`);
 
-/** Each session is of the user `app`, comes from a host of its own, knows the route of the topic `t`, and has held pulls. */
-async function crowded(): Promise<SecuredBroker> {
+/**
+ * Each session is of the user `app`, comes from a host of its own, knows the route of the topic `t`, and has held pulls.
+ * @param tlsOf makes the other end of a session, which has logged in by certificate
+ */
+export async function crowded(tlsOf = (): TlsPeer => ({ holds: () => true })): Promise<{ secured: SecuredBroker; gateway: NativeGateway }> {
   const secured = new SecuredBroker();
   const { broker, clock, machine } = secured.harness;
   secured.put('app', [...OTHERS, 'Sub Topic:t']);
   apply(machine, create('t', PULLS_EACH));
-  const identity = { user: 'app', storedKey: null, tls: { holds: () => true } };
+  const identityOf = () => ({ user: 'app', storedKey: null, tls: tlsOf() });
   const handler: RequestHandler = {
     greeting: broker.greeting,
     opened: (session, hello) =>
-      broker.opened(Object.assign(session, { identity, address: `10.0.${session.id >> 8}.${session.id & 255}:1` }), hello),
+      broker.opened(Object.assign(session, { identity: identityOf(), address: `10.0.${session.id >> 8}.${session.id & 255}:1` }), hello),
     request: (session, request) => broker.request(session, request),
     drained: (session) => broker.drained(session),
     closed: (session) => broker.closed(session),
   };
   const net = new FakeNet();
   // All fake connections have one address, which gets only a share of the limit.
-  await NativeGateway.listen({ clock, net, handler, host: '', port: 0, limits: { maxConnections: 2 * SESSIONS } });
+  const gateway = await NativeGateway.listen({ clock, net, handler, host: '', port: 0, limits: { maxConnections: 2 * SESSIONS } });
   for (let i = 0; i < SESSIONS; i++) {
     const connection = net.connect();
     connection.send = (_, onFlushed) => onFlushed?.();
+    connection.close = () => void setImmediate(() => connection.destroy());
     connection.receive(encodeRequest(Op.hello, 1, 0, HELLO));
     connection.receive(encodeRequest(Op.route, 2, 0, { topics: ['t'] }));
     for (let queueId = 0; queueId < PULLS_EACH; queueId++) connection.receive(encodeRequest(Op.pull, 3 + queueId, 0, { ...PULL, queueId }));
@@ -46,14 +51,14 @@ async function crowded(): Promise<SecuredBroker> {
   }
   const { sessions, waiters } = broker.gauges;
   if (sessions !== SESSIONS || waiters !== SESSIONS * PULLS_EACH) throw new Error(`${sessions} sessions hold ${waiters} pulls`);
-  return secured;
+  return { secured, gateway };
 }
 
 const during =
   (event: (secured: SecuredBroker) => void): (() => Work) =>
   () =>
   async (watch) => {
-    const secured = await crowded();
+    const { secured } = await crowded();
     const { clock } = secured.harness;
     clock.afterTurn = () => watch.end();
     watch.begin();

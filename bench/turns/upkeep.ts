@@ -6,6 +6,7 @@ import type { Disk, DiskFile } from '../../src/io/disk.ts';
 import { NodeClock } from '../../src/io/node/clock.ts';
 import { ConsumeQueues } from '../../src/log/consume-queues.ts';
 import { MAX_APPLIED_TOPICS } from '../../src/routing/record-table.ts';
+import { DEAD_RETENTION_MS } from '../../src/routing/retirement.ts';
 import { RecentHistory } from '../../src/server/recent-history.ts';
 import { TimerHarness } from '../../test/broker/delay/timer-harness.ts';
 import { Node, PORT, World } from '../../test/routing/world.ts';
@@ -18,7 +19,7 @@ const { maxQueues, maxQueuesPerTopic, maxAnsweredClients, answerMs } = StateLimi
 const TIMERS = 20_000;
 
 /** Ends a piece in each turn of the event loop until the work is done. */
-async function turnsOf(watch: Stopwatch, work: () => Promise<unknown>): Promise<void> {
+export async function turnsOf(watch: Stopwatch, work: () => Promise<unknown>): Promise<void> {
   let isDone = false;
   watch.begin();
   const done = work().finally(() => {
@@ -145,7 +146,9 @@ export const UPKEEP: Record<string, () => Work> = {
   'upkeep: gossip forgets a broker group with 10,000 topics': () => (watch) => {
     const { world, a, b } = gossiping(StateLimits.maxTopics);
     b.crash();
-    world.run(24 * 3_600_000);
+    // The first half hour finds b0-1 dead and forgets it. The rest of the day that its group is kept passes at once.
+    world.run(2 * DEAD_RETENTION_MS);
+    a.aheadMs += 24 * 3_600_000 - 2 * DEAD_RETENTION_MS;
     eventsOf(watch, world, 20 * 60_000);
     if (a.routing.gossip.table.topicRows > 0) throw new Error('the group is still known');
   },
