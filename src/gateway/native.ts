@@ -1,13 +1,13 @@
 import { Effort, type InPieces } from '../base/in-pieces.ts';
 import type { Identity } from '../broker/access/identity.ts';
 import type { Logins, OpenLogin } from '../broker/access/logins.ts';
-import { resultInTurns } from '../broker/in-turns.ts';
 import type { RequestHandler } from '../broker/session.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import type { FrameConnection, FrameHandlers, Listener, Net, SocketRefusal } from '../io/net.ts';
 import { ERRORS, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { decodeRequest, encodePush, encodeRefusal, encodeResponse, type Request } from '../protocol/frame.ts';
 import { Op, PROTOCOL_VERSION, PushKind, type RequestBody, type ResponseBody } from '../protocol/operations.ts';
+import { resultInTurns } from '../replica/in-turns.ts';
 import { ClientSession, HELD, type SessionOwner } from './client-session.ts';
 import { ConnectionShares } from './connection-shares.ts';
 import { requestUs, US_PER_LOGIN_FRAME } from './costs.ts';
