@@ -19,7 +19,6 @@ import { groupLagOf } from './backlog.ts';
 import type { BrokerContext } from './context.ts';
 import { groupDescription, groupLag, topicDescription, topicRoute } from './describe.ts';
 import { beginOffset } from './group-starts.ts';
-import type { GroupState } from './groups.ts';
 import { StateLimits } from './limits.ts';
 import { nameRefusal } from './name-refusal.ts';
 import type { CommandDone, PendingCommands } from './pending-commands.ts';
@@ -49,16 +48,8 @@ const PART_QUEUES = 2_000;
 const PART_LAGS = 8_000;
 const GROUP_COST = 8;
 const US_PER_GROUP = 1;
-
-/** @returns how many of the items are in the first part, at least one */
-function partOf<T>(items: readonly T[], costOf: (item: T) => number, maxCost: number): number {
-  let cost = 0;
-  const end = items.findIndex((item) => {
-    cost += costOf(item);
-    return cost > maxCost;
-  });
-  return end < 0 ? items.length : Math.max(1, end);
-}
+/** Cost of checking a name against 100 permissions. */
+const US_PER_CHECK = 5;
 
 /** Handles operators' requests about topics, groups and the cluster. Changes are commands in the log; reads go through ReadIndex. */
 export class Admin {
@@ -250,33 +241,42 @@ export class Admin {
   }
 
   topicList(session: Session, requestId: number, request: RequestBody<'topicList'>): void {
-    const { topics } = this.#context.state;
+    const { state, access } = this.#context;
+    const { topics } = state;
     const { from, topics: names } = request;
     const wanted = names.length === 0 ? topics.public() : [...new Set(names)].flatMap((name) => topics.named(name) ?? []);
-    const seen = wanted.filter(({ name, id }) => id >= (from ?? 0) && this.#context.access.seesTopic(session, name));
-    const end = from === undefined ? seen.length : partOf(seen, ({ queues }) => queues.length, PART_QUEUES);
-    const next = seen[end]?.id;
-    const mark = GROUP_MARKS[this.#context.state.setting('groupMark')] ?? 'open';
+    const mark = GROUP_MARKS[state.setting('groupMark')] ?? 'open';
+    const marked = mark === 'open' ? {} : { mark };
     session.respondInPieces(Op.topicList, requestId, function* (effort) {
       const described: TopicDescription[] = [];
-      for (const topic of seen.slice(0, end)) described.push(yield* topicDescription(topic, effort));
-      return { topics: described, ...(next === undefined ? {} : { next }), ...(mark === 'open' ? {} : { mark }) };
+      let queues = 0;
+      for (const topic of wanted) {
+        if (topic.id < (from ?? 0)) continue;
+        if (access.mode === 'enforce' && effort.spend(US_PER_CHECK)) yield;
+        if (!access.seesTopic(session, topic.name)) continue;
+        queues += topic.queues.length;
+        if (from !== undefined && queues > PART_QUEUES && described.length > 0) return { topics: described, next: topic.id, ...marked };
+        described.push(yield* topicDescription(topic, effort));
+      }
+      return { topics: described, ...marked };
     });
   }
 
   groupList(session: Session, requestId: number, { from }: RequestBody<'groupList'>): void {
     const { state, access } = this.#context;
-    const seen = state.groups.all().filter(({ name }) => name >= (from ?? '') && access.seesGroup(session, name));
-    const costOf = ({ offsets, owned }: GroupState): number => GROUP_COST + Math.max(offsets.size, owned.size);
-    const end = from === undefined ? seen.length : partOf(seen, costOf, PART_LAGS);
-    const next = seen[end]?.name;
+    // Only the array is copied in this turn: reading the names of 50,000 groups takes more than 10 ms.
+    const wanted = state.groups.from(from ?? '');
     session.respondInPieces(Op.groupList, requestId, function* (effort) {
       const groups: ResponseBody<'groupList'>['groups'][number][] = [];
-      for (const group of seen.slice(0, end)) {
+      let cost = 0;
+      for (const group of wanted) {
+        if (effort.spend(US_PER_GROUP + (access.mode === 'enforce' ? US_PER_CHECK : 0))) yield;
+        if (!access.seesGroup(session, group.name)) continue;
+        cost += GROUP_COST + Math.max(group.offsets.size, group.owned.size);
+        if (from !== undefined && cost > PART_LAGS && groups.length > 0) return { groups, next: group.name };
         groups.push({ group: group.name, epoch: group.epoch, members: group.members.size, lag: yield* groupLag(group, state, effort) });
-        if (effort.spend(US_PER_GROUP)) yield;
       }
-      return { groups, ...(next === undefined ? {} : { next }) };
+      return { groups };
     });
   }
 

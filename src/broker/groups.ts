@@ -122,6 +122,11 @@ export class Groups {
     return this.#sorted.slice();
   }
 
+  /** The groups from this name on, sorted by name. */
+  from(name: string): GroupState[] {
+    return this.#sorted.slice(this.#placeOf(name));
+  }
+
   /** The groups whose names begin with the prefix, sorted by name. */
   withPrefix(prefix: string): GroupState[] {
     const first = this.#placeOf(prefix);

@@ -1,0 +1,35 @@
+import { expect, test, vi } from 'vitest';
+import { apply } from '../../../bench/turns/states.ts';
+import { Effort } from '../../../src/base/in-pieces.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { create } from '../../support/commands.ts';
+import { SecuredBroker } from './secured.ts';
+
+const COUNT = 2_000;
+
+test.each([
+  ['seesGroup', Op.groupList],
+  ['seesTopic', Op.topicList],
+] as const)('a list calls %s in pieces, also for the names that it leaves out', (method, op) => {
+  const secured = new SecuredBroker();
+  const { harness } = secured;
+  for (let i = 0; i < COUNT; i++) {
+    apply(harness.machine, create(`t${i}`, 1));
+    harness.machine.groups.setOffset(`g${i}`, 1, 0, 0);
+  }
+  secured.put('billing', ['Get Topic:orders', 'Get Group:billing']);
+  const session = harness.session('billing');
+  const check = vi.spyOn(harness.broker.access, method);
+  const checksByPiece: number[] = [];
+  session.respondInPieces = (_op, _requestId, body) => {
+    const pieces = typeof body === 'function' ? body(new Effort()) : null;
+    for (let isDone = false; !isDone; check.mockClear()) {
+      isDone = pieces?.next().done !== false;
+      checksByPiece.push(check.mock.calls.length);
+    }
+  };
+  harness.request(session, op, { topics: [] });
+  harness.replica.settle();
+  expect(checksByPiece.reduce((sum, checks) => sum + checks, 0)).toBe(COUNT);
+  expect(Math.max(...checksByPiece)).toBeLessThan(COUNT / 4);
+});
