@@ -13,6 +13,10 @@ const COLUMNS = 4;
 /** An entry removes at most this many expired states. */
 const REMOVED_PER_ENTRY = 16;
 const US_PER_REMOVAL = 1;
+/** Queues and states that the deletion of a topic visits in its own entry. */
+const STEPS_PER_DROP = 2_000;
+/** Bounds the deleted topics that stay in memory while nothing calls removeExpired(), as during a start. */
+const MAX_DROPS = 16;
 
 /** The parts of a queue that producer states use. */
 export interface SequencedQueue {
@@ -101,7 +105,8 @@ export interface Verdict {
  * Producer states expire and are evicted in the order of last use, which is the order of the log. So the list is part of the state.
  *
  * All states can expire with one entry, which has no time to remove them. Expired states may stay at the start of the list and in their
- * queues, but are not part of the state: no check and no snapshot sees them, and they are evicted before any other.
+ * queues, but are not part of the state: no check and no snapshot sees them, and they are evicted before any other. The same holds for
+ * the states of a deleted topic, wherever they are in the list.
  */
 export class Producers {
   #oldest: ProducerState | null = null;
@@ -113,15 +118,21 @@ export class Producers {
   #frozenUses = 0;
   /** Log time of the last call of expire(). */
   #logTimeMs = 0;
+  /** Unfinished removals of the states of deleted topics. */
+  #drops: InPieces[] = [];
   readonly verdict: Verdict = { error: null, duplicate: false, baseOffset: -1, logTimeMs: 0 };
 
-  /** Includes expired states until they are removed. */
+  /** Includes expired states and those of deleted topics until they are removed. */
   get size(): number {
     return this.#size;
   }
 
   /** Whether removeExpired() has work. */
   get hasExpired(): boolean {
+    return this.#drops.length > 0 || this.#isOldestExpired;
+  }
+
+  get #isOldestExpired(): boolean {
     return this.#oldest !== null && this.#isExpired(this.#oldest);
   }
 
@@ -173,6 +184,7 @@ export class Producers {
     let state = queue.producers.get(producerId);
     if (state === undefined || this.#isExpired(state)) {
       if (state !== undefined) this.#forget(state);
+      while (this.#size >= StateLimits.maxProducerStates && this.#continueDrop());
       if (this.#size >= StateLimits.maxProducerStates) this.#forget(this.#oldest as ProducerState);
       state = new ProducerState(queue, producerId, epoch);
       putInQueue(state);
@@ -195,13 +207,13 @@ export class Producers {
   /** Forgets producers that stored nothing for 24 h of log time. */
   expire(logTimeMs: number): void {
     this.#logTimeMs = logTimeMs;
-    for (let i = 0; i < REMOVED_PER_ENTRY && this.hasExpired; i++) this.#forget(this.#oldest as ProducerState);
+    for (let i = 0; i < REMOVED_PER_ENTRY && this.#isOldestExpired; i++) this.#forget(this.#oldest as ProducerState);
   }
 
-  /** Frees the memory of expired states. It does not change the state, so anything may happen between its pieces. */
+  /** Frees expired states and those of deleted topics. It does not change the state, so anything may happen between its pieces. */
   *removeExpired(effort: Effort): InPieces {
     while (this.hasExpired) {
-      this.#forget(this.#oldest as ProducerState);
+      if (!this.#continueDrop()) this.#forget(this.#oldest as ProducerState);
       if (effort.spend(US_PER_REMOVAL)) yield;
     }
   }
@@ -223,8 +235,27 @@ export class Producers {
   }
 
   dropTopic(topic: { readonly queues: readonly SequencedQueue[] }): void {
-    for (const queue of topic.queues) for (const state of queue.producers.values()) this.#drop(state);
-    for (const queue of topic.queues) queue.producers = NO_PRODUCERS;
+    this.#drops.push(this.#removalOf(topic.queues));
+    for (let step = 0; step < STEPS_PER_DROP && this.#continueDrop(); step++);
+    while (this.#drops.length > MAX_DROPS) this.#continueDrop();
+  }
+
+  /** Pauses after each queue and each state. */
+  *#removalOf(queues: readonly SequencedQueue[]): InPieces {
+    for (const { producers } of queues) {
+      for (const state of producers.values()) {
+        this.#forget(state);
+        yield;
+      }
+      yield;
+    }
+  }
+
+  /** Removes at most one state of a deleted topic. @returns false if there was nothing to do */
+  #continueDrop(): boolean {
+    const removal = this.#drops.at(-1);
+    if (removal?.next().done === true) this.#drops.pop();
+    return removal !== undefined;
   }
 
   /**
@@ -259,6 +290,7 @@ export class Producers {
     this.#size = other.#size;
     this.#uses = other.#uses;
     this.#frozenUses = 0;
+    this.#drops = other.#drops;
   }
 
   clear(): void {
@@ -266,14 +298,11 @@ export class Producers {
     this.#newest = null;
     this.#size = 0;
     this.#logTimeMs = 0;
+    this.#drops = [];
   }
 
   #forget(state: ProducerState): void {
     state.queue.producers.delete(state.producerId);
-    this.#drop(state);
-  }
-
-  #drop(state: ProducerState): void {
     this.#unlink(state);
     this.#size--;
   }

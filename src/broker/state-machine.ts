@@ -365,6 +365,7 @@ export class BrokerStateMachine implements StateMachine {
       return;
     }
     const before = this.answers.begin(command, entry.logTimeMs);
+    if (before !== null) this.topics.discardQueues();
     if (before === FORGOTTEN) this.#commandDone(entry.index, ERRORS.ANSWER_FORGOTTEN.number, NO_RESULT);
     else if (before !== null) this.#commandDone(entry.index, 0, before.results, before);
     else {

@@ -62,7 +62,7 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
         if (refusal !== null || before?.internal === true) return null;
         const queues = Math.max(command.queues, before?.queues.length ?? 0);
         const placement = before === undefined ? topics.ownPlacement(queues) : topics.placementWith(before, queues);
-        return this.#ports.prepare(name, { name, placement }, index, effort);
+        return this.#prepareChange({ name, placement }, index, effort);
       }
       case 'topicDelete':
         return this.#ports.prepare(name, undefined, index, effort);
@@ -70,12 +70,17 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
       case 'topicChange': {
         const record = recordOfPut(command);
         const verdict = recordFault(record) ?? topics.verdict(record, command.type === 'topicChange');
-        if (verdict === 'make' || verdict === 'change') return this.#ports.prepare(name, record, index, effort);
+        if (verdict === 'make' || verdict === 'change') return this.#prepareChange(record, index, effort);
         return verdict === 'drop' ? this.#ports.prepare(name, undefined, index, effort) : null;
       }
       case 'topicForget':
         return null;
     }
+  }
+
+  *#prepareChange(after: AssignableTopic, index: number, effort: Effort): InPieces {
+    yield* this.#ports.topics.prepareQueues(after.name, after.placement, effort);
+    yield* this.#ports.prepare(after.name, after, index, effort);
   }
 
   #apply(command: CommandOf<'topicCreate' | 'topicUpdate' | 'topicDelete'>, index: number): ErrorCode | null {

@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { ConsumeQueue, UnitBatch } from '../log/consume-queue-types.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import type { Place } from '../protocol/operations/routes.ts';
@@ -10,6 +11,8 @@ import type { QueueStore } from './ports.ts';
 import { NO_PRODUCERS } from './producers.ts';
 import type { KeptQueue } from './retention/kept-queue.ts';
 import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
+
+const US_PER_QUEUE = 0.25;
 
 type QueueIndex = Pick<ConsumeQueue, 'readUnits' | 'offsetAtTime'>;
 
@@ -24,7 +27,8 @@ const NO_UNITS: QueueIndex = {
 
 /** The replicated state of one queue. Offsets are assigned here; the ConsumeQueue only records where the bytes are. */
 export class QueueState {
-  readonly topic: TopicState;
+  /** Only Topics sets it, when it adds the queue to its topic. */
+  topic: TopicState;
   readonly queueId: number;
   /** Offset of the next message. */
   nextOffset = 0;
@@ -103,6 +107,21 @@ export interface TopicState {
   readonly internal: boolean;
 }
 
+/** Holds the place of the topic in a queue that is made ahead. It has the shape of a topic, so that V8 keeps its optimised code. */
+const NO_TOPIC: TopicState = {
+  id: 0,
+  name: '',
+  incarnation: 0,
+  version: 0,
+  placement: [],
+  perm: 0,
+  ownPerm: 0,
+  messageType: 'normal',
+  replication: 0,
+  queues: [],
+  internal: true,
+};
+
 /** Key of a queue in maps: topicId · 2^16 + queueId, below 2^53. */
 export const queueKey = (topicId: number, queueId: number): number => topicId * 65_536 + queueId;
 export const topicIdOf = (key: number): number => Math.floor(key / 65_536);
@@ -128,6 +147,8 @@ export class Topics {
   readonly #isPast: (record: TopicRecord) => boolean;
   #byName = new Map<string, TopicState>();
   #byId = new Map<number, TopicState>();
+  /** Empty queues with consecutive ids, which belong to no topic yet. Not part of the state. */
+  #spare: QueueState[] = [];
   nextTopicId = 1;
   queueCount = 0;
 
@@ -354,10 +375,30 @@ export class Topics {
     return topic;
   }
 
+  /** Does the long work of grow(). @param placement of the topic after the change */
+  *prepareQueues(name: string, placement: readonly Place[], effort: Effort): InPieces {
+    const end = placeOf(placement, this.#brokerName)?.queues ?? 0;
+    const spare: QueueState[] = [];
+    for (let queueId = this.#byName.get(name)?.queues.length ?? 0; queueId < end; queueId++) {
+      spare.push(new QueueState(NO_TOPIC, queueId, this.#store));
+      if (effort.spend(US_PER_QUEUE)) yield;
+    }
+    this.#spare = spare;
+  }
+
+  /** Frees the result of prepareQueues(). */
+  discardQueues(): void {
+    this.#spare = [];
+  }
+
   grow(topic: TopicState, queues: number): void {
-    while (topic.queues.length < queues) {
-      const queueId = topic.queues.length;
-      topic.queues.push(new QueueState(topic, queueId, this.#store));
+    const first = topic.queues.length;
+    const spare = this.#spare[0]?.queueId === first ? this.#spare : [];
+    this.discardQueues();
+    for (let queueId = first; queueId < queues; queueId++) {
+      const queue = spare[queueId - first] ?? new QueueState(topic, queueId, this.#store);
+      queue.topic = topic;
+      topic.queues.push(queue);
       this.queueCount++;
     }
   }
@@ -387,5 +428,6 @@ export class Topics {
     this.#byId.clear();
     this.nextTopicId = 1;
     this.queueCount = 0;
+    this.discardQueues();
   }
 }

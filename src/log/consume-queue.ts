@@ -13,6 +13,8 @@ const MAX_CURSORS = 8;
 /** Callbacks and settings from the ConsumeQueues that owns the queue. */
 export interface QueueOwner {
   readonly hotUnits: number;
+  /** The topic was deleted. All its queues share this flag, because a deletion has no time to visit 65,535 of them. */
+  readonly isRemoved: boolean;
   markDirty(queue: StoredConsumeQueue): void;
   clear(queue: StoredConsumeQueue): void;
   onDamage(queue: StoredConsumeQueue, cause: Error): void;
@@ -56,7 +58,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   /** Whether the queue was deleted with its topic. Reads then return nothing, and nothing is written. */
   get removed(): boolean {
-    return this.#removed;
+    return this.#removed || this.#owner.isRemoved;
   }
 
   remove(): void {
@@ -110,7 +112,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
   readUnits(fromOffset: number, maxUnits: number, into: UnitBatch): number | Promise<number> {
     into.length = 0;
     const tail = this.#tail;
-    if (this.#removed || fromOffset >= this.nextOffset || this.#isEmpty || maxUnits <= 0) return 0;
+    if (this.removed || fromOffset >= this.nextOffset || this.#isEmpty || maxUnits <= 0) return 0;
     const inTail = tail.first < tail.end && fromOffset >= tail.field(tail.first, QueueUnit.baseOffset);
     if (!inTail && this.files.first < tail.first) return this.#readCold(fromOffset, maxUnits, into);
     // The unit that holds the offset is the last one that starts at or before it.
@@ -120,7 +122,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   offsetAtTime(logTimeMs: number): number | Promise<number> {
     const tail = this.#tail;
-    if (this.#removed || this.#isEmpty) return this.nextOffset;
+    if (this.removed || this.#isEmpty) return this.nextOffset;
     const unit = tail.lowerBound(QueueUnit.logTimeMs, logTimeMs);
     if (unit === tail.first && this.files.first < tail.first) return this.#coldOffsetAtTime(logTimeMs);
     return this.#atLeastMin(unit < tail.end ? tail.field(unit, QueueUnit.baseOffset) : this.nextOffset);
@@ -260,7 +262,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
       try {
         return await read();
       } catch (error) {
-        if (this.#removed) return gone;
+        if (this.removed) return gone;
         if (this.files.first !== first) continue;
         this.#owner.onDamage(this, error as Error);
         throw new LedgerError('INTERNAL', `cannot read the index of queue ${this.topic}/${this.queueId}: ${(error as Error).message}`);

@@ -19,7 +19,7 @@ export interface ConsumeQueuesOptions {
   readonly hotUnits?: number;
   /** Maximum number of idle file handles. */
   readonly maxOpenFiles?: number;
-  /** Lets a flush pause between queues that have nothing to write. Without it, the flush passes over them in one turn of the event loop. */
+  /** Lets a flush or a removal pause between queues that need no disk. Without it, they pass over them in one turn of the event loop. */
   readonly clock?: Pick<Clock, 'defer'>;
 }
 
@@ -34,6 +34,15 @@ const PARALLEL = 8;
 const PARALLEL_LOADS = 64;
 /** Queues with nothing to write after which one of the PARALLEL lanes of a flush pauses. All lanes together take about 2 ms. */
 const SKIPS_PER_PAUSE = 1_000;
+/** Queues of a deleted topic that are forgotten in a turn of the event loop, in about 2 ms. */
+const FORGOTTEN_PER_PAUSE = 2_000;
+
+/** The owner of one topic's queues. */
+interface StoredTopic extends QueueOwner {
+  /** By queue id. */
+  readonly queues: Map<number, StoredConsumeQueue>;
+  isRemoved: boolean;
+}
 
 /**
  * All ConsumeQueues of a replica. They are derived from the CommitLog: units are added when entries are applied, flushed after the log is
@@ -48,9 +57,8 @@ export class ConsumeQueues {
   readonly #options: ConsumeQueuesOptions;
   readonly #unitsPerFile: number;
   readonly #files: OpenFiles;
-  readonly #owner: QueueOwner;
-  /** By topic, then by queue id. */
-  readonly #topics = new Map<string, Map<number, StoredConsumeQueue>>();
+  readonly #owner: Omit<QueueOwner, 'isRemoved'>;
+  readonly #topics = new Map<string, StoredTopic>();
   #isUnread = true;
   /** Queues that were found on disk and not requested by queue() yet. */
   readonly #unclaimed = new Set<StoredConsumeQueue>();
@@ -93,29 +101,34 @@ export class ConsumeQueues {
   /** Returns the queue, and creates it if needed. Discards one with another topic id, whose topic was deleted and created again. */
   queue(topic: string, topicId: number, queueId: number): ConsumeQueue {
     assert(!this.#isUnread, 'truncateFrom() comes before the first use of a queue');
-    const known = this.#topics.get(topic)?.get(queueId);
+    const known = this.#topics.get(topic)?.queues.get(queueId);
     if (known?.topicId === topicId) {
       this.#unclaimed.delete(known);
       return known;
     }
     if (known !== undefined) this.#remove(known);
-    const made = StoredConsumeQueue.empty(this.#owner, topic, queueId, this.#newFiles(topic, topicId, queueId));
+    const made = StoredConsumeQueue.empty(this.#topicNamed(topic), topic, queueId, this.#newFiles(topic, topicId, queueId));
     this.#add(made);
     return made;
   }
 
   /** Removes a topic's queues when its deletion is applied. The files are removed in the background. */
-  removeTopic(topic: string): void {
-    const queues = [...(this.#topics.get(topic)?.values() ?? [])];
-    this.#topics.delete(topic);
-    for (const queue of queues) {
-      queue.remove();
-      this.#unclaimed.delete(queue);
-      this.#dirty.delete(queue);
-    }
-    this.#inBackground(() => {
-      for (const { files } of queues) files.forget();
-      return this.#removeDirectory(`${this.#options.directory}/${topic}`);
+  removeTopic(name: string): void {
+    const { clock, directory } = this.#options;
+    const topic = this.#topicNamed(name);
+    topic.isRemoved = true;
+    this.#topics.delete(name);
+    this.#inBackground(async () => {
+      let count = 0;
+      for (const queue of topic.queues.values()) {
+        queue.files.forget();
+        this.#unclaimed.delete(queue);
+        this.#dirty.delete(queue);
+        if (++count % FORGOTTEN_PER_PAUSE === 0 && clock !== undefined) await new Promise<void>((resolve) => clock.defer(resolve));
+      }
+      // A reader may still hold one queue, which must not keep all others in memory.
+      topic.queues.clear();
+      await this.#removeDirectory(`${directory}/${name}`);
     });
   }
 
@@ -124,7 +137,7 @@ export class ConsumeQueues {
    * wait for it. A failure rejects those, too.
    */
   dropUnclaimed(): Promise<void> {
-    for (const [topic, queues] of this.#topics) {
+    for (const [topic, { queues }] of this.#topics) {
       const unclaimed = [...queues.values()].filter((queue) => this.#unclaimed.has(queue));
       if (unclaimed.length === queues.size) this.removeTopic(topic);
       else for (const queue of unclaimed) this.#remove(queue);
@@ -170,7 +183,7 @@ export class ConsumeQueues {
   /** Number of unflushed units, which are in memory only. The owner flushes after some time, or when this number grows. */
   get unflushedUnits(): number {
     let units = 0;
-    for (const queue of this.#dirty) units += queue.unflushedUnits;
+    for (const queue of this.#dirty) if (!queue.removed) units += queue.unflushedUnits;
     return units;
   }
 
@@ -260,7 +273,7 @@ export class ConsumeQueues {
     try {
       const loaded = await QueueFiles.load(this.#options.disk, this.#files, directory, this.#unitsPerFile, queueId, beforePosition);
       if (loaded !== null) {
-        const queue = await StoredConsumeQueue.load(this.#owner, topic, queueId, loaded);
+        const queue = await StoredConsumeQueue.load(this.#topicNamed(topic), topic, queueId, loaded);
         this.#add(queue);
         this.#unclaimed.add(queue);
         if (queue.files.hasSurplus) this.#dirty.add(queue);
@@ -282,15 +295,25 @@ export class ConsumeQueues {
     for (const name of await disk.list(directory)) if (!topics.has(name)) await this.#removeDirectory(`${directory}/${name}`);
   }
 
+  /** Adds the topic if it is missing. */
+  #topicNamed(name: string): StoredTopic {
+    let topic = this.#topics.get(name);
+    if (topic === undefined) {
+      const { hotUnits, markDirty, clear, onDamage } = this.#owner;
+      topic = { hotUnits, markDirty, clear, onDamage, queues: new Map(), isRemoved: false };
+      this.#topics.set(name, topic);
+    }
+    return topic;
+  }
+
   #add(queue: StoredConsumeQueue): void {
-    const queues = this.#topics.get(queue.topic) ?? new Map<number, StoredConsumeQueue>();
-    this.#topics.set(queue.topic, queues.set(queue.queueId, queue));
+    this.#topicNamed(queue.topic).queues.set(queue.queueId, queue);
   }
 
   /** Work on all queues must select first: awaiting 100,000 calls that need no disk would be one long turn of the event loop. */
   #queuesWhere(isWanted: (queue: StoredConsumeQueue) => boolean): StoredConsumeQueue[] {
     const wanted: StoredConsumeQueue[] = [];
-    for (const queues of this.#topics.values()) for (const queue of queues.values()) if (isWanted(queue)) wanted.push(queue);
+    for (const { queues } of this.#topics.values()) for (const queue of queues.values()) if (isWanted(queue)) wanted.push(queue);
     return wanted;
   }
 
@@ -304,7 +327,7 @@ export class ConsumeQueues {
 
   #remove(queue: StoredConsumeQueue): void {
     queue.remove();
-    this.#topics.get(queue.topic)?.delete(queue.queueId);
+    this.#topics.get(queue.topic)?.queues.delete(queue.queueId);
     this.#unclaimed.delete(queue);
     this.#inBackground(() => queue.files.removeAll());
   }

@@ -1,7 +1,11 @@
 import { expect, test } from 'vitest';
+import { apply as applyCommand, NOW_MS, queuesOf, stateWith } from '../../bench/turns/states.ts';
+import { atOnce, Effort } from '../../src/base/in-pieces.ts';
 import { encodeCommand } from '../../src/broker/commands.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
 import { BrokerStateMachine } from '../../src/broker/state-machine.ts';
+import type { QueueState } from '../../src/broker/topics.ts';
+import { Op } from '../../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../../src/replica/types.ts';
 import { create } from '../support/commands.ts';
 import { BrokerHarness, makeBatch } from '../support/fake-broker.ts';
@@ -51,4 +55,44 @@ test('a broker frees expired producers over several turns, without further entri
     broker.clock.advance(0);
     expect(producers.size).toBe(0);
   }
+});
+
+test('producers of a deleted topic that are still in memory evict no other, and change no snapshot', () => {
+  const { maxProducerStates } = StateLimits;
+  const [lazy, eager] = [false, true].map((isSwept) => {
+    const state = stateWith(2, 1);
+    const { producers } = state;
+    const [stays, goes] = queuesOf(state) as [QueueState, QueueState];
+    const add = (queue: QueueState, from: number, to: number): void => {
+      for (let id = from; id < to; id++) producers.accept(queue, id, 0, 0, 1, 0, NOW_MS);
+    };
+    add(stays, 0, 10);
+    add(goes, 0, maxProducerStates - 10);
+    applyCommand(state, { type: 'topicDelete', name: 't1' });
+    if (isSwept) atOnce(producers.removeExpired(new Effort()));
+    const size = producers.size;
+    add(stays, 10, 5_000);
+    return { size, kept: stays.producers.size, snapshot: Buffer.from(state.snapshot()).toString('base64') };
+  });
+  expect(lazy?.size).toBeGreaterThan(maxProducerStates - 4_000);
+  expect([eager?.size, lazy?.kept, lazy?.snapshot === eager?.snapshot]).toEqual([10, 5_000, true]);
+});
+
+test('a broker frees the producers of a deleted topic without further entries', () => {
+  const broker = BrokerHarness.ready({ T: 1, U: 1 });
+  const { producers } = broker.machine;
+  for (const queue of queuesOf(broker.machine))
+    for (let id = 0; id < 10_000; id++) producers.accept(queue, id, 0, 0, 1, 0, broker.replica.logTimeMs());
+  broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
+  broker.clock.advance(0);
+  expect(producers.size).toBe(10_000);
+});
+
+test('without a broker, only a few deleted topics keep their producers in memory', () => {
+  const state = stateWith(30, 1);
+  for (const queue of queuesOf(state)) {
+    for (let id = 0; id < CROWD; id++) state.producers.accept(queue, id, 0, 0, 1, 0, NOW_MS);
+    applyCommand(state, { type: 'topicDelete', name: queue.topic.name });
+  }
+  expect(state.producers.size).toBeLessThan(20_000);
 });

@@ -340,6 +340,29 @@ describe('ConsumeQueue', () => {
     expect(await readAll((await open()).queue(TOPIC, 3, 0))).toEqual(log.slice(0, 5));
   });
 
+  test('the queues of a deleted topic are empty at once, are forgotten over several turns, and are never written', async () => {
+    const { open, root } = setup();
+    let pauses = 0;
+    const defer = (resume: () => void): void => {
+      pauses++;
+      setImmediate(resume);
+    };
+    const store = await open({ clock: { defer } });
+    for (let queueId = 0; queueId < 6_000; queueId++) store.queue(TOPIC, 1, queueId).append(0, 4_096, 1, 100, 1, 0);
+    const last = store.queue(TOPIC, 1, 5_999);
+    const flushed = store.flush(Number.POSITIVE_INFINITY);
+    store.removeTopic(TOPIC);
+    expect([last.readUnits(0, 1, new UnitBatch(1)), store.unflushedUnits]).toEqual([0, 0]);
+    await flushed;
+    expect(readdirSync(root)).toEqual([]);
+    pauses = 0;
+    const log = makeLog(5);
+    apply(store, log, 2);
+    await store.flush(endOf(log));
+    expect(pauses).toBeGreaterThan(1);
+    expect(await readAll((await open()).queue(TOPIC, 2, 0))).toEqual(log);
+  });
+
   test('queues that the state does not have are removed', async () => {
     const { open, root } = setup();
     const log = makeLog(40, 3);

@@ -14,6 +14,7 @@ import type { PackedReader } from '../packed-reader.ts';
 import { FrozenTable } from '../packed-writer.ts';
 import type { Segments } from '../segments.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedRows } from '../state-table.ts';
+import { removeTopic } from '../topic-keys.ts';
 import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../topics.ts';
 import { type KeptCut, keptAfter, type LogCut } from './kept-cut.ts';
 import { KEPT_COLUMNS, KeptQueue, type KeptUnit } from './kept-queue.ts';
@@ -143,12 +144,10 @@ export class KeptMessages implements LargeStateTable, CommandHandler<typeof KEEP
   }
 
   topicDropped(topic: TopicState): void {
-    for (const queue of topic.queues) {
-      if (queue.kept === null) continue;
-      this.#size -= queue.kept.units.length;
+    removeTopic(this.#queues, topic, (queue) => {
+      this.#size -= (queue.kept as KeptQueue).units.length;
       queue.kept = null;
-      this.#queues.delete(queueKey(topic.id, queue.queueId));
-    }
+    });
   }
 
   clear(): void {
