@@ -18,6 +18,7 @@ import { collecting, loggedIn } from './collections.ts';
 import { CONNECTIONS } from './connections.ts';
 import { CROWDS } from './crowds.ts';
 import { CUTS } from './cuts.ts';
+import { LARGE } from './large.ts';
 import { LEVELS } from './levels.ts';
 import { POPS } from './pops.ts';
 import { SESSION_WORKS } from './sessions.ts';
@@ -170,6 +171,7 @@ export const WORKS: Record<string, () => Work> = {
   ...LEVELS,
   ...UPKEEP,
   ...CUTS,
+  ...LARGE,
   'timers: the leader has 524,288 in memory, and gets 1,000 earlier ones': () => (watch) => {
     const { maxNearTimers } = DEFAULT_BROKER_LIMITS;
     const heap = new TimerHeap();

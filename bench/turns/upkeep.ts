@@ -40,9 +40,12 @@ function emptyDisk(): Disk {
   return disk as Disk;
 }
 
+export const emptyQueues = (): Promise<ConsumeQueues> =>
+  ConsumeQueues.open({ disk: emptyDisk(), directory: '/queues', clock: new NodeClock(), onDamage: () => undefined });
+
 /** The topic t0 has the most queues, and t1 the rest. Each queue has one unit that is not flushed. */
 async function grown(): Promise<ConsumeQueues> {
-  const queues = await ConsumeQueues.open({ disk: emptyDisk(), directory: '/queues', clock: new NodeClock(), onDamage: () => undefined });
+  const queues = await emptyQueues();
   for (let i = 0; i < maxQueues; i++) {
     const topic = Math.floor(i / maxQueuesPerTopic);
     queues.queue(`t${topic}`, 1 + topic, i % maxQueuesPerTopic).append(0, 4_096 * (i + 1), NOW_MS, 100, 1, 0);

@@ -22,6 +22,7 @@ import { beginOffset } from './group-starts.ts';
 import { StateLimits } from './limits.ts';
 import { nameRefusal } from './name-refusal.ts';
 import type { CommandDone, PendingCommands } from './pending-commands.ts';
+import { PieceQueue } from './piece-queue.ts';
 import type { AdminHooks, OwnRoutes } from './ports.ts';
 import type { Answer } from './repeats/answer.ts';
 import { requester, type Session } from './session.ts';
@@ -47,6 +48,8 @@ const PART_QUEUES = 2_000;
 /** Cost limit of one part of a list, in queues whose lag is added up. Encoding a consumer group costs as much as GROUP_COST queues. */
 const PART_LAGS = 8_000;
 const GROUP_COST = 8;
+/** The lag of so few queues is built and encoded in one piece each, and takes no room. */
+const MAX_QUEUES_OF_SMALL_LAG = 1_000;
 const US_PER_GROUP = 1;
 /** Cost of checking a name against 100 permissions. */
 const US_PER_CHECK = 5;
@@ -56,11 +59,13 @@ export class Admin {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #options: AdminOptions;
+  readonly #lagPauses: PieceQueue;
 
   constructor(context: BrokerContext, commands: PendingCommands, options: AdminOptions) {
     this.#context = context;
     this.#commands = commands;
     this.#options = options;
+    this.#lagPauses = new PieceQueue(context.clock);
   }
 
   topicCreate(session: Session, requestId: number, request: RequestBody<'topicCreate'>, key: RequestKey | null): void {
@@ -288,14 +293,15 @@ export class Admin {
   }
 
   groupLag(session: Session, requestId: number, { group: name, topic }: RequestBody<'groupLag'>): void {
-    const { state, replica, clock } = this.#context;
+    const { state, replica } = this.#context;
     const group = state.groups.named(name);
     if (group === undefined) session.refuse(requestId, 'GROUP_NOT_FOUND');
     else {
-      groupLagOf(group, topic, state, replica.logTimeMs(), clock).then(
+      const answered = groupLagOf(group, topic, state, replica.logTimeMs(), this.#lagPauses).then(
         (lag) => session.respondInPieces(Op.groupLag, requestId, lag),
         (error: unknown) => refuseWith(session, requestId, error),
       );
+      if (group.offsets.size + group.owned.size > MAX_QUEUES_OF_SMALL_LAG) session.takeRoom(answered);
     }
   }
 

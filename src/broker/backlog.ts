@@ -1,9 +1,9 @@
 import { Effort } from '../base/in-pieces.ts';
-import type { Clock } from '../io/clock.ts';
 import { UnitBatch } from '../log/consume-queue-types.ts';
 import type { GroupLagResponse } from '../protocol/operations/groups.ts';
 import { groupQueue, queueKeysOf, US_PER_GROUP_QUEUE } from './describe.ts';
 import type { GroupState } from './groups.ts';
+import type { PieceQueue } from './piece-queue.ts';
 import type { BrokerStateMachine } from './state-machine.ts';
 import type { QueueState } from './topics.ts';
 
@@ -20,17 +20,27 @@ export async function oldestTimeMs(queue: QueueState, committedOffset: number, u
   }
 }
 
-/** Backlog of a consumer group in each queue: number of messages, and log time of the oldest. @param topic '' = all topics */
+/**
+ * Backlog of a consumer group in each queue: number of messages, and log time of the oldest.
+ * @param topic '' = all topics
+ * @param pauses shared by all answers, so that only one of them continues in a turn
+ */
 export async function groupLagOf(
   group: GroupState,
   topic: string,
   state: BrokerStateMachine,
   logTimeMs: number,
-  clock: Clock,
+  pauses: PieceQueue,
 ): Promise<GroupLagResponse> {
   const units = new UnitBatch(1);
   const effort = new Effort();
-  const nextTurn = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
+  const nextTurn = (): Promise<void> =>
+    new Promise((resolve) =>
+      pauses.add(function* () {
+        yield;
+        resolve();
+      }),
+    );
   const sorting = queueKeysOf(group, effort);
   let keys = sorting.next();
   for (; keys.done !== true; keys = sorting.next()) await nextTurn();

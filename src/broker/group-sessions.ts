@@ -75,6 +75,8 @@ export class GroupSessions {
   readonly #memberships = new Map<string, Map<string, Membership>>();
   /** Finds the members of a closed connection without a search through all members. */
   readonly #bySession = new Map<Session, Set<Membership>>();
+  /** Sessions in which the push of an assignment waits for room. */
+  readonly #withoutRoom = new WeakSet<Session>();
   readonly #revocations: GroupRevocations;
   readonly #changed = new Set<string>();
   /** The rest of #followChanged(), which a later turn continues. */
@@ -157,8 +159,17 @@ export class GroupSessions {
     if (effort.spend(US_PER_JOIN)) yield;
   }
 
-  /** @param placed whether the group has an offset in every owned queue */
-  #joined(session: Session, requestId: number, command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>, placed: boolean): void {
+  /**
+   * @param placed whether the group has an offset in every owned queue
+   * @param waitedAs if the answer has waited for room: the member's joinIndex before that
+   */
+  #joined(
+    session: Session,
+    requestId: number,
+    command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
+    placed: boolean,
+    waitedAs?: number,
+  ): void {
     const { member, sessionTimeoutMs } = command;
     if (refuseUnlessReady(this.#context, session, requestId)) return;
     const group = this.#context.state.groups.named(command.group);
@@ -169,8 +180,17 @@ export class GroupSessions {
       return;
     }
     const membership = this.#membership(group.name, member, joinIndex, sessionTimeoutMs);
-    this.#heard(membership, session);
-    membership.told(group.epoch);
+    if (waitedAs === undefined && this.#lacksRoom(session, group, member)) {
+      // The member is not bound to the session yet: a push must not reach it before it knows whether the group is placed.
+      this.#context.deadlines.set(membership, sessionTimeoutMs);
+      session.whenRoom(() => this.#joined(session, requestId, command, placed, joinIndex));
+      return;
+    }
+    // A member that has joined again during the wait may have another connection.
+    if (joinIndex === (waitedAs ?? joinIndex)) {
+      this.#heard(membership, session);
+      membership.told(group.epoch);
+    }
     const { build } = this.#assignments.of(group, member);
     session.respondInPieces(Op.groupJoin, requestId, function* (effort) {
       const assignment = yield* build(effort);
@@ -205,6 +225,13 @@ export class GroupSessions {
     if (group.epoch === request.epoch || session.congested) {
       if (group.epoch === request.epoch || membership.toldOver !== session) membership.toldEpoch = request.epoch;
       session.respond(Op.groupHeartbeat, requestId, { assignment: null });
+      return;
+    }
+    // The answer must not wait for room, because it tells the member that its session is alive.
+    if (this.#lacksRoom(session, group, request.member)) {
+      membership.toldEpoch = request.epoch;
+      session.respond(Op.groupHeartbeat, requestId, { assignment: null });
+      this.#tell(group, membership);
       return;
     }
     membership.told(group.epoch);
@@ -264,8 +291,7 @@ export class GroupSessions {
   drained(session: Session): void {
     for (const membership of this.#bySession.get(session) ?? []) {
       membership.toldOver = null;
-      const group = this.#context.state.groups.named(membership.group);
-      if (group?.members.has(membership.member) === true) this.#tell(group, membership);
+      this.#tellIfMember(membership);
     }
   }
 
@@ -334,10 +360,42 @@ export class GroupSessions {
   #tell(group: GroupState, membership: Membership): number {
     const { session } = membership;
     if (session?.closed !== false || session.congested || membership.toldEpoch === group.epoch) return 0;
+    if (!this.#lacksRoom(session, group, membership.member)) return this.#push(session, group, membership);
+    if (!this.#withoutRoom.has(session)) {
+      this.#withoutRoom.add(session);
+      session.whenRoom(() => this.#gotRoom(session, membership));
+    }
+    return 0;
+  }
+
+  /** Pushes one assignment even if the session is congested: pulls can congest it again each time that it has drained. */
+  #gotRoom(session: Session, first: Membership): void {
+    this.#withoutRoom.delete(session);
+    const group = this.#bySession.get(session)?.has(first) === true ? this.#groupOf(first) : undefined;
+    if (group !== undefined && first.toldEpoch !== group.epoch) this.#push(session, group, first);
+    for (const membership of this.#bySession.get(session) ?? []) this.#tellIfMember(membership);
+  }
+
+  #tellIfMember(membership: Membership): void {
+    const group = this.#groupOf(membership);
+    if (group !== undefined) this.#tell(group, membership);
+  }
+
+  /** @returns undefined if the member is no longer in the group */
+  #groupOf({ group: name, member }: Membership): GroupState | undefined {
+    const group = this.#context.state.groups.named(name);
+    return group?.members.has(member) === true ? group : undefined;
+  }
+
+  #push(session: Session, group: GroupState, membership: Membership): number {
     const { queueCount, build } = this.#assignments.of(group, membership.member);
     membership.told(group.epoch);
     session.pushInPieces(PushKind.assignment, build);
     return queueCount;
+  }
+
+  #lacksRoom(session: Session, group: GroupState, member: string): boolean {
+    return !session.hasRoom && this.#assignments.isLarge(group, member);
   }
 
   #expired(membership: Membership): void {

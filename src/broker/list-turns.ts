@@ -16,6 +16,8 @@ const US_PER_USER = 1;
 export class ListTurns {
   readonly #context: BrokerContext;
   readonly #waiting = new Map<Session, (() => void)[]>();
+  /** Sessions whose first list waits for room. They are not in #waiting, so that continue() need not pass over thousands of them. */
+  readonly #withoutRoom = new Map<Session, (() => void)[]>();
   #spentUs = 0;
 
   constructor(context: BrokerContext) {
@@ -24,7 +26,7 @@ export class ListTurns {
 
   add(session: Session, answer: () => void): void {
     if (session.closed) return;
-    const answers = this.#waiting.get(session);
+    const answers = this.#waiting.get(session) ?? this.#withoutRoom.get(session);
     if (answers === undefined) this.#waiting.set(session, [answer]);
     else answers.push(answer);
     this.continue();
@@ -36,16 +38,31 @@ export class ListTurns {
     for (const [session, answers] of this.#waiting) {
       if (this.#spentUs >= US_PER_TURN) return;
       if (session.congested) continue;
-      const answer = answers.shift() as () => void;
       this.#waiting.delete(session);
-      if (answers.length > 0) this.#waiting.set(session, answers);
-      this.#spend();
-      answer();
+      if (session.hasRoom) this.#begin(session, answers);
+      else this.#waitForRoom(session, answers);
     }
   }
 
   closed(session: Session): void {
     this.#waiting.delete(session);
+    this.#withoutRoom.delete(session);
+  }
+
+  #begin(session: Session, answers: (() => void)[]): void {
+    const answer = answers.shift() as () => void;
+    if (answers.length > 0) this.#waiting.set(session, answers);
+    this.#spend();
+    answer();
+  }
+
+  #waitForRoom(session: Session, answers: (() => void)[]): void {
+    this.#withoutRoom.set(session, answers);
+    session.whenRoom(() => {
+      this.#withoutRoom.delete(session);
+      this.#begin(session, answers);
+      this.continue();
+    });
   }
 
   /** Counts the most that one list can cost. Small amounts add up over turns, which saves a deferred call for each list. */

@@ -7,6 +7,8 @@ import { queueIdOf, queueKey, topicIdOf } from './topics.ts';
 
 /** The queues of a group with at least this many are grouped by owner once for each epoch. */
 const MIN_REMEMBERED_QUEUES = 256;
+/** So few queues are built and encoded in one piece, even with the longest names. */
+const MAX_QUEUES_OF_SMALL = 512;
 const US_PER_QUEUE = 0.4;
 const US_PER_GROUPED_QUEUE = 0.12;
 
@@ -38,6 +40,11 @@ export class MemberAssignments {
     if (group.owned.size < MIN_REMEMBERED_QUEUES || this.#remembered.get(group)?.epoch === epoch) return;
     const byOwner = yield* byOwnerOf(group, effort);
     if (group.epoch === epoch) this.#remembered.set(group, { epoch, byOwner });
+  }
+
+  /** Whether the assignment may take several turns, and so needs room in its session. */
+  isLarge(group: GroupState, member: string): boolean {
+    return group.owned.size > MAX_QUEUES_OF_SMALL && this.#queuesOf(group, member).length > MAX_QUEUES_OF_SMALL;
   }
 
   of(group: GroupState, member: string): FrozenAssignment {

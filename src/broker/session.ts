@@ -28,6 +28,8 @@ export interface Session {
    * RequestHandler.drained().
    */
   readonly congested: boolean;
+  /** Whether a large answer may begin now. The answers under way are bounded, for this session and for all. */
+  readonly hasRoom: boolean;
   readonly closed: boolean;
   /** The session was muted or ended, or its client has gone. It is not closed yet, but no answer or push reaches the client. */
   readonly isEnding: boolean;
@@ -39,9 +41,16 @@ export interface Session {
   respond<O extends Exclude<RequestOp, 10>>(op: O, requestId: number, body: Responses[O], raw?: Uint8Array, headroomBytes?: number): void;
   /**
    * Like respond(), but a large frame is built and encoded over several turns of the event loop. Later frames of this session wait for it.
-   * The body must not change afterwards.
+   * The body must not change afterwards. Build a large one only if the session has room: see whenRoom().
    */
   respondInPieces<O extends Exclude<RequestOp, 10 | 11>>(op: O, requestId: number, body: LargeBody<Responses[O]>): void;
+  /**
+   * Calls `begin` when it may begin one large answer: at once if the session has room, and never if the session ends first. The state may
+   * change meanwhile.
+   */
+  whenRoom(begin: () => void): void;
+  /** Counts an answer that is being built as under way, until the promise settles. */
+  takeRoom(building: Promise<void>): void;
   /** Answers with an error, sends included (the whole request failed). */
   refuse(requestId: number, code: ErrorCode, detail?: string): void;
   /**

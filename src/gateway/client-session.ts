@@ -18,6 +18,7 @@ import {
 import { SendAckWriter } from '../protocol/send-acks.ts';
 import { Backlog } from './backlog.ts';
 import { sentFrameUs } from './costs.ts';
+import type { FrameRoom } from './frame-room.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Traffic } from './traffic.ts';
 import type { TurnBudget } from './turn-budget.ts';
@@ -34,6 +35,7 @@ export interface SessionOwner {
   readonly limits: GatewayLimits;
   readonly traffic: Traffic;
   readonly frameTurns: FrameTurns;
+  readonly room: FrameRoom;
   readonly budget: TurnBudget;
   /** The session has queued acknowledgements: call flushAcks() at the end of this turn. Called once per turn. */
   acksWaiting(session: ClientSession): void;
@@ -110,7 +112,12 @@ export class ClientSession implements Session {
     this.identity = identity;
     this.#connection = connection;
     this.#owner = owner;
-    this.#frames = new UnfinishedFrames(owner.frameTurns, (frame) => this.#write(frame), this.#onEncoded);
+    this.#frames = new UnfinishedFrames(
+      owner.frameTurns,
+      (frame) => this.#write(frame),
+      this.#onEncoded,
+      (change) => owner.room.take(this, change),
+    );
     this.#backlog = new Backlog(owner.budget, {
       handle: (frame) => {
         const beforeUs = this.#outputUs;
@@ -127,6 +134,9 @@ export class ClientSession implements Session {
   get congested(): boolean {
     // Answers to an ending session are dropped, so the broker must not build them.
     return this.#congested || this.#frames.count > 0 || this.#outputUs >= this.#mostOutputUs || this.isEnding;
+  }
+  get hasRoom(): boolean {
+    return this.#owner.room.has(this);
   }
   get isEnding(): boolean {
     return !this.#closed && (this.#isEnding || this.isGone);
@@ -221,6 +231,17 @@ export class ClientSession implements Session {
     this.#owner.answered(this);
   }
 
+  whenRoom(begin: () => void): void {
+    if (this.hasRoom) begin();
+    else if (!this.#closed) this.#owner.room.wait(this, () => this.#beginLate(begin));
+  }
+
+  takeRoom(building: Promise<void>): void {
+    const { room } = this.#owner;
+    room.take(this, 1);
+    void building.finally(() => room.take(this, -1));
+  }
+
   refuse(requestId: number, code: ErrorCode, detail?: string): void {
     if (!this.#settle(requestId)) return;
     this.#owner.traffic.errorCode(code);
@@ -299,6 +320,7 @@ export class ClientSession implements Session {
   markClosed(): void {
     this.#closed = true;
     this.#backlog.clear();
+    this.#owner.room.forget(this);
     this.#frames.clear();
     this.#pending.clear();
     this.#pendingPulls = 0;
@@ -367,16 +389,28 @@ export class ClientSession implements Session {
     else this.#frames.add(this.#guarded(encoding));
   }
 
-  /** A broken invariant ends the process. Any other error ends only this connection: its request can no longer be refused. */
+  #beginLate(begin: () => void): void {
+    try {
+      if (!this.isEnding) begin();
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
   *#guarded(encoding: InPieces<Uint8Array>): InPieces<Uint8Array> {
     try {
       return yield* encoding;
     } catch (error) {
-      if (error instanceof AssertionError) throw error;
-      this.#owner.failed(this, error);
-      this.destroy();
+      this.#fail(error);
       return NO_FRAME;
     }
+  }
+
+  /** A broken invariant ends the process. Any other error ends only this connection: its request can no longer be refused. */
+  #fail(error: unknown): void {
+    if (error instanceof AssertionError) throw error;
+    this.#owner.failed(this, error);
+    this.destroy();
   }
 
   #send(frame: Uint8Array): void {

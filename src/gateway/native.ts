@@ -11,6 +11,7 @@ import { resultInTurns } from '../replica/in-turns.ts';
 import { ClientSession, HELD, type SessionOwner } from './client-session.ts';
 import { ConnectionShares } from './connection-shares.ts';
 import { requestUs, US_PER_LOGIN_FRAME } from './costs.ts';
+import { FrameRoom } from './frame-room.ts';
 import { DEFAULT_GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { Traffic } from './traffic.ts';
 import { TurnBudget } from './turn-budget.ts';
@@ -93,6 +94,7 @@ export class NativeGateway {
       limits: this.#limits,
       traffic: this.traffic,
       frameTurns: new FrameTurns(options.clock),
+      room: new FrameRoom(options.clock),
       budget: new TurnBudget(options.clock, this.#limits.turnBudgetUs),
       failed: (session, error) => options.onRefused?.('INTERNAL', session.address, `cannot build a frame: ${String(error)}`),
       acksWaiting: (session) => {

@@ -1,10 +1,14 @@
 import { atOnce, type InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
+import { ROOM_OF_ALL, ROOM_OF_SESSION } from './frame-room.ts';
 
-/** Each unfinished frame may hold megabytes. If a client asks for more at a time, the oldest is finished in one turn. */
-export const MAX_UNFINISHED_FRAMES = 8;
+/**
+ * Large answers wait for room, so only frames that the broker took for small ones can exceed it. Beyond this number, the oldest frame of
+ * the session is finished in one turn.
+ */
+export const MAX_UNFINISHED_FRAMES = 2 * ROOM_OF_SESSION;
 /** The same for all sessions together: the frame whose turn it is is finished at once. */
-export const MAX_ALL_UNFINISHED_FRAMES = 128;
+export const MAX_ALL_UNFINISHED_FRAMES = 2 * ROOM_OF_ALL;
 
 /**
  * Does one piece in each turn of the event loop, for all sessions together. They take turns by whole frames: by pieces, all frames would be
@@ -73,14 +77,16 @@ export class UnfinishedFrames {
   readonly #turns: FrameTurns;
   readonly #send: (frame: Uint8Array) => void;
   readonly #onEmpty: () => void;
+  readonly #onCount: (change: number) => void;
   #unfinished: Unfinished[] = [];
   #waitingBytes = 0;
 
-  /** @param onEmpty called when a piece has sent the last frame */
-  constructor(turns: FrameTurns, send: (frame: Uint8Array) => void, onEmpty: () => void) {
+  /** @param onEmpty called when a piece has sent the last frame @param onCount called when `count` changes */
+  constructor(turns: FrameTurns, send: (frame: Uint8Array) => void, onEmpty: () => void, onCount: (change: number) => void) {
     this.#turns = turns;
     this.#send = send;
     this.#onEmpty = onEmpty;
+    this.#onCount = onCount;
   }
 
   get count(): number {
@@ -95,7 +101,7 @@ export class UnfinishedFrames {
   /** @param rest the pieces that encode the frame */
   add(rest: InPieces<Uint8Array>): void {
     this.#unfinished.push({ rest, behind: [] });
-    this.#turns.counted(1);
+    this.#counted(1);
     if (this.count > MAX_UNFINISHED_FRAMES) {
       this.#finishOldest();
       this.#turns.remove(this);
@@ -126,9 +132,14 @@ export class UnfinishedFrames {
 
   /** Drops all frames. */
   clear(): void {
-    this.#turns.counted(-this.count);
+    this.#counted(-this.count);
     this.#unfinished = [];
     this.#waitingBytes = 0;
+  }
+
+  #counted(change: number): void {
+    this.#turns.counted(change);
+    this.#onCount(change);
   }
 
   #finishOldest(): void {
@@ -139,7 +150,7 @@ export class UnfinishedFrames {
     // The last piece may have closed the connection, which drops all frames.
     const oldest = this.#unfinished.shift();
     if (oldest === undefined) return;
-    this.#turns.counted(-1);
+    this.#counted(-1);
     const { behind } = oldest;
     for (const { length } of behind) this.#waitingBytes -= length;
     for (const each of [frame, ...behind]) this.#send(each);

@@ -1,70 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import type { Session } from '../../src/broker/session.ts';
-import type { GatewayLimits } from '../../src/gateway/limits.ts';
-import { NativeGateway } from '../../src/gateway/native.ts';
 import { MAX_ALL_UNFINISHED_FRAMES, MAX_UNFINISHED_FRAMES } from '../../src/gateway/unfinished-frames.ts';
 import { ERRORS } from '../../src/protocol/errors.ts';
-import { decodeBrokerFrame, encodeRequest } from '../../src/protocol/frame.ts';
-import type { Assignment } from '../../src/protocol/operations/groups.ts';
-import { Op, PushKind, type RequestOp, type Requests } from '../../src/protocol/operations.ts';
-import { BrokerHarness } from '../support/fake-broker.ts';
-import { FakeClock, FakeNet } from './fake-world.ts';
-
-const QUEUES = 12_000;
-const JOIN = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
-const NO_BUDGET = { turnBudgetUs: Number.POSITIVE_INFINITY };
-
-/** A leader behind a gateway. Only turns of the gateway's own clock continue its frames. */
-async function world(limits: Partial<GatewayLimits> = {}) {
-  const leader = BrokerHarness.ready({ T: QUEUES });
-  const clock = new FakeClock();
-  const net = new FakeNet();
-  const opened = vi.spyOn(leader.broker, 'opened');
-  const gateway = await NativeGateway.listen({ clock, net, handler: leader.broker, host: '', port: 0, limits });
-  const settle = (): void => {
-    leader.replica.settle();
-    leader.clock.runDeferred();
-  };
-  const client = () => {
-    const connection = net.connect();
-    const ops: RequestOp[] = [];
-    const ask = <O extends RequestOp>(op: O, body: Requests[O]): void => {
-      connection.receive(encodeRequest(op, ops.push(op), 0, body));
-      settle();
-    };
-    /** The bodies that were sent since the last call. */
-    const read = (): unknown[] =>
-      connection.sent.splice(0).map((bytes) => {
-        const frame = decodeBrokerFrame(bytes, (id) => ops[id - 1]);
-        return frame.kind === 'push' ? frame.push.body : frame.kind === 'response' ? frame.body : frame;
-      });
-    ask(Op.hello, { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: '' });
-    read();
-    return { connection, ask, read, session: opened.mock.lastCall?.[0] as Session };
-  };
-  /** @returns how many turns it took */
-  const finish = (): number => {
-    let turns = 0;
-    for (; gateway.counts().pendingRequests > 0; turns++) {
-      clock.endTurn();
-      settle();
-    }
-    return turns;
-  };
-  return { leader, clock, gateway, client, finish, epoch: () => leader.machine.groups.named('g')?.epoch };
-}
-
-const pushLong = (session: Session): void =>
-  session.pushInPieces(PushKind.goAway, function* () {
-    for (let piece = 0; piece < 10; piece++) yield;
-    return { error: 0, detail: '' };
-  });
-
-const shapeOf = (body: unknown): number[] => {
-  const { epoch, queues, revoking } = body as Assignment;
-  return [epoch, queues.length, revoking.length];
-};
+import { Op, PushKind } from '../../src/protocol/operations.ts';
+import { JOIN, NO_BUDGET, pushLong, QUEUES, shapeOf, world } from './large-world.ts';
 
 test('a large assignment takes many turns; later frames of its session follow it, and other sessions do not wait', async () => {
   const { client, finish, epoch } = await world();

@@ -1,0 +1,159 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test, vi } from 'vitest';
+import { times } from '../../bench/turns/states.ts';
+import type { Session } from '../../src/broker/session.ts';
+import { ROOM_OF_ALL, ROOM_OF_SESSION } from '../../src/gateway/frame-room.ts';
+import { MAX_UNFINISHED_FRAMES } from '../../src/gateway/unfinished-frames.ts';
+import { Op } from '../../src/protocol/operations.ts';
+import { JOIN, NO_BUDGET, pushLong, QUEUES, shapeOf, world } from './large-world.ts';
+
+type Client = ReturnType<Awaited<ReturnType<typeof world>>['client']>;
+
+const MANY = MAX_UNFINISHED_FRAMES + 2;
+
+/** Takes that much room. @returns a function that gives it back */
+function occupy(session: Session, count: number): () => Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  for (let i = 0; i < count; i++) session.takeRoom(promise);
+  return () => {
+    resolve();
+    return nextTurn();
+  };
+}
+
+/** A world with a member of the group `g`, in which another session has taken all room. */
+async function crowded() {
+  const made = await world(NO_BUDGET);
+  const member = made.client();
+  member.ask(Op.groupJoin, JOIN);
+  made.finish();
+  member.read();
+  const free = occupy(made.client().session, ROOM_OF_ALL);
+  /** Gives the room back, and lets everything finish. */
+  const relieve = async (): Promise<void> => {
+    await free();
+    for (let turn = 0; turn < 200; turn++) made.clock.endTurn();
+  };
+  return { ...made, member, relieve };
+}
+
+test('no answer to many joins of one connection is finished at once, and all arrive', async () => {
+  const { client, finish } = await world(NO_BUDGET);
+  const { ask, read } = client();
+  for (let i = 0; i < MANY; i++) ask(Op.groupJoin, { ...JOIN, group: `g${i}` });
+  expect(read()).toEqual([]);
+  finish();
+  expect(read().map((body) => shapeOf(body)[1])).toEqual(times(MANY, () => QUEUES));
+});
+
+test('the lags of large groups take room while they are built, and one continues in a turn', async () => {
+  const { leader, client, clock, gateway } = await world(NO_BUDGET);
+  leader.join(leader.session(), 'g', 'm');
+  leader.clock.runDeferred();
+  const deferred: (() => void)[] = [];
+  leader.clock.defer = (resume) => void deferred.push(resume);
+  const { ask, read, session } = client();
+  const begun = vi.spyOn(session, 'takeRoom');
+  for (let i = 0; i < MANY; i++) ask(Op.groupLag, { group: 'g', topic: '' });
+  let [answers, mostUnderWay, mostDeferred] = [0, 0, 0];
+  while (gateway.counts().pendingRequests > 0) {
+    mostDeferred = Math.max(mostDeferred, deferred.length);
+    for (const resume of deferred.splice(0)) resume();
+    await nextTurn();
+    clock.endTurn();
+    answers += read().length;
+    mostUnderWay = Math.max(mostUnderWay, begun.mock.calls.length - answers);
+  }
+  expect([answers, mostUnderWay]).toEqual([MANY, ROOM_OF_SESSION]);
+  // The other one begins the next list.
+  expect(mostDeferred).toBeLessThanOrEqual(2);
+});
+
+test('without room, lists and large answers wait, and small answers of the same connection pass them', async () => {
+  const { leader, client, relieve } = await crowded();
+  leader.ask(leader.session(), Op.topicCreate, { topic: 'U', queues: 8, perm: 6, messageType: 'normal', replication: 2 });
+  const { ask, read, session } = client();
+  ask(Op.groupJoin, { ...JOIN, group: 'large' });
+  ask(Op.route, { topics: times(1_000, (i) => `t${i}`) });
+  for (let i = 0; i < 2; i++) ask(Op.groupList, {});
+  ask(Op.groupJoin, { ...JOIN, group: 'small', topics: ['U'] });
+  ask(Op.route, { topics: ['U'] });
+  expect([read(), session.congested]).toMatchObject([[{ group: 'small' }, { topics: [{ topic: 'U' }] }], false]);
+  await relieve();
+  expect(read()).toMatchObject([{ group: 'large' }, { topics: [] }, { groups: { length: 3 } }, { groups: { length: 3 } }]);
+});
+
+test('without room, a heartbeat is answered, and the member later gets its newest assignment once', async () => {
+  const { leader, member, relieve, epoch } = await crowded();
+  const known = epoch() as number;
+  for (const name of ['n', 'o']) {
+    leader.join(leader.session(), 'g', name);
+    member.ask(Op.groupHeartbeat, { group: 'g', member: 'm', epoch: known });
+  }
+  expect([member.read(), member.session.congested]).toEqual([[{ assignment: null }, { assignment: null }], false]);
+  await relieve();
+  expect(member.read().map((body) => shapeOf(body)[0])).toEqual([epoch()]);
+});
+
+test('a member that has left while its assignment waited gets none, but another member of its connection does', async () => {
+  const { leader, member, relieve } = await crowded();
+  leader.join(leader.session(), 'g', 'n');
+  leader.join(leader.session(), 'other', 'm');
+  member.ask(Op.groupHeartbeat, { group: 'other', member: 'm', epoch: 0 });
+  member.ask(Op.groupLeave, { group: 'g', member: 'm' });
+  member.read();
+  await relieve();
+  expect(member.read()).toMatchObject([{ group: 'other' }]);
+});
+
+test('a join that has waited does not take its member away from a newer connection', async () => {
+  const { leader, client, finish } = await world(NO_BUDGET);
+  const [old, newer] = [client(), client()];
+  const free = occupy(old.session, ROOM_OF_SESSION);
+  for (const { ask } of [old, newer]) ask(Op.groupJoin, JOIN);
+  await free();
+  finish();
+  leader.join(leader.session(), 'g', 'n');
+  finish();
+  expect([old.read().length, newer.read().length]).toEqual([1, 2]);
+});
+
+test('a join that has waited is refused after a loss of leadership', async () => {
+  const { leader, client, relieve } = await crowded();
+  const { ask, read } = client();
+  ask(Op.groupJoin, { ...JOIN, group: 'large' });
+  leader.machine.onRoleChange({ role: 'follower', term: 99, leader: 2 });
+  await relieve();
+  expect(read()).toMatchObject([{ kind: 'error' }]);
+});
+
+test('waiting answers begin one in a turn, the sessions take turns, and no later answer overtakes them', async () => {
+  const { client, clock } = await world();
+  const [a, b, late, gone, muted] = times(5, () => client()) as [Client, Client, Client, Client, Client];
+  const free = occupy(client().session, ROOM_OF_ALL);
+  const begun: string[] = [];
+  for (const [name, { session }] of Object.entries({ a1: a, a2: a, gone, b, muted })) session.whenRoom(() => begun.push(name));
+  gone.connection.destroy();
+  muted.session.mute();
+  clock.endTurn();
+  await free();
+  late.session.whenRoom(() => begun.push('late'));
+  clock.endTurn();
+  expect(begun).toEqual(['a1']);
+  for (let turn = 0; turn < 4; turn++) clock.endTurn();
+  expect(begun).toEqual(['a1', 'b', 'late', 'a2']);
+});
+
+test('closed connections give their room back, and a defect in a waiting answer closes only its connection', async () => {
+  const { client, clock } = await world();
+  const full = times(ROOM_OF_ALL, () => client());
+  for (const { session } of full) pushLong(session);
+  const [faulty, other] = [client(), client()];
+  faulty.session.whenRoom(() => {
+    throw new Error('defect');
+  });
+  expect(other.session.hasRoom).toBe(false);
+  for (const { connection } of full) connection.destroy();
+  clock.endTurn();
+  expect([faulty.connection.closed, other.session.hasRoom]).toEqual([true, true]);
+});
