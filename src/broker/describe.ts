@@ -11,6 +11,7 @@ import { queueIdOf, recordOf, topicIdOf } from './topics.ts';
 
 const US_PER_TOPIC = 3;
 const US_PER_RANGE = 0.15;
+const US_PER_KEY = 0.1;
 const US_PER_LAG = 0.2;
 export const US_PER_GROUP_QUEUE = 0.6;
 
@@ -37,9 +38,14 @@ function lagOf(queue: QueueState, committedOffset: number): number {
 }
 
 /** Sorted keys of the queues that members subscribe to, and of those with a committed offset. */
-export function* queueKeysOf({ offsets, owned }: GroupState, effort: Effort): InPieces<Float64Array> {
-  // Taken in one step: a queue that gets its first offset between the pieces must be neither missed nor listed twice.
-  const all = yield* sortedInPieces(new Float64Array([...offsets.keys()].concat([...owned.keys()])), effort);
+export function* queueKeysOf(group: GroupState, effort: Effort): InPieces<Float64Array> {
+  // Offsets come last: a queue that gets its first offset and loses its owner between the pieces must not be missed.
+  const keys = yield* effort.map(group.owned.keys(), US_PER_KEY, (key) => key);
+  for (const key of group.offsets.keys()) {
+    keys.push(key);
+    if (effort.spend(US_PER_KEY)) yield;
+  }
+  const all = yield* sortedInPieces(new Float64Array(keys), effort);
   let count = 0;
   for (const key of all) {
     if (count === 0 || key !== all[count - 1]) all[count++] = key;
