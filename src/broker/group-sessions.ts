@@ -25,6 +25,9 @@ import type { Session } from './session.ts';
 const NO_OFFSET = -1;
 /** Cost of answering a join, with the first piece of its assignment. */
 const US_PER_JOIN = 500;
+const US_PER_LARGE_JOIN = 2_000;
+/** A join is answered in the turn that applies it if its group has at most this many queues, which takes about 6 ms. */
+const MAX_QUEUES_AT_ONCE = 25_000;
 
 /** The session of one group member, as this leader tracks it. */
 class Membership implements Deadline {
@@ -132,31 +135,33 @@ export class GroupSessions {
         return;
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
-      if (begin === null) this.#joined(session, requestId, command, false);
+      const queues = this.#context.state.groups.named(group)?.owned.size ?? 0;
+      if (begin === null && queues <= MAX_QUEUES_AT_ONCE) this.#joined(session, requestId, command, false);
       else this.#joins.add((effort) => this.#begin(session, requestId, command, begin, effort));
     });
   }
 
-  /** Answers a join when the group has its start offsets. The first one at a new leader takes two passes over all queues of the group. */
+  /** Answers a join, after committing the start offsets if it has a `begin`. The first one at a new leader passes over all queues of the group. */
   *#begin(
     session: Session,
     requestId: number,
     command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
-    begin: GroupBegin,
+    begin: GroupBegin | null,
     effort: Effort,
   ): InPieces {
     const group = this.#context.state.groups.named(command.group);
     if (group !== undefined) {
       yield* this.#assignments.prepare(group, effort);
-      yield* this.#starts.prepare(group);
+      if (begin !== null) yield* this.#starts.prepare(group);
     }
-    if (this.#starts.areKnown(command.group)) this.#joined(session, requestId, command, true);
+    if (begin === null || this.#starts.areKnown(command.group)) this.#joined(session, requestId, command, begin !== null);
     else
       this.#starts.place(command.group, begin).then(
         (placed) => this.#joined(session, requestId, command, placed),
         (refused: unknown) => refuseWith(session, requestId, refused),
       );
-    if (effort.spend(US_PER_JOIN)) yield;
+    const isLarge = group !== undefined && this.#assignments.isLarge(group, command.member);
+    if (effort.spend(isLarge ? US_PER_LARGE_JOIN : US_PER_JOIN)) yield;
   }
 
   /**

@@ -188,3 +188,15 @@ test('a queue that is added in the turn between the last search and the answer g
   for (let turns = 0; turns < 10; turns++) await turn();
   expect((session.answers.get(id) as Assignment).queues.at(-1)).toMatchObject({ queueId: QUEUES, committedOffset: 0 });
 });
+
+test('joins of a large group without a start position wait for the grouping by owner, and large answers get a turn each', () => {
+  const { leader, turnsUntil } = withChangedGroup();
+  const session = leader.session();
+  const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  const ids = numbers(3).map(() => leader.request(session, Op.groupJoin, request));
+  leader.replica.settle();
+  expect(turnsUntil(() => session.answers.size > 0)).toBeGreaterThan(1);
+  expect(turnsUntil(() => session.answers.size === 3)).toBe(2);
+  const { queues, placed } = session.answers.get(ids[2] as number) as Assignment & { placed?: boolean };
+  expect([queues.length, placed]).toEqual([60_000, undefined]);
+});
