@@ -28,7 +28,6 @@ test('queues that were made for another entry do not disturb a topic', () => {
   const state = stateWith(0, 0);
   apply(state, create('large', 2));
   prepare(state, entryOf(state, update(5)));
-  state.apply(entryOf(state, { type: 'offsetCommit', commits: [] }));
   expect(state.topics.internal('%DLQ%g', 3).queues.map(({ queueId }) => queueId)).toEqual([0, 1, 2]);
 });
 
