@@ -3,19 +3,55 @@ import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import type { QueueOffset } from '../commands/groups.ts';
 import type { BrokerContext } from '../context.ts';
 import { beginOffset, KEEP_PRESET } from '../group-starts.ts';
+import type { GroupState } from '../groups.ts';
 import type { PendingCommands } from '../pending-commands.ts';
 import type { QueueState, TopicState } from '../topics.ts';
 import { queueKey } from '../topics.ts';
+import { visitTopic } from './topic-entries.ts';
+
+/** Start offsets in one entry. The leader applies an entry and builds the next one in the same turn of the event loop. */
+const OFFSETS_PER_ENTRY = 2_000;
+/** Pops that wait for starts in large topics; beyond: BUSY. Those of one start all continue in the same turn. */
+export const MAX_POPS_OF_LARGE_STARTS = 4_096;
+
+type Done = (error: ErrorCode | null) => void;
+
+/** A group's start in a topic, while its entries are committed. */
+interface Start {
+  readonly topic: TopicState;
+  readonly group: string;
+  readonly young: boolean;
+  /** The end of each queue. They are read in one step, so the group begins at the same point of the log in all queues. */
+  readonly ends: readonly number[];
+  /** 1 for the queues in which the group had begun before. */
+  readonly known: Uint8Array;
+  /** Queues after this one were added after the group began to pop the topic: it gets all of their messages. */
+  readonly border: number;
+  /** The first queue that no entry has covered yet. */
+  next: number;
+  readonly done: Done;
+}
 
 /**
  * Start offsets of groups that pop with `from: 'last'`: the end of each queue at the first pop, or its begin if the queue is young and the
  * pop asks for that. They are committed before the pop waits. If each try looked up the end instead, it would move past every new message.
+ *
+ * A large topic needs several entries, and no such pop is served before the last one is applied. Another leader may have to finish them.
+ * It takes the highest queue with an offset for the border, so that queue is committed first, and added queues in ascending order.
  */
 export class PopStarts {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   /** Pending commits, by group and topic. A second commit would begin after the messages that came since the first. */
-  readonly #waiting = new Map<string, ((error: ErrorCode | null) => void)[]>();
+  readonly #waiting = new Map<string, Done[]>();
+  /**
+   * Starts in large topics. Only the first one runs: the entries of many would be applied in one turn, and near the maximum number of
+   * offsets each group would get only a part of its own.
+   */
+  readonly #large: (() => void)[] = [];
+  #popsOfLarge = 0;
+  /** Number of queues that a topic had when a group had begun in all of them. A group loses an offset only when it or the topic is deleted. */
+  readonly #begun = new WeakMap<TopicState, WeakMap<GroupState, number>>();
 
   constructor(context: BrokerContext, commands: PendingCommands) {
     this.#context = context;
@@ -23,51 +59,134 @@ export class PopStarts {
   }
 
   /** Whether the group has begun in every queue of the topic. */
-  areKnown(topic: TopicState, group: string): boolean {
-    return topic.queues.every((queue) => this.#isKnown(queue, group));
+  areKnown(topic: TopicState, name: string): boolean {
+    const group = this.#context.state.groups.named(name);
+    if (group !== undefined && this.#begun.get(topic)?.get(group) === topic.queues.length) return true;
+    if (this.#known(topic, name).includes(0)) return false;
+    if (group !== undefined) this.#begun.set(topic, (this.#begun.get(topic) ?? new WeakMap()).set(group, topic.queues.length));
+    return true;
   }
 
   /**
    * @param young start at the first message of queues that are young
    * @param done gets null when the start offsets are committed, or an error
    */
-  commit(topic: TopicState, group: string, young: boolean, done: (error: ErrorCode | null) => void): void {
+  commit(topic: TopicState, group: string, young: boolean, done: Done): void {
+    const isLarge = topic.queues.length > OFFSETS_PER_ENTRY;
+    if (isLarge && this.#popsOfLarge >= MAX_POPS_OF_LARGE_STARTS) {
+      done('BUSY');
+      return;
+    }
+    if (isLarge) this.#popsOfLarge++;
+    const counted: Done = (error) => {
+      if (isLarge) this.#popsOfLarge--;
+      done(error);
+    };
     const key = `${topic.id} ${group}`;
     const waiting = this.#waiting.get(key);
     if (waiting !== undefined) {
-      waiting.push(done);
+      waiting.push(counted);
       return;
     }
-    const all = [done];
+    const all = [counted];
     this.#waiting.set(key, all);
-    const unknown = topic.queues.filter((queue) => !this.#isKnown(queue, group));
-    // Queues after the last known one were added after the group began to pop the topic: it gets all of their messages.
-    const last = topic.queues.findLastIndex((queue) => this.#isKnown(queue, group));
-    const isAdded = ({ queueId }: QueueState): boolean => last >= 0 && queueId > last;
-    const { endPosition } = this.#context.state;
-    const begin = { from: young ? 'young' : 'last', timeMs: 0 } as const;
-    const preset = this.#context.state.groups.named(group)?.preset;
-    const offsets = unknown.map((queue) => {
-      if (preset?.has(queueKey(topic.id, queue.queueId))) return KEEP_PRESET;
-      return isAdded(queue) ? queue.minOffset : beginOffset(queue, begin, endPosition);
-    });
-    const told = (error: ErrorCode | null): void => {
+    const ended: Done = (error) => {
       this.#waiting.delete(key);
+      if (isLarge) this.#context.clock.defer(() => this.#nextLarge());
       for (const each of all) each(error);
     };
-    const propose = (found: readonly number[]): void => {
-      const places = unknown.map(({ queueId }, i): QueueOffset => [topic.id, queueId, found[i] as number, 0]);
-      this.#commands.propose({ type: 'offsetCommit', commits: [[group, '', places]] }, (error, results) => {
-        const refused = results.find((result) => result !== 0);
-        told(error ?? (refused === undefined ? null : errorCodeOf(refused)));
-      });
-    };
-    if (offsets.every((offset) => typeof offset === 'number')) propose(offsets);
-    else Promise.all(offsets).then(propose, (error: unknown) => told(error instanceof LedgerError ? error.code : 'INTERNAL'));
+    const begin = (): void => this.#begin(topic, group, young, ended);
+    if (!isLarge || this.#large.push(begin) === 1) begin();
   }
 
-  #isKnown({ topic, queueId }: QueueState, group: string): boolean {
+  #nextLarge(): void {
+    this.#large.shift();
+    this.#large[0]?.();
+  }
+
+  #begin(topic: TopicState, group: string, young: boolean, done: Done): void {
+    const refusal = this.#refusal(topic);
+    if (refusal !== null) {
+      done(refusal);
+      return;
+    }
+    const known = this.#known(topic, group);
+    const last = known.lastIndexOf(1);
+    const ends = topic.queues.map(({ nextOffset }) => nextOffset);
+    this.#continue({ topic, group, young, ends, known, border: last < 0 ? ends.length - 1 : last, next: 0, done });
+  }
+
+  #refusal({ id }: TopicState): ErrorCode | null {
+    const { leadership, state } = this.#context;
+    return leadership.refusal() ?? (state.topics.withId(id) === undefined ? 'TOPIC_NOT_FOUND' : null);
+  }
+
+  /** Proposes the next entry, or ends the start. */
+  #continue(start: Start): void {
+    const { topic, group, done } = start;
+    const refusal = this.#refusal(topic);
+    const queues = refusal === null ? this.#nextQueues(start) : [];
+    if (queues.length === 0) {
+      done(refusal);
+      return;
+    }
+    const propose = (found: readonly number[]): void => {
+      const places = queues.map(({ queueId }, i): QueueOffset => [topic.id, queueId, found[i] as number, 0]);
+      this.#commands.propose({ type: 'offsetCommit', commits: [[group, '', places]] }, (error, results) => {
+        const refused = results.find((result) => result !== 0);
+        if (error === null && refused === undefined) this.#continue(start);
+        else done(error ?? errorCodeOf(refused as number));
+      });
+    };
+    const offsets = this.#offsets(start, queues);
+    if (offsets.every((offset) => typeof offset === 'number')) propose(offsets);
+    else Promise.all(offsets).then(propose, (error: unknown) => done(error instanceof LedgerError ? error.code : 'INTERNAL'));
+  }
+
+  #nextQueues(start: Start): QueueState[] {
+    const { topic, group, known, border } = start;
+    const isKnown = (queueId: number): boolean => this.#isKnown(topic, group, queueId);
+    // Checked after each entry, also the last one: the group may have been deleted before it, and the entry has created it again.
+    const queueIds = isKnown(border) ? [] : [border];
+    for (; start.next < known.length && queueIds.length < OFFSETS_PER_ENTRY; start.next++)
+      if (start.next !== border && known[start.next] === 0 && !isKnown(start.next)) queueIds.push(start.next);
+    return queueIds.map((queueId) => topic.queues[queueId] as QueueState);
+  }
+
+  #offsets({ topic, group, young, ends, border }: Start, queues: readonly QueueState[]): (number | Promise<number>)[] {
+    const { endPosition, groups } = this.#context.state;
+    const begin = { from: young ? 'young' : 'last', timeMs: 0 } as const;
+    const preset = groups.named(group)?.preset;
+    return queues.map((queue) => {
+      if (preset?.has(queueKey(topic.id, queue.queueId))) return KEEP_PRESET;
+      if (queue.queueId > border) return queue.minOffset;
+      const end = ends[queue.queueId] as number;
+      const offset = beginOffset(queue, begin, endPosition);
+      return typeof offset === 'number' ? Math.min(offset, end) : offset.then((found) => Math.min(found, end));
+    });
+  }
+
+  #isKnown({ id }: TopicState, group: string, queueId: number): boolean {
     const { groups, pop } = this.#context.state;
-    return groups.hasBegun(group, queueKey(topic.id, queueId)) || pop.queue(group, topic.id, queueId) !== undefined;
+    return groups.hasBegun(group, queueKey(id, queueId)) || pop.queue(group, id, queueId) !== undefined;
+  }
+
+  /** #isKnown() for all queues, as 0 or 1. */
+  #known(topic: TopicState, name: string): Uint8Array {
+    const { groups, pop } = this.#context.state;
+    const known = new Uint8Array(topic.queues.length);
+    const group = groups.named(name);
+    if (group !== undefined) {
+      const { offsets, preset } = group;
+      visitTopic(offsets, topic, (queueId) => {
+        if (preset.size === 0 || !preset.has(queueKey(topic.id, queueId))) known[queueId] = 1;
+      });
+    }
+    const popped = pop.queuesOf(name);
+    if (popped !== undefined && known.includes(0))
+      visitTopic(popped, topic, (queueId) => {
+        known[queueId] = 1;
+      });
+    return known;
   }
 }
