@@ -124,6 +124,8 @@ export interface BrokerLimits {
   /** Pulls that read segment files at the same time; beyond: they queue. */
   readonly maxColdReads: number;
   readonly maxQueuedColdReads: number;
+  /** Pops that wait for a long search; beyond: BUSY. More than the default of maxWaiters, since all held pops can time out together. */
+  readonly maxQueuedPopSearches: number;
   /** A client that reads segment files further behind the log's end than this is told to read from a follower; 0 = never. */
   readonly followerReadBehindBytes: number;
   /** Maximum number of messages on one page of a search by key. A page ends earlier at maxPullBytes. */
@@ -169,6 +171,7 @@ export const DEFAULT_BROKER_LIMITS: BrokerLimits = {
   maxFilterWorkBytes: 1024 * 1024,
   maxColdReads: 4,
   maxQueuedColdReads: 4_096,
+  maxQueuedPopSearches: 131_072,
   followerReadBehindBytes: SETTINGS.followerReadBehindBytes.default,
   maxQueryMessages: 256,
   maxQueryEntries: 256,

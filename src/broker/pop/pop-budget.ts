@@ -1,3 +1,4 @@
+import { hasFairRoom } from '../../base/fair-share.ts';
 import type { Clock } from '../../io/clock.ts';
 
 const BUDGET_US = 2_000;
@@ -24,6 +25,7 @@ interface Line {
 export class PopBudget {
   readonly #clock: Pick<Clock, 'defer'>;
   readonly #waiting = new Map<number, Line>();
+  #waitingCount = 0;
   #spentUs = 0;
   #totalUs = 0;
   #isDeferred = false;
@@ -48,6 +50,15 @@ export class PopBudget {
     this.spend(US_PER_TRY * searchWeight(queues, checkpoints));
   }
 
+  /**
+   * Whether another search of the topic may wait. The limits of connections do not bound the searches: those of a closed connection stay
+   * until their turn. Burials need not ask, since each has a checkpoint of its own.
+   */
+  hasRoom(topicId: number, capacity: number): boolean {
+    const line = this.#waiting.get(topicId);
+    return hasFairRoom(this.#waitingCount, line === undefined ? 0 : line.works.length - line.next, capacity);
+  }
+
   /** Does the work now if the budget allows it, and otherwise later. The work spends its own cost, and must look at the state again. */
   run(topicId: number, work: () => void): void {
     if (this.#spentUs < BUDGET_US && !this.#waiting.has(topicId)) {
@@ -57,12 +68,14 @@ export class PopBudget {
     const line = this.#waiting.get(topicId);
     if (line === undefined) this.#waiting.set(topicId, { works: [work], next: 0 });
     else line.works.push(work);
+    this.#waitingCount++;
     this.#deferEnd();
   }
 
   /** Discards the waiting work. */
   clear(): void {
     this.#waiting.clear();
+    this.#waitingCount = 0;
   }
 
   #deferEnd(): void {
@@ -78,6 +91,7 @@ export class PopBudget {
     for (const [topicId, line] of this.#waiting) {
       if (this.#spentUs >= BUDGET_US) return;
       const work = line.works[line.next++] as () => void;
+      this.#waitingCount--;
       if (2 * line.next >= line.works.length) {
         line.works.splice(0, line.next);
         line.next = 0;

@@ -204,8 +204,14 @@ export class Pops {
     if (atOnce || !this.#isLong(topic, request)) this.#search(waiter, last, topic);
     else {
       waiter.topicId = topic.id;
-      this.#budget.run(topic.id, () => this.#resume(waiter, last, true));
+      this.#inTurn(waiter, topic.id, () => this.#resume(waiter, last, true));
     }
+  }
+
+  /** Does a long search within the budget. An empty answer in place of BUSY would tell a first pop from `last` that its group has begun. */
+  #inTurn(waiter: PopWaiter, topicId: number, search: () => void): void {
+    if (this.#budget.hasRoom(topicId, this.#context.limits.maxQueuedPopSearches)) this.#budget.run(topicId, search);
+    else this.#refuse(waiter, 'BUSY', 'too many pops wait to search large topics; try again');
   }
 
   /** Whether the search can cost more than the rest of an attempt. Other pops never wait for the budget. */
@@ -265,7 +271,7 @@ export class Pops {
       if (waiter.isGone || (others && waiter.tries < MAX_TRIES)) this.#try(waiter, last);
       else this.#refuse(waiter, code);
     };
-    if (this.#isLong(queue.topic, waiter.request)) this.#budget.run(id, tryOthers);
+    if (this.#isLong(queue.topic, waiter.request)) this.#inTurn(waiter, id, tryOthers);
     else tryOthers();
   }
 

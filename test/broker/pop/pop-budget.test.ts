@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/feature-level.ts';
+import type { BrokerLimits } from '../../../src/broker/limits.ts';
 import { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
 import { PopLeases } from '../../../src/broker/pop/pop-leases.ts';
 import { PopQueue } from '../../../src/broker/pop/pop-queue.ts';
@@ -18,8 +19,8 @@ const QUEUES = 10_000;
 
 afterEach(() => vi.restoreAllMocks());
 
-function leaderWith(queues = QUEUES) {
-  const leader = BrokerHarness.ready({ large: queues, small: 8 });
+function leaderWith(queues = QUEUES, limits: Partial<BrokerLimits> = {}) {
+  const leader = BrokerHarness.ready({ large: queues, small: 8 }, limits);
   leader.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }));
   leader.replica.settle();
   leader.clock.runDeferred();
@@ -58,6 +59,19 @@ test('pops that wait for their search are rejected when the leader steps down', 
   leader.replica.follow(9);
   leader.clock.runDeferred();
   expect(ids.map((id) => session.answers.get(id))).toEqual(ids.map(() => 'NOT_LEADER'));
+});
+
+test('too many pops that wait for their search are rejected, and one topic leaves room for the others', () => {
+  const { leader, session, pop } = leaderWith(QUEUES, { maxQueuedPopSearches: 20 });
+  leader.ask(session, Op.topicCreate, { topic: 'second', queues: QUEUES, perm: 6, messageType: 'normal', replication: 2 });
+  const rejected = (ids: number[]): number => ids.filter((id) => session.answers.get(id) === 'BUSY').length;
+  for (let round = 0; round < 2; round++) {
+    // Two are served at once, and 18 wait.
+    expect(rejected(pop(25))).toBe(5);
+    expect(rejected(pop(5, { topic: 'second' }))).toBe(3);
+    expect(rejected(pop(5, { topic: 'small' }))).toBe(0);
+    leader.clock.runDeferred();
+  }
 });
 
 test('a closed broker searches no more', () => {
