@@ -14,6 +14,14 @@ const WANTED = { group: 'g', topic: 't0', queueId: -1, maxBytes: 1_024, maxMessa
 const POP: PopRequest = { ...WANTED, from: 'first', waitMs: 15_000, invisibleMs: 30_000, maxAttempts: 1 };
 
 /**
+ * Causes a few collections of the young generation. Otherwise the first piece would pay about 10 ms for moving the last megabytes of the
+ * state that was just built, which a replica builds over many turns.
+ */
+function ageObjects(): void {
+  for (let i = 0; i < 64; i++) times(8_192, () => 0);
+}
+
+/**
  * Measures an event and the turns that follow, each with its promise callbacks, until no work is left or `maxEntries` are applied.
  * A deferred call and a run of entries are a piece each.
  */
@@ -22,6 +30,7 @@ function following(build: () => BrokerHarness, event: (leader: BrokerHarness) =>
     const leader = build();
     const { clock, replica } = leader;
     clock.runDeferred();
+    ageObjects();
     const deferred: (() => void)[] = [];
     clock.defer = (callback) => deferred.push(callback);
     const piece = async (work: () => void): Promise<void> => {
@@ -52,15 +61,15 @@ function delivered(leader: BrokerHarness, each: number, messages: number, forMs:
   return leader;
 }
 
-/** Like delivered(), with stored messages that are visible again. */
-function expired(queues: number, each: number, messages: number): BrokerHarness {
+/** Like delivered(), with stored messages, which are visible again by default. */
+function expired(queues: number, each: number, messages: number, forMs = -1): BrokerHarness {
   const leader = leaderOf(1, queues);
   const log = new Uint8Array(64 * 2 ** 20);
   log.set(leader.replica.log);
   Object.defineProperty(leader.replica, 'log', { value: log });
   const batch = makeBatch({ count: each * messages });
   for (let queueId = 0; queueId < queues; queueId++) leader.sent(leader.session(), 't0', queueId, batch);
-  return delivered(leader, each, messages, -1);
+  return delivered(leader, each, messages, forMs);
 }
 
 const arriving =
@@ -99,6 +108,47 @@ function full(): BrokerHarness {
 
 const largest = (): BrokerHarness => leaderOf(1, maxQueuesPerTopic);
 
+/** Each queue counts a message. Its index stays empty, so the queue turns out not to be young. */
+function filled(): BrokerHarness {
+  const leader = largest();
+  for (const queue of queuesOf(leader.machine)) queue.nextOffset = 1;
+  return leader;
+}
+
+/**
+ * Like delivered(), as a new leader finds it: the queues were first popped in another order than that of their numbers, each has messages
+ * left, and an acknowledgement has ended its first delivery, whose invisible time was the longest. No pop has searched them since.
+ * @param forMs how long the three other deliveries stay invisible
+ */
+function worn(forMs: readonly [number, number, number], hasMore = false): BrokerHarness {
+  const leader = largest();
+  const { machine, replica } = leader;
+  const nowMs = replica.logTimeMs();
+  for (const queue of queuesOf(machine)) queue.nextOffset = hasMore ? 5 : 4;
+  const queueIds = times(maxQueuesPerTopic, (i) => (i * 40_507) % maxQueuesPerTopic);
+  const checkpointsOf = (id: number) => [90_000, ...forMs].map((ms, i) => [2 ** 30 + 4 * id + i, i, 1, nowMs + ms, 0, [0]]);
+  machine.pop.unpack(queueIds.map((id) => ['g', 1, id, 4, checkpointsOf(id)]));
+  const receipts = queueIds.map((id) => ['g', 1, id, 2 ** 30 + 4 * id, 0] as const);
+  machine.pop.handle({ type: 'popAck', receipts }, replica.entry(1), { rows: [], rowPosition: () => 0 });
+  return leader;
+}
+
+const inOrder = (count: number) => arriving(count, () => ({ ordered: true }));
+const again = (count: number, maxMessages = 1) => arriving(count, () => ({ maxAttempts: 16, maxMessages, maxBytes: 2 ** 20 }));
+
+/** Pops are held until all deliveries become visible at once. */
+function awaited(queues: number, each: number, messages: number, pops: number): BrokerHarness {
+  const leader = expired(queues, each, messages, 1_000);
+  again(pops, messages)(leader);
+  leader.clock.runDeferred();
+  leader.replica.passTime(1_000);
+  return leader;
+}
+
+function expire({ clock }: BrokerHarness): void {
+  clock.advance(1_000);
+}
+
 export const POPS: Record<string, () => Work> = {
   'pop search: 200 arrive on 65,535 queues': () => following(largest, arriving(200)),
   'pop search: 200 arrive beside 200,000 invisible deliveries': () =>
@@ -110,10 +160,36 @@ export const POPS: Record<string, () => Work> = {
       largest,
       arriving(50, () => ({ from: 'last' })),
     ),
+  'pop start: 15 groups begin at the end of 65,535 queues': () =>
+    following(
+      largest,
+      arriving(15, (i) => ({ from: 'last', group: `g${i}` })),
+    ),
+  'pop start: a group begins in 65,535 queues that may be young': () =>
+    following(
+      filled,
+      arriving(1, () => ({ from: 'last', young: true })),
+    ),
+  'pop search: a new leader gets 20 on 65,535 queues with 3 invisible deliveries each': () =>
+    following(
+      () => worn([60_000, 60_000, 60_000]),
+      arriving(20, () => ({ from: 'last' })),
+    ),
+  'pop order: 20 arrive on 65,535 queues with 3 invisible deliveries each': () =>
+    following(() => worn([60_000, 60_000, 60_000], true), inOrder(20)),
+  'pop order: 20 arrive on 65,535 queues whose later deliveries are visible': () =>
+    following(() => worn([60_000, -1, -1], true), inOrder(20)),
+  'pop order: 200 arrive beside 200,000 invisible deliveries': () =>
+    following(() => delivered(leaderOf(1, 50), maxPopCheckpoints / 50, 1, 60_000), inOrder(200)),
+  'pop again: 200 pops get some of 200,000 expired deliveries': () => following(() => expired(50, maxPopCheckpoints / 50, 1), again(200)),
+  'pop again: 200,000 deliveries expire for 2,000 held pops': () => following(() => awaited(50, maxPopCheckpoints / 50, 1, 2_000), expire),
+  'pop again: 1,000 of the largest deliveries expire for held pops': () =>
+    following(() => awaited(1_000, 1, MAX_POP_MESSAGES, 1_000), expire),
   'pop search: 20,000 queues fail': () => following(full, failing),
   'pop end: 200 pops bury the first 4,000 of 200,000 deliveries': () =>
     following(() => expired(50, maxPopCheckpoints / 50, 1), arriving(200), 4_000),
   'pop end: 200 pops bury 200 of the largest deliveries': () => following(() => expired(200, 1, MAX_POP_MESSAGES), arriving(200)),
   'pop end: pops were abandoned in 5,000 queues': () => forgetting(5_000),
   'pop end: pops were abandoned in 65,535 queues': () => forgetting(maxQueuesPerTopic),
+  'pop end: a new leader finds pops abandoned in 65,535 queues': () => following(() => worn([-1, -1, -1]), join, 2_048),
 };

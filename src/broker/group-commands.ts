@@ -131,9 +131,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   }
 
   #isHandling(group: GroupState, logTimeMs: number): boolean {
-    if (group.members.size > 0) return true;
-    const popped = this.#ports.pop.undone(group.name).flatMap(({ checkpoints }) => [...checkpoints.values()]);
-    return popped.some(({ invisibleUntilMs }) => invisibleUntilMs > logTimeMs);
+    return group.members.size > 0 || this.#ports.pop.hasInvisible(group.name, logTimeMs);
   }
 
   /** Checks each group again, because it may have been used since the leader proposed to expire it. */

@@ -1,11 +1,23 @@
+import { Effort, type InPieces } from '../../base/in-pieces.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
+import { inTurns } from '../in-turns.ts';
 import type { PendingCommands } from '../pending-commands.ts';
 import type { PopLeases } from './pop-leases.ts';
 import type { PopQueue } from './pop-queue.ts';
 
-/** Queues whose entries are proposed together. All deliveries of the group are checked before each round, not before each queue. */
+/** Queues whose entries are proposed together. Before each round, no delivery of the group may be invisible. */
 const QUEUES_PER_ROUND = 512;
+const US_PER_QUEUE = 0.5;
+
+/** The forgetting of one group's pops. */
+interface Run {
+  readonly group: string;
+  /** Members often join together. */
+  readonly waiting: (() => void)[];
+  /** Latest end of an invisible time that began during the run. It spares a check of all queues before each round. */
+  invisibleUntilMs: number;
+}
 
 /**
  * Popped messages that were never acknowledged because their consumer crashed. A group accepts no members while it has such messages, and
@@ -15,13 +27,16 @@ export class AbandonedPops {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #leases: PopLeases;
-  /** Callbacks by group, while its pops are being forgotten: members often join together. */
-  readonly #waiting = new Map<string, (() => void)[]>();
+  readonly #runs = new Map<string, Run>();
 
   constructor(context: BrokerContext, commands: PendingCommands, leases: PopLeases) {
     this.#context = context;
     this.#commands = commands;
     this.#leases = leases;
+    context.state.pop.onInvisible = (group, untilMs) => {
+      const run = this.#runs.get(group);
+      if (run !== undefined) run.invisibleUntilMs = Math.max(run.invisibleUntilMs, untilMs);
+    };
   }
 
   /**
@@ -29,47 +44,57 @@ export class AbandonedPops {
    * @param done called in any case
    */
   forget(group: string, done: () => void): void {
-    const waiting = this.#waiting.get(group);
-    if (waiting !== undefined) {
-      waiting.push(done);
+    const running = this.#runs.get(group);
+    if (running !== undefined) {
+      running.waiting.push(done);
       return;
     }
-    this.#waiting.set(group, [done]);
-    this.#round(group);
+    const run = { group, waiting: [done], invisibleUntilMs: Number.NEGATIVE_INFINITY };
+    this.#runs.set(group, run);
+    this.#pass(run);
   }
 
-  #round(group: string): void {
-    const queues = this.#next(group);
-    if (queues.length === 0) this.#end(group);
-    let pending = queues.length;
+  #pass(run: Run): void {
+    inTurns(this.#context.clock, this.#search(run));
+  }
+
+  /** Finds the queues with expired deliveries, and begins the rounds unless a consumer may still be handling a message. */
+  *#search(run: Run): InPieces {
+    const { leadership, replica, state } = this.#context;
+    const logTimeMs = replica.logTimeMs();
+    const effort = new Effort();
+    const queues: PopQueue[] = [];
+    for (const queue of state.pop.queuesOf(run.group)?.values() ?? []) {
+      if (queue.hasInvisible(logTimeMs) || leadership.refusal() !== null) return this.#end(run);
+      if (queue.hasExpired(logTimeMs)) queues.push(queue);
+      if (effort.spend(US_PER_QUEUE)) yield;
+    }
+    this.#round(run, queues, 0);
+  }
+
+  #round(run: Run, queues: readonly PopQueue[], from: number): void {
+    const round = queues.slice(from, from + QUEUES_PER_ROUND);
+    if (round.length === 0 || this.#leases.isGiving(run.group) || run.invisibleUntilMs > this.#context.replica.logTimeMs()) {
+      this.#end(run);
+      return;
+    }
+    let pending = round.length;
     let advanced = false;
-    for (const queue of queues) {
+    for (const queue of round) {
       forgetPops(this.#commands, queue, (error) => {
         advanced ||= error === null;
         if (--pending > 0) return;
-        if (advanced) this.#round(group);
-        else this.#end(group);
+        if (!advanced) this.#end(run);
+        else if (from + round.length < queues.length) this.#round(run, queues, from + round.length);
+        // Some entries may have been rejected, and deliveries may have been made and have expired since the search.
+        else this.#pass(run);
       });
     }
   }
 
-  #end(group: string): void {
-    const waiting = this.#waiting.get(group) ?? [];
-    this.#waiting.delete(group);
+  #end({ group, waiting }: Run): void {
+    this.#runs.delete(group);
     for (const done of waiting) done();
-  }
-
-  /** @returns the queues of the next round; none if a consumer may still be handling a message */
-  #next(group: string): PopQueue[] {
-    if (this.#leases.isGiving(group)) return [];
-    const logTimeMs = this.#context.replica.logTimeMs();
-    const queues: PopQueue[] = [];
-    for (const queue of this.#context.state.pop.queuesOf(group)?.values() ?? []) {
-      if (queue.checkpoints.size === 0) continue;
-      for (const { invisibleUntilMs } of queue.checkpoints.values()) if (invisibleUntilMs > logTimeMs) return [];
-      if (queues.length < QUEUES_PER_ROUND) queues.push(queue);
-    }
-    return queues;
   }
 }
 

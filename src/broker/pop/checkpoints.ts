@@ -16,7 +16,7 @@ export class Checkpoint {
   readonly #acked: Uint32Array;
   /** Number of messages that are not acknowledged. */
   left: number;
-  /** All messages before this offset are acknowledged. */
+  /** Result of firstLeft(). It is stored, since each acknowledgement asks all checkpoints of its queue. */
   #firstLeft: number;
 
   constructor(id: number, baseOffset: number, count: number, invisibleUntilMs: number, attempts: number, acked?: readonly number[]) {
@@ -30,6 +30,7 @@ export class Checkpoint {
     this.#firstLeft = baseOffset;
     this.left = count;
     for (const word of this.#acked) this.left -= bitCount(word);
+    this.#skipAcked();
   }
 
   get endOffset(): number {
@@ -67,13 +68,16 @@ export class Checkpoint {
     const bit = offset - this.baseOffset;
     this.#acked[bit >>> 5] = ((this.#acked[bit >>> 5] as number) | (1 << (bit & 31))) >>> 0;
     this.left--;
+    if (offset === this.#firstLeft) this.#skipAcked();
     return true;
+  }
+
+  #skipAcked(): void {
+    while (this.#firstLeft < this.endOffset && this.isAcked(this.#firstLeft)) this.#firstLeft++;
   }
 
   /** First offset that is not acknowledged; endOffset if there is none. */
   firstLeft(): number {
-    // Continues where the last call ended, since acknowledgements are final: each acknowledgement in the queue calls this.
-    while (this.#firstLeft < this.endOffset && this.isAcked(this.#firstLeft)) this.#firstLeft++;
     return this.#firstLeft;
   }
 

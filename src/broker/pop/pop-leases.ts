@@ -6,6 +6,7 @@ import { queueKey } from '../topics.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { PopBudget } from './pop-budget.ts';
 import { NO_IDS, type PopQueue } from './pop-queue.ts';
+import { FIRST_QUEUE_WITH_ROW, Outlook } from './pop-rows.ts';
 
 /** Where the next delivery comes from: messages from `from` on, or a checkpoint whose invisible time is over. */
 export interface PopSource {
@@ -39,6 +40,7 @@ export class PopLeases {
   #sweepMs = 0;
   /** group and topic → the queue that is tried first. Bounded by the groups and topics of the state. */
   readonly #next = new Map<string, number>();
+  readonly #outlook = new Outlook();
 
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #budget: PopBudget;
@@ -59,18 +61,23 @@ export class PopLeases {
     const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
     const turn = `${topic.id} ${group}`;
     const first = this.#next.get(turn) ?? 0;
-    const ofGroup = this.#state.pop.queuesOf(group);
+    const { groups, pop } = this.#state;
+    const ofGroup = pop.queuesOf(group);
     const reviving = this.reviving(group);
+    const outlook = queues.length > FIRST_QUEUE_WITH_ROW ? this.#outlook : null;
     let found: PopSource | null = null;
-    let visibleMs = Number.POSITIVE_INFINITY;
-    let searched = 0;
+    let visibleMs =
+      outlook?.read(topic, pop.rowsOf(group, topic.id), groups.named(group)?.offsets, request.ordered, logTimeMs) ??
+      Number.POSITIVE_INFINITY;
     let checkpoints = 0;
-    while (searched < queues.length) {
-      const queue = queues[(first + searched++) % queues.length] as QueueState;
+    for (let searched = 0; searched < queues.length; searched++) {
+      searched += outlook?.skippable((first + searched) % queues.length, found !== null) ?? 0;
+      if (searched >= queues.length) break;
+      const queue = queues[(first + searched) % queues.length] as QueueState;
       const popped = ofGroup?.get(queueKey(topic.id, queue.queueId));
       const hasExpired = popped?.hasExpired(logTimeMs) === true;
-      if (hasExpired || request.ordered) checkpoints += popped?.checkpoints.size ?? 0;
       if (hasExpired) {
+        checkpoints += popped.checkpoints.size;
         const checkpoint = request.ordered ? popped.firstIfExpired(logTimeMs, reviving) : popped.expired(logTimeMs, reviving);
         if (checkpoint !== null && !this.#isResting(group, queue)) {
           found = { group, queue, from: 0, checkpoint };
@@ -82,7 +89,7 @@ export class PopLeases {
       if (source !== null && !this.#isResting(group, queue)) found = source;
       else if (popped !== undefined) visibleMs = Math.min(visibleMs, popped.nextVisibleMs(request.ordered, reviving));
     }
-    this.#budget.searched(searched, checkpoints);
+    this.#budget.searched(queues.length, checkpoints);
     if (found !== null) this.#next.set(turn, found.queue.queueId + 1);
     return found ?? visibleMs;
   }
@@ -96,6 +103,11 @@ export class PopLeases {
       this.#sweepMs = now + REST_MS;
     }
     this.#resting.set(restingKey(group, queue), now + REST_MS);
+  }
+
+  /** Includes queues whose rest is over, until they are removed. */
+  get restingCount(): number {
+    return this.#resting.size;
   }
 
   #isResting(group: string, queue: QueueState): boolean {
@@ -117,7 +129,6 @@ export class PopLeases {
     const { pop } = this.#state;
     const topicId = queue.topic.id;
     const onItsWay = this.#cursors.get(group)?.get(queueKey(topicId, queue.queueId));
-    // Most queues of a large topic end here, without a look-up in the state.
     if ((onItsWay ?? Math.max(popped?.cursor ?? 0, queue.minOffset)) >= queue.nextOffset) return null;
     if (ordered && (onItsWay !== undefined || (popped?.first() ?? null) !== null)) return null;
     const cursor = onItsWay ?? pop.cursor(group, topicId, queue.queueId, from === 'first' ? queue.minOffset : queue.nextOffset);

@@ -1,24 +1,46 @@
 import { FrozenTable } from '../packed-writer.ts';
 import { Checkpoint } from './checkpoints.ts';
+import { NO_FIRST, type PopRows } from './pop-rows.ts';
 
 export const NO_IDS: ReadonlySet<number> = new Set();
+/** A queue with more checkpoints renews its summary only when it is asked, not for each entry. Fewer than 800 queues can be so large. */
+const MAX_SETTLED = 256;
 
-/** The pop state of one group in one queue. */
+/**
+ * The pop state of one group in one queue. A pop asks every queue of its topic when its deliveries end, so the queue keeps a summary of
+ * them. The summary follows from the checkpoints alone, and is the same on all replicas.
+ */
 export class PopQueue {
   readonly group: string;
   readonly topicId: number;
   readonly queueId: number;
-  /** Offset of the first message that was never popped. */
-  cursor: number;
+  #cursor: number;
   readonly #checkpoints = new Map<number, Checkpoint>();
-  /** Result of #earliest(); undefined: not known. */
-  #knownEarliest: Checkpoint | null | undefined = null;
+  /** The checkpoints whose invisible times end first and last. Of those with equal times, the one that was made first and last. */
+  #earliest: Checkpoint | null = null;
+  #latest: Checkpoint | null = null;
+  /** Result of first(). */
+  #first: Checkpoint | null = null;
+  /** The three fields of the summary must be renewed before their next use. */
+  #isStale = false;
+  #rows: PopRows | null = null;
+  #rowAt = 0;
 
   constructor(group: string, topicId: number, queueId: number, cursor: number) {
     this.group = group;
     this.topicId = topicId;
     this.queueId = queueId;
-    this.cursor = cursor;
+    this.#cursor = cursor;
+  }
+
+  /** Offset of the first message that was never popped. */
+  get cursor(): number {
+    return this.#cursor;
+  }
+
+  set cursor(cursor: number) {
+    this.#cursor = cursor;
+    this.#rows?.setCursor(this.#rowAt, cursor);
   }
 
   /** By id, in the order in which they were made. */
@@ -26,30 +48,80 @@ export class PopQueue {
     return this.#checkpoints;
   }
 
+  /** Adds a row, which follows all later changes of the queue. */
+  showIn(rows: PopRows): void {
+    this.#rows = rows;
+    this.#rowAt = rows.add(this.queueId);
+    rows.setCursor(this.#rowAt, this.#cursor);
+    this.#showTimes();
+  }
+
   put(checkpoint: Checkpoint): void {
-    const known = this.#knownEarliest;
-    if (known?.id === checkpoint.id) this.#knownEarliest = undefined;
-    else if (known === null || (known !== undefined && checkpoint.invisibleUntilMs < known.invisibleUntilMs))
-      this.#knownEarliest = checkpoint;
+    this.#isStale ||= this.#checkpoints.has(checkpoint.id);
     this.#checkpoints.set(checkpoint.id, checkpoint);
+    this.#include(checkpoint);
+    this.#showTimes();
   }
 
   /** @returns whether it was there */
   remove({ id }: Checkpoint): boolean {
-    if (this.#knownEarliest?.id === id) this.#knownEarliest = undefined;
+    if (this.#earliest?.id === id || this.#latest?.id === id || this.#first?.id === id) this.#outdate();
     return this.#checkpoints.delete(id);
   }
 
-  /** The checkpoint whose invisible time ends first. It is remembered, since each pop asks every queue for it. */
-  #earliest(): Checkpoint | null {
-    if (this.#knownEarliest === undefined) this.#knownEarliest = this.#earliestExcept(NO_IDS);
-    return this.#knownEarliest;
+  /** Acknowledges a message of one of its checkpoints. @returns false if it was acknowledged before */
+  ack(checkpoint: Checkpoint, offset: number): boolean {
+    if (checkpoint === this.#first) this.#outdate();
+    return checkpoint.ack(offset);
   }
 
-  /** Of checkpoints with equal times, the one that was made first. */
+  #outdate(): void {
+    this.#isStale = true;
+    this.#showTimes();
+  }
+
+  /** Call it after a series of changes: otherwise the first search of a new leader must renew the summaries of all queues. */
+  settle(): void {
+    if (this.#checkpoints.size <= MAX_SETTLED) this.#renew();
+  }
+
+  #renew(): void {
+    if (!this.#isStale) return;
+    this.#isStale = false;
+    this.#earliest = null;
+    this.#latest = null;
+    this.#first = null;
+    for (const checkpoint of this.#checkpoints.values()) this.#include(checkpoint);
+    this.#showTimes();
+  }
+
+  #include(checkpoint: Checkpoint): void {
+    const { invisibleUntilMs, left } = checkpoint;
+    if (this.#earliest === null || invisibleUntilMs < this.#earliest.invisibleUntilMs) this.#earliest = checkpoint;
+    if (this.#latest === null || invisibleUntilMs >= this.#latest.invisibleUntilMs) this.#latest = checkpoint;
+    if (left > 0 && (this.#first === null || checkpoint.firstLeft() < this.#first.firstLeft())) this.#first = checkpoint;
+  }
+
+  #showTimes(): void {
+    if (this.#rows === null) return;
+    if (this.#isStale) this.#rows.setTimes(this.#rowAt, Number.NEGATIVE_INFINITY, NO_FIRST);
+    else
+      this.#rows.setTimes(
+        this.#rowAt,
+        this.#earliest?.invisibleUntilMs ?? Number.POSITIVE_INFINITY,
+        this.#first?.invisibleUntilMs ?? NO_FIRST,
+      );
+  }
+
+  /** Whether it has any checkpoint. Unlike `checkpoints.size`, it reads no other object. */
+  isPopping(): boolean {
+    this.#renew();
+    return this.#earliest !== null;
+  }
+
   #earliestExcept(skip: ReadonlySet<number>): Checkpoint | null {
-    const known = this.#knownEarliest;
-    if (known === null || (known !== undefined && !skip.has(known.id))) return known;
+    this.#renew();
+    if (this.#earliest === null || skip.size === 0 || !skip.has(this.#earliest.id)) return this.#earliest;
     let earliest: Checkpoint | null = null;
     for (const checkpoint of this.#checkpoints.values())
       if ((earliest === null || checkpoint.invisibleUntilMs < earliest.invisibleUntilMs) && !skip.has(checkpoint.id)) earliest = checkpoint;
@@ -58,8 +130,14 @@ export class PopQueue {
 
   /** Whether the invisible time of any checkpoint is over. */
   hasExpired(logTimeMs: number): boolean {
-    const earliest = this.#earliest();
-    return earliest !== null && earliest.invisibleUntilMs <= logTimeMs;
+    this.#renew();
+    return this.#earliest !== null && this.#earliest.invisibleUntilMs <= logTimeMs;
+  }
+
+  /** Whether the invisible time of any checkpoint still lasts. */
+  hasInvisible(logTimeMs: number): boolean {
+    this.#renew();
+    return this.#latest !== null && this.#latest.invisibleUntilMs > logTimeMs;
   }
 
   /** All messages below are done: acknowledged, dead, or cut by retention. */
@@ -80,10 +158,8 @@ export class PopQueue {
    * of its own. Checkpoints without unacknowledged messages do not count; one can exist after acknowledgements during its redelivery.
    */
   first(): Checkpoint | null {
-    let first: Checkpoint | null = null;
-    for (const checkpoint of this.checkpoints.values())
-      if (checkpoint.left > 0 && (first === null || checkpoint.firstLeft() < first.firstLeft())) first = checkpoint;
-    return first;
+    this.#renew();
+    return this.#first;
   }
 
   /** For consumption in order, where messages are delivered again before any later ones: the first checkpoint, if it is visible again. */

@@ -19,6 +19,7 @@ import type { TopicState, Topics } from '../topics.ts';
 import { queueKey } from '../topics.ts';
 import { Checkpoint } from './checkpoints.ts';
 import { type PackedPopQueue, PopQueue } from './pop-queue.ts';
+import { FIRST_QUEUE_WITH_ROW, PopRows } from './pop-rows.ts';
 
 /** The parts of the broker state that the table uses. */
 export interface PopState {
@@ -43,7 +44,11 @@ const checkpointsIn = ({ checkpoints }: PopQueue): number => checkpoints.size;
  */
 export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
+  /** Notified of each new checkpoint. */
+  onInvisible: ((group: string, untilMs: number) => void) | null = null;
   readonly #state: PopState;
+  /** By topic id and group. */
+  #rows = new Map<number, Map<string, PopRows>>();
   #byGroup = new Map<string, Map<number, PopQueue>>();
   #queues = 0;
   #checkpoints = 0;
@@ -62,15 +67,20 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return this.#byGroup.get(group);
   }
 
+  rowsOf(group: string, topicId: number): PopRows | undefined {
+    return this.#rows.get(topicId)?.get(group);
+  }
+
   /** Whether the group has popped messages that are not done: still invisible, or visible again and not popped since. */
   isPopping(group: string): boolean {
-    for (const { checkpoints } of this.#byGroup.get(group)?.values() ?? []) if (checkpoints.size > 0) return true;
+    for (const queue of this.#byGroup.get(group)?.values() ?? []) if (queue.isPopping()) return true;
     return false;
   }
 
-  /** Queues from which the group has popped messages that are not done. */
-  undone(group: string): PopQueue[] {
-    return [...(this.#byGroup.get(group)?.values() ?? [])].filter(({ checkpoints }) => checkpoints.size > 0);
+  /** Whether a consumer of the group may still be handling a message. */
+  hasInvisible(group: string, logTimeMs: number): boolean {
+    for (const queue of this.#byGroup.get(group)?.values() ?? []) if (queue.hasInvisible(logTimeMs)) return true;
+    return false;
   }
 
   get checkpointCount(): number {
@@ -142,6 +152,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (end > checkpoint.baseOffset) this.#put(queue, checkpoint.again(entry.index, end, entry.logTimeMs + invisibleMs));
     const rest = end < checkpoint.endOffset ? checkpoint.from(Math.max(end, checkpoint.baseOffset)) : null;
     if (rest !== null && rest.left > 0) this.#put(queue, rest);
+    queue.settle();
     return DONE;
   }
 
@@ -153,7 +164,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       // The messages were delivered again, or are done. For the client this is the same: the receipt has expired.
       if (queue === undefined || checkpoint === undefined || !checkpoint.contains(offset)) return ERRORS.RECEIPT_EXPIRED.number;
       // The message is done, or has a newer receipt. Then it could be delivered again even though this acknowledgement had succeeded.
-      if (!checkpoint.ack(offset)) return ERRORS.RECEIPT_EXPIRED.number;
+      if (!queue.ack(checkpoint, offset)) return ERRORS.RECEIPT_EXPIRED.number;
       if (checkpoint.left === 0) this.#remove(queue, checkpoint);
       touched.add(queue);
       return 0;
@@ -169,9 +180,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (queue === undefined || checkpoint === undefined || !checkpoint.contains(offset) || checkpoint.isAcked(offset))
       return refused('RECEIPT_EXPIRED');
     if (checkpoint.left > 1 && queue.checkpoints.size >= StateLimits.maxPopCheckpointsPerQueue) return refused('TOO_MANY');
-    checkpoint.ack(offset);
+    queue.ack(checkpoint, offset);
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
     this.#put(queue, new Checkpoint(entry.index, offset, 1, entry.logTimeMs + invisibleMs, checkpoint.attempts));
+    queue.settle();
     return DONE;
   }
 
@@ -183,16 +195,17 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const returned = checkpoint.returned(entry.index, from, to, entry.logTimeMs + invisibleMs);
     if (returned.left === 0) return refused('RECEIPT_EXPIRED');
     if (checkpoint.left > returned.left && queue.checkpoints.size >= StateLimits.maxPopCheckpointsPerQueue) return refused('TOO_MANY');
-    for (let offset = from; offset < to; offset++) checkpoint.ack(offset);
+    for (let offset = from; offset < to; offset++) queue.ack(checkpoint, offset);
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
     this.#put(queue, returned);
+    queue.settle();
     return DONE;
   }
 
   #forget({ group, topicId, queueId }: CommandOf<'popForget'>, entry: AppliedEntry): CommandResult {
     const queue = this.queue(group, topicId, queueId);
     if (queue === undefined) return DONE;
-    for (const { invisibleUntilMs } of queue.checkpoints.values()) if (invisibleUntilMs > entry.logTimeMs) return refused('FENCED');
+    if (queue.hasInvisible(entry.logTimeMs)) return refused('FENCED');
     this.reset(group, topicId, queueId, this.#state.committedOffset(group, topicId, queueId) ?? queue.cursor);
     return DONE;
   }
@@ -222,6 +235,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (queue === undefined) return;
     for (const checkpoint of [...queue.checkpoints.values()]) this.#remove(queue, checkpoint);
     queue.cursor = offset;
+    queue.settle();
   }
 
   dropGroup(group: string): void {
@@ -230,6 +244,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       this.#queues--;
     }
     this.#byGroup.delete(group);
+    for (const [topicId, ofTopic] of this.#rows) if (ofTopic.delete(group) && ofTopic.size === 0) this.#rows.delete(topicId);
   }
 
   /** Does the long work of topicDropped(), without changing the state. */
@@ -242,6 +257,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   topicDropped(topic: TopicState, index?: number): void {
+    this.#rows.delete(topic.id);
     const { byGroup, queues, size } = this.#prepared.take(index) ?? removeTopicOfGroups(this.#byGroup, topic, checkpointsIn);
     this.#byGroup = byGroup;
     this.#queues -= queues;
@@ -280,12 +296,14 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   adopt(other: PopTable): void {
     this.#byGroup = other.#byGroup;
+    this.#rows = other.#rows;
     this.#queues = other.#queues;
     this.#checkpoints = other.#checkpoints;
   }
 
   clear(): void {
     this.#byGroup.clear();
+    this.#rows.clear();
     this.#prepared.discard();
     this.#queues = 0;
     this.#checkpoints = 0;
@@ -297,12 +315,20 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (queues === undefined) this.#byGroup.set(queue.group, new Map([[key, queue]]));
     else queues.set(key, queue);
     this.#queues++;
+    if (queue.queueId >= FIRST_QUEUE_WITH_ROW) queue.showIn(this.rowsOf(queue.group, queue.topicId) ?? this.#addRows(queue));
     return queue;
+  }
+
+  #addRows({ group, topicId }: PopQueue): PopRows {
+    const rows = new PopRows();
+    this.#rows.set(topicId, (this.#rows.get(topicId) ?? new Map<string, PopRows>()).set(group, rows));
+    return rows;
   }
 
   #put(queue: PopQueue, checkpoint: Checkpoint): void {
     queue.put(checkpoint);
     this.#checkpoints++;
+    this.onInvisible?.(queue.group, checkpoint.invisibleUntilMs);
   }
 
   #remove(queue: PopQueue, checkpoint: Checkpoint): void {
@@ -310,6 +336,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   #moved(queue: PopQueue): void {
+    queue.settle();
     // Cannot be rejected: the group and its offset exist since the first take.
     this.#state.setOffset(queue.group, queue.topicId, queue.queueId, queue.doneOffset());
   }

@@ -1,0 +1,238 @@
+import fc from 'fast-check';
+import { afterEach, expect, test, vi } from 'vitest';
+import { encodeCommand, type PlainCommand } from '../../../src/broker/commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/feature-level.ts';
+import type { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
+import { PopBudget } from '../../../src/broker/pop/pop-budget.ts';
+import { PopLeases } from '../../../src/broker/pop/pop-leases.ts';
+import { PopQueue } from '../../../src/broker/pop/pop-queue.ts';
+import { FIRST_QUEUE_WITH_ROW } from '../../../src/broker/pop/pop-rows.ts';
+import type { QueueState, TopicState } from '../../../src/broker/topics.ts';
+import type { PopRequest } from '../../../src/protocol/operations/pops.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { EntryType } from '../../../src/replica/types.ts';
+import { BrokerHarness, makeBatch } from '../../support/fake-broker.ts';
+
+const WANTED = { group: 'g', topic: 'T', queueId: -1, maxBytes: 1_024, maxMessages: 1, tagHashes: [], ordered: false };
+const POP: PopRequest = { ...WANTED, from: 'first', waitMs: 0, invisibleMs: 30_000, maxAttempts: 16 };
+/** More than the first piece of a search for abandoned pops. */
+const QUEUES = 5_000;
+
+afterEach(() => vi.restoreAllMocks());
+
+function leaderWith(queues: number) {
+  const leader = BrokerHarness.ready({ T: queues, small: 1 });
+  const { machine, replica, clock } = leader;
+  const session = leader.session();
+  const propose = (command: PlainCommand) => replica.propose(EntryType.command, 0, 0, 0, encodeCommand(command));
+  const apply = (command: PlainCommand): void => {
+    propose(command);
+    replica.settle();
+  };
+  apply({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL });
+  clock.runDeferred();
+  const leases = new PopLeases(machine, clock, new PopBudget(clock));
+  return {
+    leader,
+    session,
+    leases,
+    propose,
+    apply,
+    find: (ordered: boolean) => leases.find(machine.topics.named('T') as TopicState, { ...POP, ordered }, replica.logTimeMs()),
+    join: () =>
+      leader.request(session, Op.groupJoin, { group: 'g', member: 'm', topics: ['small'], strategy: 'sticky', sessionTimeoutMs: 0 }),
+    finish(): void {
+      do {
+        replica.settle();
+        clock.runDeferred();
+      } while (!replica.allApplied());
+    },
+  };
+}
+
+/** The group has popped both messages of each queue, in one delivery each. */
+function poppedLeader(invisibleMs: (queueId: number) => number) {
+  const parts = leaderWith(QUEUES);
+  const { machine, replica } = parts.leader;
+  const { queues } = machine.topics.named('T') as TopicState;
+  const delivery = (id: number, offset: number) => [10_000 * (offset + 1) + id, offset, 1, replica.logTimeMs() + invisibleMs(id), 0, []];
+  for (const queue of queues) queue.nextOffset = 2;
+  machine.pop.unpack(queues.map(({ queueId }) => ['g', 1, queueId, 2, [delivery(queueId, 0), delivery(queueId, 1)]]));
+  return parts;
+}
+
+const USED = [3, FIRST_QUEUE_WITH_ROW, FIRST_QUEUE_WITH_ROW + 1];
+const KINDS = ['send', 'take', 'take', 'ack', 'ack', 'change', 'return', 'revive', 'bury', 'forget', 'reset', 'time', 'restore'] as const;
+const STEP = fc.tuple(fc.constantFrom(...KINDS), fc.constantFrom(...USED), fc.nat(5), fc.nat(3));
+
+function take(
+  parts: ReturnType<typeof leaderWith>,
+  [kind, queueId, a, b]: readonly [(typeof KINDS)[number], number, number, number],
+): void {
+  const { leader, session, apply } = parts;
+  const { machine } = leader;
+  const place = { group: 'g', topicId: 1, queueId };
+  const all = [...(machine.pop.queue('g', 1, queueId)?.checkpoints.values() ?? [])];
+  const { id: checkpoint = 0, baseOffset = 0, count = 1 } = all[a % all.length] ?? {};
+  const offset = baseOffset + (b % count);
+  const receipt = ['g', 1, queueId, checkpoint, offset] as const;
+  const invisibleMs = 10 * a;
+  if (kind === 'send') leader.sent(session, 'T', queueId, makeBatch({ count: 1 + b }));
+  else if (kind === 'take') {
+    leader.sent(session, 'T', queueId, makeBatch({ count: 1 + b }));
+    apply({ type: 'popTake', ...place, from: machine.pop.cursor('g', 1, queueId, 0), count: 1 + b, invisibleMs });
+  } else if (kind === 'ack') apply({ type: 'popAck', receipts: [receipt] });
+  else if (kind === 'change') apply({ type: 'popChange', receipt, invisibleMs });
+  else if (kind === 'return') apply({ type: 'popReturn', ...place, checkpoint, from: offset, to: offset + 1, invisibleMs });
+  else if (kind === 'revive') apply({ type: 'popRevive', ...place, checkpoint, upTo: offset + 1, invisibleMs });
+  else if (kind === 'bury') apply({ type: 'popBury', ...place, checkpoint });
+  else if (kind === 'forget') apply({ type: 'popForget', ...place });
+  else if (kind === 'reset')
+    apply({ type: 'groupResetOffset', ...place, offset: Math.max(0, (machine.topics.queue(1, queueId)?.nextOffset ?? 0) - b) });
+  else if (kind === 'time') leader.replica.passTime(10 * b);
+  else machine.restore(machine.snapshot());
+}
+
+/** What a search must find, from the checkpoints alone. */
+function expected({ machine, replica }: BrokerHarness, ordered: boolean): unknown {
+  const least = (all: Checkpoint[], of: (checkpoint: Checkpoint) => number) => all.toSorted((a, b) => of(a) - of(b))[0];
+  const queues = USED.map((queueId) => {
+    const all = [...(machine.pop.queue('g', 1, queueId)?.checkpoints.values() ?? [])];
+    const undone = ordered ? all.filter(({ left }) => left > 0) : [];
+    const first = least(undone, (each) => each.firstLeft());
+    const next = first ?? least(all, (each) => each.invisibleUntilMs);
+    const from = machine.pop.cursor('g', 1, queueId, 0);
+    const hasMore = first === undefined && from < (machine.topics.queue(1, queueId) as QueueState).nextOffset;
+    return { queueId, next, from, hasMore, visibleMs: next?.invisibleUntilMs ?? Number.POSITIVE_INFINITY };
+  });
+  const due = queues.find(({ visibleMs }) => visibleMs <= replica.logTimeMs());
+  if (due !== undefined) return [due.queueId, 0, due.next?.id];
+  const fresh = queues.find(({ hasMore }) => hasMore);
+  return fresh === undefined ? Math.min(...queues.map(({ visibleMs }) => visibleMs)) : [fresh.queueId, fresh.from, undefined];
+}
+
+test('after any commands, a search of a large topic finds what its checkpoints say', () => {
+  const property = fc.property(fc.array(STEP, { minLength: 40, maxLength: 40 }), (steps) => {
+    const parts = leaderWith(FIRST_QUEUE_WITH_ROW + 3);
+    const { machine, replica } = parts.leader;
+    for (const step of steps) {
+      take(parts, step);
+      for (const ordered of [false, true]) {
+        parts.leases.clear();
+        const found = parts.find(ordered);
+        const told = typeof found === 'number' ? found : [found.queue.queueId, found.from, found.checkpoint?.id];
+        expect(told).toEqual(expected(parts.leader, ordered));
+      }
+      const all = machine.pop.all().flatMap(({ checkpoints }) => [...checkpoints.values()]);
+      const nowMs = replica.logTimeMs();
+      expect(machine.pop.isPopping('g')).toBe(all.length > 0);
+      expect(machine.pop.hasInvisible('g', nowMs)).toBe(all.some(({ invisibleUntilMs }) => invisibleUntilMs > nowMs));
+    }
+  });
+  fc.assert(property, { numRuns: 50, seed: 1 });
+});
+
+test.each([false, true])('a search reads only the first queues of a large topic, also after acknowledgements (in order: %s)', (ordered) => {
+  const { leader, apply, find } = poppedLeader((queueId) => (queueId === 900 ? 500 : 1_000));
+  apply({ type: 'popAck', receipts: Array.from({ length: QUEUES }, (_, id) => ['g', 1, id, 10_000 + id, 0] as const) });
+  const reads = vi.spyOn(PopQueue.prototype, 'hasExpired');
+  expect(find(ordered)).toBe(leader.replica.logTimeMs() + 500);
+  expect(reads).toHaveBeenCalledTimes(FIRST_QUEUE_WITH_ROW);
+});
+
+test('a search looks up no offsets in the queues that a group has consumed without a pop', () => {
+  const { leader, find } = leaderWith(QUEUES);
+  const { topics, groups, pop } = leader.machine;
+  for (const queue of (topics.named('T') as TopicState).queues) {
+    queue.nextOffset = 2;
+    groups.setOffset('g', 1, queue.queueId, queue.queueId === QUEUES - 1 ? 1 : 2);
+  }
+  const lookups = vi.spyOn(pop, 'cursor');
+  expect(find(false)).toMatchObject({ from: 1, queue: { queueId: QUEUES - 1 } });
+  expect(lookups).toHaveBeenCalledTimes(FIRST_QUEUE_WITH_ROW + 1);
+});
+
+test('the queues of a large topic serve pops in turn', () => {
+  const { leader, session, find } = leaderWith(QUEUES);
+  for (const queueId of [3, 700, QUEUES - 1]) leader.sent(session, 'T', queueId, makeBatch());
+  const found = Array.from({ length: 4 }, () => find(false));
+  expect(found).toMatchObject([3, 700, QUEUES - 1, 3].map((queueId) => ({ queue: { queueId } })));
+});
+
+test('a queue with many deliveries is found before its summary is renewed', () => {
+  const { leader, apply, find } = leaderWith(200);
+  const nowMs = leader.replica.logTimeMs();
+  leader.machine.pop.unpack([['g', 1, 150, 300, Array.from({ length: 300 }, (_, i) => [1_000 + i, i, 1, nowMs + 1 + i, 0, []])]]);
+  apply({ type: 'popAck', receipts: [['g', 1, 150, 1_000, 0]] });
+  expect(find(true)).toBe(nowMs + 2);
+});
+
+test.each(['group', 'topic'])('deleting the %s removes its rows', (what) => {
+  const { leader, session } = poppedLeader(() => -1);
+  leader.machine.groups.setOffset('g', 1, 0, 0);
+  expect(leader.machine.pop.rowsOf('g', 1)).toBeDefined();
+  if (what === 'group') leader.ask(session, Op.groupDelete, { group: 'g', deadLetters: true });
+  else leader.ask(session, Op.topicDelete, { topic: 'T' });
+  expect(leader.machine.pop.rowsOf('g', 1)).toBeUndefined();
+});
+
+test('rested queues are forgotten, at most once a second, although no pop asks for them again', () => {
+  const { leader, leases } = leaderWith(4);
+  const [a, b, c, d] = (leader.machine.topics.named('T') as TopicState).queues as [QueueState, QueueState, QueueState, QueueState];
+  const counts = (
+    [
+      [0, a],
+      [600, b],
+      [400, c],
+      [700, d],
+      [300, a],
+    ] as const
+  ).map(([afterMs, queue]) => {
+    leader.clock.advance(afterMs);
+    leases.rest('g', queue);
+    return leases.restingCount;
+  });
+  // The passes at 1,000 and 2,000 ms remove a, and b and c. The rest of b is over at 1,700 ms already.
+  expect(counts).toEqual([1, 2, 2, 3, 2]);
+});
+
+test('abandoned pops are searched over several turns, and not again for each round', () => {
+  const { leader, join, finish } = poppedLeader(() => -1);
+  const reads = vi.spyOn(PopQueue.prototype, 'hasExpired');
+  join();
+  expect(reads.mock.calls.length).toBeLessThan(QUEUES);
+  finish();
+  expect(leader.machine.groups.named('g')?.members.size).toBe(1);
+  expect(reads).toHaveBeenCalledTimes(2 * QUEUES);
+});
+
+test('no pops are forgotten while one is invisible, and all after it is acknowledged', () => {
+  const last = QUEUES - 1;
+  const { leader, apply, join, finish } = poppedLeader((queueId) => (queueId === last ? 1_000 : -1));
+  join();
+  finish();
+  expect(leader.machine.pop.checkpointCount).toBe(2 * QUEUES);
+  apply({ type: 'popAck', receipts: [0, 1].map((offset) => ['g', 1, last, 10_000 * (offset + 1) + last, offset] as const) });
+  join();
+  finish();
+  expect(leader.machine.pop.checkpointCount).toBe(0);
+});
+
+test.each([0, 1])('forgetting ends when a consumer extends an invisible time in a queue that was searched (after %i rounds)', (rounds) => {
+  const { leader, session, propose, join, finish } = poppedLeader(() => -1);
+  const id = join();
+  if (rounds === 1) leader.clock.runDeferred();
+  propose({ type: 'popChange', receipt: ['g', 1, 2_000, 12_000, 0], invisibleMs: 1_000 });
+  finish();
+  expect(session.answers.get(id)).toBe('GROUP_MODE_CONFLICT');
+  expect(leader.machine.pop.checkpointCount).toBe(2 * (QUEUES - 512 * rounds));
+});
+
+test('a closed broker searches no more for abandoned pops', () => {
+  const { leader, join } = poppedLeader(() => -1);
+  join();
+  leader.broker.close();
+  const reads = vi.spyOn(PopQueue.prototype, 'hasExpired');
+  leader.clock.runDeferred();
+  expect(reads).not.toHaveBeenCalled();
+});
