@@ -1,6 +1,6 @@
 import { FrozenTable } from '../packed-writer.ts';
 import { Checkpoint } from './checkpoints.ts';
-import { NO_FIRST, type PopRows } from './pop-rows.ts';
+import type { PopRows } from './pop-rows.ts';
 
 export const NO_IDS: ReadonlySet<number> = new Set();
 /** A queue with more checkpoints renews its summary only when it is asked, not for each entry. Fewer than 800 queues can be so large. */
@@ -24,7 +24,7 @@ export class PopQueue {
   /** The three fields of the summary must be renewed before their next use. */
   #isStale = false;
   #rows: PopRows | null = null;
-  #rowAt = 0;
+  #row = 0;
 
   constructor(group: string, topicId: number, queueId: number, cursor: number) {
     this.group = group;
@@ -40,7 +40,7 @@ export class PopQueue {
 
   set cursor(cursor: number) {
     this.#cursor = cursor;
-    this.#rows?.setCursor(this.#rowAt, cursor);
+    this.#rows?.setCursor(this.#row, cursor);
   }
 
   /** By id, in the order in which they were made. */
@@ -51,8 +51,8 @@ export class PopQueue {
   /** Adds a row, which follows all later changes of the queue. */
   showIn(rows: PopRows): void {
     this.#rows = rows;
-    this.#rowAt = rows.add(this.queueId);
-    rows.setCursor(this.#rowAt, this.#cursor);
+    this.#row = rows.add(this.queueId);
+    rows.setCursor(this.#row, this.#cursor);
     this.#showTimes();
   }
 
@@ -104,13 +104,8 @@ export class PopQueue {
 
   #showTimes(): void {
     if (this.#rows === null) return;
-    if (this.#isStale) this.#rows.setTimes(this.#rowAt, Number.NEGATIVE_INFINITY, NO_FIRST);
-    else
-      this.#rows.setTimes(
-        this.#rowAt,
-        this.#earliest?.invisibleUntilMs ?? Number.POSITIVE_INFINITY,
-        this.#first?.invisibleUntilMs ?? NO_FIRST,
-      );
+    if (this.#isStale) this.#rows.setTimes(this.#row, Number.NEGATIVE_INFINITY);
+    else this.#rows.setTimes(this.#row, this.#earliest?.invisibleUntilMs ?? Number.POSITIVE_INFINITY, this.#first?.invisibleUntilMs);
   }
 
   /** Whether it has any checkpoint. Unlike `checkpoints.size`, it reads no other object. */

@@ -4,16 +4,6 @@ import { isWalkCheaper, visitTopic } from './topic-entries.ts';
 /** Queues before this one have no row. A search reads them directly, so ordinary topics pay nothing for rows. */
 export const FIRST_QUEUE_WITH_ROW = 128;
 
-/** Columns of a row. */
-const QUEUE_ID = 0;
-const CURSOR = 1;
-const EARLIEST_MS = 2;
-const FIRST_MS = 3;
-const WIDTH = 4;
-
-/** In FIRST_MS: the queue has no message that is popped and not done. */
-export const NO_FIRST = Number.POSITIVE_INFINITY;
-
 /** Marks of queues. IDLE has nothing for the pop, POPPED and UNPOPPED may have new messages, and DUE may also have expired ones. */
 const IDLE = 0;
 const POPPED = 1;
@@ -21,40 +11,52 @@ const UNPOPPED = 2;
 const DUE = 3;
 
 /**
- * What a search needs to know about the popped queues of one group in one topic, in one array of numbers. Reading a PopQueue takes about
+ * What a search needs to know about the popped queues of one group in one topic, in arrays of numbers. Reading a PopQueue takes about
  * six cache misses, which add up to 100 ms in the largest topic. The rows copy the state and are not part of it: no entry reads them.
  */
 export class PopRows {
-  readonly #values: number[] = [];
+  /**
+   * Queue id, cursor, and 1 if an unfinished message blocks pops in order. They are kept apart from the times, since code that is not
+   * optimised yet allocates each double that it reads.
+   */
+  readonly #places: number[] = [];
+  /** Log times from which the queue has messages to deliver again: for any pop, and for one in order. */
+  readonly #times: number[] = [];
 
-  /** @returns the place of the new row. It must be written before the next search */
+  /** @returns the number of the new row. It must be written before the next search */
   add(queueId: number): number {
-    return this.#values.push(queueId, 0, 0, NO_FIRST) - WIDTH;
+    this.#places.push(queueId, 0, 0);
+    return this.#times.push(0, 0) / 2 - 1;
   }
 
-  setCursor(at: number, cursor: number): void {
-    this.#values[at + CURSOR] = cursor;
+  setCursor(row: number, cursor: number): void {
+    this.#places[3 * row + 1] = cursor;
   }
 
-  /** The ends of two invisible times: the earliest, and that of the first message that is not done. −Infinity: ask the PopQueue. */
-  setTimes(at: number, earliestMs: number, firstMs: number): void {
-    this.#values[at + EARLIEST_MS] = earliestMs;
-    this.#values[at + FIRST_MS] = firstMs;
+  /**
+   * @param earliestMs the earliest end of an invisible time; −Infinity: searches must ask the PopQueue
+   * @param firstMs that of the first message that is popped and not done, if there is one
+   */
+  setTimes(row: number, earliestMs: number, firstMs?: number): void {
+    this.#places[3 * row + 2] = firstMs === undefined ? 0 : 1;
+    this.#times[2 * row] = earliestMs;
+    this.#times[2 * row + 1] = firstMs ?? earliestMs;
   }
 
   /** Marks the queues as POPPED, IDLE or DUE. @returns the earliest log time at which one that is not DUE becomes so */
-  mark(marks: Uint8Array, cursors: Float64Array, ordered: boolean, logTimeMs: number): number {
-    const values = this.#values;
+  mark(marks: Uint8Array, cursors: number[], ordered: boolean, logTimeMs: number): number {
+    const places = this.#places;
+    const times = this.#times;
+    const inOrder = ordered ? 1 : 0;
     let visibleMs = Number.POSITIVE_INFINITY;
-    for (let at = 0; at < values.length; at += WIDTH) {
-      const queueId = values[at + QUEUE_ID] as number;
-      const isBlocked = ordered && values[at + FIRST_MS] !== NO_FIRST;
-      const dueMs = values[at + (isBlocked ? FIRST_MS : EARLIEST_MS)] as number;
+    for (let row = 0; 3 * row < places.length; row++) {
+      const queueId = places[3 * row] as number;
+      const dueMs = times[2 * row + inOrder] as number;
       if (dueMs <= logTimeMs) marks[queueId] = DUE;
       else {
         if (dueMs < visibleMs) visibleMs = dueMs;
-        marks[queueId] = isBlocked ? IDLE : POPPED;
-        cursors[queueId] = values[at + CURSOR] as number;
+        marks[queueId] = ((places[3 * row + 2] as number) & inOrder) === 1 ? IDLE : POPPED;
+        cursors[queueId] = places[3 * row + 1] as number;
       }
     }
     return visibleMs;
@@ -67,7 +69,7 @@ export class PopRows {
  */
 export class Outlook {
   #marks = new Uint8Array(0);
-  #cursors = new Float64Array(0);
+  #cursors: number[] = [];
   #queues = 0;
 
   /**
@@ -84,7 +86,7 @@ export class Outlook {
     const { length } = topic.queues;
     if (this.#marks.length < length) {
       this.#marks = new Uint8Array(length);
-      this.#cursors = new Float64Array(length);
+      this.#cursors = new Array<number>(length).fill(0);
     }
     this.#queues = length;
     this.#marks.fill(UNPOPPED, 0, length).fill(DUE, 0, FIRST_QUEUE_WITH_ROW);

@@ -159,6 +159,18 @@ test('the queues of a large topic serve pops in turn', () => {
   expect(found).toMatchObject([3, 700, QUEUES - 1, 3].map((queueId) => ({ queue: { queueId } })));
 });
 
+test('a postponed message becomes the first in order when the one before it is acknowledged', () => {
+  const { leader, session, apply, find } = leaderWith(200);
+  const { replica } = leader;
+  leader.sent(session, 'T', 150, makeBatch({ count: 3 }));
+  apply({ type: 'popTake', group: 'g', topicId: 1, queueId: 150, from: 0, count: 3, invisibleMs: 100 });
+  const taken = replica.appliedIndex();
+  apply({ type: 'popChange', receipt: ['g', 1, 150, taken, 1], invisibleMs: 500 });
+  expect(find(true)).toBe(replica.logTimeMs() + 100);
+  apply({ type: 'popAck', receipts: [['g', 1, 150, taken, 0]] });
+  expect(find(true)).toBe(replica.logTimeMs() + 500);
+});
+
 test('a queue with many deliveries is found before its summary is renewed', () => {
   const { leader, apply, find } = leaderWith(200);
   const nowMs = leader.replica.logTimeMs();
