@@ -14,11 +14,12 @@ const WANTED = { group: 'g', topic: 't0', queueId: -1, maxBytes: 1_024, maxMessa
 const POP: PopRequest = { ...WANTED, from: 'first', waitMs: 15_000, invisibleMs: 30_000, maxAttempts: 1 };
 
 /**
- * Causes a few collections of the young generation. Otherwise the first piece would pay about 10 ms for moving the last megabytes of the
- * state that was just built, which a replica builds over many turns.
+ * Causes a few collections of the young generation, and lets the collector's waiting tasks run. Otherwise the first piece would pay 10 to
+ * 20 ms for the state that was just built in one turn. A replica builds it over many.
  */
-function ageObjects(): void {
+async function ageObjects(): Promise<void> {
   for (let i = 0; i < 64; i++) times(8_192, () => 0);
+  await nextTurn();
 }
 
 /**
@@ -30,7 +31,7 @@ function following(build: () => BrokerHarness, event: (leader: BrokerHarness) =>
     const leader = build();
     const { clock, replica } = leader;
     clock.runDeferred();
-    ageObjects();
+    await ageObjects();
     const deferred: (() => void)[] = [];
     clock.defer = (callback) => deferred.push(callback);
     const piece = async (work: () => void): Promise<void> => {
