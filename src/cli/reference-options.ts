@@ -6,11 +6,14 @@ import { CLIENT_DEFAULTS, CONSUMER_DEFAULTS, PRODUCER_DEFAULTS } from '../client
 import { POP_CONSUMER_DEFAULTS, POP_CONSUMER_OPTIONS } from '../client/pop/pop-consumer.ts';
 import { MESSAGE } from '../client/producing/message-checks.ts';
 import { TRANSACTION_PRODUCER_OPTIONS } from '../client/transactions/transaction-producer.ts';
+import { MAX_POP_MESSAGES } from '../protocol/operations/pops.ts';
 
 interface Section {
   readonly title: string;
   readonly fields: Readonly<Record<string, Field>>;
   readonly defaults: Readonly<Record<string, unknown>>;
+  /** Follows a default that depends on other options. */
+  readonly notes?: Readonly<Record<string, string>>;
 }
 
 const SECTIONS: readonly Section[] = [
@@ -19,7 +22,12 @@ const SECTIONS: readonly Section[] = [
   { title: 'producer.send(message)', fields: MESSAGE.fields, defaults: {} },
   { title: 'client.transactionProducer(options)', fields: TRANSACTION_PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
   { title: 'client.consumer(options)', fields: CONSUMER_OPTIONS.fields, defaults: CONSUMER_DEFAULTS },
-  { title: 'client.popConsumer(options)', fields: POP_CONSUMER_OPTIONS.fields, defaults: POP_CONSUMER_DEFAULTS },
+  {
+    title: 'client.popConsumer(options)',
+    fields: POP_CONSUMER_OPTIONS.fields,
+    defaults: POP_CONSUMER_DEFAULTS,
+    notes: { maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler that is not \`ordered\`` },
+  },
 ];
 
 /** Generated from the declarations that the client validates its options with. */
@@ -32,10 +40,10 @@ export function optionsReference(): string {
     'Any other field or value is rejected with `BAD_REQUEST`. The error names the field, the value and the allowed values.',
     '',
   ];
-  for (const { title, fields, defaults } of SECTIONS) {
+  for (const { title, fields, defaults, notes } of SECTIONS) {
     const rows = Object.entries(fields).map(([name, { allowed }]) => {
       const value = defaults[name];
-      return `| \`${name}\` | ${allowed.replaceAll('|', '\\|')} | ${value === undefined || value === '' ? '' : `\`${String(value)}\``} |`;
+      return `| \`${name}\` | ${allowed.replaceAll('|', '\\|')} | ${value === undefined || value === '' ? '' : `\`${String(value)}\``}${notes?.[name] ?? ''} |`;
     });
     lines.push(`## ${title}`, '', '| field | allowed | default |', '| --- | --- | --- |', ...rows, '');
   }
