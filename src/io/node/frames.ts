@@ -9,6 +9,7 @@ import { Corking } from './corking.ts';
 import { reasonOf } from './dial-reasons.ts';
 import type { DialTls } from './dial-tls.ts';
 import { httpModule } from './http-module.ts';
+import { PacedCorking } from './paced-corking.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls, peerOf, TLS_REQUIRED_ANSWER } from './tls-port.ts';
 
@@ -34,7 +35,7 @@ class NodeFrames implements FrameConnection {
   readonly #ws: WebSocket;
   #socket: Socket | null;
   #closed = false;
-  readonly #corking = new Corking();
+  readonly #corking: Corking | PacedCorking;
   /** Bytes received since the last whole frame, and their maximum. */
   #unfinishedBytes = 0;
   #maxUnfinishedBytes = Number.POSITIVE_INFINITY;
@@ -42,7 +43,8 @@ class NodeFrames implements FrameConnection {
   /** Start of the current wait for a pong; null if the last chunk completed a frame. */
   #unansweredSinceMs: number | null = null;
 
-  constructor(ws: WebSocket, socket: Socket | null) {
+  constructor(ws: WebSocket, socket: Socket | null, corking: Corking | PacedCorking) {
+    this.#corking = corking;
     this.#ws = ws;
     this.#socket = socket;
     ws.binaryType = 'nodebuffer';
@@ -97,7 +99,7 @@ class NodeFrames implements FrameConnection {
 
   destroy(): void {
     // What was sent before may say why.
-    this.#corking.uncork();
+    if (this.#socket !== null) this.#corking.uncork(this.#socket);
     this.#ws.terminate();
   }
 
@@ -223,6 +225,7 @@ export async function listenFrames(
     skipUTF8Validation: true,
     clientTracking: false,
   });
+  const corking = new PacedCorking();
   server.on('upgrade', (request, socket, head) => {
     // Browsers let any page open a WebSocket, and send the page's origin. Without this check a page that a developer visits could use the
     // broker on the same machine.
@@ -234,7 +237,7 @@ export async function listenFrames(
       return;
     }
     upgrades.handleUpgrade(request, socket, head, (ws) => {
-      const connection = new NodeFrames(ws, request.socket);
+      const connection = new NodeFrames(ws, request.socket, corking);
       const handlers = accept(connection);
       connection.bind(handlers);
       connection.boundUnfinished(request.socket, handlers.maxGuestFrameBytes, maxFrameBytes);
@@ -245,7 +248,7 @@ export async function listenFrames(
 }
 
 export function dialFrames(url: string, maxFrameBytes: number, handlers: FrameHandlers, tls: DialTls): FrameConnection {
-  const connection = new NodeFrames(openSocket(url, maxFrameBytes, tls), null);
+  const connection = new NodeFrames(openSocket(url, maxFrameBytes, tls), null, new Corking());
   connection.bind(handlers);
   return connection;
 }

@@ -1,0 +1,73 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { PacedCorking } from '../../src/io/node/paced-corking.ts';
+
+const afterCallback = (): Promise<void> => new Promise((resolve) => process.nextTick(resolve));
+
+/** Sockets whose writes each take `writeMs`. */
+function world(count: number, writeMs: number) {
+  let nowMs = 0;
+  const written: number[] = [];
+  const sockets = Array.from({ length: count }, (_, id) => ({
+    corks: 0,
+    cork() {
+      this.corks++;
+    },
+    uncork() {
+      this.corks--;
+      nowMs += writeMs;
+      written.push(id);
+    },
+  }));
+  return { corking: new PacedCorking(() => nowMs), sockets, written };
+}
+
+test('the writes of one callback to a socket leave together, right after it', async () => {
+  const { corking, sockets, written } = world(2, 0.01);
+  for (const socket of [...sockets, ...sockets]) corking.cork(socket);
+  expect(written).toEqual([]);
+  await afterCallback();
+  expect([written, sockets.map(({ corks }) => corks)]).toEqual([
+    [0, 1],
+    [0, 0],
+  ]);
+});
+
+test.each([
+  ['one callback', false],
+  ['a callback each', true],
+])('many sockets that are answered in %s are written over several turns, in their order', async (_, isApart) => {
+  const { corking, sockets, written } = world(100, 0.25);
+  for (const socket of sockets) {
+    corking.cork(socket);
+    if (isApart) await afterCallback();
+  }
+  await afterCallback();
+  const counts = [written.length];
+  for (let turn = 0; turn < 6; turn++) {
+    await nextTurn();
+    counts.push(written.length);
+  }
+  expect(counts).toEqual([16, 32, 48, 64, 80, 96, 100]);
+  expect(written).toEqual(sockets.map((_, id) => id));
+});
+
+test('a socket that is about to be destroyed does not wait, and is written once', async () => {
+  const { corking, sockets, written } = world(3, 5);
+  for (const socket of sockets) corking.cork(socket);
+  await afterCallback();
+  corking.uncork(sockets[2] as (typeof sockets)[number]);
+  await nextTurn();
+  await nextTurn();
+  expect(written).toEqual([0, 2, 1]);
+});
+
+test('a few answers in each turn never wait', async () => {
+  const { corking, sockets, written } = world(300, 0.25);
+  for (const [id, socket] of sockets.entries()) {
+    corking.cork(socket);
+    await afterCallback();
+    expect(written.length).toBe(id + 1);
+    if (id % 3 === 2) await nextTurn();
+  }
+});
