@@ -17,7 +17,7 @@ import { LedgerClient, type Producer } from '../src/index.ts';
 import type { Measure, Period } from './turn-probe.ts';
 
 const TOPIC = 'work';
-const JOINS_AT_ONCE = 50;
+const JOINS_AT_ONCE = 250;
 const PATIENCE_MS = 120_000;
 
 const { values } = parseArgs({ options: { members: { type: 'string', default: '1000' }, kills: { type: 'string', default: '3' } } });
@@ -34,13 +34,9 @@ const dir = mkdtempSync(join(tmpdir(), 'ledgermq-failover-'));
 process.env['PROBE_DIR'] = dir;
 process.env['NODE_OPTIONS'] = `--import ${new URL('turn-probe.ts', import.meta.url)}`;
 const cluster = await LocalCluster.start({ dir, basePort: 0 });
-const clients: LedgerClient[] = [];
 let onMessage = (_body: string, _queueId: number): void => {};
 
-function newClient(): LedgerClient {
-  clients.push(new LedgerClient({ endpoints: cluster.endpoints }));
-  return clients.at(-1) as LedgerClient;
-}
+const newClient = (): LedgerClient => new LedgerClient({ endpoints: cluster.endpoints });
 
 async function startMembers(): Promise<void> {
   const start = (): Promise<void> =>
@@ -102,8 +98,9 @@ try {
   // The argument of send() is the id of the queue.
   const producer = client.producer({ deliveryTimeoutMs: PATIENCE_MS, messageQueueSelector: (queues, _, at) => queues[at as number] });
   for (let kill = 0; kill < kills; kill++) await failover(producer, kill);
-  await Promise.all(clients.map((each) => each.close()));
 } finally {
   await cluster.kill();
   rmSync(dir, { recursive: true, force: true });
 }
+// Closing the members one by one would take as long as starting them.
+process.exit();

@@ -1,4 +1,4 @@
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { errorCodeOf } from '../protocol/errors.ts';
 import { noTopicText } from '../protocol/names.ts';
@@ -6,6 +6,7 @@ import type { GroupBegin, GroupHeartbeatRequest, GroupJoinRequest, GroupReleaseR
 import { Op, PushKind, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { refuseUnlessReady, refuseWith } from './answers.ts';
+import { ClockedEffort } from './clocked-effort.ts';
 import type { QueueOffset } from './commands/groups.ts';
 import type { CommandOf } from './commands.ts';
 import type { BrokerContext } from './context.ts';
@@ -26,8 +27,6 @@ const NO_OFFSET = -1;
 /** Cost of answering a join, with the first piece of its assignment. */
 const US_PER_JOIN = 500;
 const US_PER_LARGE_JOIN = 2_000;
-/** A join is answered in the turn that applies it if its group has at most this many queues, which takes about 6 ms. */
-const MAX_QUEUES_AT_ONCE = 25_000;
 
 /** The session of one group member, as this leader tracks it. */
 class Membership implements Deadline {
@@ -135,9 +134,7 @@ export class GroupSessions {
         return;
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
-      const queues = this.#context.state.groups.named(group)?.owned.size ?? 0;
-      if (begin === null && queues <= MAX_QUEUES_AT_ONCE) this.#joined(session, requestId, command, false);
-      else this.#joins.add((effort) => this.#begin(session, requestId, command, begin, effort));
+      this.#joins.add((effort) => this.#begin(session, requestId, command, begin, effort));
     });
   }
 
@@ -311,7 +308,7 @@ export class GroupSessions {
       this.#changed.clear();
       return;
     }
-    this.#following = this.#followChanged(new Effort());
+    this.#following = this.#followChanged(new ClockedEffort(this.#context.clock));
     this.#continue(this.#following);
   }
 

@@ -1,5 +1,6 @@
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
+import { ClockedEffort } from './clocked-effort.ts';
 
 /** Does the first piece of the work now, and each further one in a later turn of the event loop. Entries are applied between them. */
 export function inTurns(clock: Pick<Clock, 'defer'>, work: InPieces): void {
@@ -12,11 +13,11 @@ export function laterTurn(clock: Pick<Clock, 'defer'>): Promise<void> {
 }
 
 /** @returns a function that gives all its callers in one turn of the event loop the same Effort */
-export function effortOfTurn(clock: Pick<Clock, 'defer'>): () => Effort {
+export function effortOfTurn(clock: Pick<Clock, 'defer' | 'monotonicMs'>): () => Effort {
   let effort: Effort | null = null;
   return () => {
     if (effort !== null) return effort;
-    effort = new Effort();
+    effort = new ClockedEffort(clock);
     clock.defer(() => {
       effort = null;
     });

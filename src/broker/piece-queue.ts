@@ -5,14 +5,14 @@ import type { Clock } from '../io/clock.ts';
 export class PieceQueue {
   readonly #clock: Pick<Clock, 'defer'>;
   readonly #jobs: InPieces[] = [];
-  #effort = new Effort();
+  /** It outlasts a pause of the queue: many short jobs of one turn each find the queue empty. */
+  readonly #effort = new Effort();
 
   constructor(clock: Pick<Clock, 'defer'>) {
     this.#clock = clock;
   }
 
   add(job: (effort: Effort) => InPieces): void {
-    if (this.#jobs.length === 0) this.#effort = new Effort();
     if (this.#jobs.push(job(this.#effort)) === 1) this.#continue();
   }
 

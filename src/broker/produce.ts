@@ -1,4 +1,4 @@
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import { NEWEST_CODEC } from '../protocol/body-codecs.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import { ERRORS } from '../protocol/errors.ts';
@@ -21,6 +21,7 @@ import {
   DEFERRED_FLAGS,
 } from '../protocol/record-batch.ts';
 import { EntryType } from '../replica/types.ts';
+import { ClockedEffort } from './clocked-effort.ts';
 import type { BrokerContext } from './context.ts';
 import { refusalCode } from './context.ts';
 import { delayIsAllowed } from './delay/timers.ts';
@@ -215,13 +216,12 @@ export class Produce {
     const unanswered = this.#pending;
     // Other entries may get the indexes of these parts before all are answered.
     this.#pending = new PendingSends(this.#context.limits.maxPendingSends);
-    inTurns(this.#context.clock, answerUnknown(unanswered));
+    inTurns(this.#context.clock, answerUnknown(unanswered, new ClockedEffort(this.#context.clock)));
     this.#uncommitted.clear();
   }
 }
 
-function* answerUnknown(pending: PendingSends): InPieces {
-  const effort = new Effort();
+function* answerUnknown(pending: PendingSends, effort: Effort): InPieces {
   while (pending.size > 0) {
     const part = pending.firstPart();
     pending.shift().set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, 0);

@@ -1,8 +1,9 @@
 import { hasFairRoom } from '../base/fair-share.ts';
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import type { PullRequest } from '../protocol/operations/pull.ts';
 import type { SqlFilter } from '../protocol/sql-filter/sql-filter.ts';
+import { ClockedEffort } from './clocked-effort.ts';
 import type { Deadline, Deadlines } from './deadlines.ts';
 import { inTurns } from './in-turns.ts';
 import type { BrokerLimits } from './limits.ts';
@@ -102,7 +103,7 @@ export class Waiters {
 
   /** Wakes the pulls of all queues that grew, the oldest of a queue first. Called at the end of a run of entries. */
   wakeGrown(): void {
-    if (this.#grown.size > 0 && !this.#isWakingGrown) inTurns(this.#clock, this.#wakeGrown(new Effort()));
+    if (this.#grown.size > 0 && !this.#isWakingGrown) inTurns(this.#clock, this.#wakeGrown(new ClockedEffort(this.#clock)));
   }
 
   /** A queue that grows between the pieces is woken again. */
@@ -118,7 +119,7 @@ export class Waiters {
 
   /** Ends the wait of the pulls that are wanted. If many are held, that can include pulls that arrive in the next turns. */
   wakeIf(wanted: (waiter: Waiter) => boolean): void {
-    inTurns(this.#clock, this.#wakeIf(wanted, new Effort()));
+    inTurns(this.#clock, this.#wakeIf(wanted, new ClockedEffort(this.#clock)));
   }
 
   *#wakeIf(wanted: (waiter: Waiter) => boolean, effort: Effort): InPieces {

@@ -99,6 +99,7 @@ test('a member that has left while its assignment waited gets none, but another 
   const { leader, member, relieve } = await crowded();
   leader.join(leader.session(), 'g', 'n');
   leader.join(leader.session(), 'other', 'm');
+  leader.clock.runDeferred();
   member.ask(Op.groupHeartbeat, { group: 'other', member: 'm', epoch: 0 });
   member.ask(Op.groupLeave, { group: 'g', member: 'm' });
   member.read();

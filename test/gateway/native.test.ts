@@ -342,6 +342,7 @@ describe('native gateway: flow control', () => {
     };
     for (const { connection } of clients) connection.reading = false;
     for (const [to, bytes] of [600, 1_500, 900, 700, 1_800].entries()) send(to, bytes);
+    clock.endTurn();
     const closed = (): boolean[] => clients.map(({ connection }) => connection.closed);
     clock.advance(1_000);
     expect(closed()).toEqual([false, false, false, false, false]);

@@ -256,3 +256,15 @@ test('over real sockets: a burst and the close behind it arrive in order', async
   expect([broker.of('a'), gateway.traffic.framesPostponed > 0]).toEqual([range(3_000), true]);
   await gateway.close();
 });
+
+test('requests that take far longer than estimated are spread over turns by the clock', async () => {
+  const { broker, client, clock, turns } = await world();
+  const connections = range(40).map((i) => client(`c${i}`));
+  turns();
+  const startMs = clock.monotonicMs();
+  clock.monotonicMs = () => startMs + broker.seen.length / 32;
+  for (const connection of connections) for (const id of range(30)) connection.receive(send(id, 10));
+  const counts = [broker.seen.length, ...turns()];
+  expect(Math.max(...counts)).toBeLessThan(300);
+  for (const i of range(40)) expect(broker.of(`c${i}`)).toEqual(range(30));
+});
