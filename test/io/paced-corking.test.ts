@@ -71,3 +71,14 @@ test('a few answers in each turn never wait', async () => {
     if (id % 3 === 2) await nextTurn();
   }
 });
+
+test('later answers are written after the last waiting socket was destroyed', async () => {
+  const { corking, sockets, written } = world(2, 5);
+  for (const socket of sockets) corking.cork(socket);
+  await afterCallback();
+  corking.uncork(sockets[1] as (typeof sockets)[number]);
+  await nextTurn();
+  corking.cork(sockets[0] as (typeof sockets)[number]);
+  await afterCallback();
+  expect(written).toEqual([0, 1, 0]);
+});

@@ -53,6 +53,7 @@ export class PacedCorking {
   readonly #beginTurn = (): void => {
     this.#awaitsTurn = false;
     this.#spentMs = 0;
-    if (this.#corked.size > 0) this.#flush();
+    // Also if no socket waits: uncork() may have taken the last one, and #willFlush must be reset.
+    this.#flush();
   };
 }
