@@ -182,6 +182,25 @@ describe('a port with TLS', () => {
     expect([held, checkCount]).toEqual([[true, false], 2]);
   });
 
+  test.each(['ws', 'wss'])('writes the last frame over %s if the wait for a close ends before its turn', async (scheme) => {
+    const { listener, accepted } = await port('optional');
+    const received: number[] = [];
+    await new Promise<void>((resolve) => {
+      new NodeNet({}, new DialTls({ ca: ca.cert })).dialFrames(`${scheme}://localhost:${listener.port}`, MAX, {
+        onOpen: () => {
+          vi.useFakeTimers({ toFake: ['setTimeout'] });
+          accepted[0]?.send(new Uint8Array(7));
+          accepted[0]?.close();
+          vi.runAllTimers();
+          vi.useRealTimers();
+        },
+        onFrame: (_, frame) => void received.push(frame.length),
+        onClose: () => resolve(),
+      });
+    });
+    expect(received).toEqual([7]);
+  });
+
   test('resumes no session, because a resumed one may lack the client certificate', async () => {
     const { listener } = await port('required');
     const handshake = async (session?: Buffer, maxVersion?: 'TLSv1.2'): Promise<TLSSocket> => {

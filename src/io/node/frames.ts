@@ -93,7 +93,7 @@ class NodeFrames implements FrameConnection {
     // A paused socket would not read the other end's answer to the close frame.
     this.#ws.resume();
     this.#ws.close();
-    const timer = setTimeout(() => this.#ws.terminate(), CLOSE_TIMEOUT_MS);
+    const timer = setTimeout(() => this.destroy(), CLOSE_TIMEOUT_MS);
     this.#ws.once('close', () => clearTimeout(timer));
   }
 
