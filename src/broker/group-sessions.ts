@@ -134,6 +134,9 @@ export class GroupSessions {
         return;
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
+      // The answer may wait for many turns. The timeout of the member's earlier session must not end this one meanwhile.
+      const earlier = this.#memberships.get(group)?.get(command.member);
+      if (earlier !== undefined && !session.closed) this.#context.deadlines.set(earlier, command.sessionTimeoutMs);
       this.#joins.add((effort) => this.#begin(session, requestId, command, begin, effort));
     });
   }

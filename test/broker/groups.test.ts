@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../src/base/bytes.ts';
 import { encodeCommand } from '../../src/broker/commands.ts';
 import { ERRORS } from '../../src/protocol/errors.ts';
@@ -171,6 +171,26 @@ describe('consumer groups', () => {
     broker.clock.advance(9_000);
     broker.replica.settle();
     expect(broker.machine.groups.named('g')?.members.size).toBe(1);
+  });
+
+  test('the grace of a closed connection does not end a new join that waits for its answer', () => {
+    const broker = start();
+    const [lost, again] = [broker.session(), broker.session()];
+    broker.join(lost, 'g', 'a@1');
+    lost.closed = true;
+    broker.broker.closed(lost);
+    broker.clock.advance(2_999);
+    const nextTurn: (() => void)[] = [];
+    const busy = vi.spyOn(broker.clock, 'defer').mockImplementation((callback) => void nextTurn.push(callback));
+    for (let i = 0; i < 8; i++) broker.join(broker.session(), 'other', `m@${i}`);
+    expect(broker.join(again, 'g', 'a@1')).toBeUndefined();
+    broker.clock.advance(500);
+    broker.replica.settle();
+    busy.mockRestore();
+    for (const callback of nextTurn) callback();
+    broker.clock.runDeferred();
+    expect([...again.answers.values()]).toMatchObject([{ member: 'a@1' }]);
+    expect(owners(broker)).toEqual(new Array(QUEUES).fill('a@1'));
   });
 
   test('a new leader grants one full session; members go on with the owners and epochs of the log', () => {
