@@ -49,7 +49,7 @@ const WAYS: Readonly<Record<string, Way>> = {
 };
 
 /** @param fail what the handler does at a message's first attempt */
-function retriedOnce(fail: (failures: number) => string): Way {
+function retriedOnce(fail: (failures: number) => 'RECONSUME_LATER'): Way {
   return async (client, topic, messages) => {
     let failures = 0;
     let allFailedMs: number | undefined;
