@@ -252,13 +252,14 @@ export class Admin {
     const wanted = names.length === 0 ? topics.public() : [...new Set(names)].flatMap((name) => topics.named(name) ?? []);
     const mark = GROUP_MARKS[state.setting('groupMark')] ?? 'open';
     const marked = mark === 'open' ? {} : { mark };
+    const viewer = access.pinned(session);
     session.respondInPieces(Op.topicList, requestId, function* (effort) {
       const described: TopicDescription[] = [];
       let queues = 0;
       for (const topic of wanted) {
         if (topic.id < (from ?? 0)) continue;
         if (access.mode === 'enforce' && effort.spend(US_PER_CHECK)) yield;
-        if (!access.seesTopic(session, topic.name)) continue;
+        if (!access.seesTopic(viewer, topic.name)) continue;
         queues += topic.queues.length;
         if (from !== undefined && queues > PART_QUEUES && described.length > 0) return { topics: described, next: topic.id, ...marked };
         described.push(yield* topicDescription(topic, effort));
@@ -271,12 +272,13 @@ export class Admin {
     const { state, access } = this.#context;
     // Only the array is copied in this turn: reading the names of 50,000 groups takes more than 10 ms.
     const wanted = state.groups.from(from ?? '');
+    const viewer = access.pinned(session);
     session.respondInPieces(Op.groupList, requestId, function* (effort) {
       const groups: ResponseBody<'groupList'>['groups'][number][] = [];
       let cost = 0;
       for (const group of wanted) {
         if (effort.spend(US_PER_GROUP + (access.mode === 'enforce' ? US_PER_CHECK : 0))) yield;
-        if (!access.seesGroup(session, group.name)) continue;
+        if (!access.seesGroup(viewer, group.name)) continue;
         cost += GROUP_COST + Math.max(group.offsets.size, group.owned.size);
         if (from !== undefined && cost > PART_LAGS && groups.length > 0) return { groups, next: group.name };
         groups.push({ group: group.name, epoch: group.epoch, members: group.members.size, lag: yield* groupLag(group, state, effort) });

@@ -80,6 +80,9 @@ class Rights {
   }
 }
 
+/** A session, or the rights that it had at one time: see Access.pinned(). */
+export type Viewer = Session | Rights;
+
 /** Decides what sessions may do, by the permissions of their users. */
 export class Access {
   readonly mode: AccessMode;
@@ -152,9 +155,14 @@ export class Access {
     return refused && { parts: refused, reason };
   }
 
-  /** Whether a list, a route or a push for the session may contain the topic. */
-  seesTopic(session: Session, topic: string): boolean {
-    return this.mode !== 'enforce' || this.#rightsOf(session).allows(onTopic(topic, ACTIONS));
+  /** Keeps the present rights for a list that is built in pieces. With rights that change meanwhile, half a list would pass for a whole. */
+  pinned(session: Session): Viewer {
+    return this.mode === 'enforce' ? this.#rightsOf(session) : session;
+  }
+
+  /** Whether a list, a route or a push for the viewer may contain the topic. */
+  seesTopic(viewer: Viewer, topic: string): boolean {
+    return this.mode !== 'enforce' || this.#rightsOf(viewer).allows(onTopic(topic, ACTIONS));
   }
 
   /** Whether the session may send to the topic. Unlike refusalsToSend(), it reports no refusal. */
@@ -162,8 +170,8 @@ export class Access {
     return this.mode !== 'enforce' || this.#rightsOf(session).allows(onTopic(topic, 'Pub'));
   }
 
-  seesGroup(session: Session, group: string): boolean {
-    return this.mode !== 'enforce' || this.#rightsOf(session).allows({ kind: 'Group', name: group, actions: ALL_ACTIONS });
+  seesGroup(viewer: Viewer, group: string): boolean {
+    return this.mode !== 'enforce' || this.#rightsOf(viewer).allows({ kind: 'Group', name: group, actions: ALL_ACTIONS });
   }
 
   /** The record of a user was replaced: each of its sessions looks up its rights again at its next check. */
@@ -194,7 +202,8 @@ export class Access {
     return (isUnclaimed && isLoopback(hostOf(session.address))) || this.#rightsOf(session).isSuper;
   }
 
-  #rightsOf(session: Session): Rights {
+  #rightsOf(session: Viewer): Rights {
+    if (session instanceof Rights) return session;
     const known = this.#rights.get(session);
     if (known !== undefined && !known.ofUser.isOutdated) return known;
     const name = session.identity?.user ?? '';

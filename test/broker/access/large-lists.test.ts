@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import { apply } from '../../../bench/turns/states.ts';
-import { Effort } from '../../../src/base/in-pieces.ts';
+import { atOnce, Effort } from '../../../src/base/in-pieces.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { create } from '../../support/commands.ts';
 import { SecuredBroker } from './secured.ts';
@@ -32,4 +32,29 @@ test.each([
   harness.replica.settle();
   expect(checksByPiece.reduce((sum, checks) => sum + checks, 0)).toBe(COUNT);
   expect(Math.max(...checksByPiece)).toBeLessThan(COUNT / 4);
+});
+
+test.each([
+  ['groups', Op.groupList],
+  ['topics', Op.topicList],
+] as const)('a list of %s is not cut short if its user is disabled between the pieces', (field, op) => {
+  const secured = new SecuredBroker();
+  const { harness } = secured;
+  for (let i = 0; i < COUNT; i++) {
+    apply(harness.machine, create(`t${i}`, 1));
+    harness.machine.groups.setOffset(`g${i}`, 1, 0, 0);
+  }
+  secured.put('billing', ['Get Topic:t*', 'Get Group:g*']);
+  const session = harness.session('billing');
+  let answer: Record<string, unknown[]> = {};
+  session.respondInPieces = (_op, _requestId, body) => {
+    if (typeof body !== 'function') return;
+    const pieces = body(new Effort());
+    pieces.next();
+    secured.put('billing', [], { enabled: false });
+    answer = atOnce(pieces) as typeof answer;
+  };
+  harness.request(session, op, { topics: [] });
+  harness.replica.settle();
+  expect(answer[field]?.length).toBe(COUNT);
 });
