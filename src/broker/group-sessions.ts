@@ -28,6 +28,17 @@ const NO_OFFSET = -1;
 const US_PER_JOIN = 500;
 const US_PER_LARGE_JOIN = 2_000;
 
+/** A join that is applied and not answered yet. It may wait long, so it does not refer to the command, which can be large. */
+interface AppliedJoin {
+  readonly session: Session;
+  readonly requestId: number;
+  readonly group: string;
+  readonly member: string;
+  readonly sessionTimeoutMs: number;
+  /** Grows in the order of the log. Joins may be answered in another order. */
+  readonly number: number;
+}
+
 /** The session of one group member, as this leader tracks it. */
 class Membership implements Deadline {
   readonly group: string;
@@ -37,6 +48,8 @@ class Membership implements Deadline {
   timeoutMs: number;
   /** Connection of the member; null if it has sent nothing to this leader yet, or if its connection closed. */
   session: Session | null = null;
+  /** Number of the latest join that has bound the member to its connection. */
+  boundByJoin = 0;
   /** Epoch of the last assignment that was sent to the member. */
   toldEpoch = 0;
   /** The session that may still have this assignment in its buffer; null: it has drained since. */
@@ -74,6 +87,7 @@ export class GroupSessions {
   readonly #assignments: MemberAssignments;
   /** Applied joins that wait for a pass over the queues of a large group. */
   readonly #joins: PieceQueue;
+  #joinCount = 0;
   readonly #memberships = new Map<string, Map<string, Membership>>();
   /** Finds the members of a closed connection without a search through all members. */
   readonly #bySession = new Map<Session, Set<Membership>>();
@@ -125,7 +139,7 @@ export class GroupSessions {
     command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
     begin: GroupBegin | null,
   ): void {
-    const { group, topics } = command;
+    const { group, member, sessionTimeoutMs, topics } = command;
     const arrivedMs = this.#context.clock.monotonicMs();
     const isNew = this.#context.state.groups.named(group) === undefined;
     this.#commands.propose(command, (error) => {
@@ -135,49 +149,35 @@ export class GroupSessions {
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
       // The answer may wait for many turns. The timeout of the member's earlier session must not end this one meanwhile.
-      const earlier = this.#memberships.get(group)?.get(command.member);
-      if (earlier !== undefined && !session.closed) this.#context.deadlines.set(earlier, command.sessionTimeoutMs);
-      this.#joins.add((effort) => this.#begin(session, requestId, command, begin, effort));
+      const earlier = this.#memberships.get(group)?.get(member);
+      if (earlier !== undefined && !session.closed) this.#context.deadlines.set(earlier, sessionTimeoutMs);
+      const join = { session, requestId, group, member, sessionTimeoutMs, number: ++this.#joinCount };
+      this.#joins.add((effort) => this.#begin(join, begin, effort));
     });
   }
 
   /** Answers a join, after committing the start offsets if it has a `begin`. The first one at a new leader passes over all queues of the group. */
-  *#begin(
-    session: Session,
-    requestId: number,
-    command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
-    begin: GroupBegin | null,
-    effort: Effort,
-  ): InPieces {
-    const group = this.#context.state.groups.named(command.group);
+  *#begin(join: AppliedJoin, begin: GroupBegin | null, effort: Effort): InPieces {
+    const group = this.#context.state.groups.named(join.group);
     if (group !== undefined) {
       yield* this.#assignments.prepare(group, effort);
       if (begin !== null) yield* this.#starts.prepare(group);
     }
-    if (begin === null || this.#starts.areKnown(command.group)) this.#joined(session, requestId, command, begin !== null);
+    if (begin === null || this.#starts.areKnown(join.group)) this.#joined(join, begin !== null);
     else
-      this.#starts.place(command.group, begin).then(
-        (placed) => this.#joined(session, requestId, command, placed),
-        (refused: unknown) => refuseWith(session, requestId, refused),
+      this.#starts.place(join.group, begin).then(
+        (placed) => this.#joined(join, placed),
+        (refused: unknown) => refuseWith(join.session, join.requestId, refused),
       );
-    const isLarge = group !== undefined && this.#assignments.isLarge(group, command.member);
+    const isLarge = group !== undefined && this.#assignments.isLarge(group, join.member);
     if (effort.spend(isLarge ? US_PER_LARGE_JOIN : US_PER_JOIN)) yield;
   }
 
-  /**
-   * @param placed whether the group has an offset in every owned queue
-   * @param waitedAs if the answer has waited for room: the member's joinIndex before that
-   */
-  #joined(
-    session: Session,
-    requestId: number,
-    command: CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'>,
-    placed: boolean,
-    waitedAs?: number,
-  ): void {
-    const { member, sessionTimeoutMs } = command;
+  /** @param placed whether the group has an offset in every owned queue */
+  #joined(join: AppliedJoin, placed: boolean, hasWaited = false): void {
+    const { session, requestId, member, sessionTimeoutMs } = join;
     if (refuseUnlessReady(this.#context, session, requestId)) return;
-    const group = this.#context.state.groups.named(command.group);
+    const group = this.#context.state.groups.named(join.group);
     const joinIndex = group?.members.get(member)?.joinIndex;
     // The member left or expired while the start offsets were committed.
     if (group === undefined || joinIndex === undefined) {
@@ -185,14 +185,15 @@ export class GroupSessions {
       return;
     }
     const membership = this.#membership(group.name, member, joinIndex, sessionTimeoutMs);
-    if (waitedAs === undefined && this.#lacksRoom(session, group, member)) {
+    if (!hasWaited && this.#lacksRoom(session, group, member)) {
       // The member is not bound to the session yet: a push must not reach it before it knows whether the group is placed.
       this.#context.deadlines.set(membership, sessionTimeoutMs);
-      session.whenRoom(() => this.#joined(session, requestId, command, placed, joinIndex));
+      session.whenRoom(() => this.#joined(join, placed, true));
       return;
     }
-    // A member that has joined again during the wait may have another connection.
-    if (joinIndex === (waitedAs ?? joinIndex)) {
+    // A member that has joined again meanwhile may have another connection.
+    if (join.number > membership.boundByJoin && !session.closed) {
+      membership.boundByJoin = join.number;
       this.#heard(membership, session);
       membership.told(group.epoch);
     }

@@ -119,6 +119,20 @@ test('a join that has waited does not take its member away from a newer connecti
   expect([old.read().length, newer.read().length]).toEqual([1, 2]);
 });
 
+test('of two joins that are applied together, the later one keeps the member although it is answered first', async () => {
+  const { leader, client, finish } = await world(NO_BUDGET);
+  const [old, newer] = [client(), client()];
+  const free = occupy(old.session, ROOM_OF_SESSION);
+  vi.spyOn(leader.replica, 'settle').mockImplementationOnce(() => undefined);
+  for (const { ask } of [old, newer]) ask(Op.groupJoin, JOIN);
+  for (let turn = 0; turn < 10; turn++) leader.clock.runDeferred();
+  await free();
+  finish();
+  leader.join(leader.session(), 'g', 'n');
+  finish();
+  expect([old.read().length, newer.read().length]).toEqual([1, 2]);
+});
+
 test('a join that has waited is refused after a loss of leadership', async () => {
   const { leader, client, relieve } = await crowded();
   const { ask, read } = client();
