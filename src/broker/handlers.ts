@@ -23,9 +23,6 @@ import { type Request, requester, type Session } from './session.ts';
 import type { TransactionRequests } from './transactions/transaction-requests.ts';
 import type { UserAdmin } from './users/user-admin.ts';
 
-/** So few routes are encoded in one piece, and need no room. */
-const MAX_ROUTES_OF_SMALL_ANSWER = 200;
-
 export interface Services {
   readonly admin: Admin;
   readonly commits: OffsetCommits;
@@ -64,11 +61,7 @@ function handlersOf(services: Services, { access, metrics }: BrokerContext): Han
   const { produce, pulls, quotas, retentions, routes, searches, sendBacks, transactions, users } = services;
   return {
     ping: (session, id) => session.respond(Op.ping, id, {}),
-    route: (session, id, { topics }) => {
-      const respond = (): void => session.respondInPieces(Op.route, id, routes.asked(session, topics));
-      if (topics.length > MAX_ROUTES_OF_SMALL_ANSWER) session.whenRoom(respond);
-      else respond();
-    },
+    route: (session, id, { topics }) => routes.answer(session, id, topics),
     send: (session, id, body, _key, raw) => produce.send(session, id, body, raw),
     pull: (session, id, body) => pulls.pull(session, id, body),
     offsetCommit: (session, id, body, key) => commits.commit(session, id, body, key),

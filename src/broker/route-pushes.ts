@@ -2,7 +2,7 @@ import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
 import { ACTIONS, onTopic } from '../protocol/access/actions.ts';
 import type { RouteResponse } from '../protocol/operations/routes.ts';
-import { PushKind } from '../protocol/operations.ts';
+import { Op, PushKind } from '../protocol/operations.ts';
 import type { RouteChange } from '../routing/routing.ts';
 import type { Access } from './access/access.ts';
 import { effortOfTurn, inTurns } from './in-turns.ts';
@@ -16,6 +16,10 @@ import type { Session } from './session.ts';
 const MAX_CHECKED = 10_000;
 /** Maximum number of refused topics that a response names. Finding a reason costs much more than the refusal itself. */
 const MAX_REASONS = 100;
+/** So few routes are encoded in one piece, and need no room. */
+const MAX_ROUTES_OF_SMALL_ANSWER = 200;
+/** Names in the requests of one session that wait for room. Further requests are answered without it, or they could hold gigabytes. */
+const MAX_WAITING_NAMES = 200_000;
 const MAX_TOPICS_PER_PUSH = 200;
 const US_PER_LOOK = 0.2;
 /** Mostly the write to the socket. */
@@ -38,6 +42,7 @@ export class RoutePushes {
   readonly #access: Access;
   /** Topics that each session has asked for. */
   readonly #asked = new Map<Session, Set<string>>();
+  readonly #waitingNames = new WeakMap<Session, number>();
   readonly #endListener: () => void;
   /** For the next pass. */
   #changed: Changed | null = null;
@@ -57,7 +62,21 @@ export class RoutePushes {
     return this.#asked.size;
   }
 
-  asked(session: Session, topics: readonly string[]): RouteResponse {
+  answer(session: Session, requestId: number, topics: readonly string[]): void {
+    const respond = (): void => session.respondInPieces(Op.route, requestId, this.#routesFor(session, topics));
+    const waiting = (this.#waitingNames.get(session) ?? 0) + topics.length;
+    if (topics.length <= MAX_ROUTES_OF_SMALL_ANSWER || waiting > MAX_WAITING_NAMES) {
+      respond();
+      return;
+    }
+    this.#waitingNames.set(session, waiting);
+    session.whenRoom(() => {
+      this.#waitingNames.set(session, (this.#waitingNames.get(session) as number) - topics.length);
+      respond();
+    });
+  }
+
+  #routesFor(session: Session, topics: readonly string[]): RouteResponse {
     const wanted = this.#asked.get(session) ?? new Set<string>();
     const named = [...new Set(topics)];
     const refused: { readonly topic: string; readonly reason: string }[] = [];

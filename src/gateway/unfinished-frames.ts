@@ -3,8 +3,8 @@ import type { Clock } from '../io/clock.ts';
 import { ROOM_OF_ALL, ROOM_OF_SESSION } from './frame-room.ts';
 
 /**
- * Large answers wait for room, so only frames that the broker took for small ones can exceed it. Beyond this number, the oldest frame of
- * the session is finished in one turn.
+ * Large answers wait for room, so only frames that the broker took for small ones, and a flood of route requests, can exceed it. Beyond
+ * this number, the oldest frame of the session is finished in one turn.
  */
 export const MAX_UNFINISHED_FRAMES = 2 * ROOM_OF_SESSION;
 /** The same for all sessions together: the frame whose turn it is is finished at once. */

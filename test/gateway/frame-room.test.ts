@@ -172,3 +172,17 @@ test('closed connections give their room back, and a defect in a waiting answer 
   clock.endTurn();
   expect([faulty.connection.closed, other.session.hasRoom]).toEqual([true, true]);
 });
+
+test('waiting route requests hold a bounded number of names, and the bound is free again after their answers', async () => {
+  const { client, finish } = await world(NO_BUDGET);
+  const { ask, read, session } = client();
+  const topics = times(60_000, (i) => `t${i}`);
+  for (let round = 0; round < 2; round++) {
+    const free = occupy(session, ROOM_OF_SESSION);
+    for (let i = 0; i < 6; i++) ask(Op.route, { topics });
+    expect(read()).toHaveLength(3);
+    await free();
+    finish();
+    expect(read()).toHaveLength(3);
+  }
+});
