@@ -24,9 +24,11 @@ import type { Session } from './session.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;
-/** Cost of answering a join, with the first piece of its assignment. */
+/** Cost of answering a join: of a few queues, of up to some hundred, and of the first piece of a large assignment. */
+const US_PER_SMALL_JOIN = 40;
 const US_PER_JOIN = 500;
 const US_PER_LARGE_JOIN = 2_000;
+const MAX_QUEUES_OF_SMALL_GROUP = 64;
 
 /** A join that is applied and not answered yet. It may wait long, so it does not refer to the command, which can be large. */
 interface AppliedJoin {
@@ -169,8 +171,12 @@ export class GroupSessions {
         (placed) => this.#joined(join, placed),
         (refused: unknown) => refuseWith(join.session, join.requestId, refused),
       );
-    const isLarge = group !== undefined && this.#assignments.isLarge(group, join.member);
-    if (effort.spend(isLarge ? US_PER_LARGE_JOIN : US_PER_JOIN)) yield;
+    if (effort.spend(this.#answerUs(group, join.member))) yield;
+  }
+
+  #answerUs(group: GroupState | undefined, member: string): number {
+    if (group === undefined || group.owned.size <= MAX_QUEUES_OF_SMALL_GROUP) return US_PER_SMALL_JOIN;
+    return this.#assignments.isLarge(group, member) ? US_PER_LARGE_JOIN : US_PER_JOIN;
   }
 
   /** @param placed whether the group has an offset in every owned queue */

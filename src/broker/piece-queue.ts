@@ -1,18 +1,22 @@
-import { Effort, type InPieces } from '../base/in-pieces.ts';
+import type { Effort, InPieces } from '../base/in-pieces.ts';
 import type { Clock } from '../io/clock.ts';
+import { effortOfTurn } from './in-turns.ts';
 
 /** Does jobs one after the other, one piece in a turn of the event loop. If no job waits, the first piece runs during the call. */
 export class PieceQueue {
   readonly #clock: Pick<Clock, 'defer'>;
   readonly #jobs: InPieces[] = [];
-  /** It outlasts a pause of the queue: many short jobs of one turn each find the queue empty. */
-  readonly #effort = new Effort();
+  /** Many short jobs of one turn each find the queue empty, and must still share an effort. */
+  readonly #effortOfTurn: () => Effort;
+  #effort: Effort | null = null;
 
-  constructor(clock: Pick<Clock, 'defer'>) {
+  constructor(clock: Pick<Clock, 'defer' | 'monotonicMs'>) {
     this.#clock = clock;
+    this.#effortOfTurn = effortOfTurn(clock);
   }
 
   add(job: (effort: Effort) => InPieces): void {
+    if (this.#effort === null || this.#jobs.length === 0) this.#effort = this.#effortOfTurn();
     if (this.#jobs.push(job(this.#effort)) === 1) this.#continue();
   }
 

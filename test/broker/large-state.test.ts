@@ -399,11 +399,15 @@ describe('the leader of a large group', () => {
 
   test('tells its members over several turns, and each gets the last change whole', () => {
     const { broker, sessions, enter } = largeGroup();
+    let told = 0;
+    broker.clock.afterTurn = () => {
+      if (told > 0) return;
+      told = sessions.filter(({ pushes }) => pushes.length > 0).length;
+      if (told > 0) broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'm7' });
+    };
     enter('a');
-    const told = sessions.filter(({ pushes }) => pushes.length > 0).length;
-    expect([told > 0, told < sessions.length]).toEqual([true, true]);
-    broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'm7' });
     broker.clock.runDeferred();
+    expect([told > 0, told < sessions.length]).toEqual([true, true]);
     const group = broker.machine.groups.named('g') as GroupState;
     sessions.slice(0, 7).forEach(({ pushes }, i) => {
       const { epoch, queues: own } = pushes.at(-1) as Assignment;
