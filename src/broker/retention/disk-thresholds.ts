@@ -3,6 +3,7 @@ import type { DiskSpace } from '../../io/disk.ts';
 import { offsetsOf } from '../segments.ts';
 import type { BrokerStateMachine } from '../state-machine.ts';
 import { queueIdOf, topicIdOf } from '../topics.ts';
+import { NeededOffsets, US_PER_OFFSET } from './needed-offsets.ts';
 
 /** RocketMQ's thresholds: used space of a disk in percent. */
 export const DISK_THRESHOLDS = {
@@ -36,62 +37,30 @@ export function majorityIsFull(disks: readonly DiskSpace[]): boolean {
   return 2 * disks.filter((disk) => usedPercent(disk) >= DISK_THRESHOLDS.refusing).length > disks.length;
 }
 
-/** Cost of reading an offset and of a look-up by its key. */
-const US_PER_OFFSET = 0.2;
-
 /**
  * @returns the last start of a segment, up to `wanted`, before which every consumer group has consumed everything; null if there is none
  */
 export function* consumedUpTo(state: BrokerStateMachine, wanted: number, effort: Effort): InPieces<number | null> {
-  const committed = yield* lowestOffsets(state, effort);
+  const needed = yield* NeededOffsets.of(state, effort);
   let consumed: number | null = null;
   for (const start of state.segments.starts) {
     // Only the queues that grew in this segment: the others were checked with the segments before it.
-    if (start.position > wanted || !(yield* isConsumed(state, offsetsOf(start), committed, effort))) break;
+    if (start.position > wanted || !(yield* isConsumed(state, offsetsOf(start), needed, effort))) break;
     consumed = start.position;
   }
   return consumed;
 }
 
-/** For each queue, the first offset that a group still needs. */
-function* lowestOffsets(state: BrokerStateMachine, effort: Effort): InPieces<ReadonlyMap<number, number>> {
-  const lowest = new Map<number, number>();
-  const needFrom = (key: number, offset: number): void => void lowest.set(key, Math.min(offset, lowest.get(key) ?? offset));
-  for (const group of state.groups.all()) {
-    // An owner without an offset may begin at the first message.
-    for (const [key, { owner }] of group.owned) {
-      if (owner !== '' && !group.offsets.has(key)) needFrom(key, 0);
-      if (effort.spend(US_PER_OFFSET)) yield;
-    }
-    // A commit can pass popped messages that are not done. The next acknowledgement moves the offset back to them.
-    for (const [key, queue] of state.pop.queuesOf(group.name) ?? []) {
-      if (queue.checkpoints.size > 0) needFrom(key, queue.doneOffset());
-      if (effort.spend(US_PER_OFFSET * (1 + queue.checkpoints.size))) yield;
-    }
-    for (const [key, offset] of group.offsets) {
-      needFrom(key, offset);
-      if (effort.spend(US_PER_OFFSET)) yield;
-    }
-  }
-  return lowest;
-}
-
 /**
- * A queue without a committed offset counts as not consumed, since a group may still begin to consume it. No group consumes the
- * queues in which delayed messages wait: the cut copies those that are not delivered.
+ * No group consumes the queues in which delayed messages wait: the cut copies those that are not delivered.
  * @param ends pairs [queue key, offset]
  */
-function* isConsumed(
-  state: BrokerStateMachine,
-  ends: readonly number[],
-  committed: ReadonlyMap<number, number>,
-  effort: Effort,
-): InPieces<boolean> {
+function* isConsumed(state: BrokerStateMachine, ends: readonly number[], needed: NeededOffsets, effort: Effort): InPieces<boolean> {
   for (let i = 0; i < ends.length; i += 2) {
     const key = ends[i] as number;
     const end = ends[i + 1] as number;
     const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
-    const isBehind = queue !== undefined && queue.logMinOffset < end && (committed.get(key) ?? 0) < end;
+    const isBehind = queue !== undefined && queue.logMinOffset < end && needed.in(key) < end;
     if (isBehind && !state.timers.waitIn(queue.topic)) return false;
     if (effort.spend(US_PER_OFFSET)) yield;
   }

@@ -1,0 +1,97 @@
+import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import type { GroupState } from '../groups.ts';
+import type { BrokerStateMachine } from '../state-machine.ts';
+import { queueIdOf, topicIdOf } from '../topics.ts';
+
+/** Cost of reading an offset and of a look-up by its key. */
+export const US_PER_OFFSET = 0.2;
+const US_PER_GROUP = 0.5;
+const US_PER_TOPIC = 1;
+const US_PER_QUEUE = 0.01;
+
+/** The groups that consume one topic. */
+interface Consumers {
+  count: number;
+  /** The group that was counted last. */
+  last: GroupState | null;
+  /** By queue id: the number of groups that have an offset there, and the first offset that one of them needs. */
+  readonly begun: number[];
+  readonly lowest: number[];
+}
+
+/**
+ * For each queue, the first offset that a consumer group still needs. A group that consumes a topic needs all messages of the queues in
+ * which it has no offset: they may have been added while it was away, or its start may take several entries.
+ */
+export class NeededOffsets {
+  readonly #state: BrokerStateMachine;
+  readonly #effort: Effort;
+  readonly #byTopic = new Map<number, Consumers>();
+  /** Cost of the arrays that were created since the last step. */
+  #setupUs = 0;
+
+  private constructor(state: BrokerStateMachine, effort: Effort) {
+    this.#state = state;
+    this.#effort = effort;
+  }
+
+  /** The result is valid if Groups.setbacks is the same before the first piece and after the last. */
+  static *of(state: BrokerStateMachine, effort: Effort): InPieces<NeededOffsets> {
+    const needed = new NeededOffsets(state, effort);
+    for (const group of state.groups.all()) yield* needed.#add(group);
+    return needed;
+  }
+
+  /** 0 if no group consumes the queue, since one may still begin to. */
+  in(key: number): number {
+    const consumers = this.#byTopic.get(topicIdOf(key));
+    const queueId = queueIdOf(key);
+    return consumers !== undefined && consumers.begun[queueId] === consumers.count ? (consumers.lowest[queueId] as number) : 0;
+  }
+
+  *#add(group: GroupState): InPieces {
+    if (this.#spend(US_PER_GROUP)) yield;
+    // An owner without an offset may begin at the first message.
+    for (const [key, { owner }] of group.owned) {
+      if (owner !== '') this.#consumedBy(group, topicIdOf(key));
+      if (this.#spend(US_PER_OFFSET)) yield;
+    }
+    // A commit can pass popped messages that are not done. The next acknowledgement moves the offset back to them.
+    for (const [key, queue] of this.#state.pop.queuesOf(group.name) ?? []) {
+      if (queue.checkpoints.size > 0) lower(this.#consumedBy(group, topicIdOf(key)), queueIdOf(key), queue.doneOffset());
+      if (this.#spend(US_PER_OFFSET * (1 + queue.checkpoints.size))) yield;
+    }
+    for (const [key, offset] of group.offsets) {
+      const consumers = this.#consumedBy(group, topicIdOf(key));
+      const queueId = queueIdOf(key);
+      lower(consumers, queueId, offset);
+      if (queueId < consumers.begun.length) (consumers.begun[queueId] as number)++;
+      if (this.#spend(US_PER_OFFSET)) yield;
+    }
+  }
+
+  #spend(us: number): boolean {
+    const setupUs = this.#setupUs;
+    this.#setupUs = 0;
+    return this.#effort.spend(us + setupUs);
+  }
+
+  /** Counts the group once. All calls for one group must come before those for the next. */
+  #consumedBy(group: GroupState, topicId: number): Consumers {
+    let consumers = this.#byTopic.get(topicId);
+    if (consumers === undefined) {
+      const queues = this.#state.topics.withId(topicId)?.queues.length ?? 0;
+      consumers = { count: 0, last: null, begun: new Array(queues).fill(0), lowest: new Array(queues).fill(Number.POSITIVE_INFINITY) };
+      this.#byTopic.set(topicId, consumers);
+      this.#setupUs += US_PER_TOPIC + US_PER_QUEUE * queues;
+    }
+    if (consumers.last !== group) consumers.count++;
+    consumers.last = group;
+    return consumers;
+  }
+}
+
+/** Skips a queue that was added during the search: it counts as not consumed. */
+function lower({ lowest }: Consumers, queueId: number, offset: number): void {
+  if (queueId < lowest.length) lowest[queueId] = Math.min(offset, lowest[queueId] as number);
+}
