@@ -34,7 +34,7 @@ const NONE: readonly number[] = [];
 const resultOf = (code: ErrorCode | null, results = NONE): CommandResult => ({ error: code === null ? 0 : ERRORS[code].number, results });
 
 /** The offsets of each member of a broadcasting group are stored as a group of their own: this prefix and the member's name. */
-const broadcastPrefixOf = (group: string): string => `%BROADCAST%${group}%`;
+export const broadcastPrefixOf = (group: string): string => `%BROADCAST%${group}%`;
 
 /** Applies the commands that change, delete or expire consumer groups. */
 export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {

@@ -1,4 +1,5 @@
 import type { Effort, InPieces } from '../../base/in-pieces.ts';
+import { broadcastPrefixOf } from '../group-commands.ts';
 import type { GroupState } from '../groups.ts';
 import type { BrokerStateMachine } from '../state-machine.ts';
 import { queueIdOf, topicIdOf } from '../topics.ts';
@@ -51,6 +52,7 @@ export class NeededOffsets {
 
   *#add(group: GroupState): InPieces {
     if (this.#spend(US_PER_GROUP)) yield;
+    if (group.plan.strategy === 'broadcasting') yield* this.#addBroadcasting(group);
     // An owner without an offset may begin at the first message.
     for (const [key, { owner }] of group.owned) {
       if (owner !== '') this.#consumedBy(group, topicIdOf(key));
@@ -66,6 +68,20 @@ export class NeededOffsets {
       const queueId = queueIdOf(key);
       lower(consumers, queueId, offset);
       if (queueId < consumers.begun.length) (consumers.begun[queueId] as number)++;
+      if (this.#spend(US_PER_OFFSET)) yield;
+    }
+  }
+
+  /** Members that store their offsets themselves may need any message. The offsets of the others are groups of their own. */
+  *#addBroadcasting(group: GroupState): InPieces {
+    const { groups, topics } = this.#state;
+    const stored = groups.withPrefix(broadcastPrefixOf(group.name)).length;
+    if (this.#spend(US_PER_OFFSET * stored)) yield;
+    if (stored >= group.members.size) return;
+    // All members have the same topics.
+    for (const name of group.members.values().next().value?.topics ?? []) {
+      const topic = topics.named(name);
+      if (topic !== undefined) this.#consumedBy(group, topic.id);
       if (this.#spend(US_PER_OFFSET)) yield;
     }
   }

@@ -47,3 +47,17 @@ test('the start of a pop group that a failover has interrupted keeps the young q
   await disk.check();
   expect(disk.deletedSegments).toBe(0);
 });
+
+test('a broadcasting member keeps the segments of its topic, unless the broker has its offsets', async () => {
+  const disk = new CrowdedDisk();
+  const { broker, session } = disk;
+  const join = { group: 'all', member: 'm', topics: ['U'], strategy: 'broadcasting', sessionTimeoutMs: 60_000 } as const;
+  broker.ask(session, Op.groupJoin, join);
+  expect(broker.machine.groups.named('all')?.members.size).toBe(1);
+  fillU(disk, 0);
+  await disk.check();
+  expect(disk.deletedSegments).toBe(0);
+  broker.machine.groups.setOffset('%BROADCAST%all%web-1', 2, 0, 12);
+  await disk.check();
+  expect(disk.deletedSegments).toBe(2);
+});
