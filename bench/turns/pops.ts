@@ -10,6 +10,8 @@ import { leaderOf } from './works.ts';
 
 const { maxPopCheckpoints, maxQueuesPerTopic } = StateLimits;
 const ENTRIES_PER_RUN = 64;
+/** More queues cannot fail within the second for which they rest. */
+const RESTING_QUEUES = 50_000;
 const WANTED = { group: 'g', topic: 't0', queueId: -1, maxBytes: 1_024, maxMessages: 1, tagHashes: [], ordered: false };
 const POP: PopRequest = { ...WANTED, from: 'first', waitMs: 15_000, invisibleMs: 30_000, maxAttempts: 1 };
 
@@ -62,12 +64,16 @@ function delivered(leader: BrokerHarness, each: number, messages: number, forMs:
   return leader;
 }
 
+function enlargeLog({ replica }: BrokerHarness): void {
+  const log = new Uint8Array(64 * 2 ** 20);
+  log.set(replica.log);
+  Object.defineProperty(replica, 'log', { value: log });
+}
+
 /** Like delivered(), with stored messages, which are visible again by default. */
 function expired(queues: number, each: number, messages: number, forMs = -1): BrokerHarness {
   const leader = leaderOf(1, queues);
-  const log = new Uint8Array(64 * 2 ** 20);
-  log.set(leader.replica.log);
-  Object.defineProperty(leader.replica, 'log', { value: log });
+  enlargeLog(leader);
   const batch = makeBatch({ count: each * messages });
   for (let queueId = 0; queueId < queues; queueId++) leader.sent(leader.session(), 't0', queueId, batch);
   return delivered(leader, each, messages, forMs);
@@ -80,8 +86,14 @@ const arriving =
     for (let i = 0; i < count; i++) leader.request(session, Op.pop, { ...POP, ...own(i) });
   };
 
-function join(leader: BrokerHarness): void {
-  leader.request(leader.session(), Op.groupJoin, { group: 'g', member: 'm', topics: ['t0'], strategy: 'sticky', sessionTimeoutMs: 10_000 });
+function join(leader: BrokerHarness, topic = 't0'): void {
+  leader.request(leader.session(), Op.groupJoin, {
+    group: 'g',
+    member: 'm',
+    topics: [topic],
+    strategy: 'sticky',
+    sessionTimeoutMs: 10_000,
+  });
 }
 
 /** Ends before the member's own entry, which the fake replica does not prepare in pieces. */
@@ -97,11 +109,12 @@ function failing(leader: BrokerHarness): void {
   from(0);
 }
 
-function full(): BrokerHarness {
-  const leader = leaderOf(1, 20_000);
+function full(queues = 20_000): BrokerHarness {
+  const leader = leaderOf(1, queues);
+  enlargeLog(leader);
   const session = leader.session();
   const batch = makeBatch();
-  for (let queueId = 0; queueId < 20_000; queueId++) leader.sent(session, 't0', queueId, batch);
+  for (let queueId = 0; queueId < queues; queueId++) leader.sent(session, 't0', queueId, batch);
   // A full table of deliveries rejects each take.
   leader.machine.pop.unpack([['other', 1, 0, 0, times(maxPopCheckpoints, (i) => [i, i, 1, 2 ** 50, 0, [0]])]]);
   return leader;
@@ -133,6 +146,42 @@ function worn(forMs: readonly [number, number, number], hasMore = false): Broker
   machine.pop.handle({ type: 'popAck', receipts }, replica.entry(1), { rows: [], rowPosition: () => 0 });
   return leader;
 }
+
+/** The group has popped every queue, in another order than that of their numbers, and has acknowledged everything. */
+function finished(): BrokerHarness {
+  const leader = worn([-1, -1, -1]);
+  for (let queueId = 0; queueId < maxQueuesPerTopic; queueId++) leader.machine.pop.reset('g', 1, queueId, 4);
+  leader.ask(leader.session(), Op.topicCreate, { topic: 'small', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  return leader;
+}
+
+/** Each queue has about `each` deliveries, and an acknowledgement has outdated its summary. They were made in turn, so they lie scattered. */
+function crowded(each: number): BrokerHarness {
+  const queues = Math.floor(maxPopCheckpoints / each);
+  const leader = leaderOf(1, queues);
+  const { machine, replica } = leader;
+  const entry = replica.entry(1);
+  const apply = (command: Parameters<typeof machine.pop.handle>[0], index: number): unknown =>
+    machine.pop.handle(command, { ...entry, index, logTimeMs: replica.logTimeMs() }, { rows: [], rowPosition: () => 0 });
+  for (const queue of queuesOf(machine)) queue.nextOffset = each;
+  for (let i = 0; i < queues * each; i++)
+    apply({ type: 'popTake', group: 'g', topicId: 1, queueId: i % queues, from: Math.floor(i / queues), count: 1, invisibleMs: 60_000 }, i);
+  apply({ type: 'popAck', receipts: times(queues, (id) => ['g', 1, id, id, 0] as const) }, 0);
+  return leader;
+}
+
+/** A pop has failed in every queue within the last second. */
+function resting(): BrokerHarness {
+  const leader = full(RESTING_QUEUES);
+  const session = leader.session();
+  for (let queueId = 0; queueId < RESTING_QUEUES; queueId++) {
+    leader.request(session, Op.pop, { ...POP, queueId });
+    if (queueId % 200 === 199) leader.replica.settle();
+  }
+  return leader;
+}
+
+const deleteGroup = (leader: BrokerHarness): unknown => leader.request(leader.session(), Op.groupDelete, { group: 'g', deadLetters: true });
 
 const inOrder = (count: number) => arriving(count, () => ({ ordered: true }));
 const again = (count: number, maxMessages = 1) => arriving(count, () => ({ maxAttempts: 16, maxMessages, maxBytes: 2 ** 20 }));
@@ -193,4 +242,9 @@ export const POPS: Record<string, () => Work> = {
   'pop end: pops were abandoned in 5,000 queues': () => forgetting(5_000),
   'pop end: pops were abandoned in 65,535 queues': () => forgetting(maxQueuesPerTopic),
   'pop end: a new leader finds pops abandoned in 65,535 queues': () => following(() => worn([-1, -1, -1]), join, 2_048),
+  'pop state: a group with 65,535 popped queues is deleted': () => following(() => worn([-1, -1, -1]), deleteGroup),
+  'pop state: a member joins a group that has popped 65,535 queues': () => following(finished, (leader) => join(leader, 'small')),
+  'pop state: 5 pops arrive beside 50,000 resting queues': () => following(resting, arriving(5)),
+  'pop state: a new leader gets 20 on 769 queues with 260 deliveries each': () => following(() => crowded(260), arriving(20)),
+  'pop state: a new leader gets 20 on 50 queues with 4,000 deliveries each': () => following(() => crowded(4_000), arriving(20)),
 };
