@@ -34,8 +34,8 @@ export class PopLeases {
   readonly #cursors = new Map<string, Map<number, number>>();
   /** group → checkpoints that are being delivered again. */
   readonly #reviving = new Map<string, Set<number>>();
-  /** group and queue → monotonic ms until which the queue is skipped. */
-  readonly #resting = new Map<string, number>();
+  /** group and topic → queue id → monotonic ms until which the queue is skipped. */
+  readonly #resting = new Map<string, Map<number, number>>();
   /** Monotonic ms from which the expired entries of #resting are removed again. */
   #sweepMs = 0;
   /** group and topic → the queue that is tried first. Bounded by the groups and topics of the state. */
@@ -54,12 +54,12 @@ export class PopLeases {
   /**
    * Prefers messages that have become visible again, since they have waited longest.
    * @returns without a source, the log time at which messages become visible again in the requested queues, except those that are being
-   * delivered again already; Infinity: none are invisible
+   * delivered again already, or at which a rest is over; Infinity: none are invisible, and no queue rests
    */
   find(topic: TopicState, request: PopRequest, logTimeMs: number): PopSource | number {
     const { group, queueId } = request;
     const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
-    const turn = `${topic.id} ${group}`;
+    const turn = keyOf(group, topic);
     const first = this.#next.get(turn) ?? 0;
     const { groups, pop } = this.#state;
     const ofGroup = pop.queuesOf(group);
@@ -69,29 +69,36 @@ export class PopLeases {
     let visibleMs =
       outlook?.read(topic, pop.rowsOf(group, topic.id), groups.named(group)?.offsets, request.ordered, logTimeMs) ??
       Number.POSITIVE_INFINITY;
+    const resting = this.#resting.get(turn);
+    const nowMs = resting === undefined ? 0 : this.#clock.monotonicMs();
+    let restEndMs = (resting === undefined ? undefined : outlook?.skipResting(resting, nowMs)) ?? Number.POSITIVE_INFINITY;
     let checkpoints = 0;
     for (let searched = 0; searched < queues.length; searched++) {
       searched += outlook?.skippable((first + searched) % queues.length, found !== null) ?? 0;
       if (searched >= queues.length) break;
       const queue = queues[(first + searched) % queues.length] as QueueState;
+      const restsUntilMs = resting?.get(queue.queueId);
+      if (restsUntilMs !== undefined && restsUntilMs > nowMs) {
+        restEndMs = Math.min(restEndMs, restsUntilMs);
+        continue;
+      }
       const popped = ofGroup?.get(queueKey(topic.id, queue.queueId));
       const hasExpired = popped?.hasExpired(logTimeMs) === true;
       if (hasExpired) {
         checkpoints += popped.checkpoints.size;
         const checkpoint = request.ordered ? popped.firstIfExpired(logTimeMs, reviving) : popped.expired(logTimeMs, reviving);
-        if (checkpoint !== null && !this.#isResting(group, queue)) {
+        if (checkpoint !== null) {
           found = { group, queue, from: 0, checkpoint };
           break;
         }
       }
       if (found !== null) continue;
-      const source = this.#unpopped(queue, popped, request);
-      if (source !== null && !this.#isResting(group, queue)) found = source;
-      else if (popped !== undefined) visibleMs = Math.min(visibleMs, popped.nextVisibleMs(request.ordered, reviving));
+      found = this.#unpopped(queue, popped, request);
+      if (found === null && popped !== undefined) visibleMs = Math.min(visibleMs, popped.nextVisibleMs(request.ordered, reviving));
     }
     this.#budget.searched(queues.length, checkpoints);
     if (found !== null) this.#next.set(turn, found.queue.queueId + 1);
-    return found ?? visibleMs;
+    return found ?? Math.min(visibleMs, logTimeMs + Math.ceil(restEndMs - nowMs));
   }
 
   /** Skips a queue for REST_MS after it could not be read: damage is being repaired, or there are too many reads at once. */
@@ -99,19 +106,19 @@ export class PopLeases {
     const now = this.#clock.monotonicMs();
     // The entry of a queue that is never popped again would stay. A pass in each call would take quadratic time.
     if (now >= this.#sweepMs) {
-      for (const [key, untilMs] of this.#resting) if (untilMs <= now) this.#resting.delete(key);
+      for (const [key, resting] of this.#resting) {
+        for (const [queueId, untilMs] of resting) if (untilMs <= now) resting.delete(queueId);
+        if (resting.size === 0) this.#resting.delete(key);
+      }
       this.#sweepMs = now + REST_MS;
     }
-    this.#resting.set(restingKey(group, queue), now + REST_MS);
+    const key = keyOf(group, queue.topic);
+    this.#resting.set(key, (this.#resting.get(key) ?? new Map<number, number>()).set(queue.queueId, now + REST_MS));
   }
 
   /** Includes queues whose rest is over, until they are removed. */
   get restingCount(): number {
-    return this.#resting.size;
-  }
-
-  #isResting(group: string, queue: QueueState): boolean {
-    return this.#resting.size > 0 && (this.#resting.get(restingKey(group, queue)) ?? 0) > this.#clock.monotonicMs();
+    return [...this.#resting.values()].reduce((count, { size }) => count + size, 0);
   }
 
   /** Checkpoints of the group that are being delivered again. */
@@ -180,4 +187,4 @@ export class PopLeases {
   }
 }
 
-const restingKey = (group: string, { topic, queueId }: QueueState): string => `${topic.id} ${queueId} ${group}`;
+const keyOf = (group: string, { id }: TopicState): string => `${id} ${group}`;

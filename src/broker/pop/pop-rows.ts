@@ -97,6 +97,18 @@ export class Outlook {
     return visibleMs;
   }
 
+  /** Call it after read(). @param resting ends of rests, by queue id @returns the earliest one that is still to come */
+  skipResting(resting: ReadonlyMap<number, number>, nowMs: number): number {
+    const marks = this.#marks;
+    let endMs = Number.POSITIVE_INFINITY;
+    resting.forEach((untilMs, queueId) => {
+      if (untilMs <= nowMs) return;
+      if (untilMs < endMs) endMs = untilMs;
+      if (queueId >= FIRST_QUEUE_WITH_ROW) marks[queueId] = IDLE;
+    });
+    return endMs;
+  }
+
   /**
    * @param onlyDue whether the search has found new messages already, and goes on only for those that are visible again
    * @returns the number of queues from this one on that the search may skip. The first queue of the topic is never among them

@@ -2,9 +2,10 @@ import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { encodeCommand, type PlainCommand } from '../../../src/broker/commands.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/feature-level.ts';
+import { StateLimits } from '../../../src/broker/limits.ts';
 import type { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
 import { PopBudget } from '../../../src/broker/pop/pop-budget.ts';
-import { PopLeases } from '../../../src/broker/pop/pop-leases.ts';
+import { PopLeases, REST_MS } from '../../../src/broker/pop/pop-leases.ts';
 import { PopQueue } from '../../../src/broker/pop/pop-queue.ts';
 import { FIRST_QUEUE_WITH_ROW } from '../../../src/broker/pop/pop-rows.ts';
 import type { QueueState, TopicState } from '../../../src/broker/topics.ts';
@@ -206,6 +207,41 @@ test('rested queues are forgotten, at most once a second, although no pop asks f
   });
   // The passes at 1,000 and 2,000 ms remove a, and b and c. The rest of b is over at 1,700 ms already.
   expect(counts).toEqual([1, 2, 2, 3, 2]);
+});
+
+test.each([3, 700])('a pop that is held while queue %i rests gets its message when the rest is over', (queueId) => {
+  const { leader, session, finish } = leaderWith(1_000);
+  const limits = StateLimits as { maxPopCheckpoints: number };
+  const { maxPopCheckpoints } = limits;
+  leader.sent(session, 'T', queueId, makeBatch());
+  limits.maxPopCheckpoints = 0;
+  try {
+    const failed = leader.request(session, Op.pop, POP);
+    finish();
+    expect(session.answers.get(failed)).toBe('TOO_MANY');
+  } finally {
+    limits.maxPopCheckpoints = maxPopCheckpoints;
+  }
+  const held = leader.request(session, Op.pop, { ...POP, waitMs: 15_000 });
+  finish();
+  expect(session.answers.get(held)).toBeUndefined();
+  leader.clock.advance(REST_MS);
+  finish();
+  expect(session.answers.get(held)).toMatchObject({ queueId, count: 1 });
+});
+
+test('a search reads no resting queue of a large topic, and tells when the first rest is over', () => {
+  const { leader, leases, find } = poppedLeader(() => -1);
+  const { machine, clock, replica } = leader;
+  const { queues } = machine.topics.named('T') as TopicState;
+  leases.rest('g', queues[900] as QueueState);
+  clock.advance(400);
+  for (const queue of queues) if (queue.queueId !== 900) leases.rest('g', queue);
+  const reads = vi.spyOn(PopQueue.prototype, 'hasExpired');
+  expect(find(false)).toBe(replica.logTimeMs() + REST_MS - 400);
+  expect(reads.mock.calls.length).toBeLessThanOrEqual(FIRST_QUEUE_WITH_ROW);
+  clock.advance(REST_MS - 400);
+  expect(find(false)).toMatchObject({ queue: { queueId: 900 } });
 });
 
 test('abandoned pops are searched over several turns, and not again for each round', () => {
