@@ -3,8 +3,6 @@ import { Checkpoint } from './checkpoints.ts';
 import type { PopRows } from './pop-rows.ts';
 
 export const NO_IDS: ReadonlySet<number> = new Set();
-/** A queue with more checkpoints renews its summary only when it is asked, not for each entry. Fewer than 800 queues can be so large. */
-const MAX_SETTLED = 256;
 
 /**
  * The pop state of one group in one queue. A pop asks every queue of its topic when its deliveries end, so the queue keeps a summary of
@@ -21,7 +19,9 @@ export class PopQueue {
   #latest: Checkpoint | null = null;
   /** Result of first(). */
   #first: Checkpoint | null = null;
-  /** The three fields of the summary must be renewed before their next use. */
+  /** The checkpoint with the least firstLeft(). Unlike #first, it may have no message left. */
+  #lowest: Checkpoint | null = null;
+  /** The four fields of the summary must be renewed before their next use. */
   #isStale = false;
   #rows: PopRows | null = null;
   #row = 0;
@@ -65,13 +65,13 @@ export class PopQueue {
 
   /** @returns whether it was there */
   remove({ id }: Checkpoint): boolean {
-    if (this.#earliest?.id === id || this.#latest?.id === id || this.#first?.id === id) this.#outdate();
+    if (this.#earliest?.id === id || this.#latest?.id === id || this.#first?.id === id || this.#lowest?.id === id) this.#outdate();
     return this.#checkpoints.delete(id);
   }
 
   /** Acknowledges a message of one of its checkpoints. @returns false if it was acknowledged before */
   ack(checkpoint: Checkpoint, offset: number): boolean {
-    if (checkpoint === this.#first) this.#outdate();
+    if (checkpoint === this.#first || checkpoint === this.#lowest) this.#outdate();
     return checkpoint.ack(offset);
   }
 
@@ -82,15 +82,12 @@ export class PopQueue {
 
   /** Call it after a series of changes: otherwise the first search of a new leader must renew the summaries of all queues. */
   settle(): void {
-    if (this.#checkpoints.size <= MAX_SETTLED) this.#renew();
-  }
-
-  #renew(): void {
     if (!this.#isStale) return;
     this.#isStale = false;
     this.#earliest = null;
     this.#latest = null;
     this.#first = null;
+    this.#lowest = null;
     for (const checkpoint of this.#checkpoints.values()) this.#include(checkpoint);
     this.#showTimes();
   }
@@ -100,6 +97,7 @@ export class PopQueue {
     if (this.#earliest === null || invisibleUntilMs < this.#earliest.invisibleUntilMs) this.#earliest = checkpoint;
     if (this.#latest === null || invisibleUntilMs >= this.#latest.invisibleUntilMs) this.#latest = checkpoint;
     if (left > 0 && (this.#first === null || checkpoint.firstLeft() < this.#first.firstLeft())) this.#first = checkpoint;
+    if (this.#lowest === null || checkpoint.firstLeft() < this.#lowest.firstLeft()) this.#lowest = checkpoint;
   }
 
   #showTimes(): void {
@@ -110,12 +108,12 @@ export class PopQueue {
 
   /** Whether it has any checkpoint. Unlike `checkpoints.size`, it reads no other object. */
   isPopping(): boolean {
-    this.#renew();
+    this.settle();
     return this.#earliest !== null;
   }
 
   #earliestExcept(skip: ReadonlySet<number>): Checkpoint | null {
-    this.#renew();
+    this.settle();
     if (this.#earliest === null || skip.size === 0 || !skip.has(this.#earliest.id)) return this.#earliest;
     let earliest: Checkpoint | null = null;
     for (const checkpoint of this.#checkpoints.values())
@@ -125,21 +123,20 @@ export class PopQueue {
 
   /** Whether the invisible time of any checkpoint is over. */
   hasExpired(logTimeMs: number): boolean {
-    this.#renew();
+    this.settle();
     return this.#earliest !== null && this.#earliest.invisibleUntilMs <= logTimeMs;
   }
 
   /** Whether the invisible time of any checkpoint still lasts. */
   hasInvisible(logTimeMs: number): boolean {
-    this.#renew();
+    this.settle();
     return this.#latest !== null && this.#latest.invisibleUntilMs > logTimeMs;
   }
 
   /** All messages below are done: acknowledged, dead, or cut by retention. */
   doneOffset(): number {
-    let done = this.cursor;
-    for (const checkpoint of this.checkpoints.values()) done = Math.min(done, checkpoint.firstLeft());
-    return done;
+    this.settle();
+    return Math.min(this.#cursor, this.#lowest?.firstLeft() ?? this.#cursor);
   }
 
   /** The checkpoint that has been visible again for longest. @param skip ids of checkpoints that are being delivered again already */
@@ -153,7 +150,7 @@ export class PopQueue {
    * of its own. Checkpoints without unacknowledged messages do not count; one can exist after acknowledgements during its redelivery.
    */
   first(): Checkpoint | null {
-    this.#renew();
+    this.settle();
     return this.#first;
   }
 

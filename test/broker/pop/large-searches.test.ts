@@ -126,6 +126,8 @@ test('after any commands, a search of a large topic finds what its checkpoints s
       }
       const all = machine.pop.all().flatMap(({ checkpoints }) => [...checkpoints.values()]);
       const nowMs = replica.logTimeMs();
+      for (const queue of machine.pop.all())
+        expect(queue.doneOffset()).toBe(Math.min(queue.cursor, ...[...queue.checkpoints.values()].map((each) => each.firstLeft())));
       expect(machine.pop.isPopping('g')).toBe(all.length > 0);
       expect(machine.pop.hasInvisible('g', nowMs)).toBe(all.some(({ invisibleUntilMs }) => invisibleUntilMs > nowMs));
     }
@@ -172,12 +174,31 @@ test('a postponed message becomes the first in order when the one before it is a
   expect(find(true)).toBe(replica.logTimeMs() + 500);
 });
 
-test('a queue with many deliveries is found before its summary is renewed', () => {
+test('a search reads no queue with many deliveries after an acknowledgement has changed its summary', () => {
   const { leader, apply, find } = leaderWith(200);
   const nowMs = leader.replica.logTimeMs();
   leader.machine.pop.unpack([['g', 1, 150, 300, Array.from({ length: 300 }, (_, i) => [1_000 + i, i, 1, nowMs + 1 + i, 0, []])]]);
   apply({ type: 'popAck', receipts: [['g', 1, 150, 1_000, 0]] });
+  const reads = vi.spyOn(PopQueue.prototype, 'hasExpired');
   expect(find(true)).toBe(nowMs + 2);
+  expect(reads).not.toHaveBeenCalled();
+});
+
+test('a delivery without messages left holds back the done offset until it ends', () => {
+  const queue = PopQueue.unpack([
+    'g',
+    1,
+    0,
+    9,
+    [
+      [1, 0, 2, 50, 0, [3]],
+      [2, 4, 2, 10, 0, []],
+      [3, 6, 2, 90, 0, []],
+    ],
+  ]);
+  expect(queue.doneOffset()).toBe(2);
+  queue.remove(queue.checkpoints.get(1) as Checkpoint);
+  expect(queue.doneOffset()).toBe(4);
 });
 
 test.each(['group', 'topic'])('deleting the %s removes its rows', (what) => {
