@@ -38,8 +38,8 @@ export class PopLeases {
   readonly #resting = new Map<string, Map<number, number>>();
   /** Monotonic ms from which the expired entries of #resting are removed again. */
   #sweepMs = 0;
-  /** group and topic → the queue that is tried first. Bounded by the groups and topics of the state. */
-  readonly #next = new Map<string, number>();
+  /** group → topic → the queue that is tried first. An entry ends with its group or its topic. */
+  readonly #next = new Map<string, WeakMap<TopicState, number>>();
   readonly #outlook = new Outlook();
 
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -59,8 +59,8 @@ export class PopLeases {
   find(topic: TopicState, request: PopRequest, logTimeMs: number): PopSource | number {
     const { group, queueId } = request;
     const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
-    const turn = keyOf(group, topic);
-    const first = this.#next.get(turn) ?? 0;
+    const turns = this.#next.get(group);
+    const first = turns?.get(topic) ?? 0;
     const { groups, pop } = this.#state;
     const ofGroup = pop.queuesOf(group);
     const reviving = this.reviving(group);
@@ -69,7 +69,7 @@ export class PopLeases {
     let visibleMs =
       outlook?.read(topic, pop.rowsOf(group, topic.id), groups.named(group)?.offsets, request.ordered, logTimeMs) ??
       Number.POSITIVE_INFINITY;
-    const resting = this.#resting.get(turn);
+    const resting = this.#resting.size === 0 ? undefined : this.#resting.get(keyOf(group, topic));
     const nowMs = resting === undefined ? 0 : this.#clock.monotonicMs();
     let restEndMs = (resting === undefined ? undefined : outlook?.skipResting(resting, nowMs)) ?? Number.POSITIVE_INFINITY;
     let checkpoints = 0;
@@ -97,7 +97,7 @@ export class PopLeases {
       if (found === null && popped !== undefined) visibleMs = Math.min(visibleMs, popped.nextVisibleMs(request.ordered, reviving));
     }
     this.#budget.searched(queues.length, checkpoints);
-    if (found !== null) this.#next.set(turn, found.queue.queueId + 1);
+    if (found !== null) this.#next.set(group, (turns ?? new WeakMap()).set(topic, found.queue.queueId + 1));
     return found ?? Math.min(visibleMs, logTimeMs + Math.ceil(restEndMs - nowMs));
   }
 
@@ -154,6 +154,7 @@ export class PopLeases {
 
   /** A take was applied or failed. If it failed, the cursor that was reserved after it is void, too. */
   taken({ group, queue }: PopSource, failed: boolean): void {
+    if (failed) this.#forgetIfMissing(group);
     const cursors = this.#cursors.get(group);
     const key = queueKey(queue.topic.id, queue.queueId);
     const reserved = cursors?.get(key);
@@ -166,6 +167,12 @@ export class PopLeases {
   /** An operator moved the group. That voids its takes, and with them the cursor that was reserved after them. */
   groupChanged(group: string): void {
     this.#cursors.delete(group);
+    this.#forgetIfMissing(group);
+  }
+
+  /** The group was deleted, or its first take has failed. Short-lived groups would otherwise fill the leader's memory. */
+  #forgetIfMissing(group: string): void {
+    if (this.#state.groups.named(group) === undefined) this.#next.delete(group);
   }
 
   revive(group: string, checkpoint: Checkpoint): void {

@@ -5,7 +5,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/feature-level.ts';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import type { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
 import { PopBudget } from '../../../src/broker/pop/pop-budget.ts';
-import { PopLeases, REST_MS } from '../../../src/broker/pop/pop-leases.ts';
+import { PopLeases, type PopSource, REST_MS } from '../../../src/broker/pop/pop-leases.ts';
 import { PopQueue } from '../../../src/broker/pop/pop-queue.ts';
 import { FIRST_QUEUE_WITH_ROW } from '../../../src/broker/pop/pop-rows.ts';
 import type { QueueState, TopicState } from '../../../src/broker/topics.ts';
@@ -160,6 +160,19 @@ test('the queues of a large topic serve pops in turn', () => {
   for (const queueId of [3, 700, QUEUES - 1]) leader.sent(session, 'T', queueId, makeBatch());
   const found = Array.from({ length: 4 }, () => find(false));
   expect(found).toMatchObject([3, 700, QUEUES - 1, 3].map((queueId) => ({ queue: { queueId } })));
+});
+
+test.each(['deleted', 'refused'])('the leader forgets whose turn it is when the group is %s', (how) => {
+  const { leader, session, leases, find } = leaderWith(4);
+  const { groups } = leader.machine;
+  for (const queueId of [0, 1, 2]) leader.sent(session, 'T', queueId, makeBatch());
+  const end = (source: PopSource): void => (how === 'deleted' ? leases.groupChanged('g') : leases.taken(source, true));
+  groups.setOffset('g', 1, 0, 0);
+  end(find(false) as PopSource);
+  const second = find(false) as PopSource;
+  groups.delete('g');
+  end(second);
+  expect([second, find(false)]).toMatchObject([1, 0].map((queueId) => ({ queue: { queueId } })));
 });
 
 test('a postponed message becomes the first in order when the one before it is acknowledged', () => {
