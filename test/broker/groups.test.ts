@@ -182,7 +182,7 @@ describe('consumer groups', () => {
     broker.clock.advance(2_999);
     const nextTurn: (() => void)[] = [];
     const busy = vi.spyOn(broker.clock, 'defer').mockImplementation((callback) => void nextTurn.push(callback));
-    for (let i = 0; i < 8; i++) broker.join(broker.session(), 'other', `m@${i}`);
+    for (let i = 0; i < 60; i++) broker.join(broker.session(), 'other', `m@${i}`);
     expect(broker.join(again, 'g', 'a@1')).toBeUndefined();
     broker.clock.advance(500);
     broker.replica.settle();

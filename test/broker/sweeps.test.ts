@@ -111,14 +111,21 @@ test('a message wakes the pops of many groups over several turns, and a take wak
   expect(groupSearches.mock.calls.length).toBeLessThan(50 * GROUPS);
 });
 
-test.each([
-  ['queues', 10_000, 0],
-  ['invisible deliveries', 25, 4_000],
-])('pops that search many %s time out a few in a turn', (_, queues, invisible) => {
+test('pops that time out beside many invisible deliveries do not read them', () => {
   const { broker, session } = holdingPops(
-    queues,
+    25,
     times(20, () => 'g'),
-    invisible,
+    4_000,
+  );
+  const reads = broker.machine.pop.all().map(({ checkpoints }) => vi.spyOn(checkpoints, 'values'));
+  broker.clock.advance(WAIT_MS + 1);
+  expect([session.answerCount, reads.length, reads.flatMap(({ mock }) => mock.calls).length]).toEqual([20, 25, 0]);
+});
+
+test('pops that search many queues time out a few in a turn', () => {
+  const { broker, session } = holdingPops(
+    10_000,
+    times(20, () => 'g'),
   );
   const counts = [0];
   broker.clock.afterTurn = () => void counts.push(session.answerCount);

@@ -65,8 +65,8 @@ test('the lags of large groups take room while they are built, and one continues
     mostUnderWay = Math.max(mostUnderWay, begun.mock.calls.length - answers);
   }
   expect([answers, mostUnderWay]).toEqual([MANY, ROOM_OF_SESSION]);
-  // The other one begins the next list.
-  expect(mostDeferred).toBeLessThanOrEqual(2);
+  // The other two begin the next list, and end the effort of the turn.
+  expect(mostDeferred).toBeLessThanOrEqual(3);
 });
 
 test('without room, lists and large answers wait, and small answers of the same connection pass them', async () => {
