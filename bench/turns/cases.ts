@@ -155,6 +155,7 @@ export const WORKS: Record<string, () => Work> = {
       }
     };
   },
+  ...Object.fromEntries(Object.entries(STATES).map(([name, build]) => [`collection: ${name}`, () => collecting(build())])),
   'collection: 10,000 users with 100 permissions each, none logged in': () => collecting(loggedIn(0)),
   'collection: 10,000 users with 100 permissions each, all logged in': () => collecting(loggedIn(StateLimits.maxUsers)),
   'lag metrics: a group with 65,535 offsets': () => lags(withOffsets(stateWith(1, maxQueuesPerTopic), 1, maxQueuesPerTopic)),
