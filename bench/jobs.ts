@@ -124,13 +124,16 @@ const { values } = parseArgs({
 });
 const messages = Number(values.messages);
 if (!(Number.isInteger(messages) && messages > 0)) throw new Error(`--messages ${values.messages}: a whole number above 0`);
+const ways = values.ways.split(',').map((name) => {
+  const way = WAYS[name];
+  if (way === undefined) throw new Error(`--ways ${name}: one of ${Object.keys(WAYS).join(', ')}`);
+  return { name, way };
+});
 const dir = mkdtempSync(join(tmpdir(), 'ledgermq-jobs-'));
 const cluster = values.endpoint === undefined ? await LocalCluster.start({ dir }) : null;
 try {
   const endpoints = values.endpoint?.split(',') ?? (cluster as LocalCluster).endpoints;
-  for (const name of values.ways.split(',')) {
-    const way = WAYS[name];
-    if (way === undefined) throw new Error(`--ways ${name}: one of ${Object.keys(WAYS).join(', ')}`);
+  for (const { name, way } of ways) {
     await using client = new LedgerClient({ endpoints });
     const topic = `${name}-${Date.now().toString(36)}`;
     await client.admin().createTopic(topic, { queues: QUEUES });

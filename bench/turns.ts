@@ -8,7 +8,7 @@
  * `without_full_gc_ms` leaves out the pieces in which a full collection paused the thread. To see what the work itself costs, make these
  * pauses rare and leave the collector no steps between them: --initial-old-space-size=3000 --no-incremental-marking.
  *
- *   node --initial-old-space-size=128 --max-semi-space-size=1 bench/turns.ts [--only REGEXP] [--runs 3]
+ *   node --initial-old-space-size=128 --max-semi-space-size=1 bench/turns.ts [--only REGEXP] [--runs 3] [--list]
  */
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -17,9 +17,13 @@ import { median } from './medians.ts';
 import { WORKS } from './turns/cases.ts';
 import { Stopwatch, sum } from './turns/stopwatch.ts';
 
-const { values } = parseArgs({ options: { only: { type: 'string', default: '' }, runs: { type: 'string', default: '3' } } });
+const { values } = parseArgs({
+  options: { only: { type: 'string', default: '' }, runs: { type: 'string', default: '3' }, list: { type: 'boolean', default: false } },
+});
 const runs = Number(values.runs);
 if (!Number.isInteger(runs) || runs < 1) throw new Error(`--runs: ${values.runs} is not a whole number above 0`);
+const selected = Object.entries(WORKS).filter(([name]) => new RegExp(values.only).test(name));
+if (selected.length === 0) throw new Error(`--only ${values.only} matches no case; --list prints their names`);
 
 /** When the full collections began, by performance.now(). */
 const fullGcsAt: number[] = [];
@@ -31,8 +35,11 @@ new PerformanceObserver((list) => {
 }).observe({ entryTypes: ['gc'] });
 const hasFullGc = ([from, to]: [number, number]): boolean => fullGcsAt.some((at) => at >= from && at <= to);
 
-for (const [name, build] of Object.entries(WORKS)) {
-  if (!new RegExp(values.only).test(name)) continue;
+for (const [name, build] of selected) {
+  if (values.list) {
+    console.log(name);
+    continue;
+  }
   const work = build();
   const watches: Stopwatch[] = [];
   for (let run = 0; run < runs; run++) {
