@@ -41,6 +41,9 @@ for (const [name, build] of selected) {
     continue;
   }
   const work = build();
+  // V8 marks what only the stack refers to in the final pause of a collection, and everything else before it. A replica's state is reachable
+  // from its timers and sockets, so this state must be reachable without the stack, too.
+  Object.assign(globalThis, { measuredWork: work });
   const watches: Stopwatch[] = [];
   for (let run = 0; run < runs; run++) {
     await nextTurn();
