@@ -168,7 +168,7 @@ export const SETTINGS = {
     'bytes',
     16 * MIB,
     64 * GIB,
-    'Log bytes between two snapshots of the state. A smaller value makes recovery at start faster.',
+    'Log bytes between two snapshots of the state. A smaller value makes recovery at start faster. Entries that take long to apply cause earlier snapshots.',
   ),
   retentionHours: num(72, 'hours', 0, 1_000_000, 'Age at which log segments are deleted; 0 = no limit.'),
   retentionBytes: num(0, 'bytes', 0, Number.MAX_SAFE_INTEGER, 'Log size above which the oldest segments are deleted; 0 = no limit.'),

@@ -25,6 +25,10 @@ export class Election {
   #heardLeaderMs = Number.NEGATIVE_INFINITY;
   /** The last leader's connection was reset, and no leader was heard since. */
   #suspected = false;
+  /** Since when committed entries have waited to be applied; infinity: none wait. */
+  #backlogSinceMs = Number.POSITIVE_INFINITY;
+  /** A campaign was postponed, and no leader was heard since. */
+  #hasPostponed = false;
   /** Index up to which entries may have been acknowledged. A log that ends before it may lack some of them, and gets no vote. */
   voteFloor: number | null = null;
   /** Term of the entry at voteFloor: a longer log of an older term may lack that entry, too. 0 = unknown. */
@@ -55,7 +59,25 @@ export class Election {
   leaderHeard(): void {
     this.#heardLeaderMs = this.#core.nowMs;
     this.#suspected = false;
+    this.#hasPostponed = false;
     this.restartTimer();
+  }
+
+  setApplyBacklog(hasBacklog: boolean): void {
+    this.#backlogSinceMs = hasBacklog ? Math.min(this.#backlogSinceMs, this.#core.nowMs) : Number.POSITIVE_INFINITY;
+  }
+
+  /**
+   * A leader serves no client before it has applied its whole log. So a replica with a lasting backlog waits until the timers of all others
+   * have run out. It waits only once, because its log may be the only one that can win.
+   * @returns whether the due campaign was postponed
+   */
+  postponeForBacklog(): boolean {
+    const { config, nowMs, quorum } = this.#core;
+    if (this.#hasPostponed || nowMs - this.#backlogSinceMs < config.heartbeatIntervalMs) return false;
+    this.#hasPostponed = true;
+    this.#deadlineMs = nowMs + config.electionTimeoutMs * (this.#suspected ? RESET_STAGGER_PART * quorum.voters.length : 1);
+    return true;
   }
 
   /** The leader's connection was reset: shortens the election timer. The caller clears `leader`, so that other candidates get votes. */

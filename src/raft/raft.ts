@@ -52,7 +52,7 @@ import type {
  *  7. `roleChange` to leader: append a no-op group at once. Until it commits, no entry of older terms commits and no read is served.
  *  8. `messages` are sent in order per peer; they may be lost, delayed or duplicated. An appendRequest names a range of whole
  *     groups: the sender adds their bytes, and the receiver decodes `groups` from them. Drop a message whose checksum is wrong.
- *  9. `commitIndex`: apply in order up to it. It may be ahead of this replica's disk.
+ *  9. `commitIndex`: apply in order up to it. It may be ahead of this replica's disk. If that takes several turns, call `setApplyBacklog`.
  * 10. `install`: fetch the state at that index, make it durable in place of the log, restore it, then call `installed`. On failure
  *     call `installFailed`. At the leader a snapshotRequest starts the transfer; ignore one that repeats a transfer in progress.
  * 11. Call `peerReset` when the connection to a peer broke or cannot send: the leader then treats messages in flight as lost.
@@ -195,7 +195,7 @@ export class Raft implements RaftCore {
       }
       return;
     }
-    if (!this.#election.isDue) return;
+    if (!this.#election.isDue || this.#election.postponeForBacklog()) return;
     if (this.#election.mayCampaign && !this.#follower.isInstalling) this.#preCampaign();
     else this.#election.restartTimer();
   }
@@ -258,6 +258,10 @@ export class Raft implements RaftCore {
 
   allowCampaign(): void {
     this.#election.barred = false;
+  }
+
+  setApplyBacklog(hasBacklog: boolean): void {
+    this.#election.setApplyBacklog(hasBacklog);
   }
 
   heardTerm(term: number): void {

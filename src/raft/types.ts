@@ -263,6 +263,8 @@ export interface RaftCore {
   /** For a failed disk or a drain: hands leadership to the voter with the longest matching log. No campaign until allowCampaign(). */
   stepDown(): void;
   allowCampaign(): void;
+  /** Whether committed entries wait to be applied. If that lasts for a heartbeat interval, the other voters get to campaign first. */
+  setApplyBacklog(hasBacklog: boolean): void;
   /**
    * Another replica reported a leader in the higher `term`: a leader steps down and adopts the term, so that the next leader's term is
    * above it. Other roles ignore it.

@@ -21,6 +21,8 @@ export interface ApplierPorts {
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void;
   /** A run of entries has ended, and the state includes everything up to appliedIndex. */
   advanced(appliedIndex: number): void;
+  /** Whether committed entries are left for later turns. */
+  backlog?(hasBacklog: boolean): void;
   /** Committed bytes could not be read back: the replica cannot continue. */
   failed(error: unknown): void;
 }
@@ -34,6 +36,7 @@ export class Applier {
   readonly #visit: (entry: EntryView) => void;
   /** Monotonic ms at which this turn ends. Entries visited after that are left for the next turn. */
   #turnEndMs = 0;
+  #workedMs = 0;
   #turnIsOver = false;
   #appliedIndex: number;
   #logTimeMs = 0;
@@ -78,11 +81,17 @@ export class Applier {
     return this.#endPosition;
   }
 
+  /** Time that this process has spent on applying entries, without waits for the disk. */
+  get workedMs(): number {
+    return this.#workedMs;
+  }
+
   /** A snapshot from the leader has replaced state and log. */
   restart(appliedIndex: number, position: number): void {
     this.#paused = false;
     this.#appliedIndex = appliedIndex;
     this.#commitIndex = appliedIndex;
+    this.#ports.backlog?.(false);
     this.#endPosition = position;
     this.#segment = segmentBefore(position, this.#ports.segmentBytes);
   }
@@ -127,8 +136,10 @@ export class Applier {
       }
       if (clock.monotonicMs() > this.#turnEndMs) break;
     }
+    this.#countTurn();
     if (this.#appliedIndex > before) this.#announce();
     this.#running = false;
+    this.#ports.backlog?.(this.#appliedIndex < this.#commitIndex);
     if (this.#appliedIndex >= this.#commitIndex || this.#stopped) return;
     this.#busy = true;
     if (cold) void this.#runCold();
@@ -138,6 +149,10 @@ export class Applier {
   #beginTurn(): void {
     this.#turnEndMs = this.#ports.clock.monotonicMs() + MAX_APPLY_MS_PER_TURN;
     this.#turnIsOver = false;
+  }
+
+  #countTurn(): void {
+    this.#workedMs += this.#ports.clock.monotonicMs() + MAX_APPLY_MS_PER_TURN - this.#turnEndMs;
   }
 
   /** Continues what the last turn left unfinished. */
@@ -165,6 +180,7 @@ export class Applier {
       if (!counts()) return;
       assert(this.#appliedIndex > before || left.length > 0, `no committed entry at ${before + 1}`);
       this.#left = left.reverse();
+      this.#countTurn();
       if (this.#appliedIndex > before) this.#announce();
       this.#ports.clock.defer(() => this.#resume());
     } catch (error) {

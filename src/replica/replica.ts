@@ -52,7 +52,8 @@ export class Replica implements ReplicaApi {
   readonly #changes: MembershipChanges;
   readonly #upkeep: Upkeep;
   #membership: GroupMembership;
-  #wasInStep = false;
+  /** Commit index when this replica was first seen to vote and to have all committed entries; null: not yet. */
+  #inStepIndex: number | null = null;
   readonly #refused: Record<ProposeRefusal, number> = { notLeader: 0, tooManyUncommitted: 0, diskFull: 0, poisoned: 0 };
   #leaderChanges = 0;
   #knownLeader = 0;
@@ -96,6 +97,7 @@ export class Replica implements ReplicaApi {
       segmentBytes: ports.segmentBytes,
       intervalBytes: ports.snapshotIntervalBytes,
       appliedPosition: () => this.#applier.endPosition,
+      applyMs: () => this.#applier.workedMs,
       restsAt: (index) => index === this.#applier.appliedIndex && index === raft.commitIndex,
       headCut: (start) => raft.cutHead(start.index, start.term, start.position),
       onEvent: ports.onEvent,
@@ -132,6 +134,7 @@ export class Replica implements ReplicaApi {
           this.#snapshots.segmentStarts(appliedIndex, logTimeMs, basePosition);
         },
         advanced: (appliedIndex) => this.#advanced(appliedIndex, this.#applier.logTimeMs),
+        backlog: (hasBacklog) => raft.setApplyBacklog(hasBacklog),
         failed: (error) => this.fail(error),
       },
       ports.applied.index,
@@ -415,10 +418,11 @@ export class Replica implements ReplicaApi {
     return lostVoters(this.membership(), this.id, (id) => this.#ports.links.identityOf(id));
   }
 
-  /** This replica votes, and has caught up with a leader since this process started: a rollout may go on to the next replica. */
+  /** This replica votes, and has stored and applied a leader's log since this process started: a rollout may go on to the next replica. */
   get caughtUp(): boolean {
-    this.#wasInStep ||= this.#ports.raft.isVoter && this.#ports.raft.holdsCommitted;
-    return this.#wasInStep && this.#ports.raft.isVoter;
+    const { isVoter, holdsCommitted, commitIndex } = this.#ports.raft;
+    if (isVoter && holdsCommitted) this.#inStepIndex ??= commitIndex;
+    return isVoter && this.#inStepIndex !== null && this.appliedIndex() >= this.#inStepIndex;
   }
 
   /** For metrics. Counted since this process formed or joined the group. */

@@ -14,6 +14,13 @@ const FLUSH_INTERVAL_MS = 500;
 const DURABLE_POLL_MS = 20;
 /** Delay before the next try when a snapshot found no space on the disk. */
 const NO_SPACE_RETRY_MS = 5_000;
+/**
+ * A snapshot is also due when applying the entries since the last one took this long. Their size does not bound the time of a restart:
+ * the joins of 1,000 members are a few hundred KB, and take seconds.
+ */
+const MAX_REPLAY_MS = 1_000;
+/** Such a snapshot must save this many times the time that the last one took, so that a large state is not saved constantly. */
+const MIN_GAIN = 4;
 
 export interface SnapshotsPorts {
   readonly clock: Clock;
@@ -25,6 +32,8 @@ export interface SnapshotsPorts {
   readonly intervalBytes: number;
   /** Position behind the last applied entry. */
   appliedPosition(): number;
+  /** Time that this process has spent on applying entries. */
+  applyMs(): number;
   /** Whether `index` is both the last applied and the last committed entry. */
   restsAt(index: number): boolean;
   /** The start of the log was cut on disk. */
@@ -46,6 +55,8 @@ export class Snapshots {
   #work: Promise<void> = Promise.resolve();
   #pending = 0;
   #lastPosition: number;
+  /** applyMs() when the newest saved snapshot was taken, and the time needed to pack and save it. */
+  #last = { applyMs: 0, tookMs: 0 };
   #cutAsked: number;
   /** The log's start according to the newest saved state. */
   #savedStart: number;
@@ -70,7 +81,7 @@ export class Snapshots {
   /** The state machine has applied `appliedIndex`, the last entry of a group. The next group begins, or will begin, at `position`. */
   advanced(appliedIndex: number, logTimeMs: number, position: number): void {
     const start = this.#ports.stateMachine.startPosition();
-    const due = position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart;
+    const due = position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart || this.#isReplayLong();
     this.#unsaved = start > this.#savedStart ? { index: appliedIndex, logTimeMs, position, isOld: false } : null;
     if (due && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs) this.#take(appliedIndex, logTimeMs, null);
     if (start > this.#cutAsked) {
@@ -115,16 +126,24 @@ export class Snapshots {
     await this.#work;
   }
 
+  #isReplayLong(): boolean {
+    return this.#ports.applyMs() - this.#last.applyMs >= Math.max(MAX_REPLAY_MS, MIN_GAIN * this.#last.tookMs);
+  }
+
   #take(index: number, logTimeMs: number, position: number | null): void {
-    const { stateMachine } = this.#ports;
+    const { stateMachine, clock } = this.#ports;
+    const applyMs = this.#ports.applyMs();
     const packing = stateMachine.snapshotInPieces?.() ?? stateMachine.snapshot();
     const stateDigest = stateMachine.digest();
     const start = stateMachine.startPosition();
     this.#pending++;
     this.#run(async () => {
-      const state = packing instanceof Uint8Array ? packing : await resultInTurns(this.#ports.clock, packing);
+      const beganMs = clock.monotonicMs();
+      const state = packing instanceof Uint8Array ? packing : await resultInTurns(clock, packing);
       try {
-        if (await this.#save(index, logTimeMs, position, state, stateDigest)) this.#savedStart = Math.max(this.#savedStart, start);
+        if (!(await this.#save(index, logTimeMs, position, state, stateDigest))) return;
+        this.#savedStart = Math.max(this.#savedStart, start);
+        this.#last = { applyMs, tookMs: clock.monotonicMs() - beganMs };
       } catch (error) {
         // A later snapshot makes up for this one. One at a segment's head cannot be taken again, so it is kept and retried
         // without blocking others.

@@ -126,6 +126,15 @@ describe('applier', () => {
     expect(coldReads).toEqual([[1, 22]]);
   });
 
+  test('counts the time of entries from files and from memory, but not the wait for the disk', async () => {
+    const { clock, applier, applied } = rig({ hotFrom: 11, durableIndex: 10 });
+    const { monotonicMs } = clock;
+    clock.monotonicMs = () => monotonicMs.call(clock) + applied.length * 5;
+    applier.commit(20);
+    await clock.run(50);
+    expect(applier.workedMs).toBe(100);
+  });
+
   /** Work of three pieces that is due before the entry with this index. `turns` has the turn of each piece. */
   function longWork(index: number) {
     const state = { turn: 0, turns: [] as number[], isDue: true };

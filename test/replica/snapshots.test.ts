@@ -30,7 +30,7 @@ test('a state is packed over several turns, and saved with the digest that it ha
   };
   const derived = { flush: () => undefined, sync: () => undefined };
   const ports = { clock, log, store, stateMachine, derived, segmentBytes: 1 << 20, intervalBytes: 1, failed: expect.unreachable };
-  const snapshots = new Snapshots(ports as unknown as SnapshotsPorts);
+  const snapshots = new Snapshots({ ...ports, applyMs: () => 0 } as unknown as SnapshotsPorts);
   snapshots.advanced(5, 0, 8192);
   await during(clock, saved);
   await snapshots.stop();
@@ -57,6 +57,7 @@ test('a cut whose snapshot found the disk full is made when there is room, altho
   const nothing = async () => undefined;
   const snapshots = new Snapshots({
     clock,
+    applyMs: () => 0,
     log,
     store: { newest: () => undefined, list: () => [{ position: START + 4096 }], save, removeBefore: nothing },
     stateMachine: { startPosition: () => stateStart, snapshot: () => new Uint8Array(1), digest: () => 1 },
@@ -76,4 +77,34 @@ test('a cut whose snapshot found the disk full is made when there is room, altho
   await clock.run(12_000);
   expect(log.start.index).toBe(8);
   await snapshots.stop();
+});
+
+test.each([
+  ['each second of applying', 10, [4, 8, 12, 16, 20]],
+  ['more rarely if saving is slow', 500, [4, 12, 20]],
+])('small entries that take long cause a snapshot: %s', async (_, saveMs, expected) => {
+  const clock = new ManualClock();
+  const saved: number[] = [];
+  const nothing = async () => undefined;
+  const save = ({ index }: { index: number }) => new Promise((resolve) => clock.setTimer(saveMs, () => resolve(saved.push(index))));
+  const boundaryAt = (index: number) => ({ index, term: 1, position: 8192, previousChecksum: 0 });
+  let index = 0;
+  const snapshots = new Snapshots({
+    clock,
+    log: { start: { position: 0 }, durableIndex: 20, durablePosition: 8192, syncedPosition: 8192, boundaryAt },
+    store: { newest: () => undefined, save, removeBefore: nothing },
+    stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
+    derived: { flush: nothing, sync: nothing },
+    segmentBytes: 1 << 20,
+    intervalBytes: 1 << 20,
+    appliedPosition: () => 8192,
+    applyMs: () => 260 * index,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  while (index < 20) {
+    snapshots.advanced(++index, 0, 8192);
+    await clock.run(1_000);
+  }
+  await snapshots.stop();
+  expect(saved).toEqual(expected);
 });
