@@ -5,7 +5,7 @@ import type { EntryView, Log } from '../log/types.ts';
 import { type AppliedEntry, EntryType, type StateMachine } from './types.ts';
 
 /** Applying pauses after this time, so that heartbeats and sockets get their turn. */
-const MAX_APPLY_MS_PER_TURN = 8;
+const MAX_APPLY_MS_PER_TURN = 4;
 /**
  * Batches between two checks of the clock. It is checked after every other entry, because those may be slow: when all members
  * of a consumer group join a new leader, each causes a rebalance.

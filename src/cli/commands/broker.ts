@@ -37,6 +37,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const { config, settings, warnings } = configuration(context, flags);
   const { nodeIo } = await import('../../io/node/io.ts');
   const { endProcess } = await import('../../io/node/line-output.ts');
+  const { PacedClock } = await import('../../io/node/paced-clock.ts');
   const { startServer } = await import('../../server/start-server.ts');
   const { holdDirectory } = await import('../directory-hold.ts');
   const { stopSignal } = await import('../signals.ts');
@@ -45,7 +46,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   await holdDirectory(config.dataDir, FORMER_PROCESS_MS);
   const stopAsked = Promise.race([stopSignal(Exit.failed), ...(flags.stopWithStdin ? [endOf(context.stdin)] : [])]);
   // The start may wait for peers without limit. It can be aborted: there are no clients yet, and every start recovers as after kill -9.
-  const starting = startServer(config, nodeIo(), { settings, warnings }).catch((error: unknown) => {
+  const starting = startServer(config, { ...nodeIo(), clock: new PacedClock() }, { settings, warnings }).catch((error: unknown) => {
     throw explainListening(error, config);
   });
   const server = await Promise.race([starting, stopAsked.then(() => null)]);
