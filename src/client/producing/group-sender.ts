@@ -4,7 +4,6 @@ import { type ErrorCode, errorCodeOf, LedgerError } from '../../protocol/errors.
 import { sendHeadroomBytes } from '../../protocol/frame.ts';
 import { topicNotFound } from '../../protocol/names.ts';
 import type { SendPart, SendResponse, SendResult } from '../../protocol/operations/send.ts';
-import { MAX_SEND_PARTS } from '../../protocol/operations/send.ts';
 import { Op } from '../../protocol/operations.ts';
 import { BATCH_HEADER_BYTES } from '../../protocol/record-batch.ts';
 import { type EncodedBatch, encodeBatch } from '../../protocol/record-batch-encoder.ts';
@@ -27,6 +26,8 @@ import { SendWindow } from './send-window.ts';
  */
 const MAX_SHARED_FRAME_BYTES = 512 * 1024;
 const MAX_COPIED_BATCH_BYTES = 32 * 1024;
+/** A broker handles a frame in one turn. The protocol allows 1,024 parts, which take a new leader 10 to 20 ms. */
+const MAX_FRAME_PARTS = 256;
 /**
  * Transactions that leave in one turn are answered together, and then take each further step together: client, leader, followers and disks
  * would work one after the other. With the rest in later turns, the leader works on some while the client and the disks work on others.
@@ -161,7 +162,7 @@ export class GroupSender {
         const batch = queue.next() as OutBatch;
         if (batch.deferral === HALF) halves++;
         const alone = batch.sizeBytes > MAX_COPIED_BATCH_BYTES;
-        const full = frame.sizeBytes + batch.sizeBytes > MAX_SHARED_FRAME_BYTES || frame.parts.length === MAX_SEND_PARTS;
+        const full = frame.sizeBytes + batch.sizeBytes > MAX_SHARED_FRAME_BYTES || frame.parts.length === MAX_FRAME_PARTS;
         if (frame.parts.length > 0 && (alone || full)) {
           this.#send(frame);
           frame = this.#newFrame(link, now);

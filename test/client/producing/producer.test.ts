@@ -132,6 +132,13 @@ describe('batching', () => {
     expect(group.sent.at(-1)?.bodies).toEqual(numbered(12, 8));
   });
 
+  test('batches of hundreds of queues are divided among frames', async () => {
+    const { group, producer } = await connected({}, 600);
+    for (let queueId = 0; queueId < 600; queueId++) sendAll(producer, ['m'], queueId);
+    await group.clock.run(100);
+    expect([...Map.groupBy(group.sent, ({ frame }) => frame).values()].map(({ length }) => length)).toEqual([256, 256, 88]);
+  });
+
   test('batches of many queues share a frame', async () => {
     const { group, producer } = await connected({}, 100);
     for (let i = 0; i < 100; i++) sendAll(producer, ['x'], i);
