@@ -40,6 +40,7 @@ for (const [name, build] of selected) {
     console.log(name);
     continue;
   }
+  Object.assign(globalThis, { measuredWork: null });
   const work = build();
   // V8 marks what only the stack refers to in the final pause of a collection, and everything else before it. A replica's state is reachable
   // from its timers and sockets, so this state must be reachable without the stack, too.
