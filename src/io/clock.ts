@@ -16,7 +16,7 @@ export interface Clock {
   clearTimer(timer: Timer): void;
   /**
    * Calls back at the end of this turn of the event loop, after the sockets that were ready in it. Used to send one write group and one
-   * frame with acknowledgements per turn.
+   * frame with acknowledgements per turn. In a busy process the call can come some turns later; calls keep their order.
    */
   defer(callback: () => void): void;
 }

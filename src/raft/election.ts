@@ -25,9 +25,9 @@ export class Election {
   #heardLeaderMs = Number.NEGATIVE_INFINITY;
   /** The last leader's connection was reset, and no leader was heard since. */
   #suspected = false;
-  /** Since when committed entries have waited to be applied; infinity: none wait. */
+  /** Start of the apply backlog; infinity: all committed entries are applied. */
   #backlogSinceMs = Number.POSITIVE_INFINITY;
-  /** A campaign was postponed, and no leader was heard since. */
+  /** A campaign was postponed for this backlog, and no leader was heard since. */
   #hasPostponed = false;
   /** Index up to which entries may have been acknowledged. A log that ends before it may lack some of them, and gets no vote. */
   voteFloor: number | null = null;
@@ -65,6 +65,11 @@ export class Election {
 
   setApplyBacklog(hasBacklog: boolean): void {
     this.#backlogSinceMs = hasBacklog ? Math.min(this.#backlogSinceMs, this.#core.nowMs) : Number.POSITIVE_INFINITY;
+    if (!hasBacklog) this.#hasPostponed = false;
+  }
+
+  get hasLastingBacklog(): boolean {
+    return this.#core.nowMs - this.#backlogSinceMs >= this.#core.config.heartbeatIntervalMs;
   }
 
   /**
@@ -74,7 +79,7 @@ export class Election {
    */
   postponeForBacklog(): boolean {
     const { config, nowMs, quorum } = this.#core;
-    if (this.#hasPostponed || nowMs - this.#backlogSinceMs < config.heartbeatIntervalMs) return false;
+    if (this.#hasPostponed || !this.hasLastingBacklog) return false;
     this.#hasPostponed = true;
     this.#deadlineMs = nowMs + config.electionTimeoutMs * (this.#suspected ? RESET_STAGGER_PART * quorum.voters.length : 1);
     return true;

@@ -150,6 +150,9 @@ export class Raft implements RaftCore {
     // A new leader does not know what earlier ones acknowledged until it has committed an entry of its own term.
     return this.holdsCommitted && log.termAt(commitIndex) === term ? commitIndex : null;
   }
+  get hasLastingBacklog(): boolean {
+    return this.#election.hasLastingBacklog;
+  }
   get isSingleVoter(): boolean {
     const { voters } = this.#core.quorum;
     return voters.length === 1 && voters[0] === this.#core.config.id;
@@ -195,9 +198,9 @@ export class Raft implements RaftCore {
       }
       return;
     }
-    if (!this.#election.isDue || this.#election.postponeForBacklog()) return;
-    if (this.#election.mayCampaign && !this.#follower.isInstalling) this.#preCampaign();
-    else this.#election.restartTimer();
+    if (!this.#election.isDue) return;
+    if (!this.#election.mayCampaign || this.#follower.isInstalling) this.#election.restartTimer();
+    else if (!this.#election.postponeForBacklog()) this.#preCampaign();
   }
 
   step(message: Message): void {

@@ -220,6 +220,8 @@ export interface RaftCore {
   readonly commitIndex: number;
   /** Last index of this replica's log that is on stable storage. */
   readonly storedIndex: number;
+  /** Committed entries have waited to be applied for a heartbeat interval or longer; see setApplyBacklog(). */
+  readonly hasLastingBacklog: boolean;
   readonly isSingleVoter: boolean;
   /** Whether the newest membership in the log has this replica as a voter (see RaftConfig.isSelf). */
   readonly isVoter: boolean;

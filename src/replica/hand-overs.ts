@@ -99,14 +99,16 @@ export class HandOvers {
       .map(({ replicaId }) => replicaId);
   }
 
-  /** The most advanced voter among those heard from recently; 0 = none. */
+  /** The most advanced voter among those heard from recently; 0 = none. One that is behind in applying gives way to a fit one. */
   best(): ReplicaId {
     const { raft, clock, electionTimeoutMs } = this.#ports;
     const nowMs = clock.monotonicMs();
+    const hasChoice = this.#candidates().some(isFit);
     let best = 0;
     let bestMatch = -1;
     for (const { id, learner, lastContactMs, matchIndex } of raft.progress()) {
       if (learner || nowMs - lastContactMs > electionTimeoutMs || matchIndex <= bestMatch) continue;
+      if (hasChoice && this.#watch.health(id, nowMs)?.isApplying === true) continue;
       best = id;
       bestMatch = matchIndex;
     }

@@ -22,6 +22,8 @@ export interface PeerHealth {
   readonly priority: number;
   /** Missing: an older release, or not known. */
   readonly disk?: DiskSpace;
+  /** It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older release. */
+  readonly isApplying?: boolean;
 }
 
 /** Another voter, as the leader sees it. */
@@ -46,9 +48,9 @@ export interface HandOver {
 
 const clockIsRight = (skewMs: number | null): boolean => skewMs !== null && Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS;
 
-/** Fit to lead: in sync, its disk not known to be full, and its clock close to the median. */
+/** Fit to lead: in sync, its log applied, its disk not known to be full, and its clock close to the median. */
 export function isFit({ inSync, health, skewMs }: Candidate): boolean {
-  return inSync && health?.belowReserve !== true && clockIsRight(skewMs);
+  return inSync && health?.isApplying !== true && health?.belowReserve !== true && clockIsRight(skewMs);
 }
 
 /**

@@ -17,7 +17,12 @@ const KEEP_ALIVE = new Uint8Array(0);
 /** For connections without TLS. */
 const NO_BINDING = new Uint8Array(0);
 
-const wireHealth = map({ belowReserve: bool, priority: u16, disk: optional(map({ freeBytes: u53, totalBytes: u53 })) });
+const wireHealth = map({
+  belowReserve: bool,
+  priority: u16,
+  disk: optional(map({ freeBytes: u53, totalBytes: u53 })),
+  isApplying: optional(bool),
+});
 
 export interface PeerLinkEvents {
   ready(link: PeerLink, peer: PeerHello): void;

@@ -385,7 +385,12 @@ export class Replica implements ReplicaApi {
 
   /** Health that this replica reports to its peers. */
   health(): PeerHealth {
-    return { belowReserve: this.#ports.log.diskFull, priority: this.steppedAside ? 0 : (this.#ports.leaderPriority ?? 0) };
+    const { log, raft, leaderPriority = 0 } = this.#ports;
+    return {
+      belowReserve: log.diskFull,
+      priority: this.steppedAside ? 0 : leaderPriority,
+      ...(raft.hasLastingBacklog && { isApplying: true }),
+    };
   }
 
   /** Leader only: voters that are fit to lead and whose priority is not lower than this replica's. */
@@ -420,8 +425,8 @@ export class Replica implements ReplicaApi {
 
   /** This replica votes, and has stored and applied a leader's log since this process started: a rollout may go on to the next replica. */
   get caughtUp(): boolean {
-    const { isVoter, holdsCommitted, commitIndex } = this.#ports.raft;
-    if (isVoter && holdsCommitted) this.#inStepIndex ??= commitIndex;
+    const { isVoter, confirmedIndex } = this.#ports.raft;
+    if (isVoter) this.#inStepIndex ??= confirmedIndex;
     return isVoter && this.#inStepIndex !== null && this.appliedIndex() >= this.#inStepIndex;
   }
 

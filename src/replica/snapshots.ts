@@ -19,8 +19,10 @@ const NO_SPACE_RETRY_MS = 5_000;
  * the joins of 1,000 members are a few hundred KB, and take seconds.
  */
 const MAX_REPLAY_MS = 1_000;
-/** Such a snapshot must save this many times the time that the last one took, so that a large state is not saved constantly. */
-const MIN_GAIN = 4;
+/** A larger interval between snapshots raises that time in proportion. */
+const USUAL_INTERVAL_BYTES = 256 * 1024 * 1024;
+/** Applying must also have taken this many times as long as the last snapshot, so that a large state is not saved constantly. */
+const MIN_GAIN = 10;
 
 export interface SnapshotsPorts {
   readonly clock: Clock;
@@ -127,7 +129,8 @@ export class Snapshots {
   }
 
   #isReplayLong(): boolean {
-    return this.#ports.applyMs() - this.#last.applyMs >= Math.max(MAX_REPLAY_MS, MIN_GAIN * this.#last.tookMs);
+    const allowedMs = MAX_REPLAY_MS * Math.max(1, this.#ports.intervalBytes / USUAL_INTERVAL_BYTES);
+    return this.#ports.applyMs() - this.#last.applyMs >= Math.max(allowedMs, MIN_GAIN * this.#last.tookMs);
   }
 
   #take(index: number, logTimeMs: number, position: number | null): void {

@@ -6,14 +6,14 @@ import { Group } from './loaded-group.ts';
 const IDS = [1, 2, 3];
 
 /** A group whose first follower has restarted. It has the whole log, but cannot apply it before `resume()`. */
-async function replaying(seed: number) {
+async function replaying(seed: number, leaderPriority = 0) {
   const group = new Group(seed);
   for (const id of IDS) group.start(id, IDS);
   await group.run(4_000);
   const leader = group.leader?.replica?.id as number;
   const [slow, other] = IDS.filter((id) => id !== leader) as [number, number];
   group.kill(slow);
-  group.start(slow, IDS);
+  group.start(slow, IDS, { config: { leaderPriority } });
   while (!group.servers.get(slow)?.recovered) await group.pass(0.1);
   const server = group.servers.get(slow) as Server;
   const log = server.recovered?.log as Log;
@@ -62,6 +62,22 @@ describe('a replica that still applies its log after a restart', () => {
     expect(group.leader?.replica?.id).toBe(slow);
   });
 
+  test('is not the successor that a stopping leader chooses', async () => {
+    const { group, other } = await replaying(1);
+    void group.leader?.replica?.transfer(0);
+    await group.pass(500);
+    expect(group.leader?.replica?.id).toBe(other);
+  });
+
+  test('gets the leadership for its priority only when it is done', async () => {
+    const { group, leader, slow, resume } = await replaying(1, 9);
+    await group.pass(10_000);
+    expect(group.leader?.replica?.id).toBe(leader);
+    resume();
+    await group.pass(10_000);
+    expect(group.leader?.replica?.id).toBe(slow);
+  });
+
   test('campaigns first again when it is done', async () => {
     const { group, leader, slow, resume } = await replaying(1);
     resume();
@@ -70,4 +86,18 @@ describe('a replica that still applies its log after a restart', () => {
     await group.pass(500);
     expect(group.leader?.replica?.id).toBe(slow);
   });
+});
+
+test('after a restart of all, no replica is ready before it has applied what was committed', async () => {
+  const group = new Group(1);
+  for (const id of IDS) group.start(id, IDS);
+  await group.run(4_000);
+  const committed = group.leader?.replica?.commitIndex() as number;
+  for (const id of IDS) group.kill(id);
+  for (const id of IDS) group.start(id, IDS);
+  const ready = () => [...group.servers.values()].filter(({ replica }) => replica?.caughtUp);
+  while (ready().length < IDS.length) {
+    await group.pass(0.2);
+    for (const { replica } of ready()) expect(replica?.appliedIndex()).toBeGreaterThanOrEqual(committed);
+  }
 });

@@ -80,9 +80,10 @@ test('a cut whose snapshot found the disk full is made when there is room, altho
 });
 
 test.each([
-  ['each second of applying', 10, [4, 8, 12, 16, 20]],
-  ['more rarely if saving is slow', 500, [4, 12, 20]],
-])('small entries that take long cause a snapshot: %s', async (_, saveMs, expected) => {
+  ['each second of applying', 10, 256, [4, 8, 12, 16, 20]],
+  ['more rarely if saving is slow', 200, 256, [4, 12, 20]],
+  ['more rarely with a larger interval', 10, 512, [8, 16]],
+])('small entries that take long cause a snapshot: %s', async (_, saveMs, intervalMib, expected) => {
   const clock = new ManualClock();
   const saved: number[] = [];
   const nothing = async () => undefined;
@@ -96,7 +97,7 @@ test.each([
     stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
     derived: { flush: nothing, sync: nothing },
     segmentBytes: 1 << 20,
-    intervalBytes: 1 << 20,
+    intervalBytes: intervalMib << 20,
     appliedPosition: () => 8192,
     applyMs: () => 260 * index,
     failed: expect.unreachable,
