@@ -18,6 +18,8 @@ import { CONSUME_QUEUE_UNIT_BYTES } from '../src/log/consume-queue-types.ts';
 
 const MIB = 1024 * 1024;
 const SNAPSHOT_INTERVAL_BYTES = 32 * MIB;
+/** So large that neither the size of the log nor the time of applying it causes a snapshot. */
+const UNREACHED_INTERVAL_BYTES = 16_384 * MIB;
 const TOPICS_AT_ONCE = 50;
 const PATIENCE_MS = 300_000;
 const FILLER = 'filler';
@@ -43,7 +45,8 @@ const queueIds = Array.from({ length: countOf('queues') }, (_, queueId) => queue
 const messages = countOf('messages');
 const restarts = countOf('restarts');
 const dir = mkdtempSync(join(tmpdir(), 'ledgermq-restart-'));
-const cluster = await LocalCluster.start({ dir, basePort: 0, settings: { snapshotIntervalBytes: SNAPSHOT_INTERVAL_BYTES } });
+const snapshotIntervalBytes = values.snapshot ? SNAPSHOT_INTERVAL_BYTES : UNREACHED_INTERVAL_BYTES;
+const cluster = await LocalCluster.start({ dir, basePort: 0, settings: { snapshotIntervalBytes } });
 
 async function forTopics(work: (topic: string) => Promise<unknown>): Promise<void> {
   for (let at = 0; at < topics.length; at += TOPICS_AT_ONCE) await Promise.all(topics.slice(at, at + TOPICS_AT_ONCE).map(work));
@@ -75,8 +78,10 @@ async function untilFilesWritten(sinceMs: number): Promise<void> {
 async function fillUpToSnapshot(producer: Producer): Promise<void> {
   const body = new Uint8Array(MIB);
   for (let bytes = 0; bytes < SNAPSHOT_INTERVAL_BYTES; bytes += MIB) await producer.send({ topic: FILLER, body }, 0);
+  // A name begins with the position. Creating the topics may have caused an earlier snapshot.
+  const isWanted = (name: string): boolean => Number.parseInt(name, 10) >= SNAPSHOT_INTERVAL_BYTES;
   for (const { dataDir } of cluster.replicas) {
-    await until(`a snapshot in ${dataDir}`, () => readdirSync(join(dataDir, 'snapshot')).some((name) => /^\d/.test(name)));
+    await until(`a snapshot in ${dataDir}`, () => readdirSync(join(dataDir, 'snapshot')).some(isWanted));
   }
 }
 
