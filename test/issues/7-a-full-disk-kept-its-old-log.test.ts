@@ -23,6 +23,7 @@ test('a state that waits for a full disk does not hold up the one that replaces 
     segmentBytes: 1 << 20,
     intervalBytes: 4096,
     appliedPosition: () => 49_152,
+    applyMs: () => 0,
     headCut: () => undefined,
     onEvent: () => undefined,
     failed: (error: unknown) => {

@@ -29,6 +29,7 @@ test('the state at the head of a segment is the one before its first entry, also
     segmentBytes: SMALL_SEGMENT_BYTES,
     intervalBytes: BLOCK_BYTES,
     appliedPosition: () => log.durablePosition,
+    applyMs: () => 0,
     headCut: () => undefined,
     onEvent: () => undefined,
     failed: (error: unknown) => {
