@@ -26,7 +26,7 @@ export function healthOf(server: ServerView): HealthChecks {
   const formed = check(
     'group-formed',
     () => server.replica !== null,
-    () => `waiting for replica ${server.missing.join(', ')}`,
+    () => (server.missing.length === 0 ? 'this replica is still starting' : `waiting for replica ${server.missing.join(', ')}`),
   );
   const leader = check(
     'leader-known',

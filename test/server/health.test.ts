@@ -1,4 +1,6 @@
 import { describe, expect, test } from 'vitest';
+import { healthOf } from '../../src/server/health.ts';
+import type { ServerView } from '../../src/server/server-view.ts';
 import { TestGroup } from './group.ts';
 
 describe('health of a server', () => {
@@ -23,6 +25,11 @@ describe('health of a server', () => {
     for (const id of [1, 2, 3]) {
       await group.until(id, '/readyz?verbose', ({ status, text }) => status === 200 && text === `${passed}readyz check passed\n`);
     }
+  });
+
+  test('health: a replica that misses no other one does not say that it waits for one', () => {
+    const { readyz } = healthOf({ replica: null, missing: [] } as unknown as ServerView);
+    expect(readyz.find(({ name }) => name === 'group-formed')?.check()).toEqual({ ok: false, detail: 'this replica is still starting' });
   });
 
   test('health: a replica without a quorum lives, and is not ready', async () => {
