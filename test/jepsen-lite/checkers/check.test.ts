@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { HistoryLine } from '../history.ts';
+import type { HistoryLine, ReadRun } from '../history.ts';
 import { type CheckContext, checkHistory } from './check.ts';
 import { encodeHistory, ModelHistory, type ModelLine } from './model-history.ts';
 import { SETTLE_S } from './windows.ts';
@@ -114,7 +114,24 @@ describe('the verdict', () => {
     };
     expect(cut('seen')).toMatchObject({ verdict: 'valid', reasons: [] });
     expect(cut('unseen')).toMatchObject({ verdict: 'unknown' });
-    expect(cut('unseen').reasons.join()).toMatch(/cut by retention before anybody had read/);
+    expect(cut('unseen').reasons.join()).toMatch(/cut by retention before anybody had read them, from \S+\/\d/);
+  });
+
+  test('a pop shows what retention takes later', () => {
+    const queue = 't/a/0';
+    const judged = (runs: readonly ReadRun[]) => {
+      const steps = [
+        ['send', { topic: 't', runs: [['s/-', 0, 2, queue, 0]] }],
+        ['pop', { queue, runs }],
+        ['read', { queue, from: 2, next: 2, min: 2, max: 2, final: true, runs: [] }],
+      ] as const;
+      const lines = steps.flatMap(([f, value]) => ['invoke', 'ok'].map((type) => ({ process: 1, f, type, value })));
+      const history = lines.map((line, index) => ({ ...line, index, time: index }) as HistoryLine);
+      return checkHistory(history, CONTEXT).reasons.filter((reason) => /retention|^lost/.test(reason));
+    };
+    expect(judged([[0, 2, 's/-', 0]])).toEqual([]);
+    expect(judged([[0, 1, 's/-', 0]])).toEqual([expect.stringMatching(/^1 acknowledged .* from t\/a\/0$/)]);
+    expect(judged([[0, 1, 's/-', 1]])).toContainEqual(expect.stringMatching(/^lost: s\/-:0 was acknowledged at t\/a\/0@0/));
   });
 
   test('throughput is that of the time without faults, and settling after a fault belongs to it', () => {

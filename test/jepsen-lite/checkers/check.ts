@@ -137,7 +137,8 @@ function openQuestions(
   if (verify === null) reasons.push('the replicas were not compared');
   const unread = log.queueList.filter(({ acknowledged, final }) => acknowledged.length > 0 && (final === null || final.next < final.max));
   if (unread.length > 0) reasons.push(`${unread.length} queues were not read to their end, ${unread[0]?.name} among them`);
-  if (lost.unjudged > 0) reasons.push(`${lost.unjudged} acknowledged messages were cut by retention before anybody had read them`);
+  for (const [queue, count] of lost.unjudged)
+    reasons.push(`${count} acknowledged messages were cut by retention before anybody had read them, from ${queue}`);
   if (received.unjudged > 0)
     reasons.push(`${received.unjudged} acknowledged messages never came: they may have been deleted when a disk was full`);
   for (const [group, error] of deliveries.undrained) reasons.push(`group ${group}: ${error}`);

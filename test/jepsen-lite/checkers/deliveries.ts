@@ -35,8 +35,7 @@ export class Deliveries implements Checker {
   }
 
   #pop(line: HistoryLine): void {
-    const { group, queue, offsets } = line.value as { group: string; queue: string; offsets: readonly number[] };
-    const runs = offsets.map((offset): ReadRun => [offset, 1, '', 0]);
+    const { group, queue, runs } = line.value as { group: string; queue: string; runs: readonly ReadRun[] };
     if (runs.length > 0) this.#poll({ ...line, value: { group, polls: [{ queue, runs }] } });
   }
 

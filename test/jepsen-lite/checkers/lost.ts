@@ -15,8 +15,8 @@ export class LostChecker implements Checker {
   /** By topic: the time when all half messages had an outcome. */
   readonly #settled = new Map<string, number>();
   readonly #seen = new Map<string, boolean>();
-  /** Acknowledged messages that retention deleted before any reader saw them. */
-  unjudged = 0;
+  /** By queue: the number of acknowledged messages that retention deleted before any reader saw them. */
+  readonly unjudged = new Map<string, number>();
 
   constructor(log: SeenLog) {
     this.#log = log;
@@ -48,7 +48,7 @@ export class LostChecker implements Checker {
       if (found === stream.id && queue.numberAt.get(place) === n + at) continue;
       const said = `${message(stream.name, n + at)} was acknowledged at ${queue.name}@${place}`;
       if (found >= 0) findings.add(`${said}, where ${this.#log.messageAt(queue, place)} is`, completed.index, queue.readAt.get(place));
-      else if (final !== null && place < final.min) this.unjudged++;
+      else if (final !== null && place < final.min) this.unjudged.set(queue.name, (this.unjudged.get(queue.name) ?? 0) + 1);
       else if (final !== null && completed.time < final.beganTime)
         findings.add(`${said}, and nothing is there: the queue was read to ${final.next}`, completed.index);
     }

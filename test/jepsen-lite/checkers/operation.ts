@@ -16,11 +16,13 @@ export interface Shown {
   readonly runs: readonly ReadRun[];
 }
 
-/** @returns the messages that this operation received, by `poll` or `read`; nothing unless it succeeded */
+/** @returns the messages that this operation received, by `poll`, `pop` or `read`; nothing unless it succeeded */
 export function shownBy({ f, type, completed }: Operation): readonly Shown[] {
   if (completed === null || type !== 'ok') return [];
   if (f === 'poll') return (completed.value as { polls: readonly Shown[] }).polls;
-  return f === 'read' ? [completed.value as Shown] : [];
+  const shown = completed.value as Shown;
+  // An empty pop names no queue.
+  return f === 'read' || (f === 'pop' && shown.runs.length > 0) ? [shown] : [];
 }
 
 /** A violation of a guarantee. */

@@ -1,6 +1,6 @@
 import { PriorityOrder, type Ranked } from '../../sim/checkers/priorities.ts';
 import type { HistoryLine, StoredRun } from '../history.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, type Checker, Findings, type Operation, type Shown } from './operation.ts';
 import type { Windows } from './windows.ts';
 
 /** A pop that has waited for a leader may have been executed more than once, and the first answer returned. */
@@ -58,7 +58,8 @@ export class PriorityChecker implements Checker {
   }
 
   #popped(invoked: HistoryLine, line: HistoryLine): void {
-    const { queue, offsets } = line.value as { queue: string; offsets: readonly number[] };
+    const { queue, runs } = line.value as Shown;
+    const offsets = runs.flatMap(([offset, count]) => Array.from({ length: count }, (_, at) => offset + at));
     this.#pops++;
     for (const offset of offsets) {
       const fault = this.#order.delivered(placeOf(queue, offset), invoked.index, line);

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LedgerClient, PopConsumer } from '../../../src/index.ts';
 import { codeOf, type Lane, Pace } from './lane.ts';
-import { drainGroup, readWholeTopic } from './reading.ts';
+import { drainGroup, readWholeTopic, runsOf } from './reading.ts';
 import { send } from './sending.ts';
 import { ensureTopic, queueName, type Stage, type Workload } from './workload.ts';
 
@@ -81,10 +81,7 @@ export class PrioritiesWorkload implements Workload {
           got = popped.length;
           // A message whose acknowledgement fails comes again, and is not free for certain before that.
           await Promise.allSettled(popped.map(({ ack }) => ack()));
-          return {
-            type: 'ok',
-            value: { ...said, queue: popped[0] ? queueName(popped[0].queue) : '', offsets: popped.map(({ offset }) => offset) },
-          };
+          return { type: 'ok', value: { ...said, queue: popped[0] ? queueName(popped[0].queue) : '', runs: runsOf(popped) } };
         } catch (error) {
           return { type: 'info', value: said, error: codeOf(error) };
         }

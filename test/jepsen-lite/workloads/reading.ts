@@ -29,6 +29,12 @@ class Runs {
   }
 }
 
+export function runsOf(messages: readonly ReceivedMessage[], withLogTime = false): Run[] {
+  const runs = new Runs(withLogTime);
+  for (const message of messages) runs.add(message);
+  return runs.runs;
+}
+
 interface Poll {
   readonly queue: string;
   readonly token: number;
@@ -124,9 +130,7 @@ async function readWholeQueue(
           maxMessages: READ_MESSAGES,
           maxBytes: READ_BYTES,
         });
-        const runs = new Runs(withLogTime);
-        for (const message of messages) runs.add(message);
-        return { from: start, next: nextOffset, min: minOffset, max: maxOffset, runs: runs.runs };
+        return { from: start, next: nextOffset, min: minOffset, max: maxOffset, runs: runsOf(messages, withLogTime) };
       });
       if (type === 'ok') ({ next: from, max: end } = value as { next: number; max: number });
       return from >= end;
