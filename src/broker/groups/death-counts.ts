@@ -6,7 +6,7 @@ export interface DeathCount {
   readonly owners: number;
   /** The present owner has reported that it runs nothing but this message. */
   readonly isIsolated: boolean;
-  /** An owner has died after such a report. */
+  /** An owner has died after such a report, and none has given the queue up since. */
   readonly isCause: boolean;
 }
 
@@ -41,6 +41,20 @@ export class DeathCounts implements StateTable {
   isolated(group: string, key: number, offset: number): void {
     const { owners, isCause } = this.at(group, key, offset);
     this.#set([group, key, offset, owners, true, isCause]);
+  }
+
+  /**
+   * The owner has given the queue up, so the next one runs the message alone again. An ordered consumer waits at a cause: if each owner
+   * began that wait again, owners that stay for a shorter time would never get past the message.
+   */
+  released(group: string, key: number): void {
+    const row = this.#rows.size === 0 ? undefined : this.#rows.get(idOf(group, key));
+    if (row !== undefined) this.#rows.set(idOf(group, key), [group, key, row[2], row[3], false, false]);
+  }
+
+  /** Like released(), for all queues of a member. */
+  left(group: string, isOwn: (key: number) => boolean): void {
+    for (const [name, key] of this.#rows.values()) if (name === group && isOwn(key)) this.released(group, key);
   }
 
   /** The group was deleted. */

@@ -65,7 +65,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         return resultOf(error);
       }
       case 'groupLeave':
-        return changed(command.group, groups.remove(command.group, command.member, 0, index));
+        return changed(command.group, groups.leave(command.group, command.member, index));
       case 'groupExpire': {
         const { group, member, joinIndex } = command;
         const isCounted = this.#ports.featureLevel() >= groups.deathCounts.level;

@@ -324,6 +324,13 @@ export class Groups {
     return true;
   }
 
+  /** Like remove(), at the member's own request. */
+  leave(groupName: string, memberName: string, index: number): boolean {
+    const owned = this.#byName.get(groupName)?.owned;
+    this.deathCounts.left(groupName, (key) => owned?.get(key)?.owner === memberName);
+    return this.remove(groupName, memberName, 0, index);
+  }
+
   /** Like remove(), for a member that hangs or has died: this is counted at the next message of each of its queues. */
   expire(groupName: string, memberName: string, joinIndex: number, index: number, hangs: boolean): boolean {
     const group = this.#byName.get(groupName);
@@ -355,8 +362,10 @@ export class Groups {
     return queues.map((entry) => {
       const error = this.#commitOne(group, member, entry);
       if (error !== OK) return error;
+      const key = queueKey(entry[0], entry[1]);
+      this.deathCounts.released(groupName, key);
       // Can be missing while the group has no members: offsets with an empty member name are accepted then.
-      const queue = group.owned.get(queueKey(entry[0], entry[1]));
+      const queue = group.owned.get(key);
       if (queue !== undefined) handOver(group, queue, this.#tokens.of(index));
       return OK;
     });

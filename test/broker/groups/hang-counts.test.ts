@@ -97,6 +97,46 @@ describe('members that die at a message', () => {
     expect(copy.groups.deathCounts.at('g', 65_536, 1).owners).toBe(0);
   });
 
+  describe.each(['leaves', 'releases the queue'])('when an owner %s', (how) => {
+    function handOver(broker: BrokerHarness, member: string, isolates = false): void {
+      const session = broker.session();
+      const queue = { topic: 'T', queueId: 0, epoch: owned(broker, member, session)?.epoch ?? 0, offset: 0 };
+      if (isolates) broker.ask(session, Op.groupIsolate, { group: 'g', member, ...queue });
+      if (how !== 'leaves') {
+        owned(broker, 'next');
+        broker.ask(session, Op.groupRelease, { group: 'g', member, queues: [queue] });
+      }
+      broker.ask(session, Op.groupLeave, { group: 'g', member });
+    }
+
+    test('the next one tries the message alone, so that short-lived owners do not wait at it for ever', () => {
+      const broker = start(FEATURE_LEVELS.v8);
+      for (const member of ['a', 'b', 'c']) die(broker, member, member === 'c');
+      handOver(broker, 'd');
+      const queue = die(broker, 'next', true);
+      expect([queue?.deadOwners, queue?.isCause]).toEqual([3, undefined]);
+      expect(owned(broker, 'last')).toMatchObject({ deadOwners: 4, isCause: true });
+    });
+
+    test('its report does not blame the message for the death of the next one', () => {
+      const broker = start(FEATURE_LEVELS.v8);
+      for (const member of ['a', 'b']) die(broker, member);
+      handOver(broker, 'c', true);
+      die(broker, 'next');
+      const queue = owned(broker, 'last');
+      expect([queue?.deadOwners, queue?.isCause]).toEqual([3, undefined]);
+    });
+  });
+
+  test('the message stays the cause when a member leaves that does not own the queue', () => {
+    const broker = start(FEATURE_LEVELS.v8);
+    for (const member of ['a', 'b', 'c']) die(broker, member, member === 'c');
+    owned(broker, 'owner');
+    owned(broker, 'other');
+    broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'other' });
+    expect(owned(broker, 'owner')?.isCause).toBe(true);
+  });
+
   test('are not counted below feature level 8', () => {
     const broker = start(FEATURE_LEVELS.v7);
     expect([die(broker, 'a'), die(broker, 'b')].map((queue) => queue?.deadOwners)).toEqual([undefined, undefined]);
