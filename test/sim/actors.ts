@@ -137,7 +137,8 @@ export async function consumerActor(io: Io, stage: Stage): Promise<void> {
       handler: async (message) => {
         // A slow handler delays its queues. It becomes fast when no new work may begin, so that the run can finish.
         await sleep(io, prng.exponential(stage.open ? meanMs : 2));
-        stage.referee.handled.add(`${queueName(message.brokerName, message.topic, message.queueId)}@${message.offset}`);
+        const { brokerName, topic, queueId, offset } = message.origin ?? message;
+        stage.referee.handled.add(`${queueName(brokerName, topic, queueId)}@${offset}`);
       },
     });
     try {

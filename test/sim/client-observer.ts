@@ -64,6 +64,8 @@ interface Asked {
  * code reports about requests and responses.
  */
 export class ClientObserver {
+  /** A consumer has searched for a message that kills its process. */
+  hasIsolation = false;
   readonly #checkers: ClientCheckers;
   readonly #asked = new Map<number, Map<number, Asked>>();
   /** Groups with an offset reset by an operator: their offsets may go back. */
@@ -77,6 +79,7 @@ export class ClientObserver {
 
   toBroker(connection: number, brokerName: string, frame: Uint8Array): void {
     const op = peekOp(frame);
+    if (op === Op.groupIsolate) this.hasIsolation = true;
     if (op !== -1 && !FOLLOWED.has(op)) return;
     const request = decodeRequest(frame);
     if (!('op' in request)) return;

@@ -37,6 +37,10 @@ export class Referee implements NetWatcher {
     net.watcher = this;
   }
 
+  get hasIsolation(): boolean {
+    return this.#clients.hasIsolation;
+  }
+
   group(brokerName: string): GroupReferee {
     const group = new GroupReferee(brokerName, this.#scheduler);
     this.#groups.push(group);

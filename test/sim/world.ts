@@ -26,6 +26,8 @@ const BROKER_NAMES = ['a', 'b', 'c'];
 const STATUS_INTERVAL_MS = 10;
 /** The longest delivery timeout (30 s) plus 30 simulated seconds. */
 const LIVENESS_MS = 60_000;
+/** A message whose consumer was killed while it ran alone waits for its retry: a minute in an ordered queue, otherwise several. */
+const RETRY_AFTER_DEATH_MS = 300_000;
 const CONVERGENCE_MS = 30_000;
 /** A full pass of the scrub takes a little more than 30 s. */
 const REPAIR_MS = 90_000;
@@ -310,7 +312,8 @@ export class World {
     for (const [client, told] of this.#told) if (!told.some((url) => reachable.has(url))) this.#kill(client, 'kill');
     this.#heal(healed.map(({ process }) => process));
     this.#stage.open = false;
-    await this.#until('the healed majorities', LIVENESS_MS, () => this.#unfinished());
+    const limitMs = LIVENESS_MS + (this.#referee.hasIsolation ? RETRY_AFTER_DEATH_MS : 0);
+    await this.#until('the healed majorities', limitMs, () => this.#unfinished());
   }
 
   /** Disconnects a replica that is not healed. Otherwise it could lead its group while clients can't reach it. */
