@@ -8,13 +8,15 @@ export interface DeathCount {
   readonly isIsolated: boolean;
   /** An owner has died after such a report, and none has given the queue up since. */
   readonly isCause: boolean;
+  /** The message was the cause when an owner gave the queue up. */
+  readonly isSuspect: boolean;
 }
 
-type Row = readonly [group: string, key: number, offset: number, owners: number, isIsolated: boolean, isCause: boolean];
+type Row = readonly [group: string, key: number, offset: number, owners: number, isIsolated: boolean, isCause: boolean, isSuspect: boolean];
 
 /** Above this number the oldest is forgotten. Each takes ≈ 150 bytes. */
 const MAX_COUNTS = 10_000;
-const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false };
+const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false, isSuspect: false };
 
 /**
  * Counts the owners of a queue that died while the group's offset stood still. A death alone blames no message: the member had several
@@ -30,17 +32,17 @@ export class DeathCounts implements StateTable {
   /** @param key of the queue @param offset committed */
   at(group: string, key: number, offset: number): DeathCount {
     const row = this.#rows.size === 0 ? undefined : this.#rows.get(idOf(group, key));
-    return row?.[2] === offset ? { owners: row[3], isIsolated: row[4], isCause: row[5] } : NONE;
+    return row?.[2] === offset ? { owners: row[3], isIsolated: row[4], isCause: row[5], isSuspect: row[6] } : NONE;
   }
 
   died(group: string, key: number, offset: number): void {
-    const { owners, isIsolated, isCause } = this.at(group, key, offset);
-    this.#set([group, key, offset, owners + 1, false, isCause || isIsolated]);
+    const { owners, isIsolated, isCause, isSuspect } = this.at(group, key, offset);
+    this.#set([group, key, offset, owners + 1, false, isCause || isIsolated, isSuspect]);
   }
 
   isolated(group: string, key: number, offset: number): void {
-    const { owners, isCause } = this.at(group, key, offset);
-    this.#set([group, key, offset, owners, true, isCause]);
+    const { owners, isCause, isSuspect } = this.at(group, key, offset);
+    this.#set([group, key, offset, owners, true, isCause, isSuspect]);
   }
 
   /**
@@ -49,7 +51,9 @@ export class DeathCounts implements StateTable {
    */
   released(group: string, key: number): void {
     const row = this.#rows.size === 0 ? undefined : this.#rows.get(idOf(group, key));
-    if (row !== undefined) this.#rows.set(idOf(group, key), [group, key, row[2], row[3], false, false]);
+    if (row === undefined) return;
+    const [, , offset, owners, , isCause, isSuspect] = row;
+    this.#rows.set(idOf(group, key), [group, key, offset, owners, false, false, isSuspect || isCause]);
   }
 
   /** Like released(), for all queues of a member. */

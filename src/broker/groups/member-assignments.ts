@@ -71,9 +71,9 @@ export class MemberAssignments {
         const committedOffset = group.offsets.get(key) ?? -1;
         const silentOwners = groups.hangCounts.owners(name, key, committedOffset);
         const queue = { topic, queueId, committedOffset, epoch: rows[row + Column.epoch] as number };
-        const { owners: deadOwners, isCause } = groups.deathCounts.at(name, key, committedOffset);
+        const { owners: deadOwners, isCause, isSuspect } = groups.deathCounts.at(name, key, committedOffset);
         const hangs = silentOwners === 0 ? queue : { ...queue, silentOwners };
-        queues.push(deadOwners === 0 ? hangs : { ...hangs, deadOwners, ...(isCause && { isCause }) });
+        queues.push(deadOwners === 0 ? hangs : { ...hangs, deadOwners, ...(isCause && { isCause }), ...(isSuspect && { isSuspect }) });
         if (rows[row + Column.isRevoking] === 1) revoking.push({ topic, queueId });
         if (budget.shouldYield(1)) yield;
       }

@@ -46,9 +46,9 @@ export class CrashIsolation {
   }
 
   /** Call it for each queue that the consumer gets, when the queue is among the others. */
-  assigned(queue: ProcessQueue, { committedOffset, deadOwners = 0, isCause = false }: AssignedQueue): void {
+  assigned(queue: ProcessQueue, { committedOffset, deadOwners = 0, isCause = false, isSuspect = false }: AssignedQueue): void {
     if (this.#isActive) queue.allowance = 0;
-    if (deadOwners < DEATHS_OF_SUSPECT && !isCause) return;
+    if (deadOwners < DEATHS_OF_SUSPECT && !isCause && !isSuspect) return;
     if (isCause) queue.killedOwners = deadOwners;
     this.#suspects.set(queue, committedOffset);
     this.#endMs = this.#core.io.clock.monotonicMs() + ISOLATION_MS;

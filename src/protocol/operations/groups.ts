@@ -33,8 +33,10 @@ const assignedQueue = map({
   silentOwners: optional(u32),
   /** The same for owners that died, from feature level 8 on. */
   deadOwners: optional(u32),
-  /** One of them died after a groupIsolate for this message. */
+  /** One of them died after a groupIsolate for this message, and no owner has given the queue up since. */
   isCause: optional(bool),
+  /** The message was the cause when an owner gave the queue up: it must run alone, however few owners have died. */
+  isSuspect: optional(bool),
 });
 export type AssignedQueue = Value<typeof assignedQueue>;
 

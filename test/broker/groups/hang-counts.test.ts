@@ -93,7 +93,7 @@ describe('members that die at a message', () => {
     ]);
     const copy = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
     copy.restore(broker.machine.snapshot());
-    expect(copy.groups.deathCounts.at('g', 65_536, 0)).toEqual({ owners: 4, isIsolated: false, isCause: true });
+    expect(copy.groups.deathCounts.at('g', 65_536, 0)).toEqual({ owners: 4, isIsolated: false, isCause: true, isSuspect: false });
     expect(copy.groups.deathCounts.at('g', 65_536, 1).owners).toBe(0);
   });
 
@@ -116,6 +116,14 @@ describe('members that die at a message', () => {
       const queue = die(broker, 'next', true);
       expect([queue?.deadOwners, queue?.isCause]).toEqual([3, undefined]);
       expect(owned(broker, 'last')).toMatchObject({ deadOwners: 4, isCause: true });
+    });
+
+    test('a message that was blamed after a single death is still a suspect', () => {
+      const broker = start(FEATURE_LEVELS.v8);
+      die(broker, 'a', true);
+      handOver(broker, 'b');
+      const queue = owned(broker, 'next');
+      expect([queue?.deadOwners, queue?.isCause, queue?.isSuspect]).toEqual([1, undefined, true]);
     });
 
     test('its report does not blame the message for the death of the next one', () => {

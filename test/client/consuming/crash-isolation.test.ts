@@ -43,6 +43,12 @@ test.each([false, true])('after two deaths, each message is reported and runs al
   expect(begun.toSorted((a, b) => a.localeCompare(b))).toEqual(['0/0 alone', '0/1 alone', '1/0 alone', '1/1 alone']);
 });
 
+test('a suspect runs alone after a single death', async () => {
+  const { clock, begun } = await takeOver([{ deadOwners: 1, isSuspect: true }, {}], 1, { ordered: true });
+  await clock.run(2_000);
+  expect(begun).toEqual(['0/0 alone', '1/0']);
+});
+
 test('other queues wait until the suspect has no more messages', async () => {
   const { clock, begun } = await takeOver([{}, { deadOwners: 2 }], 2);
   await clock.run(2_000);
