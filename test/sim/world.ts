@@ -312,8 +312,8 @@ export class World {
     for (const [client, told] of this.#told) if (!told.some((url) => reachable.has(url))) this.#kill(client, 'kill');
     this.#heal(healed.map(({ process }) => process));
     this.#stage.open = false;
-    const limitMs = LIVENESS_MS + (this.#referee.hasIsolation ? RETRY_AFTER_DEATH_MS : 0);
-    await this.#until('the healed majorities', limitMs, () => this.#unfinished());
+    const graceMs = (): number => (this.#referee.hasIsolation && this.#unanswered() === null ? RETRY_AFTER_DEATH_MS : 0);
+    await this.#until('the healed majorities', LIVENESS_MS, () => this.#unanswered() ?? this.#unconsumed(), graceMs);
   }
 
   /** Disconnects a replica that is not healed. Otherwise it could lead its group while clients can't reach it. */
@@ -335,14 +335,19 @@ export class World {
     this.#net.nudge();
   }
 
-  /** Describes the first thing that is not finished yet; null when everything is. */
-  #unfinished(): string | null {
+  /** Describes the first election, membership change or send that is not finished yet; null when all are. */
+  #unanswered(): string | null {
     for (const group of this.#groups) if (group.leader === undefined) return `no leader of ${group.brokerName}`;
     for (const { operator } of this.#groups) {
       const left = operator.unfinished();
       if (left !== null) return left;
     }
     for (const [{ name }, { sends }] of this.#pending) if (sends > 0) return `${sends} sends of ${name} unanswered`;
+    return null;
+  }
+
+  /** The same for the work of consumers and workloads. */
+  #unconsumed(): string | null {
     for (const { workload } of this.#workloads) {
       const left = workload.unfinished(this.#retained);
       if (left !== null) return left;
@@ -393,7 +398,8 @@ export class World {
     });
   }
 
-  async #until(what: string, limitMs: number, unfinished: () => string | null): Promise<void> {
+  /** @param graceMs asked at the limit: how much longer to wait */
+  async #until(what: string, limitMs: number, unfinished: () => string | null, graceMs = (): number => 0): Promise<void> {
     const endUs = this.#scheduler.nowUs + limitMs * 1000;
     let left: string | null = 'nothing was tried';
     let done = false;
@@ -404,7 +410,9 @@ export class World {
     };
     this.#scheduler.schedule(null, 50_000, EventKind.world, look);
     await this.#scheduler.run(endUs, () => done);
-    if (!done) throw new Violation('not live', `${what}, ${limitMs / 1000} s after healing: ${left}`);
+    const moreMs = done ? 0 : graceMs();
+    if (moreMs > 0) await this.#scheduler.run(endUs + moreMs * 1000, () => done);
+    if (!done) throw new Violation('not live', `${what}, ${(limitMs + moreMs) / 1000} s after healing: ${left}`);
   }
 
   // ---- verdict -------------------------------------------------------------------------------------------------------------
