@@ -17,6 +17,8 @@ const INVISIBLE_MS = 5_000;
 /** Pause after a pop without messages, so that several priorities wait at the next one. */
 const REST_MS = 300;
 const TIMEOUT_MS = 120_000;
+/** After so many messages the producers wait for an empty pop. On a slow machine, retention would otherwise delete the low priorities unread. */
+const MAX_AHEAD = 2_000;
 
 /** One consumer pops from a topic with priorities: it gets every message, and none while a higher one is free. */
 export class PrioritiesWorkload implements Workload {
@@ -26,6 +28,7 @@ export class PrioritiesWorkload implements Workload {
   readonly #sending: Promise<void>[] = [];
   #popping: Promise<void> = Promise.resolve();
   #isDrained = false;
+  #sentSinceEmpty = 0;
 
   constructor(stage: Stage) {
     this.#stage = stage;
@@ -64,10 +67,15 @@ export class PrioritiesWorkload implements Workload {
       priority,
     } as const;
     for (let first = 0; !stop.aborted; ) {
+      if (this.#sentSinceEmpty >= MAX_AHEAD) {
+        await sleep(REST_MS);
+        continue;
+      }
       const count = prng.between(1, BATCH / 2);
       await pace.next(count);
       await send(lane, producer, { ...plan, first, count });
       first += count;
+      this.#sentSinceEmpty += count;
     }
   }
 
@@ -79,6 +87,7 @@ export class PrioritiesWorkload implements Workload {
         try {
           const popped = await this.#consumer.pop(BATCH, 0);
           got = popped.length;
+          if (got === 0) this.#sentSinceEmpty = 0;
           // A message whose acknowledgement fails comes again, and is not free for certain before that.
           await Promise.allSettled(popped.map(({ ack }) => ack()));
           return { type: 'ok', value: { ...said, queue: popped[0] ? queueName(popped[0].queue) : '', runs: runsOf(popped) } };
