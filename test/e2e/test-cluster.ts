@@ -64,8 +64,13 @@ export class TestCluster {
   }
 
   async status(replicaId: number): Promise<Record<string, number>> {
-    const found = await this.local.replica(replicaId).status(20_000);
-    if (found === null) throw new Error(`replica ${replicaId} does not answer`);
+    const replica = this.local.replica(replicaId);
+    const found = await replica.status(20_000);
+    if (found === null) {
+      const state = replica.running ? 'it runs' : `it ended with ${JSON.stringify(replica.lastExit)}`;
+      // In one line: the summary of CI shows only the first lines of an error.
+      throw new Error(`replica ${replicaId} does not answer; ${state}. Its log ends with ${JSON.stringify(replica.logTail())}`);
+    }
     return found as Record<string, number>;
   }
 
