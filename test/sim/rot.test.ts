@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { BLOCK_BYTES } from '../../src/log/layout.ts';
 import { entryGroup } from '../support/entry-group.ts';
-import { isSuperseded } from './rot.ts';
+import { areGroups, isSuperseded } from './rot.ts';
 
 /** A group of one block for each term. The checksum of an empty body is 0. */
 const log = (...terms: number[]): Buffer =>
@@ -12,6 +12,11 @@ const log = (...terms: number[]): Buffer =>
     }),
   );
 const flipped = (bytes: Buffer, at: number): Buffer => bytes.fill((bytes[at] as number) ^ 1, at, at + 1);
+
+test('blocks that were never written are no groups to damage', () => {
+  expect(areGroups(log(1, 1))).toBe(true);
+  expect(areGroups(log(1, 1).fill(0, BLOCK_BYTES))).toBe(false);
+});
 
 test('lost entries that a leader has replaced need no repair', () => {
   expect(isSuperseded(log(1, 1, 1), log(1, 2, 2))).toBe(true);

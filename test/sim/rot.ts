@@ -212,7 +212,8 @@ export class Rot {
 
   #isElsewhere(victim: SimReplica, { path, position, sizeBytes }: Stretch): boolean {
     const own = victim.process.disk.platter(path, position, sizeBytes);
-    if (own === null || !own.readable) return false;
+    // After a failed write, a group is only in the page cache. Its empty blocks would equal those of a replica that is behind.
+    if (own === null || !own.readable || !areGroups(own.bytes)) return false;
     return this.#replicas.some((replica) => {
       const { process } = replica;
       if (replica === victim || !hasCopies(replica)) return false;
@@ -242,6 +243,16 @@ export function isSuperseded(original: Uint8Array, now: Uint8Array): boolean {
     at = end;
   }
   return false;
+}
+
+/** Whether the bytes are write groups back to back, judged by their headers. */
+export function areGroups(bytes: Uint8Array): boolean {
+  for (let at = 0; at < bytes.length; ) {
+    const header = readGroupHeader(bytes, at);
+    if (typeof header === 'string') return false;
+    at += header.sizeBytes;
+  }
+  return true;
 }
 
 /** Groups of one segment file up to an index and a position. */
