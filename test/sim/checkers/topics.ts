@@ -67,7 +67,11 @@ export class TopicsChecker {
     } else if (request.op === Op.topicDelete) {
       const key = `${group} ${request.body.topic}`;
       this.#namelessEnds.set(key, (this.#namelessEnds.get(key) ?? 1) - 1);
-      if (body !== null) for (const life of this.#of(group, request.body.topic)) if (life.since <= begun) this.#gone(life);
+      for (const life of this.#of(group, request.body.topic)) {
+        // A request that was delayed may have deleted an incarnation that was created after it was sent.
+        this.#endAsked.add(`${life.name} ${life.topicId}`);
+        if (body !== null && life.since <= begun) this.#gone(life);
+      }
     } else if (body !== null && (request.op === Op.topicCreate || request.op === Op.topicUpdate)) {
       const route = body as TopicRoute;
       this.#alive(group, route, queuesAt(route, group));
