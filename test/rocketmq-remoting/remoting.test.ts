@@ -34,10 +34,11 @@ describe.concurrent.each(LANGUAGES)('%s', (language) => {
   describeSends(clientOf);
   describeConsumers(language, clientOf);
   describeOtherProtocols(clientOf);
-  if (language === 'java5') describeMqadmin(clientOf);
 });
 describe.concurrent('Spring Boot', () => describeSpring(() => driverOf('spring')));
 describe.concurrent('with logins', () => describeLogins(LANGUAGES, driverOf));
+// Not beside the others: mqadmin waits only 5 s for a response.
+describe('java5', () => describeMqadmin(() => ({ language: 'java5', stage, driver: driverOf('java5') })));
 
 describe('while the leaders are killed', () => {
   const loads = new Map<string, Load[]>();

@@ -175,7 +175,9 @@ export function describeConsumers(language: Language, clientOf: () => Client): v
         return [first, second].every((received) => round.filter((body) => bodies(received).includes(body)).length === 2);
       };
       await until('each consumer has two queues', isShared, WAIT_MS);
-      expect((await admin.describeGroup(scene.topic)).map(({ members }) => members.length)).toEqual([2, 2]);
+      const hasBoth = async (): Promise<boolean> =>
+        (await admin.describeGroup(scene.topic)).filter(({ members }) => members.length === 2).length === 2;
+      await until('both broker groups know both members', hasBoth, WAIT_MS);
       await scene.untilCommitted();
       await scene.stop();
       const before = second.length;
