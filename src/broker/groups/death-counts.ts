@@ -46,8 +46,8 @@ export class DeathCounts implements StateTable {
   }
 
   /**
-   * The owner has given the queue up, so the next one runs the message alone again. An ordered consumer waits at a cause: if each owner
-   * began that wait again, owners that stay for a shorter time would never get past the message.
+   * The owner has given the queue up, so the next one runs the message alone again. An ordered consumer waits a minute at a message
+   * that has killed an owner. If each owner began that minute again, short-lived owners would never get past the message.
    */
   released(group: string, key: number): void {
     const row = this.#rows.size === 0 ? undefined : this.#rows.get(idOf(group, key));

@@ -8,7 +8,7 @@ export const DASHBOARD_PORT = 7459;
 /** Distance between the client ports of two replicas in a local cluster. */
 export const PORT_STRIDE = 10;
 const PORTS_USED = 5;
-/** No replica uses this port of its ten. A process that has chosen them listens on it, so that no other chooses them while a replica is down. */
+/** A replica leaves this port unused. Listening on it keeps other processes from choosing the replica's ports while it is down. */
 const RESERVATION_OFFSET = 8;
 /** Below the ephemeral port range, so that outgoing connections do not take a port between the check and its use. */
 const FIRST_PORT = 15_000;
