@@ -1,6 +1,7 @@
 import { readU32 } from '../../base/bytes.ts';
 import { crc32 } from '../../base/crc.ts';
 import type { BrokerConfig } from '../../config.ts';
+import { DiskError } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
 import { sleep } from '../../io/waits.ts';
 import { CommitLog } from '../../log/commit-log.ts';
@@ -20,18 +21,21 @@ const POLL_MS = 2;
 export class LogWriter {
   readonly log: CommitLog;
   readonly #io: Io;
+  readonly #directory: string;
 
-  private constructor(log: CommitLog, io: Io) {
+  private constructor(log: CommitLog, io: Io, directory: string) {
     this.log = log;
     this.#io = io;
+    this.#directory = directory;
   }
 
   /** Continues a log that exists. @param start null: the log begins with its very first entry */
   static async open(io: Io, config: BrokerConfig, start: LogBoundary | null): Promise<LogWriter> {
+    const directory = `${config.dataDir}/commitlog`;
     const log = await CommitLog.open({
       disk: io.disk,
       clock: io.clock,
-      directory: `${config.dataDir}/commitlog`,
+      directory,
       clusterHash: crc32(new TextEncoder().encode(config.clusterId)),
       segmentBytes: config.segmentBytes,
       hotTail: { chunkBytes: LARGEST_GROUP_BYTES, maxChunks: 8 },
@@ -41,7 +45,7 @@ export class LogWriter {
       start,
       handlers: { onDurable: () => undefined, onPoisoned: () => undefined },
     });
-    return new LogWriter(log, io);
+    return new LogWriter(log, io, directory);
   }
 
   /** @param groups adjacent in their memory, as those of one chunk are */
@@ -80,7 +84,7 @@ export class LogWriter {
     while (!isDone()) {
       if (this.log.poisoned !== null) throw this.log.poisoned;
       // The log itself would wait for space for ever.
-      if (this.log.diskFull) throw new Error('the disk is full; free space, and repeat the command to continue');
+      if (this.log.diskFull) throw new DiskError('ENOSPC', 'write', this.#directory);
       await sleep(this.#io.clock, POLL_MS);
     }
   }

@@ -1,10 +1,19 @@
 import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
 import { encodeCommand } from '../../broker/state/commands.ts';
 import type { BrokerConfig } from '../../config.ts';
+import { DiskError } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
 import { LogRefused } from '../../log/errors.ts';
 import { HardStateFile } from '../../log/metadata/hard-state.ts';
-import { META_FORMAT_VERSION, NOT_DATA, readText, replaceMeta, writeText } from '../../log/metadata/meta.ts';
+import {
+  META_COPY_NAME,
+  META_FORMAT_VERSION,
+  NOT_DATA,
+  RESTORE_NOTE_NAME,
+  readText,
+  replaceMeta,
+  writeText,
+} from '../../log/metadata/meta.ts';
 import { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
 import type { LogBoundary } from '../../log/types.ts';
 import { NOTHING_STORED } from '../../replica/durable-state.ts';
@@ -17,7 +26,8 @@ import { LogWriter } from './log-writer.ts';
 import { isoTime, type RestorePlan } from './plan.ts';
 import type { RestoreSource } from './source.ts';
 
-const NOTE_NAME = 'restore.json';
+/** The restored time may be before the group was upgraded, and compressed segments need this level. */
+export const RESTORED_LEVEL: number = FEATURE_LEVELS.v9;
 
 /** Lies in the directory while a restore is under way, so that an interrupted one can be continued. */
 interface RestoreNote extends RestorePlan {
@@ -58,6 +68,17 @@ export interface Restored {
  * meta.json comes last, so a replica does not start from an incomplete directory. Rejects with LogRefused, StoreError or DiskError.
  */
 export async function restoreReplica(options: RestoreOptions): Promise<Restored> {
+  try {
+    return await writeDirectory(options);
+  } catch (error) {
+    if (!(error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code))) throw error;
+    throw new LogRefused(
+      `the disk of ${options.config.dataDir} is full (${error.message}), so the restore is unfinished; free space or enlarge the volume, and repeat the command to continue. It needs a volume as large as those of the original replicas`,
+    );
+  }
+}
+
+async function writeDirectory(options: RestoreOptions): Promise<Restored> {
   const { io, config, source } = options;
   const { disk } = io;
   const { dataDir, clusterId, brokerName, replicaId } = config;
@@ -70,9 +91,8 @@ export async function restoreReplica(options: RestoreOptions): Promise<Restored>
     if (note.restoredIndex !== undefined) await log.truncateFrom(note.restoredIndex + 1);
     await download(writer, source.history, note, options);
     restored = { lastIndex: log.lastIndex, logTimeMs: log.lastLogTimeMs, logBytes: log.endPosition - note.start };
-    await writeText(disk, dataDir, NOTE_NAME, JSON.stringify({ ...note, restoredIndex: log.lastIndex }));
-    // The time may be before the group was upgraded, and compressed segments need this level.
-    await writer.appendEntry(EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v9 }));
+    await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify({ ...note, restoredIndex: log.lastIndex }));
+    await writer.appendEntry(EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: RESTORED_LEVEL }));
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'restored' }));
     await writer.appendEntry(EntryType.membership, encodeMembership(membershipOf(config, incarnation, source.epoch + 1)));
   } finally {
@@ -85,20 +105,20 @@ export async function restoreReplica(options: RestoreOptions): Promise<Restored>
   await hardState.save({ ...NOTHING_STORED, term, durableEndPosition: log.endPosition }).finally(() => hardState.close());
   const identity = { clusterId, brokerName, replicaId, incarnation };
   await replaceMeta(disk, dataDir, { formatVersion: META_FORMAT_VERSION, ...identity, formedWith: { [replicaId]: incarnation } });
-  await disk.remove(`${dataDir}/${NOTE_NAME}`);
+  await disk.remove(`${dataDir}/${RESTORE_NOTE_NAME}`);
   return restored;
 }
 
 async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: RestoreOptions): Promise<RestoreNote> {
   const { dataDir, segmentBytes } = config;
   const history = source.history.place.name;
-  const names = (await disk.list(dataDir)).filter((name) => !NOT_DATA.has(name) && name !== `${NOTE_NAME}.tmp`);
-  if (names.includes(NOTE_NAME) && !names.includes('meta.json')) {
-    const note = JSON.parse(await readText(disk, `${dataDir}/${NOTE_NAME}`)) as RestoreNote;
+  const names = (await disk.list(dataDir)).filter((name) => !NOT_DATA.has(name) && name !== `${RESTORE_NOTE_NAME}.tmp`);
+  if (names.includes(RESTORE_NOTE_NAME) && !names.includes('meta.json')) {
+    const note = JSON.parse(await readText(disk, `${dataDir}/${RESTORE_NOTE_NAME}`)) as RestoreNote;
     if (note.history === history && note.untilMs === plan.untilMs && !isToEnd) return note;
     if (note.history === history && isToEnd && plan.lastIndex >= note.lastIndex && plan.start <= note.endPosition) {
       const extended = { ...note, ...plan, start: note.start };
-      await writeText(disk, dataDir, NOTE_NAME, JSON.stringify(extended));
+      await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify(extended));
       return extended;
     }
     throw new LogRefused(
@@ -113,8 +133,11 @@ async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: 
   const { freeBytes } = await disk.space(dataDir);
   if (freeBytes < neededBytes)
     throw new LogRefused(`the restore needs ${neededBytes} bytes in ${dataDir}, but only ${freeBytes} are free; use a larger disk`);
+  // A start would take a former replica's identity from this copy, and would then accept even an unfinished restore.
+  await disk.remove(`${dataDir}/${META_COPY_NAME}`);
+  await disk.syncDirectory(dataDir);
   const note = { history, ...plan };
-  await writeText(disk, dataDir, NOTE_NAME, JSON.stringify(note));
+  await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify(note));
   return note;
 }
 

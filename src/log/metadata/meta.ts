@@ -44,6 +44,8 @@ const TEMPORARY = 'meta.json.tmp';
 export const LOCK_NAME = 'lock';
 /** Copy of meta.json; see src/log/metadata/meta-copy.ts. */
 export const META_COPY_NAME = 'meta.copy';
+/** Present while `ledgermq archive restore` writes the directory; see src/archive/restore/restore.ts. */
+export const RESTORE_NOTE_NAME = 'restore.json';
 /** Files that a directory without data may have: the lock, an interrupted creation, a copy without its data, and file system entries. */
 export const NOT_DATA: ReadonlySet<string> = new Set([LOCK_NAME, TEMPORARY, META_COPY_NAME, `${META_COPY_NAME}.tmp`, 'lost+found']);
 /** A larger meta.json was not written by LedgerMQ. */
@@ -60,6 +62,10 @@ export async function loadMeta(disk: Disk, directory: string, identity: MetaIden
   if (!names.includes(NAME)) {
     const data = names.filter((name) => !NOT_DATA.has(name));
     if (data.length === 0) return null;
+    if (data.includes(RESTORE_NOTE_NAME))
+      throw new LogForeign(
+        `${directory} has an unfinished restore; repeat \`ledgermq archive restore\` to continue it, and start the replica when it has ended`,
+      );
     throw new LogForeign(
       `${directory} is not empty (${data.slice(0, 5).join(', ')}) and has no ${NAME}, so it is not a data directory of LedgerMQ; choose another directory`,
     );
