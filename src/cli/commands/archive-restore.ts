@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander';
-import { CONFIG_KEYS, flagOf } from '../../config.ts';
+import { type BrokerConfig, CONFIG_KEYS, flagOf } from '../../config.ts';
+import type { Disk } from '../../io/disk.ts';
 import { type Context, usageError } from '../context.ts';
 import { openArchiveFor, withArchiveFlags } from '../input/archive-flags.ts';
 import { showTime, timeOption } from '../input/times.ts';
@@ -38,7 +39,7 @@ export function registerRestore(archive: Command, context: Context): void {
 async function run(context: Context, { from, time, history, replace = false, ...flags }: RestoreFlags): Promise<void> {
   const { describeHole } = await import('../../archive/restore-points.ts');
   const { planRestore, showRanges } = await import('../../archive/restore/plan.ts');
-  const { restoreReplica } = await import('../../archive/restore/restore.ts');
+  const { RESTORED_LEVEL, restoreReplica } = await import('../../archive/restore/restore.ts');
   const { findSource } = await import('../../archive/restore/source.ts');
   const { nodeIo } = await import('../../io/node/io.ts');
   const { holdDirectory } = await import('../process/directory-hold.ts');
@@ -52,12 +53,14 @@ async function run(context: Context, { from, time, history, replace = false, ...
   const source = await findSource(store, config, { history, replaces: replace }, Date.now());
   const { plan, survey } = await planRestore(source.history, timeMs);
   note(context, `the archive of group ${brokerName} covers ${showRanges(survey.ranges)}`);
+  note(context, `the restored group will have feature level ${RESTORED_LEVEL}, whatever it had then; older releases cannot run it`);
   using _directory = await holdDirectory(dataDir);
   const progress = new Progress(context, 2_000);
   const onProgress = (doneBytes: number, totalBytes: number): void =>
     progress.tick(() => `${grouped(doneBytes)} of ${grouped(totalBytes)} bytes of log`);
   const beganMs = performance.now();
-  const restored = await restoreReplica({ io: nodeIo(), config, source, plan, isToEnd: timeMs === null, onProgress });
+  const io = nodeIo();
+  const restored = await restoreReplica({ io, config, source, plan, isToEnd: timeMs === null, onProgress });
   const elapsedMs = Math.round(performance.now() - beganMs);
   const otherGroups = survey.status?.groups.filter((name) => name !== brokerName) ?? [];
   if (timeMs === null && survey.status === null)
@@ -65,10 +68,23 @@ async function run(context: Context, { from, time, history, replace = false, ...
   const beyond = survey.holes.find(({ after }) => after.lastIndex >= restored.lastIndex);
   if (timeMs === null && beyond !== undefined)
     note(context, `warning: the objects of an unfinished upload are left out: ${describeHole(source.history, beyond)}`);
-  if (flags.json)
-    return writeJson(context, { clusterId, brokerName, dataDir, from: source.history.place, ...restored, elapsedMs, otherGroups });
+  await warnOfFullDisk(context, io.disk, config);
+  const result = { ...restored, featureLevel: RESTORED_LEVEL, elapsedMs, otherGroups };
+  if (flags.json) return writeJson(context, { clusterId, brokerName, dataDir, from: source.history.place, ...result });
   write(context, `restored group ${brokerName} to entry ${restored.lastIndex} of ${showTime(restored.logTimeMs)}\n`);
   write(context, `${grouped(restored.logBytes)} bytes of log from ${source.history.url}, in ${grouped(elapsedMs)} ms\n`);
   if (otherGroups.length > 0) note(context, `the cluster also had these broker groups: ${otherGroups.join(', ')}`);
   note(context, `now start replica ${replicaId}, and the others with empty directories; then run \`ledgermq cluster resume\``);
+}
+
+/** The size of a compressed log is known only when it is written. Retention by disk use also runs while the group is suspended. */
+async function warnOfFullDisk(context: Context, disk: Disk, { dataDir, segmentBytes }: BrokerConfig): Promise<void> {
+  const { DISK_THRESHOLDS, usablePart, usedPercent } = await import('../../broker/retention/disk-thresholds.ts');
+  const { RESERVE_SEGMENTS } = await import('../../log/segments/segment-store.ts');
+  const percent = usedPercent(usablePart(await disk.space(dataDir), RESERVE_SEGMENTS * segmentBytes));
+  if (percent < DISK_THRESHOLDS.cleaning) return;
+  note(
+    context,
+    `warning: the disk of ${dataDir} is ${Math.min(100, Math.round(percent))} % full, and the replica has yet to write its indexes. From ${DISK_THRESHOLDS.cleaning} % on, retention may delete restored messages; enlarge the volume before you start the replica`,
+  );
 }
