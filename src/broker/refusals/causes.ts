@@ -90,9 +90,10 @@ function rangeText(context: BrokerContext, subject: Subject): string {
   const queue = topicOf(context, subject)?.queues[subject.queueId ?? 0];
   if (queue === undefined || subject.offset === undefined)
     return 'retention has removed the message; raise retentionHours to keep messages longer';
-  const has = `${subject.offset} is not in ${queue.minOffset}…${queue.nextOffset}, from the first to the next offset of ${queueText(subject)}`;
-  const remedy = subject.offset < queue.minOffset ? 'retention has removed it (setting retentionHours)' : 'no message has this offset yet';
-  return `${has}: ${remedy}. \`ledgermq topic describe ${subject.topic}\` shows the offsets`;
+  const has = `offset ${subject.offset} is out of range: ${queueText(subject)} begins at offset ${queue.minOffset}, and its next message gets offset ${queue.nextOffset}`;
+  const remedy =
+    subject.offset < queue.minOffset ? 'Retention has removed the message (setting retentionHours)' : 'No message has this offset yet';
+  return `${has}. ${remedy}. \`ledgermq topic describe ${subject.topic}\` shows the offsets`;
 }
 
 const sequenceCause =
@@ -140,7 +141,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   TOPIC_NOT_FOUND: (_context, { topic }) =>
     topic === undefined ? 'the topic was deleted; `ledgermq topic list` shows the topics' : noTopicText(topic),
   QUEUE_NOT_FOUND: (context, subject) =>
-    `broker group ${context.state.brokerName} has no ${queueText(subject).replace(/^the /, 'such ')}, but ${topicOf(context, subject)?.queues.length ?? 0} queues, numbered from 0; \`ledgermq topic describe ${subject.topic ?? 'TOPIC'}\` shows them`,
+    `broker group ${context.state.brokerName} has no ${queueText(subject).replace(/^the /, 'such ')}: the topic has ${topicOf(context, subject)?.queues.length ?? 0} queues there, numbered from 0; \`ledgermq topic describe ${subject.topic ?? 'TOPIC'}\` shows them`,
   NO_PERMISSION: (context, subject) =>
     `topic ${subject.topic} has the permission ${permText(topicOf(context, subject)?.perm ?? 0)}; \`ledgermq topic update ${subject.topic} --perm rw\` allows reading and writing`,
   QUEUES_CLOSED: ({ state }, { topic }) =>
@@ -183,7 +184,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     const group = context.state.groups.named(subject.group ?? '');
     if (subject.member === undefined && group?.members.size === 0 && group.locks !== null) return lockedText(group.name);
     if (subject.member === '' && group?.members.size === 0)
-      return `consumer group ${group.name} pops this queue, so a commit cannot move it back; use \`ledgermq group reset-offset\``;
+      return `consumer group ${group.name} reads this queue with pop consumers, so a commit cannot lower its offset; use \`ledgermq group reset-offset\``;
     return subject.member === undefined
       ? `consumer group ${subject.group} has members that own its queues (${listed(membersOf(context, subject))}). Pop consumers and RocketMQ's gRPC clients cannot join them: stop these members first, or use another group`
       : `consumer group ${subject.group} is broadcasting, so member ${subject.member} cannot commit offsets for it; use an offset store of its own`;
@@ -195,7 +196,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     `schedule ${schedule} is being moved out of broker group ${state.brokerName}; try again, or complete an interrupted move with \`ledgermq cluster drain ${state.brokerName}\``,
 
   TRANSACTION_NOT_FOUND: ({ state }, { messageId }) =>
-    `broker group ${state.brokerName} has no such open transaction for message ${messageId}, and remembers the last ${StateLimits.maxEndedTransactions} outcomes for ${StateLimits.endedTransactionMs / 3_600_000} hours; \`ledgermq transaction list\` shows the open ones`,
+    `broker group ${state.brokerName} has no open transaction for message ${messageId}: it has ended, or the id or the producer group is wrong. Brokers remember the last ${StateLimits.maxEndedTransactions} outcomes for ${StateLimits.endedTransactionMs / 3_600_000} hours; \`ledgermq transaction list\` shows the open ones`,
   TRANSACTION_CONFLICT: (_context, { messageId }) => `the transaction of message ${messageId} ${TRANSACTION_CONFLICT_CAUSE}`,
 };
 

@@ -6,7 +6,7 @@ import type { BrokerStateMachine } from '../state/state-machine.ts';
 const UNUSED_GROUPS = 'delete unused consumer groups (`ledgermq group delete NAME`), or lower groupIdleHours';
 const FEWER_RETRIES = 'fix what makes them fail, or lower maxAttempts or the retry delays';
 
-export const SENT_BACK_CAUSE = `a consumer group can return ${StateLimits.maxSentBackPerQueue} messages of a queue beyond its committed offset, and all groups ${StateLimits.maxSentBack}: an earlier message must be finished first, and \`ledgermq group explain GROUP\` shows which`;
+export const SENT_BACK_CAUSE = `too many messages have failed behind an unfinished one: the limit is ${StateLimits.maxSentBackPerQueue} for a consumer group in one queue, and ${StateLimits.maxSentBack} for all groups together. Finish the earlier message; \`ledgermq group explain GROUP\` shows it`;
 
 /** Why the broker group has no capacity for another topic with this many queues; null if it has. */
 export function topicLimitCause({ topics, brokerName }: BrokerStateMachine, topic: string, queues: number): string | null {
@@ -43,7 +43,9 @@ export function groupLimitCause(state: BrokerStateMachine, group: string, topic:
       `${StateLimits.maxPopRetries} messages of ${topic} wait for a retry in consumer group ${group}, the maximum, so it gets no new ones: ${FEWER_RETRIES}`,
     );
   const retries =
-    state.featureLevel < FEATURE_LEVELS.v9 ? `. Below feature level 9, messages that wait for a retry count, too: ${FEWER_RETRIES}` : '';
+    state.featureLevel < FEATURE_LEVELS.v9
+      ? `. Below feature level 9, this limit includes messages that wait for a retry: ${FEWER_RETRIES}`
+      : '';
   const perQueue = `consumer group ${group} can have ${StateLimits.maxPopCheckpointsPerQueue} unacknowledged deliveries in a queue: acknowledge messages, or pop more at a time${retries}`;
   const isFull = (each: number): boolean => pop.deliveryCount(pop.queue(group, id, each)) >= StateLimits.maxPopCheckpointsPerQueue;
   if (queueId < 0 ? queues.some((queue) => isFull(queue.queueId)) : isFull(queueId)) reached.push(perQueue);

@@ -13,7 +13,7 @@ export function sendCause(context: BrokerContext, code: ErrorCode, part: SendPar
         return `the batch has ${part.sizeBytes} bytes, and the broker's setting maxBatchBytes allows ${limits.maxBatchBytes}: send less at once, or raise it`;
       return `the broker allows ${limits.maxMessageBytes} bytes for a body (setting maxMessageBytes), ${limits.maxPropertiesBytes} for its properties and ${limits.maxBatchBytes} for an uncompressed batch (setting maxBatchBytes): send less, or raise the setting`;
     case 'TOO_MANY':
-      return `broker group ${state.brokerName} has ${state.transactions.halfMessages.size} of at most ${StateLimits.maxHalfMessages} open transactions, and one producer group may use half of the room that the others leave: commit or roll back some. \`ledgermq transaction list\` shows them`;
+      return `broker group ${state.brokerName} has ${state.transactions.halfMessages.size} of at most ${StateLimits.maxHalfMessages} open transactions. To leave room for others, a producer group that has ${StateLimits.maxHalfMessages - state.transactions.halfMessages.size} or more cannot open another one: commit or roll back some. \`ledgermq transaction list\` shows them`;
     case 'BAD_REQUEST':
     case 'BAD_NAME':
       return 'the batch of a transaction must have one message, a sequence, and the valid name of a producer group';

@@ -36,5 +36,5 @@ test('below feature level 9 retries count for their queue, and the refusal says 
   const broker = withRetries(StateLimits.maxPopCheckpointsPerQueue, 8);
   const worker = broker.session();
   expect(await broker.pop(worker)).toBe('TOO_MANY');
-  expect([...worker.details.values()]).toEqual([expect.stringContaining('messages that wait for a retry count, too')]);
+  expect([...worker.details.values()]).toEqual([expect.stringContaining('includes messages that wait for a retry')]);
 });

@@ -41,7 +41,7 @@ describe('refusals name the cause, its value and the remedy', () => {
       `1 to ${StateLimits.maxQueuesPerTopic} queues in a broker group, not 0`,
     );
     expect(refusal(Op.topicUpdate, { topic: 'T', queues: 2, perm: -1, replication: -1 })).toMatch(/has 4 queues .* cannot shrink to 2/);
-    expect(refusal(Op.queueRange, { topic: 'T', queueId: 9, timeMs: 0 })).toMatch(/no queue 9 of T, but 4 queues/);
+    expect(refusal(Op.queueRange, { topic: 'T', queueId: 9, timeMs: 0 })).toMatch(/no queue 9 of T: the topic has 4 queues/);
   });
 
   test.each([
@@ -92,7 +92,9 @@ describe('refusals name the cause, its value and the remedy', () => {
     broker.clock.advance(1_000);
     broker.ask(session, Op.ping, {});
     expect(session.answers.get(id)).toEqual({ errors: [0, ERRORS.OFFSET_OUT_OF_RANGE.number] });
-    expect(session.details.get(id)).toMatch(/^9 is not in 0…0.*queue 1 of T/);
+    expect(session.details.get(id)).toMatch(
+      /^offset 9 is out of range: queue 1 of T begins at offset 0, and its next message gets offset 0/,
+    );
   });
 
   // Session.refuse() demands a text by its type. LedgerError cannot, because users create it, too.
