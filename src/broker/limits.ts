@@ -66,7 +66,7 @@ export const StateLimits = {
   endedTransactionMs: 24 * 3_600_000,
   /** Batch results kept per (producer id, queue): also the number of batches a producer may have in flight there. */
   keptBatchResults: 8,
-  /** Deduplication keys of all topics, ≈ 56 bytes each. A topic may have four times as many as are still free; beyond: TOO_MANY. */
+  /** Deduplication keys of all topics, ≈ 56 bytes each. A topic gets 80 % of what the other topics do not use; beyond: TOO_MANY. */
   maxDedupKeys: 1_000_000,
   /** Cancelled messages whose delayed batches are not due yet; beyond: TOO_MANY. */
   maxCancelledMessages: 100_000,
