@@ -86,7 +86,7 @@ export class ControlService {
       if (error === 'TOO_MANY') session.refuse(requestId, error, TOO_MANY);
       else if (error === 'GROUP_MODE_CONFLICT') session.refuse(requestId, error, hasMembersText(group));
       else if (error !== null) refuse(context, session, requestId, error, command);
-      else if (op === Op.groupBackOff) session.respond(op, requestId, {});
+      else if (op === Op.groupBackOff) session.respond(op, requestId, this.#others());
       else session.respond(op, requestId, { isKnown: context.state.groups.named(group) !== undefined, ...this.#others() });
     };
     const name = nameRefusal(() => checkUserGroupName(group));

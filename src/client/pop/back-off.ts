@@ -22,5 +22,13 @@ export function backOff(core: ClientCore, group: string, ownBroker: string, want
     groupsOf(core).askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(asFeatureLevel);
   const otherNames = [...core.router.brokers].map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== ownBroker);
   const asked = askAll(otherNames, ask);
-  return { own: ask(ownBroker), others: async () => assertEverywhere({ done: [ownBroker], failed: (await asked).failed }) };
+  const own = ask(ownBroker);
+  const others = async (): Promise<void> => {
+    // A broker group that is down may be missing from the routes. It would go on delivering when it is back.
+    const forgotten = ((await own).body.others ?? []).filter((brokerName) => !otherNames.includes(brokerName));
+    const all = await Promise.all([asked, askAll(forgotten, ask)]);
+    const done = all.flatMap(({ answers }) => answers.map(({ brokerName }) => brokerName));
+    assertEverywhere({ done: [ownBroker, ...done], failed: all.flatMap(({ failed }) => failed) });
+  };
+  return { own, others };
 }

@@ -1,6 +1,5 @@
 /** What operators decide for a whole consumer group: its settings, a pause, and limits. All changes need feature level 8. */
 import { bool, int, list, map, oneOf, optional, u32, u53, type Value } from '../schema.ts';
-import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
 /** Brokers count attempts in 16 bits. */
@@ -52,12 +51,10 @@ export type ControlsNotice = Value<typeof controlsNotice>;
 export const controlsPush = map({ group: name, controls: optional(controlsNotice) });
 export type ControlsPush = Value<typeof controlsPush>;
 
+/** The other broker groups that share a topic with this one. Gossip forgets a group that is down, but topics still name it. */
+const others = optional(list(name));
 /** `isKnown`: consumers have used the group in this broker group. Controls may be set earlier, so a mistyped name is no error. */
-const changed = map({
-  isKnown: bool,
-  /** The other broker groups that share a topic with this one. Gossip forgets a group that is down, but topics still name it. */
-  others: optional(list(name)),
-});
+const changed = map({ isKnown: bool, others });
 
 /** Replaces all settings of the group. */
 export const groupSettingsSet = operation(180, {
@@ -94,7 +91,7 @@ export const groupBackOff = operation(183, {
   isCreation: true,
   isRemembered: true,
   request: map({ group: name, forMs: int(1, MAX_BACK_OFF_MS) }),
-  response: empty,
+  response: map({ others }),
 });
 
 const limitFields = {

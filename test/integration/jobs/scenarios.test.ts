@@ -1,6 +1,6 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
-import type { LedgerClient, LedgerError, Message } from '../../../src/index.ts';
+import type { LedgerClient, LedgerError, Message, PoppedMessage } from '../../../src/index.ts';
 import { simulate } from './cluster.ts';
 
 const PLACE = { group: 'g', topic: 'T' };
@@ -144,4 +144,19 @@ test('a pause is not confirmed without a broker group that gossip has forgotten'
     start('a');
     await sleep(3_000);
     expect(await client().admin().pauseGroup('g').catch(String)).toMatch(/broker group b: .* in effect at a/);
+  }));
+
+test('backOff() is not confirmed without a broker group that gossip has forgotten', () =>
+  simulate(1, ['a', 'b'], async ({ client, sleep, kill, start }) => {
+    await client().admin().createTopic('T');
+    kill('b');
+    kill('a');
+    start('a');
+    await sleep(3_000);
+    const app = client();
+    await send(app, 1);
+    const { promise, resolve } = Promise.withResolvers<unknown>();
+    const handler = ({ backOff }: PoppedMessage): Promise<void> => backOff(60_000).then(resolve, resolve);
+    void app.popConsumer({ ...PLACE, consumeFromWhere: 'first', handler, onError: () => {} }).start();
+    expect(String(await promise)).toMatch(/broker group b: .* in effect at a/);
   }));
