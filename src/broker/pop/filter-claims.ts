@@ -19,13 +19,17 @@ interface Claim {
 
 /**
  * The filter with which each group pops each topic. A consumer acknowledges what its filter rejects, so two with different filters would
- * discard each other's messages. The first filter holds until its last consumer is gone. This is only the leader's memory.
+ * discard each other's messages. The first filter holds until its last consumer is gone.
+ *
+ * This is only the leader's memory. So a consumer says if it was refused, and a new leader gives the others time to claim first.
  */
 export class FilterClaims {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #claims = new Map<string, Claim>();
   #claimants = 0;
   #sweepMs = 0;
+  /** By this time, the consumers that an earlier leader served have asked again or are gone. null before the first pop. */
+  #completeMs: number | null = null;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>) {
     this.#clock = clock;
@@ -33,8 +37,10 @@ export class FilterClaims {
 
   /** @param endMs when the pop's wait ends @returns why the pop must be refused; null if it has the group's filter */
   claim(session: Session, request: PopRequest, endMs: number): string | null {
+    this.#completeMs ??= this.#clock.monotonicMs() + POP_CONSUMER_SILENCE_MS;
     this.sweep();
     const key = keyOf(request.group, request.topic);
+    if (request.wasRefused === true && !this.#claims.has(key) && !this.#isComplete) return newLeaderText(request);
     const id = request.consumer?.id;
     const claim = this.#claims.get(key) ?? { filter: request, claimants: new Map() };
     if (!isSame(claim.filter, request)) {
@@ -64,13 +70,19 @@ export class FilterClaims {
     this.#sweepMs = nowMs + POLL_GAP_MS;
     for (const [key, { claimants }] of this.#claims) {
       for (const [claimant, untilMs] of claimants) if (!this.#isPresent(claimant, untilMs) && claimants.delete(claimant)) this.#claimants--;
-      if (claimants.size === 0) this.#claims.delete(key);
+      // An empty claim tells a refused consumer that the others have come and gone.
+      if (claimants.size === 0 && (this.#isComplete || this.#claims.size > MAX_CLAIMANTS)) this.#claims.delete(key);
     }
   }
 
   clear(): void {
     this.#claims.clear();
     this.#claimants = 0;
+    this.#completeMs = null;
+  }
+
+  get #isComplete(): boolean {
+    return this.#clock.monotonicMs() >= (this.#completeMs ?? 0);
   }
 
   #isPresent(claimant: Claimant, untilMs: number): boolean {
@@ -87,6 +99,9 @@ function filterText({ tagHashes, tags, filter }: Filter): string {
   if (text !== '') return `the filter ${JSON.stringify(truncated(text))}`;
   return tagHashes.length === 0 ? 'no filter' : 'a filter by tags';
 }
+
+const newLeaderText = ({ group, topic }: PopRequest): string =>
+  `an earlier leader refused this consumer, so consumer group ${group} may still pop ${topic} with another filter. This consumer is served within ${POP_CONSUMER_SILENCE_MS / 1_000} s if no such consumer returns`;
 
 function conflictText(request: PopRequest, claimed: Filter, by: Claimant): string {
   const other = JSON.stringify(typeof by === 'string' ? by : by.clientId);

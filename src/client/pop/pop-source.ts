@@ -45,6 +45,7 @@ export class PopSource {
   /** Bytes that a pop requests: as many as the connection was seen to transfer in time, up to the configured maximum. */
   #maxBytes: number;
   #isKnown = false;
+  #wasRefused = false;
 
   constructor(
     core: ClientCore,
@@ -87,7 +88,8 @@ export class PopSource {
     const askedMs = clock.monotonicMs();
     const maxBytes = this.#maxBytes;
     const size = this.#isByKey ? { ordered: true, maxMessages: 1, byKey: { maxMessages } } : { maxMessages };
-    const request = { ...this.#request, from: this.#from, ...size, maxBytes, waitMs, skipsExpired: true, ...who };
+    const refused = this.#wasRefused && { wasRefused: true };
+    const request = { ...this.#request, from: this.#from, ...size, maxBytes, waitMs, skipsExpired: true, ...refused, ...who };
     this.#isKnown = true;
     // A worker pops again anyway, and its program must hear that a limit stops it.
     const options = who.consumer?.kind === 'handler' ? ({ final: 'TOO_MANY' } as const) : {};
@@ -95,11 +97,12 @@ export class PopSource {
     const { body, raw } = await answer.catch((error: unknown) => {
       const { code } = error as LedgerError;
       if (code === 'TOPIC_NOT_FOUND' || code === 'QUEUE_NOT_FOUND') this.#from = 'first';
-      if (code === 'GROUP_MODE_CONFLICT') this.#isKnown = false;
+      if (code === 'GROUP_MODE_CONFLICT') [this.#isKnown, this.#wasRefused] = [false, true];
       if (code === 'DEADLINE_EXCEEDED') this.#maxBytes = Math.min(maxBytes, Math.max(MIN_POP_BYTES, Math.floor(maxBytes / 2)));
       throw error;
     });
     this.#from = 'first';
+    this.#wasRefused = false;
     if (body.checkpoint === 0) return null;
     if (this.#isByKey) this.#noteOrder(body);
     if (clock.monotonicMs() - askedMs < SOON_MS) this.#maxBytes = Math.min(this.#request.maxBytes, maxBytes * 2);

@@ -62,6 +62,8 @@ const popRequest = map({
   consumer: optional(map({ kind: consumerKind, id: optional(name), address: optional(name) })),
   /** The client obeys `rate` in the answer, so expired messages need not count towards its group's rate. */
   skipsExpired: optional(bool),
+  /** The consumer's last pop got GROUP_MODE_CONFLICT, so a new leader lets the group's other consumers go first. */
+  wasRefused: optional(bool),
 });
 export type PopRequest = Value<typeof popRequest>;
 

@@ -43,3 +43,16 @@ test('the only consumer behind a gateway may change its filter', async () => {
   broker.pass(5_000);
   expect(await pop('y', 'a')).toEqual(SERVED);
 });
+
+test.each(['is silent', 'returns and closes'])('at a new leader, a refused consumer waits until the other one %s', async (how) => {
+  const broker = new PopBroker();
+  const [first, next] = [broker.session(), broker.session()];
+  const pop = () => broker.pop(next, { ...tagged('b'), wasRefused: true });
+  expect(await pop()).toBe('GROUP_MODE_CONFLICT');
+  if (how === 'returns and closes') {
+    expect(await broker.pop(first, tagged('a'))).toEqual(SERVED);
+    broker.ask(first, Op.popEnd, { group: 'g', topic: 'T' });
+  }
+  broker.pass(how === 'is silent' ? 30_000 : 5_000);
+  expect(await pop()).toEqual(SERVED);
+});

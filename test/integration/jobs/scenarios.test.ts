@@ -29,6 +29,26 @@ test('a worker with another filter starts, is told, and takes over when the old 
     expect(ran).toEqual(['text']);
   }));
 
+test('a worker with another filter does not take over because it reaches a new leader first', () =>
+  simulate(1, ['a'], async ({ client, sleep, kill, start }) => {
+    const app = client();
+    const ran: unknown[] = [];
+    const onError = (): void => {};
+    await app.admin().createTopic('T', { queues: 1 });
+    const handler = ({ tag }: PoppedMessage): Promise<void> => sleep(ran.push(tag) === 1 ? 15_000 : 0);
+    await app.popConsumer({ ...PLACE, filter: 'mail', concurrency: 1, handler, onError }).start();
+    await client()
+      .popConsumer({ ...PLACE, filter: 'text', handler, onError })
+      .start();
+    await send(app, 1, { tag: 'mail' });
+    await sleep(500);
+    kill('a');
+    start('a');
+    await send(app, 3, { tag: 'mail' });
+    await sleep(60_000);
+    expect(ran).toEqual(['mail', 'mail', 'mail', 'mail']);
+  }));
+
 test.each([
   ['consumer', {}],
   ['popConsumer', {}],
