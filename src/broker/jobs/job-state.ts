@@ -29,7 +29,19 @@ export class JobStates {
     // A dead letter stays when it is replayed. From then on the replay counts.
     if (letter !== undefined && !own.some((sighting) => isReplayOf(sighting, letter))) states.push(this.#deadLetter(group, letter));
     states.push({ state: trace.isComplete ? 'notRetained' : 'unknown' });
-    return { group, ...states.reduce((a, b) => (JOB_STATES.indexOf(b.state) < JOB_STATES.indexOf(a.state) ? b : a)) };
+    const first = states.reduce((a, b) => (JOB_STATES.indexOf(b.state) < JOB_STATES.indexOf(a.state) ? b : a));
+    const isInDoubt = first.state === 'finished' && own.every((sighting) => this.#mayBeDropped(group, sighting));
+    return isInDoubt ? { group, state: 'unknown' } : { group, ...first };
+  }
+
+  /**
+   * A copy that retention has made can outlive the message's retry or dead letter, and then looks finished. Drops are only counted, so
+   * every such copy is in doubt that is older than the group's last drop.
+   */
+  #mayBeDropped(group: string, { queue, offset, timeMs }: Sighting): boolean {
+    if (queue.topic.internal || offset === null || offset >= (queue.retained?.end ?? 0)) return false;
+    const drops = this.#context.state.drops.of(group);
+    return [retryTopicOf(group), dlqTopicOf(group)].some((topic) => (drops?.get(topic)?.logTimeMs ?? -1) >= timeMs);
   }
 
   /** The state at one place. A message that has moved on to a retry or a dead letter is finished here. */

@@ -2,7 +2,7 @@ import type { Task } from '../../base/task.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { parseMessageId } from '../../protocol/message-id.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
-import { isUnfinished, MAX_JOB_GROUPS } from '../../protocol/operations/jobs.ts';
+import { isUnfinished, type JobState, MAX_JOB_GROUPS } from '../../protocol/operations/jobs.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import type { Viewer } from '../access/access.ts';
 import type { GroupState } from '../groups/state.ts';
@@ -19,6 +19,9 @@ import { Tracer, type TracerParts } from './trace.ts';
 
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_RUNNING = 256;
+
+/** These are true also of a group that has not begun yet, or was deleted. */
+const STATES_WITHOUT_READING: ReadonlySet<JobState['state']> = new Set(['delayed', 'removed', 'deadLetter']);
 
 type Job = RequestBody<'jobState'>;
 
@@ -48,7 +51,7 @@ export class JobService {
     this.#states = new JobStates(parts.context, parts.pops.registry);
   }
 
-  /** @throws LedgerError TOPIC_NOT_FOUND, BAD_REQUEST, BAD_NAME, BUSY, and as Tracer.follow() */
+  /** @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND, BAD_REQUEST, BAD_NAME, BUSY, and as Tracer.follow() */
   state(session: Session, { id, topic: name, group }: Job): Promise<ResponseBody<'jobState'>> {
     const { access, scheduler } = this.#parts.context;
     return this.#serve(name, async (topic) => {
@@ -58,6 +61,7 @@ export class JobService {
       return this.#tracer.follow(topic, parseMessageId(id), listed, (trace) => {
         if (trace.sightings.length === 0 && trace.isComplete) return { hasMore: false };
         const states = listed.map((each) => this.#states.of(each, trace));
+        if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state))) this.#checkReads(group, topic);
         return { groups: states, hasMore: groups.length > MAX_JOB_GROUPS };
       });
     });
@@ -128,6 +132,20 @@ export class JobService {
     return code in causes ? new LedgerError(code, causes[code]) : refusalError(context, code, { topic, group, messageId: id });
   }
 
+  /** Every message would seem to wait for a group without offsets, such as a mistyped one. */
+  #checkReads(name: string, topic: TopicState): void {
+    const { groups, brokerName } = this.#parts.context.state;
+    const group = groups.named(name);
+    if ((group !== undefined && reads(group, topic)) || this.#pops(name, topic)) return;
+    const cause = `no consumer group ${JSON.stringify(name)} reads ${topic.name} in broker group ${brokerName}`;
+    throw new LedgerError('GROUP_NOT_FOUND', `${cause}: check the name, or start its first consumer. Broadcasting groups have no jobs`);
+  }
+
+  /** A group that pops from the first message on may have no offset before its first delivery. */
+  #pops(group: string, { name }: TopicState): boolean {
+    return this.#parts.pops.registry.of(group).some(({ topics }) => topics.has(name));
+  }
+
   /** The groups that read a topic, sorted by name. */
   *#readers(topic: TopicState, viewer: Viewer): Task<string[]> {
     const { access, scheduler, state } = this.#parts.context;
@@ -137,8 +155,7 @@ export class JobService {
       if (reads(group, topic)) found.add(group.name);
       if (scheduler.shouldYield(1 + Math.min(group.offsets.size, topic.queues.length))) yield;
     }
-    // A group that pops from the first message on has no offset before its first delivery.
-    for (const group of registry.groups()) if (registry.of(group).some(({ topics }) => topics.has(topic.name))) found.add(group);
+    for (const group of registry.groups()) if (this.#pops(group, topic)) found.add(group);
     return [...found].filter((group) => access.mayInspectGroup(viewer, group)).sort((a, b) => (a < b ? -1 : 1));
   }
 }

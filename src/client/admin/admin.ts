@@ -445,7 +445,8 @@ export class Admin {
   /**
    * Tells what has become of a message in one consumer group.
    * @returns null if the topic has no such message, or no longer
-   * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group that does not answer, unless another one has the message
+   * @throws LedgerError TOPIC_NOT_FOUND; GROUP_NOT_FOUND if the group does not read the topic; the error of a broker group that does not
+   * answer, unless another one has the message
    */
   jobState(group: string, topic: string | TypedTopic, job: JobId): Promise<JobState | null> {
     return this.#jobs.state(group, nameOf(topic), job);
@@ -459,7 +460,8 @@ export class Admin {
   /**
    * Removes a job that waits for a pop group or for its retry. A delayed one is cancelled, for all groups. Safe to repeat.
    * @returns false if the job has ended in another way, or there is none
-   * @throws LedgerError JOB_RUNNING; GROUP_MODE_CONFLICT unless the group pops; TOO_MANY, FEATURE_LEVEL; as jobState()
+   * @throws LedgerError JOB_RUNNING; GROUP_MODE_CONFLICT unless the group pops; TOPIC_NOT_FOUND, TOO_MANY, FEATURE_LEVEL; the error of
+   * a broker group that does not answer, unless another one has removed the job
    */
   removeJob(group: string, topic: string | TypedTopic, job: JobId): Promise<boolean> {
     return this.#jobs.remove(group, nameOf(topic), job);

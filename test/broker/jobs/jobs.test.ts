@@ -75,6 +75,43 @@ describe('the state of a job', () => {
     expect(await jobs.ask(Op.jobState, { ...jobOf(1), topic: 'clicks' })).toEqual({ hasMore: false });
   });
 
+  test('is refused for a group that does not read the topic', async () => {
+    const jobs = new Jobs(1);
+    jobs.place('elsewhere', 0, 2);
+    for (const group of ['typo', 'elsewhere']) expect(await jobs.ask(Op.jobState, jobOf(0, group))).toBe('GROUP_NOT_FOUND');
+    jobs.broker.join(jobs.session, 'members', 'm', ['jobs']);
+    expect((await jobs.stateOf(0, 'members'))?.state).toBe('waiting');
+  });
+
+  test('is not finished after it was dropped', async () => {
+    const jobs = new Jobs(2);
+    await jobs.pop({ maxMessages: 1 });
+    jobs.run({ type: 'backlogPolicySet', topic: 'jobs', policy: 'drop' });
+    jobs.fill(4);
+    await jobs.check(7);
+    expect([jobs.drops, await jobs.stateOf(0), await jobs.stateOf(1)]).toEqual([['g jobs 2 age'], undefined, undefined]);
+  });
+
+  test('is not finished after its retry was dropped, although its topic still has it', async () => {
+    const jobs = new Jobs(1);
+    const member = { group: 'g', member: 'm' };
+    await jobs.ask(Op.groupJoin, { ...member, topics: ['jobs'], strategy: 'byClients', sessionTimeoutMs: 10_000, retries: true });
+    const messages = [{ offset: 0, delayLevel: 1, delayMs: 0, attempts: 1 }];
+    await jobs.ask(Op.sendBack, { ...member, topic: 'jobs', queueId: 0, epoch: 0, maxReconsumeTimes: 16, messages });
+    await jobs.check(1);
+    jobs.place('g', 1);
+    jobs.place('other', 1);
+    expect((await jobs.stateOf(0))?.state).toBe('retrying');
+    jobs.run({ type: 'backlogPolicySet', topic: '*', policy: 'drop' });
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: 1 << 20 });
+    for (let week = 0; week < 2; week++) {
+      jobs.fill(4);
+      await jobs.check(7);
+    }
+    expect(jobs.drops).toEqual(['g %RETRY%g 1 age']);
+    expect([(await jobs.stateOf(0))?.state, (await jobs.stateOf(0, 'other'))?.state]).toEqual(['unknown', 'finished']);
+  });
+
   test('survives the relocation of backlogs and dead letters, and ends with their retention', async () => {
     const jobs = new Jobs(2);
     await jobs.pop({ maxAttempts: 1, maxMessages: 1 });
@@ -176,6 +213,7 @@ describe('a key that is unique until finished', () => {
 
   test('is free when its job has expired without a worker', async () => {
     const jobs = new Jobs(0);
+    jobs.place('g', 0);
     await jobs.send({ properties: [[...UNIQUE, [Property.expiresAtMs, String(jobs.broker.replica.logTimeMs() + 1_000)]]] });
     expect(await jobs.send(unique(1))).toEqual([null]);
     jobs.broker.replica.passTime(1_000);
