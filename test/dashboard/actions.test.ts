@@ -18,7 +18,7 @@ const act = async <T>(request: object): Promise<T> => (await answerAction(source
 
 async function committed(brokerName: string): Promise<[number, number][]> {
   const { body } = await cluster.port().askLeader(brokerName, Op.groupLag, { group: 'billing', topic: 'orders' }, 1_000);
-  return body.queues.map(({ queueId, committedOffset }) => [queueId, committedOffset]);
+  return body.queues.flatMap(({ queueId, committedOffset }) => (committedOffset < 0 ? [] : [[queueId, committedOffset]]));
 }
 
 describe('reset', () => {

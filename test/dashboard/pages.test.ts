@@ -97,7 +97,7 @@ test('a group that commits nothing is noticed, although messages arrive', async 
 });
 
 test('a group that had nothing to do is not idle when a message arrives', async () => {
-  for (const brokerName of ['a', 'b']) await cluster.commit('billing', 'orders', brokerName, 0, 40);
+  for (const brokerName of ['a', 'b']) for (const queueId of [0, 1]) await cluster.commit('billing', 'orders', brokerName, queueId, 40);
   expect((await page<GroupPage>('group', { group: 'billing' })).lag).toBe(0);
   cluster.clock.advance(28_800_000);
   cluster.groups.store('a', 'orders', 0, 5);
@@ -111,11 +111,11 @@ test('a group that had nothing to do is not idle when a message arrives', async 
 test('a queue that does not move is noticed, although the others do', async () => {
   const unmovedMs = async (): Promise<number[]> =>
     (await sources.backlogs.fresh('billing')).queues.map((queue) => sources.backlogs.unmovedMs('billing', queue));
-  expect(await unmovedMs()).toEqual([0, 0]);
+  expect(await unmovedMs()).toEqual([0, 0, 0, 0]);
   cluster.clock.advance(12_000);
   cluster.groups.store('a', 'orders', 0, 5);
   await cluster.commit('billing', 'orders', 'b', 0, 1);
-  expect(await unmovedMs()).toEqual([12_000, 0]);
+  expect(await unmovedMs()).toEqual([12_000, 12_000, 0, 12_000]);
 });
 
 test('refused and slow sends are problems, but not those that are only sent elsewhere', () => {

@@ -5,7 +5,7 @@ import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { PopSummary, type Sources } from '../pop/describe-pops.ts';
-import type { PopQueue } from '../pop/pop-queue.ts';
+import { type PopQueue, placeOf } from '../pop/pop-queue.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { queueIdOf, queueKey, recordOf, topicIdOf } from '../topics/state.ts';
@@ -31,27 +31,28 @@ export function* topicDescription(topic: TopicState, budget: Budget): Task<Topic
 
 /**
  * Messages not consumed yet: from the committed offset, or from the first retained one where nothing was committed. Pop consumers finish
- * messages in any order, so those that are done are subtracted.
+ * messages in any order and skip removed jobs, so those are subtracted.
  */
-export function lagOf(queue: QueueState, committedOffset: number, popped: PopQueue | undefined): number {
+export function lagOf({ name, offsets, members }: GroupState, queue: QueueState, { pop }: BrokerStateMachine): number {
+  const key = queueKey(queue.topic.id, queue.queueId);
+  const popped = pop.queuesOf(name)?.get(key);
   const isPopping = popped?.isPopping() === true;
-  const from = Math.max(queue.minOffset, isPopping ? popped.doneOffset() : committedOffset);
-  return queue.nextOffset - from - (isPopping ? popped.doneAhead(queue.minOffset) : 0);
+  const from = Math.max(queue.minOffset, isPopping ? popped.doneOffset() : (offsets.get(key) ?? 0));
+  // Removed jobs before the cursor are acknowledged already. Members get removed jobs like any other.
+  const removed = members.size === 0 ? pop.removed.of(placeOf(name, queue)) : undefined;
+  const removedAhead = removed === undefined ? 0 : removed.size - removed.countBelow(Math.max(from, popped?.cursor ?? 0));
+  return queue.nextOffset - from - (isPopping ? popped.doneAhead(queue.minOffset) : 0) - removedAhead;
 }
 
 /** Work of lagOf(), in rows. */
 export const lagCostOf = (popped: PopQueue | undefined): number => 1 + (popped?.checkpoints.size ?? 0);
 
-/** Keys of the queues that a group has not popped yet, in topics that it pops. It has no offset there if it began at the first message. */
-function* unpoppedKeys(group: GroupState, state: BrokerStateMachine, budget: Budget): Task<number[]> {
+/** Keys of the queues without an offset, in the topics of a group without members. It will read them from their first message. */
+function* unreadKeys(group: GroupState, state: BrokerStateMachine, budget: Budget): Task<number[]> {
   const keys: number[] = [];
-  const topicIds = new Set<number>();
-  for (const key of (group.members.size === 0 ? state.pop.queuesOf(group.name)?.keys() : undefined) ?? []) {
-    topicIds.add(topicIdOf(key));
-    if (budget.shouldYield(1)) yield;
-  }
-  for (const topicId of topicIds) {
-    for (const { queueId } of state.topics.withId(topicId)?.queues ?? []) {
+  if (group.members.size > 0) return keys;
+  for (const { id: topicId, queues } of yield* state.backlogs.topicsOf(group, budget)) {
+    for (const { queueId } of queues) {
       if (!group.offsets.has(queueKey(topicId, queueId))) keys.push(queueKey(topicId, queueId));
       if (budget.shouldYield(1)) yield;
     }
@@ -59,10 +60,10 @@ function* unpoppedKeys(group: GroupState, state: BrokerStateMachine, budget: Bud
   return keys;
 }
 
-/** Sorted keys of the queues that members subscribe to, of those in popped topics, and of those with a committed offset. */
+/** Sorted keys of the queues that members subscribe to, of those with a committed offset, and of unreadKeys(). */
 export function* queueKeysOf(group: GroupState, state: BrokerStateMachine, budget: Budget): Task<Float64Array> {
   // Offsets come last: a queue that gets its first offset and loses its owner between the steps must not be missed.
-  const keys = (yield* mapInSteps(budget, group.owned.keys(), (key) => key)).concat(yield* unpoppedKeys(group, state, budget));
+  const keys = (yield* mapInSteps(budget, group.owned.keys(), (key) => key)).concat(yield* unreadKeys(group, state, budget));
   for (const key of group.offsets.keys()) {
     keys.push(key);
     if (budget.shouldYield(1)) yield;
@@ -80,17 +81,16 @@ export function* queueKeysOf(group: GroupState, state: BrokerStateMachine, budge
 export function* groupLag(group: GroupState, state: BrokerStateMachine, budget: Budget): Task<number> {
   let lag = 0;
   /** @returns its cost */
-  const add = (key: number, committedOffset: number): number => {
+  const add = (key: number): number => {
     const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
-    const popped = state.pop.queuesOf(group.name)?.get(key);
-    if (queue !== undefined) lag += lagOf(queue, committedOffset, popped);
-    return lagCostOf(popped);
+    if (queue !== undefined) lag += lagOf(group, queue, state);
+    return lagCostOf(state.pop.queuesOf(group.name)?.get(key));
   };
   const { offsets, owned } = group;
   // Not sorted, because a list of groups computes thousands of these sums.
-  for (const key of owned.keys()) if (budget.shouldYield(add(key, offsets.get(key) ?? -1))) yield;
-  for (const [key, offset] of offsets) if (budget.shouldYield(owned.has(key) ? 1 : add(key, offset))) yield;
-  for (const key of yield* unpoppedKeys(group, state, budget)) if (budget.shouldYield(add(key, -1))) yield;
+  for (const key of owned.keys()) if (budget.shouldYield(add(key))) yield;
+  for (const key of offsets.keys()) if (budget.shouldYield(owned.has(key) ? 1 : add(key))) yield;
+  for (const key of yield* unreadKeys(group, state, budget)) if (budget.shouldYield(add(key))) yield;
   return lag;
 }
 
@@ -99,8 +99,8 @@ export function groupQueue(group: GroupState, key: number, state: BrokerStateMac
   const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
   if (queue === undefined) return null;
   const committedOffset = group.offsets.get(key) ?? -1;
-  const lag = lagOf(queue, committedOffset, state.pop.queuesOf(group.name)?.get(key));
-  const doneAhead = lagOf(queue, committedOffset, undefined) - lag;
+  const lag = lagOf(group, queue, state);
+  const doneAhead = queue.nextOffset - Math.max(queue.minOffset, committedOffset) - lag;
   return {
     topic: queue.topic.name,
     queueId: queue.queueId,

@@ -19,7 +19,7 @@ export interface QueueLag {
   readonly maxOffset: number;
   /** Number of stored messages that are not consumed yet. */
   readonly lag: number;
-  /** Popped messages behind the committed offset that are done, and so no part of the lag; missing: none. */
+  /** Messages behind the committed offset that are done or removed, and so no part of the lag; missing: none. */
   readonly doneAhead?: number;
   /** Age of the oldest of these messages, in log time; 0 if there is none, null if it could not be read. */
   readonly ageMs: number | null;

@@ -420,7 +420,7 @@ function assertOpen(brokerNames: readonly string[], closed: ReadonlyMap<string, 
     throw new LedgerError('QUEUES_CLOSED', "all broker groups are drained; to use one again, run 'ledgermq cluster drain NAME --undo'");
 }
 
-/** Messages in the queues that were added to a group's topics while it was stopped. They are backlog, but not part of its lag. */
+/** Messages in the queues that were added to a group's topics while it was stopped. Brokers of earlier releases omit them from its lag. */
 function countUnbegun(begun: readonly GroupQueue[], topics: readonly TopicDescription[]): number {
   const byTopic = Map.groupBy(begun, ({ topic }) => topic);
   let messages = 0;

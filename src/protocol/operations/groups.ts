@@ -206,7 +206,7 @@ const groupQueueFields = {
   maxOffset: u53,
   /** Messages that are not consumed. */
   lag: u53,
-  /** Popped messages behind the committed offset that are done, and so no part of the lag; missing: none. */
+  /** Messages behind the committed offset that are done or removed, and so no part of the lag; missing: none. */
   doneAhead: optional(u53),
 };
 const groupQueue = map(groupQueueFields);

@@ -53,7 +53,7 @@ export async function consumerLags(state: BrokerStateMachine, scheduler: Schedul
         sum.blocked ??= new BlockedKeySummary();
         sum.blocked.add(popped, queue, logTimeMs, state.pop.waitingCount);
       }
-      const lag = lagOf(queue, committedOffset, popped);
+      const lag = lagOf(group, queue, state);
       sum.messages += lag;
       let oldestMs = Number.POSITIVE_INFINITY;
       if (lag > 0) oldestMs = (++lookups > MAX_AGE_LOOKUPS ? null : await oldestTimeMs(queue, committedOffset, units)) ?? Number.NaN;

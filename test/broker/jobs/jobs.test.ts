@@ -4,6 +4,8 @@ import { dedupProperties } from '../../../src/protocol/dedup.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';
+import { consumerLags } from '../../../src/server/monitoring/consumer-lag.ts';
+import { countingScheduler } from '../../support/counting-scheduler.ts';
 import { type BatchOptions, makeBatch } from '../../support/fake-broker.ts';
 import { offsetsOf, PopBroker } from '../../support/pop-broker.ts';
 import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
@@ -151,6 +153,22 @@ describe('removal', () => {
     expect(offsetsOf(await jobs.pop({ group: 'other' }))).toHaveLength(7);
     await jobs.ask(Op.groupDelete, { group: 'g', deadLetters: true });
     expect(offsetsOf(await jobs.pop())).toHaveLength(7);
+  });
+
+  test('takes a job out of the lag, before and after the group passes it', async () => {
+    const jobs = new Jobs(5);
+    const lags = async (): Promise<unknown[]> => [
+      (await jobs.ask(Op.groupLag, { group: 'g', topic: 'jobs' })).queues[0]?.lag,
+      (await jobs.ask(Op.groupList, {})).groups[0]?.lag,
+      (await consumerLags(jobs.state, countingScheduler(jobs.broker.clock), 0))[0]?.messages,
+    ];
+    const popped = await jobs.pop({ maxMessages: 1 });
+    for (const low of [2, 4]) await jobs.remove(low);
+    expect(await lags()).toEqual([3, 3, 3]);
+    await jobs.ack(popped, 0);
+    expect(await lags()).toEqual([2, 2, 2]);
+    await jobs.pop({ maxMessages: 3 });
+    expect(await lags()).toEqual([2, 2, 2]);
   });
 
   test('of many jobs in a row costs the next pop one entry, however few it asks for', async () => {

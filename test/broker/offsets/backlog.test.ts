@@ -8,6 +8,17 @@ import { BrokerHarness, makeBatch } from '../../support/fake-broker.ts';
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 describe('backlog', () => {
+  test('of a stopped group includes the queues that were added meanwhile', async () => {
+    const broker = BrokerHarness.ready({ T: 2 });
+    const session = broker.session();
+    broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 0 });
+    broker.sent(session, 'T', 1, makeBatch({ count: 5 }));
+    const ids = [broker.request(session, Op.groupLag, { group: 'g', topic: '' }), broker.request(session, Op.groupList, {})];
+    await vi.waitFor(() =>
+      expect(ids.map((id) => session.answers.get(id))).toMatchObject([{ queues: [{ lag: 0 }, { lag: 5 }] }, { groups: [{ lag: 5 }] }]),
+    );
+  });
+
   test('lag of each queue in messages, and by the log time of its oldest message that is not committed', async () => {
     const broker = BrokerHarness.ready({ T: 2, U: 1 });
     const session = broker.session();

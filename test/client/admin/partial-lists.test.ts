@@ -40,7 +40,7 @@ test('a broker group that is down is named, and the others answer', async () => 
   expect(list.groups.map(({ group }) => group)).toEqual(['billing']);
   expect(names(list.failed)).toEqual([['b', 'NO_ROUTE']]);
   const details = await inspectGroup(port, 'billing', 1_000);
-  expect(details.parts.map(({ brokerName, queues }) => [brokerName, queues.length])).toEqual([['a', 1]]);
+  expect(details.parts.map(({ brokerName, queues }) => [brokerName, queues.length])).toEqual([['a', 2]]);
   expect(names(details.failed)).toEqual([['b', 'NO_ROUTE']]);
   const delays = await listDelayed(port, 10, 1_000);
   expect([delays.groups.map(({ brokerName }) => brokerName), names(delays.failed)]).toEqual([['a'], [['b', 'NO_ROUTE']]]);

@@ -93,7 +93,7 @@ export class Backlogs {
     const retrying = isRetryTopic(topic.name) ? groups.named(topic.name.slice(RETRY_TOPIC_PREFIX.length)) : undefined;
     if (retrying !== undefined) consumers.add(retrying);
     const found = [...consumers]
-      .filter((group) => atOnce(this.#topicsOf(group, NO_LIMIT)).includes(topic))
+      .filter((group) => atOnce(this.topicsOf(group, NO_LIMIT)).includes(topic))
       .sort((a, b) => (a.name < b.name ? -1 : 1))
       .map((group) => this.#backlog(group, queue, this.#isKept(group.name, topic)));
     if (isDlqTopic(topic.name)) found.push(this.#deadLetters(queue, moment, atOnce(this.#oldOffsets(moment, NO_LIMIT))));
@@ -132,7 +132,7 @@ export class Backlogs {
 
   *#eachOf(group: GroupState, budget: Budget, visit: (backlog: Backlog) => void): Task {
     if (budget.shouldYield(1)) yield;
-    for (const topic of yield* this.#topicsOf(group, budget)) {
+    for (const topic of yield* this.topicsOf(group, budget)) {
       const isKept = this.#isKept(group.name, topic);
       for (const queue of topic.queues) {
         const backlog = this.#backlog(group, queue, isKept);
@@ -143,7 +143,7 @@ export class Backlogs {
   }
 
   /** The topics in which the group has an offset, and that of its retries; by id. */
-  *#topicsOf({ name, offsets }: GroupState, budget: Budget): Task<TopicState[]> {
+  *topicsOf({ name, offsets }: GroupState, budget: Budget): Task<TopicState[]> {
     const { topics } = this.#state;
     if (name.startsWith(BROADCAST_PREFIX)) return [];
     const retries = topics.named(retryTopicOf(name));
