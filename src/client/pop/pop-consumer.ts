@@ -3,7 +3,7 @@ import type { ControlsPush } from '../../protocol/operations/group-controls.ts';
 import type { PopConsumerKind } from '../../protocol/operations/pops.ts';
 import { backoffMs } from '../backoff.ts';
 import { closingFor, waitedFor } from '../callbacks.ts';
-import type { ClientCore } from '../client-core.ts';
+import { type ClientCore, isTransient } from '../client-core.ts';
 import { withErrorReports } from '../consuming/error-reports.ts';
 import { Expiry } from '../consuming/expiry.ts';
 import { failedAttempt, NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
@@ -23,6 +23,8 @@ import { PoppedMessage } from './popped-message.ts';
  * turn.
  */
 const TURN_MS = 500;
+/** pop() leaves out a broker group for this time after it did not answer, because each try costs the other groups seconds. */
+const UNREACHABLE_MS = 15_000;
 /**
  * Time for brokers to answer the pops that close() has ended. A broker of an older release continues to hold them; their messages are
  * returned when they arrive.
@@ -50,6 +52,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   /** Sources that probably have more messages for the handlers. */
   readonly #backlogged = new Set<PopSource>();
   readonly #popping = new Set<PopSource>();
+  /** Broker group → monotonic ms until which pop() leaves it out. */
+  readonly #unreachable = new Map<string, number>();
   /** Unanswered pops. */
   readonly #asked = new Set<Promise<unknown>>();
   readonly #handlers: PopHandlers;
@@ -113,7 +117,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   /**
    * Returns messages of the next topic and broker group that have any. The caller must acknowledge them.
    * @param waitMs how long to wait if no message matches; topics and broker groups are asked in turn
-   * @throws LedgerError BAD_REQUEST if a number is out of range, CLOSED, and errors of the brokers
+   * @throws LedgerError BAD_REQUEST if a number is out of range, CLOSED, and errors of the brokers. If only some broker groups do not
+   * answer, their errors go to onError
    */
   async pop(
     maxMessages: number = this.#settings.maxMessages,
@@ -124,9 +129,15 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     // Callers may pass the time until a deadline, which can be negative or fractional.
     wait.read(typeof waitMs === 'number' ? Math.ceil(Math.max(0, waitMs)) : waitMs, 'waitMs');
     if (this.#closed) throw new LedgerError('CLOSED');
-    const sources = await this.#find();
+    const known = await this.#find();
+    const nowMs = this.#core.io.clock.monotonicMs();
+    const reachable = known.filter(({ brokerName }) => (this.#unreachable.get(brokerName) ?? nowMs) <= nowMs);
+    return this.#popInTurn(reachable.length > 0 ? reachable : known, maxMessages, nowMs + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
+  }
+
+  /** Asks each source at least once, unless an earlier one has messages. @param endMs monotonic ms at which the wait ends */
+  async #popInTurn(sources: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
     const { clock } = this.#core.io;
-    const endMs = clock.monotonicMs() + waitMs;
     const first = this.#next++;
     // Number of consecutive groups without messages. A pop waits at a group only if all others have just been empty.
     let idle = 0;
@@ -137,15 +148,30 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       const leftMs = idle < sources.length - 1 ? 0 : Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
       const turnMs = sources.length === 1 ? leftMs : Math.min(leftMs, TURN_MS);
       const askedMs = clock.monotonicMs();
-      const popped = await this.#pop(source, maxMessages, turnMs);
+      let popped: PoppedMessage[] | null;
+      try {
+        popped = await this.#pop(source, maxMessages, turnMs);
+      } catch (error) {
+        return this.#popInTurn(this.#withoutUnreachable(sources, source, error), maxMessages, endMs);
+      }
       const valid = popped === null || this.#settings.typedTopics === null ? popped : await this.#withoutInvalid(popped);
-      if (valid !== null && valid.length > 0) return valid as PoppedMessage<Data, Reply>[];
+      if (valid !== null && valid.length > 0) return valid;
       idle = popped === null ? idle + 1 : 0;
       if (asked < sources.length) continue;
       if (clock.monotonicMs() >= endMs) break;
       if (idle >= sources.length) rests = await this.#rest(askedMs, turnMs, rests, endMs - clock.monotonicMs());
     }
     return [];
+  }
+
+  /** @returns the sources in the other broker groups @throws the error if there are none, or if the broker group has answered */
+  #withoutUnreachable(sources: readonly PopSource[], { brokerName }: PopSource, error: unknown): readonly PopSource[] {
+    if (!(error instanceof LedgerError) || !isTransient(error) || error.code === 'TOO_MANY') throw error;
+    this.#unreachable.set(brokerName, this.#core.io.clock.monotonicMs() + UNREACHABLE_MS);
+    const others = sources.filter((source) => source.brokerName !== brokerName);
+    if (others.length === 0) throw error;
+    this.#onError(error);
+    return others;
   }
 
   /**

@@ -180,3 +180,25 @@ test('backOff() is not confirmed without a broker group that gossip has forgotte
     void app.popConsumer({ ...PLACE, consumeFromWhere: 'first', handler, onError: () => {} }).start();
     expect(String(await promise)).toMatch(/broker group b: .* in effect at a/);
   }));
+
+test('pop() serves the other broker groups while one is down, and that one again when it is back', () =>
+  simulate(1, ['a', 'b'], async ({ client, kill, start }) => {
+    const app = client();
+    await app.admin().createTopic('T');
+    await Promise.all(Array.from({ length: 64 }, (_, i) => send(app, 1, { orderingKey: `key-${i}` })));
+    const errors = new Set<string>();
+    const worker = app.popConsumer({ ...PLACE, consumeFromWhere: 'first', onError: (error) => errors.add((error as LedgerError).code) });
+    const popAll = async (calls: number): Promise<number> => {
+      let count = 0;
+      for (let call = 0; call < calls; call++) count += (await Promise.all((await worker.pop(32, 1_000)).map((job) => job.ack()))).length;
+      return count;
+    };
+    kill('b');
+    const ofA = await popAll(20);
+    expect([ofA > 0 && ofA < 64, errors.size > 0]).toEqual([true, true]);
+    start('b');
+    expect(await popAll(40)).toBe(64 - ofA);
+    kill('a');
+    kill('b');
+    await expect(worker.pop()).rejects.toThrow(/NO_ROUTE|CONNECTION_LOST/);
+  }));
