@@ -126,7 +126,7 @@ export class JobService {
     const { context } = this.#parts;
     const { brokerName } = context.state;
     const causes: Partial<Record<ErrorCode, string>> = {
-      GROUP_MODE_CONFLICT: `only pop consumers skip a removed job, and consumer group ${group} has members or has never popped from broker group ${brokerName}: check the name, or start a popConsumer(); the group may be paused`,
+      GROUP_MODE_CONFLICT: `a job can be removed only for a group of workers, and no worker of consumer group ${group} has run at broker group ${brokerName}: check the name, or start a popConsumer() once. To keep it from running jobs, pause the group first`,
       TOO_MANY: `broker group ${brokerName} keeps at most ${StateLimits.maxRemovedJobs} removed jobs that their groups have not passed, and ${topic} has used up its share: let the workers catch up, or skip the backlog with \`ledgermq group reset-offset\``,
     };
     return code in causes ? new LedgerError(code, causes[code]) : refusalError(context, code, { topic, group, messageId: id });

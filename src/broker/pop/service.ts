@@ -76,7 +76,20 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  * A client that has lost its connection repeats its pop with the same request key. If the first pop is still open, the second is its
  * *heir*. A *suspect* is a message that may have killed its consumers (`redelivery.ts`); a consumer gets one at a time.
  *
- * One shortcut skips the search: a plain parked pop takes a single message in the write group of its send (`messageProposed()`).
+ * One shortcut skips the search: a plain parked pop takes a single message in the write group of its send (`messageProposed()`). Apply
+ * checks that take like any other. If the send has stored nothing, the take is fenced and the pop searches again.
+ *
+ * ## The life of a delivery
+ *
+ * A delivered message stays in a checkpoint until it ends. `commands.ts` has the entries that move it.
+ *
+ *     cursor ──take──▶ held ──ack──▶ finished
+ *                      │  ▲
+ *      fail, return,   │  │ a later pop revives it,
+ *      or time is over ▼  │ once it is visible
+ *                    waiting ──bury, after its last attempt──▶ dead letter
+ *
+ * A worker renews the checkpoints of its running handlers, so their time is over only if it has died or is cut off.
  *
  * ## Invariants
  *
