@@ -16,7 +16,7 @@ import { readAround } from '../log/recovery/group-walk.ts';
 import type { LastWrite } from '../log/recovery/last-write.ts';
 import { baseOf, COMPRESSED, segmentBytesIn, segmentFilesIn } from '../log/segments/segment.ts';
 import { type DirectoryMarks, readMarks, readPart, votesAlone } from './directory-marks.ts';
-import { Faults, type LogSource, type Snapshot, type SnapshotName, SourceError, type SourceGroup } from './source.ts';
+import { Faults, type LogSource, type SegmentFile, type Snapshot, type SnapshotName, SourceError, type SourceGroup } from './source.ts';
 
 /** Holds the largest group twice, so that little is read again for a group that crosses the end of a read. */
 const READ_BYTES = 2 * LARGEST_GROUP_BYTES;
@@ -94,6 +94,12 @@ export class DirectorySource implements LogSource {
       this.faults.add(error.message);
     }
     return null;
+  }
+
+  async segmentFile(base: number): Promise<SegmentFile> {
+    const path = this.#path(base);
+    const file = await this.#disk.open(path, { access: 'read' });
+    return { compressed: path.endsWith(COMPRESSED), fileBytes: await file.sizeBytes().finally(() => file.close()) };
   }
 
   async *groups(fromPosition: number, toPosition: number): AsyncGenerator<SourceGroup> {

@@ -6,7 +6,7 @@ import { baseOf } from '../log/segments/segment.ts';
 import type { GroupHeader } from '../log/types.ts';
 import { bringsMessages } from '../replica/types.ts';
 import { type Gap, LogReplay, type ReplayHooks } from './log-replay.ts';
-import type { LogSource, SnapshotName } from './source.ts';
+import type { LogSource, SegmentFile, SnapshotName } from './source.ts';
 
 /** Limit of the lists that grow with the log. */
 const MAX_LISTED = 10_000;
@@ -30,7 +30,8 @@ export interface LogReport {
   readonly source: string;
   readonly brokerName: string;
   readonly segmentBytes: number;
-  readonly segments: readonly (Stretch & { readonly base: number })[];
+  /** The segments of an archive have no file. */
+  readonly segments: readonly (Stretch & Partial<SegmentFile> & { readonly base: number })[];
   readonly terms: readonly (Stretch & { readonly term: number })[];
   /** Entries at the end that are not known to be committed. */
   readonly uncertainEntries: number;
@@ -52,7 +53,7 @@ export interface LogReport {
 
 /** Verifies and replays a whole source, and compares each snapshot with the replayed state. */
 export async function inspect(source: LogSource, hooks: ReplayHooks = {}): Promise<LogReport> {
-  const segments: (Stretch & { base: number })[] = [];
+  const segments: (Stretch & Partial<SegmentFile> & { base: number })[] = [];
   const terms: (Stretch & { term: number })[] = [];
   const gaps: Gap[] = [];
   const unchecked = new Map(source.snapshots.map((name) => [name.index, name]));
@@ -66,7 +67,7 @@ export async function inspect(source: LogSource, hooks: ReplayHooks = {}): Promi
     }
     const { header } = step.group;
     const base = baseOf(header.position, source.segmentBytes);
-    if (segments.at(-1)?.base !== base) segments.push({ base, ...emptyStretch(header) });
+    if (segments.at(-1)?.base !== base) segments.push({ base, ...emptyStretch(header), ...(await source.segmentFile?.(base)) });
     if (terms.at(-1)?.term !== header.term) terms.push({ term: header.term, ...emptyStretch(header) });
     if (terms.length > MAX_LISTED) terms.shift();
     for (const stretch of [segments.at(-1), terms.at(-1)]) extend(stretch as Stretch, header);

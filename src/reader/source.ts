@@ -14,6 +14,13 @@ export interface SourceGroup extends CheckedGroup {
   readonly bytes: Uint8Array;
 }
 
+/** How a data directory stores a segment. */
+export interface SegmentFile {
+  readonly compressed: boolean;
+  /** Length of the file. That of an uncompressed segment includes the space that is not written yet. */
+  readonly fileBytes: number;
+}
+
 /**
  * The log of one broker group outside of a running replica: a data directory, or a history in an archive. A source leaves out what is
  * damaged or missing. It does not check that a group continues the one before: LogReplay does, and reports the gaps.
@@ -37,6 +44,8 @@ export interface LogSource {
   readonly faults: Faults;
   /** @returns null if the snapshot is damaged */
   loadSnapshot(name: SnapshotName): Promise<Snapshot | null>;
+  /** Only of a data directory. @param base of a segment that has a group */
+  segmentFile?(base: number): Promise<SegmentFile>;
   /** The intact groups that begin in [fromPosition, toPosition), in order, each once. */
   groups(fromPosition: number, toPosition: number): AsyncIterable<SourceGroup>;
   /** Bytes within one group, which the caller must verify. They may be kept. @returns null if the source does not have them */

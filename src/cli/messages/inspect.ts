@@ -3,6 +3,7 @@ import { isKnownGap } from '../../archive/names.ts';
 import { ArchiveSource } from '../../reader/archive-source.ts';
 import { inspect, type LogReport, type Stretch } from '../../reader/inspect.ts';
 import { describeGap } from '../../reader/log-replay.ts';
+import type { SegmentFile } from '../../reader/source.ts';
 import { type Context, Exit } from '../context.ts';
 import type { SourceFlags } from '../input/source-flags.ts';
 import { noteFailure } from '../output/failure.ts';
@@ -56,6 +57,9 @@ function formatReport({
     const sum = (name: 'minOffset' | 'maxOffset'): number => queues.reduce((all, queue) => all + queue[name], 0);
     return [topic, incarnation, queues.length, sum('maxOffset') - sum('minOffset'), sum('minOffset')];
   });
+  const hasFiles = segments.some(({ fileBytes }) => fileBytes !== undefined);
+  const fileCells = ({ fileBytes, compressed }: Partial<SegmentFile>): Cell[] =>
+    fileBytes === undefined ? [] : [fileBytes, compressed === true ? 'yes' : 'no'];
   const damage = [...gaps.map(describeGap), ...faults];
   const fields: [string, string][] = [
     ['source', source],
@@ -69,8 +73,8 @@ function formatReport({
   return [
     formatFields(fields, 19),
     formatTable(
-      ['segment', ...columns],
-      segments.map((segment) => [segment.base, ...cells(segment)]),
+      ['segment', ...columns, ...(hasFiles ? ['file bytes', 'compressed'] : [])],
+      segments.map((segment) => [segment.base, ...cells(segment), ...fileCells(segment)]),
     ),
     formatTable(
       ['term', ...columns],

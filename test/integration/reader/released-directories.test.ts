@@ -15,7 +15,9 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { MessageLine } from '../../../src/cli/messages/message-line.ts';
 import { holdDirectory } from '../../../src/cli/process/directory-hold.ts';
+import { CompressedWriter } from '../../../src/log/compression/compressed-writer.ts';
 import { encodeSnapshotHeader, snapshotName } from '../../../src/log/metadata/snapshot-format.ts';
+import { COMPRESSED } from '../../../src/log/segments/segment.ts';
 import { DirectorySource } from '../../../src/reader/directory-source.ts';
 import type { LogReport } from '../../../src/reader/inspect.ts';
 import type { Snapshot } from '../../../src/reader/source.ts';
@@ -82,6 +84,24 @@ test.each(RELEASES)('a directory of $name is inspected, exported and salvaged, a
   );
   expect(salvaged.stdout).not.toContain(ids.half);
   expect(contentOf(data)).toBe(before);
+});
+
+test('inspect shows which segments are compressed, and the sizes of their files', SLOW, async () => {
+  const { disk, directory } = tempDisk();
+  const data = unpackData(FIRST, directory);
+  const path = join(data, 'commitlog', '0'.repeat(20));
+  const { segmentBytes } = await DirectorySource.open(disk, data);
+  const file = await disk.open(path + COMPRESSED, { access: 'readwrite', create: true });
+  await new CompressedWriter(file, 0, segmentBytes).append(Buffer.concat([readFileSync(path)], segmentBytes));
+  await file.close();
+  rmSync(path);
+  const fileBytes = statSync(path + COMPRESSED).size;
+  const [{ segments }] = JSON.parse((await cli(['log', 'inspect', data, '--json'])).stdout).logs as [LogReport];
+  expect(segments[0]).toMatchObject({ base: 0, compressed: true, fileBytes });
+  expect(segments[0]?.sizeBytes).toBeGreaterThan(fileBytes);
+  const rawBytes = statSync(join(data, 'commitlog', String(segmentBytes).padStart(20, '0'))).size;
+  expect(segments[1]).toMatchObject({ compressed: false, fileBytes: rawBytes });
+  expect((await cli(['log', 'inspect', data])).stdout).toMatch(new RegExp(`FILE BYTES +COMPRESSED\\n.* ${fileBytes} +yes\\n.* no\\n`));
 });
 
 test('after damage, salvage has no offsets until the next snapshot, and export refuses', SLOW, async () => {
