@@ -13,6 +13,10 @@ export const JOB_STATE_TEXTS: { readonly [State in JobState['state']]: string } 
   unknown: 'unknown',
 };
 
+/** For an id that finds nothing. The broker's answer to a duplicate does not have the id of the stored message. */
+export const DUPLICATE_ID_HINT: string =
+  'If send() reported a duplicate, its id was never stored: use `ledgermq message status --dedup-key KEY --topic TOPIC`';
+
 const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
 /** What is known besides the state, for the page and the command line. It has users' text. */

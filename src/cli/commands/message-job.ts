@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
 import { JobAdmin, type JobId } from '../../client/admin/jobs.ts';
-import { JOB_STATE_TEXTS, jobDetails } from '../../dashboard/job-texts.ts';
+import { DUPLICATE_ID_HINT, JOB_STATE_TEXTS, jobDetails } from '../../dashboard/job-texts.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { JobState } from '../../protocol/operations/jobs.ts';
 import { AdminSession } from '../connection/admin-session.ts';
@@ -56,7 +56,8 @@ async function status(context: Context, job: JobId, flags: StatusFlags): Promise
   const found = await new JobAdmin(session.groups(), ADMIN_TIMEOUT_MS).states(topic, job, group);
   if (found === null) {
     const cause = typeof job === 'string' ? 'the id is wrong' : 'the key is wrong, its window has ended';
-    throw new LedgerError('MESSAGE_NOT_FOUND', `${topic} has no such message: ${cause}, it was cancelled, or retention has deleted it`);
+    const text = `${topic} has no such message: ${cause}, it was cancelled, or retention has deleted it`;
+    throw new LedgerError('MESSAGE_NOT_FOUND', typeof job === 'string' ? `${text}. ${DUPLICATE_ID_HINT}` : text);
   }
   if (group !== undefined) await warnIfUnknown(context, flags, 'consumer group', group);
   if (flags.json) return writeJson(context, { topic, ...found });
