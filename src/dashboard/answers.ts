@@ -6,6 +6,7 @@ import { limitGroup, pauseGroup, resumeGroup, setGroupSettings } from './actions
 import { previewReset, reset } from './actions/offsets.ts';
 import { changeSchedule } from './actions/schedules.ts';
 import type { PageName, Pages } from './api.ts';
+import { isMessageId } from './find-message.ts';
 import { brokersPage } from './pages/brokers.ts';
 import { deadLetterPage, deadLettersPage } from './pages/dead-letters.ts';
 import { groupPage, groupsPage } from './pages/groups.ts';
@@ -60,7 +61,7 @@ export async function answerPage(sources: Sources, name: string, query: Query): 
 
 /** Whether an answer has keys, bodies or errors. A message that is found by its id only shows its place to read-only viewers. */
 function showsMessages(name: PageName, query: Query): boolean {
-  if (name === 'messages') return query.text('id') === null && query.text('topic') !== null;
+  if (name === 'messages') return query.text('id') === null && query.text('topic') !== null && !isMessageId(query.text('key') ?? '');
   return name === 'message' || name === 'deadLetter' || (name === 'deadLetters' && query.text('group') !== null);
 }
 

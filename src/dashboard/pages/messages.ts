@@ -1,15 +1,16 @@
 import { oldestOffsetOf } from '../../client/admin/backlog.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import { JobAdmin } from '../../client/admin/jobs.ts';
-import type { FoundMessage } from '../../client/admin/message-search.ts';
+import type { FoundMessage, MessageQuery } from '../../client/admin/message-search.ts';
 import { queryMessages } from '../../client/admin/message-search.ts';
 import type { ReceivedMessage } from '../../client/message.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ConsumedBy, MessagePage, MessageRow, MessagesPage, SearchedGroup } from '../api.ts';
 import type { Reader } from '../backlogs.ts';
-import { ANSWER_MS } from '../cluster.ts';
+import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import { bodyStartOf, contentOf, labelsOf } from '../content.ts';
-import { messageAt, messageWithId } from '../find-message.ts';
+import { isMessageId, messageAt, messagesNamed, messageWithId } from '../find-message.ts';
+import { DUPLICATE_ID_HINT } from '../job-texts.ts';
 import type { TopicState } from '../lists.ts';
 import { missingTopic } from '../missing-topic.ts';
 import { newestMessages } from '../newest-messages.ts';
@@ -72,11 +73,13 @@ export async function wantedMessage({ cluster }: Sources, query: Query): Promise
   }
   const { found, failed } = await messageWithId(cluster, id);
   if (found !== null) return found;
-  throw failed[0]?.error ?? new LedgerError('MESSAGE_NOT_FOUND', `no stored message has the id ${id}`);
+  throw failed[0]?.error ?? new LedgerError('MESSAGE_NOT_FOUND', `no stored message has the id ${id}. ${DUPLICATE_ID_HINT}`);
 }
 
 async function search({ cluster, lists, viewer }: Sources, query: Query): Promise<Found> {
-  const [id, topic, key] = [query.text('id'), query.text('topic'), query.text('key')];
+  const [topic, key] = [query.text('topic'), query.text('key')];
+  // A read-only viewer may search by id only, so must not learn which keys exist.
+  const id = query.text('id') ?? (viewer.isReadOnly && key !== null && isMessageId(key) ? key : null);
   const [from, to, cursor] = [query.whole('from'), query.whole('to'), query.text('cursor')];
   if (from !== null && to !== null && from > to) throw badRequest('The time “from” is later than “to”.');
   if (id !== null) {
@@ -91,11 +94,7 @@ async function search({ cluster, lists, viewer }: Sources, query: Query): Promis
   }
   if (key !== null) {
     const times = { ...(from === null ? {} : { fromTimeMs: from }), ...(to === null ? {} : { toTimeMs: to }) };
-    const wanted = { topic, key, max: PAGE_ROWS, ...times, ...(cursor === null ? {} : { cursor }) };
-    const { messages, groups, next } = await queryMessages(cluster, wanted, ANSWER_MS);
-    const failed = groups.flatMap(({ brokerName, error }) => (error === undefined ? [] : [{ brokerName, error }]));
-    const searched = groups.map(({ brokerName, status }) => ({ brokerName, complete: status !== 'failed' }));
-    return { messages: messages.map((message) => ({ message, pendingUntilMs: null })), searched, next, failed };
+    return searchKey(cluster, { topic, key, max: PAGE_ROWS, ...times, ...(cursor === null ? {} : { cursor }) });
   }
   const [{ value: topics }, { value: groups }] = await Promise.all([lists.topics.get(), lists.groups.get()]);
   const internal = [...groups.groups.values()].flatMap((group) => group.internal);
@@ -112,6 +111,33 @@ async function search({ cluster, lists, viewer }: Sources, query: Query): Promis
     ...failed.map(({ brokerName }) => ({ brokerName, complete: false })),
   ];
   const next = messages.length < newest.messages.length ? null : newest.next;
+  return { messages: messages.map((message) => ({ message, pendingUntilMs: null })), searched, next, failed };
+}
+
+/** Searches the keys of a topic. The first page also has the message with that id or deduplication key. */
+async function searchKey(cluster: Cluster, wanted: MessageQuery): Promise<Found> {
+  const { topic, key, cursor, fromTimeMs = 0, toTimeMs = Infinity } = wanted;
+  const [keyed, named] = await Promise.all([withKey(cluster, wanted), cursor === undefined ? messagesNamed(cluster, topic, key) : null]);
+  // An incomplete search must not look complete. A broker group that is down is already named in `failed`.
+  if (named?.failure && keyed.failed.length === 0) throw named.failure;
+  const further = (named?.messages ?? []).filter(
+    ({ message: { msgId, storeTimeMs } }) =>
+      storeTimeMs >= Number(fromTimeMs) &&
+      storeTimeMs <= Number(toTimeMs) &&
+      keyed.messages.every(({ message }) => message.msgId !== msgId),
+  );
+  return { ...keyed, messages: [...further, ...keyed.messages].sort((a, b) => b.message.storeTimeMs - a.message.storeTimeMs) };
+}
+
+async function withKey(cluster: Cluster, wanted: MessageQuery): Promise<Found> {
+  // Brokers refuse a key with a space, but a deduplication key or a pasted id may have one.
+  if (wanted.key.includes(' ')) {
+    const searched = (await cluster.brokerNames()).map((brokerName) => ({ brokerName, complete: true }));
+    return { messages: [], searched, next: null, failed: [] };
+  }
+  const { messages, groups, next } = await queryMessages(cluster, wanted, ANSWER_MS);
+  const failed = groups.flatMap(({ brokerName, error }) => (error === undefined ? [] : [{ brokerName, error }]));
+  const searched = groups.map(({ brokerName, status }) => ({ brokerName, complete: status !== 'failed' }));
   return { messages: messages.map((message) => ({ message, pendingUntilMs: null })), searched, next, failed };
 }
 

@@ -70,7 +70,7 @@ export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Elem
           { class: 'panel' },
           h(Empty, {
             title: 'Which message?',
-            text: 'Enter the id that the producer got, or a topic and a key. A topic alone shows its newest messages. Bodies are not searched.',
+            text: 'Enter the id that the producer got, or a topic and a key or dedupKey. A topic alone shows its newest messages. Bodies are not searched.',
           }),
         )
       : rows.length === 0
@@ -164,25 +164,29 @@ function Nothing({
       'p',
       { class: 'secondary' },
       query['key'] !== undefined
-        ? 'A key must be complete, with the same upper and lower case. A delayed message that still waits is found only by its id. To search by id, leave the topic empty.'
+        ? 'A key must be complete, with the same upper and lower case. A dedupKey is found until its window ends. A delayed message that still waits is found only by its id or dedupKey.'
         : query['topic'] !== undefined
           ? 'The topic has no messages in this time.'
           : 'Retention may have deleted it, or it was delayed and cancelled. To find messages by key, enter their topic as well.',
     ),
+    (query['id'] ?? query['key']) === undefined
+      ? null
+      : h('p', { class: 'secondary' }, 'If send() reported a duplicate, its id was never stored: search for its dedupKey and topic.'),
   );
 }
 
 function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {
   const { consumers } = row;
   const rest = consumers.length - SHOWN_GROUPS;
+  // A group also commits a message that has failed, and only the message’s own page asks what became of it.
+  const stateOf = (consumer: ConsumedBy): JSX.Element | string =>
+    consumer.state === 'committed' ? h(Link, { path: ['message'], query: { ...placeOf(row) } }, 'see outcome') : stateText(consumer);
   return h(
     'ul',
     null,
     consumers
       .slice(0, SHOWN_GROUPS)
-      .map((consumer) =>
-        h('li', { key: consumer.group }, h(NameLink, { page: 'groups', name: consumer.group }), `: ${stateText(consumer)}`),
-      ),
+      .map((consumer) => h('li', { key: consumer.group }, h(NameLink, { page: 'groups', name: consumer.group }), ': ', stateOf(consumer))),
     rest > 0 ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, formatNumberOf(rest, 'more group'))) : null,
   );
 }

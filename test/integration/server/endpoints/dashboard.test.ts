@@ -47,8 +47,13 @@ test('without users, the admin port shows names and numbers, but no messages, an
   expect(await page.ask(`messages?id=${msgId}`)).toMatchObject({
     json: { rows: [{ topic: 'orders', keys: [], bodyStart: null, size: 6 }] },
   });
+  expect(await page.ask(`messages?key=${msgId}&topic=orders`)).toMatchObject({ json: { rows: [{ msgId, keys: [], bodyStart: null }] } });
+  const hexKey = 'A'.repeat(32);
+  await client.producer().send({ topic: 'orders', body: 'secret', keys: [hexKey], dedupKey: hexKey });
+  expect(await page.ask(`messages?key=${hexKey}&topic=orders`)).toMatchObject({ json: { rows: [] } });
   for (const path of [
     'messages?topic=orders',
+    'messages?topic=orders&key=o-4711',
     `message?id=${msgId}`,
     `body?id=${msgId}`,
     'export?group=billing',
