@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Occurrences, STEADY, type StoredOccurrence } from './checkers/occurrences.ts';
+import { Occurrences, STEADY, type StoredOccurrence, TOGGLED } from './checkers/occurrences.ts';
 
 const stored = (second: number, previous: number | null, lateMs = 0): StoredOccurrence => ({
   name: STEADY,
@@ -22,4 +22,11 @@ test.each([
   const occurrences = new Occurrences();
   expect(occurrences.read('a', { offset: 0, stored: [stored(1, null)] })).toEqual([]);
   expect(occurrences.read(queue, { offset, stored: [second] }).map(([kind]) => kind)).toEqual(kinds);
+});
+
+test('the checker of schedules lets one that is set again begin earlier, but not repeat itself', () => {
+  const toggled = [stored(40, null), stored(13, null), stored(13, 13)].map((each) => ({ ...each, name: TOGGLED }));
+  expect(new Occurrences().read('a', { offset: 0, stored: toggled })).toEqual([
+    ['occurrence twice', `a has ${JSON.stringify(toggled[2])}`],
+  ]);
 });

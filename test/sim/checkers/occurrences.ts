@@ -3,6 +3,8 @@ import type { LedgerClient, MessageQueue, ScheduleOccurrence } from '../../../sr
 /** Schedules whose names begin with this are due every second, and make up for all missed occurrences. */
 export const STEADY = 'steady';
 export const STEADY_MS = 1_000;
+/** The only schedule that is also removed and set again. */
+export const TOGGLED = 'toggled';
 /** Only the latest 1,000 missed occurrences are stored, so the first after a gap is about this late. */
 const MADE_UP_MS = 999 * STEADY_MS;
 
@@ -56,9 +58,10 @@ export class Occurrences {
     if (storeTimeMs < dueAtMs) return 'occurrence early';
     const last = this.#last.get(name);
     if (last === undefined || isExtra) return null;
-    if (last.queue !== queue || dueAtMs <= last.dueAtMs) return 'occurrence twice';
-    // A schedule that was removed and set again has no previous message.
-    if (!last.isCut && previousDueAtMs !== null && previousDueAtMs !== last.dueAtMs) return 'occurrence missing';
+    // After its removal it is another schedule, which begins at the present. If the clocks were set back, that is before the last message.
+    const isSetAgain = name === TOGGLED && previousDueAtMs === null;
+    if (last.queue !== queue || (dueAtMs <= last.dueAtMs && !isSetAgain)) return 'occurrence twice';
+    if (!last.isCut && !isSetAgain && previousDueAtMs !== last.dueAtMs) return 'occurrence missing';
     const isNext = previousDueAtMs === dueAtMs - STEADY_MS;
     return !name.startsWith(STEADY) || isNext || storeTimeMs - dueAtMs >= MADE_UP_MS ? null : 'occurrence missing';
   }

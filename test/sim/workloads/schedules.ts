@@ -1,7 +1,7 @@
 import type { Admin, CronTimes, IntervalTimes, ScheduledMessage, ScheduleOptions } from '../../../src/index.ts';
 import type { Io } from '../../../src/io/io.ts';
 import type { Stage } from '../actors.ts';
-import { Occurrences, readOccurrences, STEADY, STEADY_MS } from '../checkers/occurrences.ts';
+import { Occurrences, readOccurrences, STEADY, STEADY_MS, TOGGLED } from '../checkers/occurrences.ts';
 import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
@@ -14,8 +14,6 @@ const FIXED: Readonly<Record<string, (CronTimes | IntervalTimes) & Pick<Schedule
   latest: { cron: '*/2 * * * * *', timeZone: 'Asia/Kathmandu' },
   punctual: { everyMs: 3_000, missed: 'skip' },
 };
-/** One actor pauses, resumes, runs and removes this one. */
-const TOGGLED = 'toggled';
 
 /** Checks schedules from outside: their messages by Occurrences, pauses and removals here. In the end each has caught up. */
 class SchedulesReferee {
