@@ -47,6 +47,8 @@ export interface DiskFile {
   sync(): Promise<void>;
   truncate(sizeBytes: number): Promise<void>;
   sizeBytes(): Promise<number>;
+  /** Whether any directory still has a link to the file. Missing on disks without hard links. */
+  hasName?(): Promise<boolean>;
   close(): Promise<void>;
 }
 

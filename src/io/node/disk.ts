@@ -126,7 +126,15 @@ class NodeDiskFile implements DiskFile {
   }
 
   async sizeBytes(): Promise<number> {
-    return (await call<fs.Stats>('fstat', this.path, (done) => fs.fstat(this.#fd, done))).size;
+    return (await this.#stat()).size;
+  }
+
+  async hasName(): Promise<boolean> {
+    return (await this.#stat()).nlink > 0;
+  }
+
+  #stat(): Promise<fs.Stats> {
+    return call<fs.Stats>('fstat', this.path, (done) => fs.fstat(this.#fd, done));
   }
 
   async close(): Promise<void> {

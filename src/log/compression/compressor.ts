@@ -13,7 +13,9 @@ import { isMostlyPadding, verifiedBytes } from './sealed-segment.ts';
 
 /** Pause after each frame, which takes about 0.1 ms. So a request seldom waits for one, and 1 GiB takes about a minute. */
 const FRAME_PAUSE_MS = 3;
-/** The pauses are left out when the log has grown by this share of a segment behind a new segment that waits. */
+/** Pause before each step in which the raw file is freed, so 1 GiB takes under three minutes. */
+const STEP_PAUSE_MS = 150;
+/** The pauses after frames are left out when the log has grown by this share of a segment behind a new segment that waits. */
 const HURRY_SHARE = 1 / 8;
 /** From this share on, the compressor is behind. */
 const BEHIND_SHARE = 1 / 2;
@@ -44,6 +46,7 @@ export interface CompressorOptions {
  *  - `frames.ts` has the format, `compressed-writer.ts` and `compressed-reader.ts` write and read it.
  *  - `frame-cache.ts` keeps frames for consumers.
  *  - `../segments/segment-forms.ts` exchanges the files, also back to the raw form for a repair.
+ *  - `../segments/large-files.ts` frees the raw file in steps.
  */
 export class Compressor implements LogCompression {
   onDamage: LogCompression['onDamage'] = null;
@@ -98,7 +101,12 @@ export class Compressor implements LogCompression {
   }
 
   get #lagShare(): number {
-    return this.#urgent === null ? 0 : (this.#options.endPosition() - this.#urgent.base) / this.#options.segmentBytes - 1;
+    return this.#urgent === null ? 0 : this.#lagBehind(this.#urgent);
+  }
+
+  /** The log's growth behind a segment, in segments. */
+  #lagBehind({ base }: Segment): number {
+    return (this.#options.endPosition() - base) / this.#options.segmentBytes - 1;
   }
 
   #waiting(): Segment[] {
@@ -130,7 +138,7 @@ export class Compressor implements LogCompression {
     try {
       // Lost frames of an expanded segment have no headers, so the estimate would be wrong.
       if (!segment.isExpanded && !(await isMostlyPadding(store, segment.base, segmentBytes))) this.#leftRaw.set(segment, writesEnded);
-      else if (!(await store.forms.exchange(segment, (file, isCurrent) => this.#write(segment, file, isCurrent)))) return false;
+      else if (!(await this.#exchange(segment))) return false;
       this.#hasNoSpace = false;
       return true;
     } catch (error) {
@@ -139,6 +147,17 @@ export class Compressor implements LogCompression {
       else if (this.#isWanted(segment) && segment.writesBegun === writesEnded) this.#damaged(segment, error.position);
       return error instanceof LogCorrupt;
     }
+  }
+
+  #exchange(segment: Segment): Promise<boolean> {
+    const { store } = this.#options;
+    const pace = async (): Promise<boolean> => {
+      if (segment.base >= this.#sealedEnd || store.diskFull) return false;
+      // No pauses while another segment waits, or the log grows quickly and needs the space.
+      if (this.#next() === null && this.#lagBehind(segment) <= BEHIND_SHARE) await this.#pause(STEP_PAUSE_MS);
+      return true;
+    };
+    return store.forms.exchange(segment, (file, isCurrent) => this.#write(segment, file, isCurrent), pace);
   }
 
   /** @returns false when it gave up */

@@ -1,5 +1,6 @@
 import { DiskError, type DiskFile } from '../../io/disk.ts';
 import { BLOCK_BYTES } from '../layout.ts';
+import { freeSpace, type Pace, unlink } from './large-files.ts';
 import { COMPRESSED, encodeSegmentHeader, segmentName } from './segment.ts';
 import type { Segment, SegmentFiles } from './segment-files.ts';
 import { type SegmentSpaceOptions, TEMPORARY } from './segment-space.ts';
@@ -46,9 +47,10 @@ export class SegmentForms {
 
   /**
    * Gives a segment its other form. Rejects like `fill`, or with a DiskError; after a full disk it may be repeated.
+   * @param pace spreads the deletion of the old file over time
    * @returns false when `fill` gave up, or the segment was written to or removed meanwhile
    */
-  async exchange(segment: Segment, fill: Fill): Promise<boolean> {
+  async exchange(segment: Segment, fill: Fill, pace: Pace = async () => false): Promise<boolean> {
     const { disk, directory, segmentBytes } = this.#options;
     const isRaw = segment.compressedBytes === null;
     const path = `${directory}/${segmentName(segment.base)}${isRaw ? COMPRESSED : ''}`;
@@ -59,19 +61,18 @@ export class SegmentForms {
     const next = { ...this.#files.newSegment(segment.base, path), filledBytes: segmentBytes };
     // A raw file that is not synced yet would count after a crash, and no later sync would find it.
     const mayReplace = (): boolean => isCurrent() && !segment.dirty;
-    return this.exclusive(async () => {
-      if (!mayReplace()) return disk.remove(path + TEMPORARY).then(() => false);
+    const replaced = await this.exclusive(async () => {
+      if (!mayReplace()) return disk.remove(path + TEMPORARY).then(() => null);
       await disk.rename(path + TEMPORARY, path);
       await disk.syncDirectory(directory);
-      const replaces = mayReplace();
-      if (replaces) {
-        this.#segments[this.#segments.indexOf(segment)] = isRaw ? { ...next, compressedBytes: sizeBytes } : { ...next, isExpanded: true };
-        await this.#files.retire(segment);
-      }
-      await disk.remove(replaces ? segment.path : path);
-      await disk.syncDirectory(directory);
-      return replaces;
+      if (!mayReplace()) return unlink(disk, path, 0).then(() => null);
+      this.#segments[this.#segments.indexOf(segment)] = isRaw ? { ...next, compressedBytes: sizeBytes } : { ...next, isExpanded: true };
+      const isIdle = await this.#files.retire(segment);
+      return { file: await unlink(disk, segment.path, isRaw && isIdle ? segmentBytes : 0) };
     });
+    // Outside of exclusive(), for which a trim waits while it stops all writes.
+    if (replaced?.file) await freeSpace(replaced.file, pace);
+    return replaced !== null;
   }
 
   /** Makes a compressed segment raw, so that it can be written. Damaged frames become zeros. Rejects like exchange(). */
