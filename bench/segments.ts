@@ -1,9 +1,9 @@
 /**
  * Measures compressed segments, and prints JSON lines.
  *
- *   node bench/segments.ts size [--rate 100] [--size 200]            bytes on disk for each job
- *   node bench/segments.ts speed [--segment-mib 1024]                latency during a compression, and the drain of a backlog
- *   node bench/segments.ts long [--segment-mib 1024] [--segments 20] start, copy and restore of a long log
+ *   node bench/segments.ts size [--rate 100] [--size 200]                                  bytes on disk for each job
+ *   node bench/segments.ts speed [--segment-mib 1024]                                      latency during a compression; a drain
+ *   node bench/segments.ts long [--segment-mib 1024] [--segments 20] [--volume-mib 6144]   start, copy and restore of a long log
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -21,6 +21,7 @@ const { values, positionals } = parseArgs({
     size: { type: 'string', default: '200' },
     'segment-mib': { type: 'string', default: '1024' },
     segments: { type: 'string', default: '20' },
+    'volume-mib': { type: 'string', default: '6144' },
   },
 });
 
@@ -31,11 +32,13 @@ function countOf(name: keyof typeof values): number {
 }
 
 const mode = positionals.join(' ');
+const segmentBytes = countOf('segment-mib') * MIB;
 const dir = mkdtempSync(join(tmpdir(), 'ledgermq-segments-'));
 try {
   if (mode === 'size') await measureSize(dir, { rate: countOf('rate'), size: countOf('size') });
-  else if (mode === 'speed') await measureSpeed(dir, countOf('segment-mib') * MIB);
-  else if (mode === 'long') await measureLong(dir, countOf('segment-mib') * MIB, countOf('segments'));
+  else if (mode === 'speed') await measureSpeed(dir, segmentBytes);
+  else if (mode === 'long')
+    await measureLong(dir, { segmentBytes, segments: countOf('segments'), volumeBytes: countOf('volume-mib') * MIB });
   else throw new Error(`unknown measurement "${mode}": use size, speed or long`);
 } finally {
   rmSync(dir, { recursive: true, force: true });

@@ -1,19 +1,27 @@
 import { execFile } from 'node:child_process';
-import { mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freeBasePort, PORT_STRIDE } from '../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../src/cli/local/local-replica.ts';
 import { appendBacklog, beginBacklog } from './backlog.ts';
 import { compressedCount, MIB, print, until, usedBytes } from './support.ts';
+import { createVolume } from './volume.ts';
 
 const HOST = '127.0.0.1';
 const PROGRAM = join(import.meta.dirname, '../../src/cli/main.ts');
 
 const ledgermq = (...args: string[]): Promise<unknown> => promisify(execFile)(process.execPath, [PROGRAM, ...args]);
 
-/** Starts, copies and restores a log of many compressed segments. Needs Linux's /proc. */
-export async function measureLong(dir: string, segmentBytes: number, segments: number): Promise<void> {
+interface Sizes {
+  readonly segmentBytes: number;
+  readonly segments: number;
+  /** Of each replica's volume. */
+  readonly volumeBytes: number;
+}
+
+/** Starts, copies and restores a log of many compressed segments. Needs Linux and root. */
+export async function measureLong(dir: string, { segmentBytes, segments, volumeBytes }: Sizes): Promise<void> {
   const basePort = await freeBasePort(HOST, 2);
   const portOf = (id: number): number => basePort + PORT_STRIDE * (id - 1);
   const addressOf = (id: number): string => `${id}@${HOST}:${portOf(id)}`;
@@ -22,6 +30,7 @@ export async function measureLong(dir: string, segmentBytes: number, segments: n
     ...['--segment-bytes', `${segmentBytes}`, '--replicas', [1, 2].slice(0, id).map(addressOf).join(',')],
   ];
   await using running = new AsyncDisposableStack();
+  for (const name of ['source', 'copy', 'restored']) running.use(createVolume(join(dir, name), volumeBytes));
   const replicaOf = (name: string, replicaId: number, args = flagsOf(name, replicaId)): LocalReplica => {
     const replica = new LocalReplica({
       brokerName: 'a',
@@ -66,7 +75,6 @@ export async function measureLong(dir: string, segmentBytes: number, segments: n
   await measure('copy', copy, () => ledgermq('raft', 'add', 'a', addressOf(2), '--endpoint', leader.endpoint, '--timeout', '3600'));
   await ledgermq('archive', 'sync', '--endpoint', leader.endpoint, '--timeout', '3600');
   await Promise.all([leader, copy].map(stop));
-  for (const { dataDir } of [leader, copy]) rmSync(dataDir, { recursive: true });
   const restoring = ['archive', 'restore', '--from', archive, ...noKey, ...flagsOf('restored', 1, 'drill')];
   await measure('restore', { dataDir: join(dir, 'restored'), pid: null }, () => ledgermq(...restoring));
 }
@@ -91,7 +99,8 @@ async function measure(mode: string, replica: Pick<LocalReplica, 'dataDir' | 'pi
   const startMs = performance.now();
   await work();
   const seconds = Math.round(performance.now() - startMs) / 1000;
-  print({ mode, seconds, peak_disk_mib: Math.round(peakBytes / MIB), ...(replica.pid !== null && useOf(replica.pid)) });
+  const disk = { peak_disk_mib: Math.round(peakBytes / MIB), compressed_segments: compressedCount(replica.dataDir) };
+  print({ mode, seconds, ...disk, ...(replica.pid !== null && useOf(replica.pid)) });
 }
 
 function useOf(pid: number): { cpu_s: number; peak_rss_mib: number } {

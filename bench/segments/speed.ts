@@ -1,4 +1,4 @@
-import { cpSync } from 'node:fs';
+import { cpSync, readdirSync, readlinkSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,10 +8,11 @@ import { segmentName } from '../../src/log/segments/segment.ts';
 import { appendBacklog, BACKLOG, beginBacklog } from './backlog.ts';
 import { compressedCount, print, steadyJobs, until } from './support.ts';
 
-/** This share of the compression's time is left out, because the processes are new. */
-const WARMUP_SHARE = 0.4;
+/** This time at the start of the compression is left out, because the processes are new. */
+const WARMUP_MS = 20_000;
+const AFTERWARDS_MS = 60_000;
 
-/** Measures 200 jobs a second while all three replicas compress a segment, and for as long afterwards. Then drains the backlog in it. */
+/** Measures 200 jobs a second while three replicas compress a segment and free its file, and afterwards. Then drains the backlog in it. */
 export async function measureSpeed(dir: string, segmentBytes: number): Promise<void> {
   await using cluster = await LocalCluster.start({ dir, settings: { segmentBytes } });
   await beginBacklog(cluster.endpoints);
@@ -44,16 +45,31 @@ export async function measureSpeed(dir: string, segmentBytes: number): Promise<v
 async function measureLatency({ replicas }: LocalCluster, client: LedgerClient): Promise<void> {
   const samples: number[] = [];
   await using _ = await steadyJobs(client, { rate: 200, size: 200 }, (ms) => void samples.push(ms));
-  const report = (mode: string, skippedShare: number): void => {
-    const sorted = samples.slice(skippedShare * samples.length).sort((a, b) => a - b);
+  const report = (mode: string): void => {
+    const sorted = samples.toSorted((a, b) => a - b);
     const at = (share: number): number => Number(sorted[Math.floor(share * sorted.length)]?.toFixed(2));
-    print({ mode, jobs: sorted.length, p50_ms: at(0.5), p99_ms: at(0.99) });
+    print({ mode, jobs: sorted.length, p50_ms: at(0.5), p99_ms: at(0.99), max_ms: at(1 - 0.5 / sorted.length) });
     samples.length = 0;
   };
-  const seconds = await until('the compression', () => replicas.every(({ dataDir }) => compressedCount(dataDir) > 0), 500);
-  // The raw file is deleted last.
-  await sleep(1000);
-  report('while-compressing', WARMUP_SHARE);
-  await sleep(1000 * seconds * (1 - WARMUP_SHARE));
-  report('afterwards', 0);
+  await sleep(WARMUP_MS);
+  samples.length = 0;
+  await until('the compression', () => replicas.every(({ dataDir }) => compressedCount(dataDir) > 0), 500);
+  report('while-compressing');
+  do await sleep(1000);
+  while (replicas.some(({ pid }) => pid !== null && hasDeletedSegment(pid)));
+  report('while-freeing');
+  await sleep(AFTERWARDS_MS);
+  report('afterwards');
+}
+
+/** Whether a process has a deleted segment open. Needs Linux's /proc. */
+function hasDeletedSegment(pid: number): boolean {
+  return readdirSync(`/proc/${pid}/fd`).some((fd) => {
+    try {
+      return readlinkSync(`/proc/${pid}/fd/${fd}`).endsWith(`${segmentName(0)} (deleted)`);
+    } catch {
+      // The descriptor was closed meanwhile.
+      return false;
+    }
+  });
 }
