@@ -37,8 +37,8 @@ describe('a refusal', () => {
   });
 
   test.each([
-    ['OFFSET_OUT_OF_RANGE', { queueId: 0, offset: 9 }, '0…0'],
-    ['QUEUE_NOT_FOUND', { queueId: 9, offset: 0 }, 'but 1 queues'],
+    ['OFFSET_OUT_OF_RANGE', { queueId: 0, offset: 9 }, 'begins at offset 0'],
+    ['QUEUE_NOT_FOUND', { queueId: 9, offset: 0 }, 'has 1 queues'],
   ])('with %s describes only a topic that the user may see', (code, place, description) => {
     const { broker, harness } = start();
     broker.put('billing', ['Get Topic:orders', 'Sub,Update Group:g']);

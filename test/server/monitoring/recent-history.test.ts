@@ -1,5 +1,6 @@
 import { beforeEach, expect, test } from 'vitest';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
+import { queueKey } from '../../../src/broker/topics/state.ts';
 import { RecentHistory } from '../../../src/server/monitoring/recent-history.ts';
 import { countingScheduler } from '../../support/counting-scheduler.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
@@ -18,9 +19,9 @@ beforeEach(() => {
 
 /** The parts of the state that are noted: one topic with one queue, and one group. */
 function state(): BrokerStateMachine {
-  const queue = { nextOffset: stored, minOffset: 0 };
+  const queue = { topic: { id: 1 }, queueId: 0, nextOffset: stored, minOffset: 0 };
   const topic = { id: 1, name: 'orders', queues: [queue] };
-  const group = { name: 'billing', offsets: new Map([[0, committed]]), owned: new Map(), members: new Map() };
+  const group = { name: 'billing', offsets: new Map([[queueKey(1, 0), committed]]), owned: new Map(), members: new Map([['worker', {}]]) };
   const pop = { queuesOf: () => undefined };
   return { topics: { public: () => [topic], queue: () => queue }, groups: { all: () => [group] }, pop } as unknown as BrokerStateMachine;
 }
