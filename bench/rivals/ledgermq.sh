@@ -14,7 +14,9 @@ for row in ${rows[@]+"${rows[@]}"}; do
       # The flags are those that `ledgermq bench` gives itself.
       run_load node --initial-old-space-size=256 --max-semi-space-size=32 "$rivals/ledgermq/retention.ts" --dir "$data" \
         --batches "$count" --retention-mib "$RETENTION_MIB" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
-    e2e-*) run_load "${bench[@]}" e2e --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
+    e2e-*)
+      run_load "${bench[@]}" e2e --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH"
+      run_load node "$rivals/ledgermq/worker.ts" --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
     *-*) run_load "${bench[@]}" produce --json --dir "$data" --mode "$mode" --concurrency "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
     consume) run_load "${bench[@]}" consume --json --dir "$data" --backlog "$BACKLOG" ;;
     *)

@@ -1,11 +1,11 @@
 import { execFile } from 'node:child_process';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freeBasePort, PORT_STRIDE } from '../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../src/cli/local/local-replica.ts';
 import { appendBacklog, beginBacklog } from './backlog.ts';
-import { compressedCount, MIB, print, until, usedBytes } from './support.ts';
+import { compressedCount, MIB, print, until } from './support.ts';
 import { createVolume } from './volume.ts';
 
 const HOST = '127.0.0.1';
@@ -90,17 +90,23 @@ async function start(replica: LocalReplica): Promise<void> {
 
 const stop = async (replica: LocalReplica): Promise<void> => void (await replica.end('SIGTERM', 60_000));
 
-/** Prints the time of `work`, the peak size of the data directory meanwhile, and the replica's processor time and peak memory. */
+/** Prints the time of `work`, the peak use of the volume meanwhile, and the replica's processor time and peak memory. */
 async function measure(mode: string, replica: Pick<LocalReplica, 'dataDir' | 'pid'>, work: () => Promise<unknown>): Promise<void> {
-  let peakBytes = usedBytes(replica.dataDir);
+  let peakBytes = volumeUse(replica.dataDir);
   using _ = setInterval(() => {
-    peakBytes = Math.max(peakBytes, usedBytes(replica.dataDir));
+    peakBytes = Math.max(peakBytes, volumeUse(replica.dataDir));
   }, 500);
   const startMs = performance.now();
   await work();
   const seconds = Math.round(performance.now() - startMs) / 1000;
   const disk = { peak_disk_mib: Math.round(peakBytes / MIB), compressed_segments: compressedCount(replica.dataDir) };
   print({ mode, seconds, ...disk, ...(replica.pid !== null && useOf(replica.pid)) });
+}
+
+/** Unlike the size of the directory, it includes a deleted file that is still being freed. */
+function volumeUse(path: string): number {
+  const { blocks, bfree, bsize } = statfsSync(path);
+  return (blocks - bfree) * bsize;
 }
 
 function useOf(pid: number): { cpu_s: number; peak_rss_mib: number } {
