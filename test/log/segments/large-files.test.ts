@@ -25,7 +25,7 @@ test('the raw file of a compressed segment is freed in steps with pauses, after 
   log.compressBefore(log.lastIndex);
   await new Promise<void>((resolve) => void world.clock.setTimer(5_000, resolve));
   expect(steps.map(({ operation }) => operation)).toEqual(['remove', 'syncDirectory', 'truncate', 'truncate', 'truncate']);
-  expect(steps.slice(2).every(({ atMs }, i) => atMs - steps[i + 1].atMs >= 10)).toBe(true);
+  expect(steps.slice(2).every(({ atMs }, i) => atMs - (steps[i + 1]?.atMs ?? atMs) >= 10)).toBe(true);
   expect(await entriesOf(log)).toEqual(entries);
 });
 

@@ -1,6 +1,6 @@
 import { linkSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { expect, onTestFinished, test } from 'vitest';
+import { assert, expect, onTestFinished, test } from 'vitest';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
 import { freeSpace, STEP_BYTES, unlink } from '../../../../src/log/segments/large-files.ts';
 
@@ -15,7 +15,9 @@ test.each([
   writeFileSync(`${dir}/segment`, Buffer.alloc(SIZE_BYTES, 1));
   if (isLinked) linkSync(`${dir}/segment`, `${dir}/copy`);
   let steps = 0;
-  await freeSpace(await unlink(new NodeDisk(), `${dir}/segment`, SIZE_BYTES), async () => {
+  const file = await unlink(new NodeDisk(), `${dir}/segment`, SIZE_BYTES);
+  assert(file !== null);
+  await freeSpace(file, async () => {
     steps++;
     return true;
   });
