@@ -5,6 +5,11 @@ import { FRAME_BYTES, type FrameRow, ROW_BYTES, readRow, rowAt, unpackFrame } fr
 
 /** Frames that are read at once, and so are decompressed in one turn of the event loop. */
 const FRAMES_PER_READ = 16;
+/**
+ * Reads give up only the sectors that fail, so the lost frames do not depend on where a read begins. Otherwise a repair could leave out a
+ * frame that it can read, while the expansion of the segment replaces it with zeros.
+ */
+const SECTOR_BYTES = 512;
 
 /** Reads a segment by the offsets of its raw form. */
 export type SegmentReader = Pick<DiskFile, 'read' | 'close'>;
@@ -84,7 +89,7 @@ export class CompressedReader implements SegmentReader {
 
   async #bytes(offset: number, sizeBytes: number): Promise<Uint8Array> {
     const bytes = Buffer.allocUnsafe(sizeBytes);
-    await readAround(this.#file, bytes, offset);
+    await readAround(this.#file, bytes, offset, SECTOR_BYTES);
     return bytes;
   }
 }

@@ -73,19 +73,21 @@ export async function readWhatCan(source: ByteSource, into: Uint8Array, position
 /**
  * Reads all readable blocks of the range. Unreadable blocks, and bytes after the end of the file, become zeros. Groups after an unreadable
  * sector are needed, because they can prove that a peer's copy of that sector is right.
+ * @param blockBytes blocks begin at its multiples in the source
  */
-export async function readAround(source: ByteSource, into: Uint8Array, position: number): Promise<void> {
+export async function readAround(source: ByteSource, into: Uint8Array, position: number, blockBytes = BLOCK_BYTES): Promise<void> {
   into.fill(0);
   try {
     await source.read(into, position);
   } catch (error) {
     if (!isUnreadable(error)) throw error;
-    if (into.length <= BLOCK_BYTES) {
+    const before = position % blockBytes;
+    if (before + into.length <= blockBytes) {
       into.fill(0);
       return;
     }
-    const half = Math.ceil(into.length / 2 / BLOCK_BYTES) * BLOCK_BYTES;
-    await readAround(source, into.subarray(0, half), position);
-    await readAround(source, into.subarray(half), position + half);
+    const half = Math.ceil((before + into.length) / 2 / blockBytes) * blockBytes - before;
+    await readAround(source, into.subarray(0, half), position, blockBytes);
+    await readAround(source, into.subarray(half), position + half, blockBytes);
   }
 }

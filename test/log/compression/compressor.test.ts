@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { DiskError } from '../../../src/io/disk.ts';
 import type { CommitLog } from '../../../src/log/commit-log.ts';
 import { CompressedReader } from '../../../src/log/compression/compressed-reader.ts';
 import { FRAME_BYTES, rowAt } from '../../../src/log/compression/frames.ts';
@@ -131,6 +132,26 @@ test('a changed byte of the table or of a frame costs one frame, and the file of
   for (let at = rowAt(0); at < packed.length; at += at < rowAt(5) ? 1 : 97)
     expect(await lostFrames(Buffer.from(packed).fill((packed[at] as number) ^ 0x40, at, at + 1), 0), `byte ${at}`).toBe(1);
   expect(await lostFrames(packed, SEGMENT_BYTES)).toBe(5);
+});
+
+test('an unreadable sector costs the same frames, wherever a read begins', async () => {
+  const world = newDisk();
+  const { log } = await filled(world);
+  await compress(world, log);
+  const packed = await fileOf(world, PACKED);
+  for (let sector = 0; sector < packed.length; sector += 512) {
+    const read = async (into: Uint8Array, at: number): Promise<number> => {
+      if (at < sector + 512 && at + into.length > sector) throw new DiskError('EIO', 'read', PACKED);
+      return packed.subarray(at).copy(into);
+    };
+    const intactFrames = async (first: number, count: number): Promise<number[]> => {
+      const frames: number[] = [];
+      await new CompressedReader({ read, close: async () => {} }, 0).visit(first, count, (frame) => frames.push(frame));
+      return frames;
+    };
+    const singly = await Promise.all([0, 1, 2, 3, 4].map((frame) => intactFrames(frame, 1)));
+    for (const first of [0, 1, 2]) expect(await intactFrames(first, 5 - first), `byte ${sector}`).toEqual(singly.slice(first).flat());
+  }
 });
 
 test('a log that lost its newest files goes on in a segment that was compressed', async () => {
