@@ -48,8 +48,8 @@ export async function messagesNamed(
     if (taken !== null) ids.push(taken.msgId);
   } catch (error) {
     if (!(error instanceof LedgerError)) throw error;
-    // An ordinary key may be too long for a deduplication key.
-    if (error.code !== 'BAD_REQUEST') failure = error;
+    // An ordinary key may be too long for a deduplication key. Brokers of 0.1.0 have no such keys.
+    if (error.code !== 'BAD_REQUEST' && error.code !== 'UNKNOWN_OPERATION') failure = error;
   }
   const messages: FoundMessage[] = [];
   for (const id of ids) {
