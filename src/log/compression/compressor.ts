@@ -58,6 +58,10 @@ export class Compressor implements LogCompression {
   /** The oldest waiting segment that this process wrote to. These come first: unlike those from before an upgrade, they add to disk use. */
   #urgent: Segment | null = null;
   #hasNoSpace = false;
+  /** The raw file of a compressed segment still takes space. */
+  #isFreeing = false;
+  /** Calls of settled() that wait. */
+  #waiters = 0;
   #work: Promise<void> | null = null;
   #endPause: (() => void) | null = null;
 
@@ -88,9 +92,11 @@ export class Compressor implements LogCompression {
     this.#work = this.#run();
   }
 
-  /** Resolves when the sealed segments that this process wrote to are compressed, as far as the disk has space for that. */
+  /** Resolves when the sealed segments that this process wrote to are compressed, if there is space, and their raw files freed. */
   async settled(): Promise<void> {
-    while (this.#urgent !== null && !this.#hasNoSpace) await sleep(this.#options.clock, POLL_MS);
+    this.#waiters++;
+    while ((this.#urgent !== null && !this.#hasNoSpace) || this.#isFreeing) await sleep(this.#options.clock, POLL_MS);
+    this.#waiters--;
   }
 
   /** Abandons the running compression. None begins until the next sealBefore(). */
@@ -149,15 +155,20 @@ export class Compressor implements LogCompression {
     }
   }
 
-  #exchange(segment: Segment): Promise<boolean> {
+  async #exchange(segment: Segment): Promise<boolean> {
     const { store } = this.#options;
     const pace = async (): Promise<boolean> => {
       if (segment.base >= this.#sealedEnd || store.diskFull) return false;
-      // No pauses while another segment waits, or the log grows quickly and needs the space.
-      if (this.#next() === null && this.#lagBehind(segment) <= BEHIND_SHARE) await this.#pause(STEP_PAUSE_MS);
+      this.#isFreeing = true;
+      // No pauses while another segment or a repair waits, or the log grows quickly and needs the space.
+      if (this.#next() === null && this.#waiters === 0 && this.#lagBehind(segment) <= BEHIND_SHARE) await this.#pause(STEP_PAUSE_MS);
       return true;
     };
-    return store.forms.exchange(segment, (file, isCurrent) => this.#write(segment, file, isCurrent), pace);
+    try {
+      return await store.forms.exchange(segment, (file, isCurrent) => this.#write(segment, file, isCurrent), pace);
+    } finally {
+      this.#isFreeing = false;
+    }
   }
 
   /** @returns false when it gave up */

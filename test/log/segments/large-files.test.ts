@@ -36,3 +36,11 @@ test('a stop does not wait for the remaining steps', async () => {
   await log.compressor.stop();
   expect(steps.length).toBeLessThan(5);
 });
+
+test('a repair that waits for the compressor gets the space of the raw file without pauses', async () => {
+  const { world, log, steps } = await sealed();
+  log.compressBefore(log.lastIndex);
+  await log.compressor.settled();
+  expect(steps).toHaveLength(5);
+  expect(world.clock.monotonicMs() - (steps[0]?.atMs ?? 0)).toBeLessThan(150);
+});
