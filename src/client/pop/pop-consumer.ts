@@ -130,14 +130,15 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     wait.read(typeof waitMs === 'number' ? Math.ceil(Math.max(0, waitMs)) : waitMs, 'waitMs');
     if (this.#closed) throw new LedgerError('CLOSED');
     const known = await this.#find();
-    const nowMs = this.#core.io.clock.monotonicMs();
-    const reachable = known.filter(({ brokerName }) => (this.#unreachable.get(brokerName) ?? nowMs) <= nowMs);
-    return this.#popInTurn(reachable.length > 0 ? reachable : known, maxMessages, nowMs + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
+    return this.#popInTurn(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
   }
 
-  /** Asks each source at least once, unless an earlier one has messages. @param endMs monotonic ms at which the wait ends */
-  async #popInTurn(sources: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
+  /** Asks the reachable sources, or else all, until one has messages. @param endMs monotonic ms at which the wait ends */
+  async #popInTurn(known: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
     const { clock } = this.#core.io;
+    const nowMs = clock.monotonicMs();
+    const reachable = known.filter(({ brokerName }) => (this.#unreachable.get(brokerName) ?? nowMs) <= nowMs);
+    const sources = reachable.length > 0 ? reachable : known;
     const first = this.#next++;
     // Number of consecutive groups without messages. A pop waits at a group only if all others have just been empty.
     let idle = 0;
@@ -152,8 +153,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       try {
         popped = await this.#pop(source, maxMessages, turnMs);
       } catch (error) {
-        return this.#popInTurn(this.#withoutUnreachable(sources, source, error), maxMessages, endMs);
+        return this.#popInTurn(this.#withoutUnreachable(known, source, error), maxMessages, endMs);
       }
+      this.#unreachable.delete(source.brokerName);
       const valid = popped === null || this.#settings.typedTopics === null ? popped : await this.#withoutInvalid(popped);
       if (valid !== null && valid.length > 0) return valid;
       idle = popped === null ? idle + 1 : 0;

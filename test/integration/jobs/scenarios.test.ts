@@ -182,7 +182,7 @@ test('backOff() is not confirmed without a broker group that gossip has forgotte
   }));
 
 test('pop() serves the other broker groups while one is down, and that one again when it is back', () =>
-  simulate(1, ['a', 'b'], async ({ client, kill, start }) => {
+  simulate(1, ['a', 'b'], async ({ client, sleep, kill, start }) => {
     const app = client();
     await app.admin().createTopic('T');
     await Promise.all(Array.from({ length: 64 }, (_, i) => send(app, 1, { orderingKey: `key-${i}` })));
@@ -194,10 +194,16 @@ test('pop() serves the other broker groups while one is down, and that one again
       return count;
     };
     kill('b');
-    const ofA = await popAll(20);
+    const ofA = await popAll(10);
     expect([ofA > 0 && ofA < 64, errors.size > 0]).toEqual([true, true]);
     start('b');
-    expect(await popAll(40)).toBe(64 - ofA);
+    await sleep(3_000);
+    // Now b is the only one that answers, although it is still left out.
+    kill('a');
+    expect(await popAll(10)).toBe(64 - ofA);
+    start('a');
+    await Promise.all(Array.from({ length: 64 }, (_, i) => send(app, 1, { orderingKey: `key-${i}` })));
+    expect(await popAll(40)).toBe(64);
     kill('a');
     kill('b');
     await expect(worker.pop()).rejects.toThrow(/NO_ROUTE|CONNECTION_LOST/);
