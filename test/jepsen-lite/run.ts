@@ -7,6 +7,7 @@ import { openArchive } from '../../src/cli/input/archive-flags.ts';
 import { programOf } from '../rocketmq-remoting/commands.ts';
 import { assertHostsPossible } from '../support/net-hosts.ts';
 import { archiveSettings, ChaosCluster, type ClusterTools } from './cluster/chaos-cluster.ts';
+import { finalComparison } from './comparison.ts';
 import { HistoryWriter } from './history.ts';
 import { type ChaosVerdict, judge } from './judge.ts';
 import { Nemesis } from './nemesis.ts';
@@ -111,7 +112,8 @@ async function underFaults(
     doubts.push(...ends.filter((end) => end !== null));
     const trouble = await cluster.waitRecovered(FINAL_RECOVERY_TIMEOUT_MS, stop);
     if (trouble !== null) problems.push(`not whole at the end: ${trouble}`);
-    const verify = trouble === null ? await compare(cluster, say) : null;
+    const hasDamagedFiles = schedule.faults.some((name) => name === 'bit-flip' || name === 'truncate');
+    const verify = trouble === null ? await finalComparison(() => compare(cluster, say), hasDamagedFiles) : null;
     if (trouble === null) problems.push(...(await archiveProblems(cluster)));
     return { nemesis, crashes: cluster.crashes, benchMsgsPerS, verify, problems, doubts };
   } finally {
