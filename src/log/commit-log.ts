@@ -411,12 +411,12 @@ export class CommitLog implements Log {
     if (base <= this.start.position) return this.start;
     const head = base + BLOCK_BYTES;
     await this.#summaries?.removeBefore(base);
-    await this.#changeFiles(async () => {
+    await this.#changeFiles(async (resumeWrites) => {
       const { index, previousChecksum } = known?.position === head ? known : await this.#boundaryBefore(head);
       this.#startChecksum = previousChecksum;
       this.#index.trimTo(index, this.termAt(index), head);
       this.#reader.entriesRemoved();
-      await this.#store.removeBefore(base);
+      await this.#store.removeBefore(base, resumeWrites);
     });
     return this.start;
   }
@@ -591,17 +591,26 @@ export class CommitLog implements Log {
     return { index, term: this.termAt(index), position, previousChecksum };
   }
 
-  /** Runs a change of the files between two writes. A failure poisons the log, because nothing may be appended after half a truncation. */
-  #changeFiles(work: () => Promise<void>): Promise<void> {
+  /**
+   * Runs a change of the files between two writes. A failure poisons the log, because nothing may be appended after half a truncation.
+   * @param work may let writes resume before it ends. The next change still waits for it
+   */
+  #changeFiles(work: (resumeWrites: () => void) => Promise<void>): Promise<void> {
     this.#commit.hold();
+    let isHolding = true;
+    const resumeWrites = (): void => {
+      if (!isHolding) return;
+      isHolding = false;
+      this.#commit.resume();
+    };
     const done = this.#fileWork.then(async () => {
       try {
         await this.#commit.whenIdle();
-        if (this.#poisoned === null) await work();
+        if (this.#poisoned === null) await work(resumeWrites);
       } catch (error) {
         this.#poison(error as Error);
       } finally {
-        this.#commit.resume();
+        resumeWrites();
       }
       if (this.#poisoned !== null) throw new LogPoisoned('an earlier write to the log failed', { cause: this.#poisoned });
     });

@@ -334,7 +334,7 @@ export interface Log {
   /** Lets the segments before the one with the entry at `index` be compressed in the background. That entry must be committed. */
   compressBefore(index: number): void;
   /**
-   * Deletes whole segments before `position`.
+   * Deletes whole segments before `position`. `start` moves first; writes go on while the files are deleted, and then this resolves.
    * @param known the new start as recorded in a snapshot. It saves a read, for which all writes would wait and which damage could make fail
    * @returns the new start
    */

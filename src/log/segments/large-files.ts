@@ -1,6 +1,6 @@
 /**
  * Deletes large files in steps. A file system that is mounted with `discard` stops all writes while it frees a file: about half a second
- * for each GiB. All replicas compress the same segment at about the same time, so no quorum would hide that.
+ * for each GiB. All replicas compress or trim the same segment at about the same time, so no quorum would hide that.
  *
  * The file loses its name first, and is then shortened through a descriptor. So a crash never leaves a part of it.
  */
@@ -43,4 +43,10 @@ export async function freeSpace(file: DiskFile, pace: Pace): Promise<void> {
   } finally {
     await file.close();
   }
+}
+
+/** Like unlink() and freeSpace(), without pauses. Other writes get their turn between the steps. */
+export async function deleteFile(disk: Disk, path: string, sizeBytes: number): Promise<void> {
+  const file = await unlink(disk, path, sizeBytes);
+  if (file !== null) await freeSpace(file, async () => true);
 }

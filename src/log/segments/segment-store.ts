@@ -5,6 +5,7 @@ import { LogCorrupt } from '../errors.ts';
 import { BLOCK_BYTES } from '../layout.ts';
 import { readWhatCan } from '../recovery/group-walk.ts';
 import { type RecordedEnd, reusedEnd } from '../recovery/reused-end.ts';
+import { deleteFile } from './large-files.ts';
 import { baseOf, COMPRESSED, checkSegmentHeader, isDamagedHeader, segmentFilesIn, segmentName } from './segment.ts';
 import { type Segment, SegmentFiles, segmentAt } from './segment-files.ts';
 import { SegmentForms } from './segment-forms.ts';
@@ -14,6 +15,13 @@ import { SegmentSpace, type SegmentSpaceOptions, TEMPORARY } from './segment-spa
 export const RESERVE_SEGMENTS = 2;
 
 const SMALLEST_SEGMENT_BYTES = 256 * 1024;
+
+/** A segment that has left the log, but still has its file. */
+interface RetiredSegment {
+  readonly segment: Segment;
+  /** false: a running cold read must find the segment's own bytes, so its file is neither reused nor shortened. */
+  readonly isIdle: boolean;
+}
 
 /**
  * The segment files. Except in a reused file, a group is written only over bytes that read as zeros, also after a crash. By that, recovery
@@ -375,13 +383,19 @@ export class SegmentStore {
     }
   }
 
-  /** Removes the segments before `base`, oldest first, so that a crash leaves no gap. Their files are deleted, or kept for reuse. */
-  async removeBefore(base: number): Promise<void> {
+  /**
+   * Removes the segments before `base`, oldest first, so that a crash leaves no gap. Their files are deleted, or kept for reuse.
+   * @param onRetired no write may be in flight until this is called; the long work on the files follows it
+   */
+  async removeBefore(base: number, onRetired: () => void): Promise<void> {
     await this.#sealing;
-    await this.space.check();
+    const retired: RetiredSegment[] = [];
     await this.forms.exclusive(async () => {
-      for (const segment of this.#segments.filter((one) => one.base < base)) await this.#remove(segment, segment.compressedBytes === null);
+      for (const segment of this.#segments.filter((one) => one.base < base)) retired.push(await this.#retire(segment));
     });
+    onRetired();
+    await this.space.check();
+    for (const one of retired) await this.#removeFile(one, one.segment.compressedBytes === null);
     await this.space.check();
     this.space.demand();
   }
@@ -392,7 +406,7 @@ export class SegmentStore {
     // The next log may use the positions of this one, so old groups in a spare could pass for its own.
     await this.space.spares.clear();
     await this.forms.exclusive(async () => {
-      for (const segment of this.#segments.toReversed()) await this.#remove(segment, false);
+      for (const segment of this.#segments.toReversed()) await this.#removeFile(await this.#retire(segment), false);
     });
     // An abandoned expansion removes its temporary file, whose name the next log may use.
     await this.forms.whenIdle();
@@ -420,15 +434,14 @@ export class SegmentStore {
     await this.space.stop();
   }
 
-  async #remove(segment: Segment, mayKeep: boolean): Promise<void> {
-    const { disk, directory } = this.#options;
+  async #retire(segment: Segment): Promise<RetiredSegment> {
     this.#segments.splice(this.#segments.indexOf(segment), 1);
-    // A running cold read must find the segment's own bytes, so its file is not reused.
-    const isIdle = await this.#files.retire(segment);
-    if (!(mayKeep && isIdle && (await this.space.spares.offer(segment.path)))) {
-      await disk.remove(segment.path);
-      await disk.syncDirectory(directory);
-    }
+    return { segment, isIdle: await this.#files.retire(segment) };
+  }
+
+  async #removeFile({ segment, isIdle }: RetiredSegment, mayKeep: boolean): Promise<void> {
+    const isKept = mayKeep && isIdle && (await this.space.spares.offer(segment.path));
+    if (!isKept) await deleteFile(this.#options.disk, segment.path, isIdle ? (segment.compressedBytes ?? segment.filledBytes) : 0);
     if (segment.oldFrom !== null) await this.#unmark(segment);
   }
 

@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 import { type Disk, DiskError, type DiskSpace, isOutOfSpace } from '../../io/disk.ts';
+import { deleteFile } from './large-files.ts';
 
 /** The log keeps as many spares as it began segments in this time. So a slow log keeps none, and frees its space at once. */
 export const SPARE_MS = 60_000;
@@ -113,7 +114,13 @@ export class SpareSegments {
   }
 
   async #trimTo(count: number): Promise<void> {
-    while (this.#paths.length > count) await this.#options.disk.remove(this.#paths.shift() as string);
+    const { disk, segmentBytes } = this.#options;
+    while (this.#paths.length > count) {
+      await deleteFile(disk, this.#paths.shift() as string, segmentBytes).catch((error: unknown) => {
+        // clear() or an operator has deleted the directory of the spares.
+        if (!(error instanceof DiskError && error.code === 'ENOENT')) throw error;
+      });
+    }
   }
 
   #trimLater(): void {

@@ -1,14 +1,33 @@
 import { expect, test } from 'vitest';
+import { sleep } from '../../../src/io/waits.ts';
+import { LogPoisoned } from '../../../src/log/errors.ts';
+import { BLOCK_BYTES } from '../../../src/log/layout.ts';
+import { SPARE_MS, SpareSegments } from '../../../src/log/segments/spare-segments.ts';
+import type { MemoryDisk } from '../../support/memory-disk.ts';
 import { appendDurable, DIRECTORY, entriesOf, FIRST_SEGMENT, newDisk, openLog } from '../support.ts';
 
-const MIB = 1024 * 1024;
+const SEGMENT_BYTES = 4 * 1024 * 1024;
+
+/** The first deletion of the file waits for go(). */
+function stallRemoval(disk: MemoryDisk, path: string) {
+  const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const remove = disk.remove.bind(disk);
+  disk.remove = async (each) => {
+    if (each === path) {
+      disk.remove = remove;
+      reached.resolve();
+      await released.promise;
+    }
+    return remove(each);
+  };
+  return { reached: reached.promise, go: released.resolve };
+}
 
 /** A log whose first segment is sealed. `steps` gets what then happens to that file, and when. */
 async function sealed() {
-  const segmentBytes = 4 * MIB;
   const world = newDisk();
-  const opened = await openLog(world, { segmentBytes });
-  for (let n = 0; opened.log.endPosition <= segmentBytes + 8192; n++) await appendDurable(opened, n, 100);
+  const opened = await openLog(world, { segmentBytes: SEGMENT_BYTES });
+  for (let n = 0; opened.log.endPosition <= SEGMENT_BYTES + 8192; n++) await appendDurable(opened, n, 100);
   const steps: { operation: string; atMs: number }[] = [];
   world.disk.fault = ({ operation, path }) => {
     const isOfFile = path === FIRST_SEGMENT && (operation === 'remove' || operation === 'truncate');
@@ -16,7 +35,7 @@ async function sealed() {
       steps.push({ operation, atMs: world.clock.monotonicMs() });
     return null;
   };
-  return { world, log: opened.log, steps };
+  return { world, opened, log: opened.log, steps };
 }
 
 test('the raw file of a compressed segment is freed in steps with pauses, after its name is gone for good', async () => {
@@ -43,4 +62,66 @@ test('a repair that waits for the compressor gets the space of the raw file with
   await log.compressor.settled();
   expect(steps).toHaveLength(5);
   expect(world.clock.monotonicMs() - (steps[0]?.atMs ?? 0)).toBeLessThan(150);
+});
+
+test('a trim frees its files in steps, and ends when they are freed', async () => {
+  const { world, log, steps } = await sealed();
+  // Preparing the next segment also syncs the directory.
+  await sleep(world.clock, 1_000);
+  await log.trimTo(SEGMENT_BYTES);
+  expect(steps.map(({ operation }) => operation)).toEqual(['remove', 'syncDirectory', 'truncate', 'truncate', 'truncate']);
+});
+
+test('entries become durable while a trim deletes files', async () => {
+  const { world, opened, log } = await sealed();
+  const removal = stallRemoval(world.disk, FIRST_SEGMENT);
+  const trimmed = log.trimTo(SEGMENT_BYTES);
+  await removal.reached;
+  const stored = appendDurable(opened, 0, 100).then(() => 'durable');
+  expect(await Promise.race([stored, sleep(world.clock, 60_000)])).toBe('durable');
+  removal.go();
+  await trimmed;
+  expect(await world.disk.exists(FIRST_SEGMENT)).toBe(false);
+});
+
+test('a reset during a trim keeps its files, although they have the names of the deleted ones', async () => {
+  const { world, opened, log } = await sealed();
+  const removal = stallRemoval(world.disk, FIRST_SEGMENT);
+  const trimmed = log.trimTo(SEGMENT_BYTES);
+  await removal.reached;
+  const reset = log.reset({ index: 5_000, term: 1, position: BLOCK_BYTES, previousChecksum: 5 });
+  await sleep(world.clock, 1_000);
+  removal.go();
+  await Promise.all([trimmed, reset]);
+  await appendDurable(opened, 5_001, 100);
+  expect([await world.disk.exists(FIRST_SEGMENT), opened.errors]).toEqual([true, []]);
+});
+
+test('a file that a trim cannot delete poisons the log', async () => {
+  const { world, opened, log } = await sealed();
+  world.disk.fault = ({ operation }) => (operation === 'remove' ? 'EIO' : null);
+  await expect(log.trimTo(SEGMENT_BYTES)).rejects.toBeInstanceOf(LogPoisoned);
+  expect(opened.errors).toHaveLength(1);
+});
+
+test('a spare that is not needed is freed in steps', async () => {
+  const { disk, clock } = newDisk();
+  const reuse = { isAllowed: () => true, maxUsedPercent: 100 };
+  const options = { directory: DIRECTORY, spareDirectory: '/data/spare', segmentBytes: SEGMENT_BYTES, reserveBytes: 0 };
+  const spares = new SpareSegments({ ...options, disk, clock, reuse, onError: (error) => expect.unreachable(error.message) });
+  await disk.mkdir(DIRECTORY);
+  const file = await disk.open(FIRST_SEGMENT, { access: 'readwrite', create: true });
+  await file.truncate(SEGMENT_BYTES);
+  await file.close();
+  spares.segmentBegan();
+  await spares.spaceIs({ freeBytes: 2 ** 40, totalBytes: 2 ** 40 });
+  expect(await spares.offer(FIRST_SEGMENT)).toBe(true);
+  const operations: string[] = [];
+  disk.fault = ({ operation }) => {
+    operations.push(operation);
+    return null;
+  };
+  await sleep(clock, 2 * SPARE_MS);
+  expect(operations.filter((operation) => operation === 'truncate')).toHaveLength(3);
+  expect(await disk.list('/data/spare')).toEqual([]);
 });
