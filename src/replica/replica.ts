@@ -249,6 +249,11 @@ export class Replica implements ReplicaApi {
     return this.#ports.log.diskFull;
   }
 
+  /** See Snapshots.filesBegin. */
+  filesBegin(): number {
+    return this.#snapshots.filesBegin;
+  }
+
   diskBytes(fromPosition: number, toPosition: number): number {
     const { log, snapshots } = this.#ports;
     const within = snapshots.list().filter(({ position }) => position >= fromPosition && position < toPosition);

@@ -637,7 +637,7 @@ export class Server implements ServerView {
         reserveBytes: this.#options.reserveBytes ?? RESERVE_SEGMENTS * config.segmentBytes,
         others: () => replica.otherDisks(),
         voters: () => replica.membership().voters.length,
-        filesBegin: () => this.#recovered?.log.start.position ?? 0,
+        filesBegin: () => replica.filesBegin(),
       }),
     });
   }

@@ -62,6 +62,8 @@ export class Snapshots {
   /** applyMs() when the newest saved snapshot was taken, and the time needed to pack and save it. */
   #last = { applyMs: 0, tookMs: 0 };
   #trimAsked: number;
+  /** The log's start before the trim that is deleting files now. */
+  #trimmingFrom: number | null = null;
   /** The log's start according to the newest saved state. */
   #savedStart: number;
   #stopped = false;
@@ -80,6 +82,11 @@ export class Snapshots {
     this.#trimAsked = ports.log.start.position;
     this.#savedStart = ports.stateMachine.startPosition();
     this.#flushLater();
+  }
+
+  /** Start of the part of the log whose files still take space. It moves when a trim has deleted all of them. */
+  get filesBegin(): number {
+    return this.#trimmingFrom ?? this.#ports.log.start.position;
   }
 
   /** The state machine has applied `appliedIndex`, the last entry of a group. The next group begins, or will begin, at `position`. */
@@ -212,10 +219,15 @@ export class Snapshots {
     const { log, store, derived } = this.#ports;
     const head = store.list().find((meta) => meta.position === startPosition + BLOCK_BYTES);
     if (head === undefined || this.#savedStart < startPosition) return;
-    const start = await log.trimTo(startPosition, head);
-    this.#ports.startTrimmed(start);
-    await derived.trimBefore(start.position);
-    await store.removeBefore(start.position);
+    this.#trimmingFrom = log.start.position;
+    try {
+      const start = await log.trimTo(startPosition, head);
+      this.#ports.startTrimmed(start);
+      await derived.trimBefore(start.position);
+      await store.removeBefore(start.position);
+    } finally {
+      this.#trimmingFrom = null;
+    }
   }
 
   #flushLater(): void {

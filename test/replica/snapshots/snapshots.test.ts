@@ -90,6 +90,37 @@ test('a trim whose snapshot found the disk full is made when there is space, alt
   await snapshots.stop();
 });
 
+test.each(['segments', 'indexes', 'snapshots'])('the files of a trim count as present while its %s are deleted', async (slow) => {
+  const clock = new ManualClock();
+  const START = 1 << 20;
+  const deleted = Promise.withResolvers<void>();
+  const deleting = async (what: string) => (what === slow ? deleted.promise : undefined);
+  const nothing = async () => undefined;
+  const log = {
+    start: { position: 4096 },
+    trimTo: async () => {
+      log.start = { position: START + 4096 };
+      await deleting('segments');
+      return log.start;
+    },
+  };
+  const snapshots = new Snapshots({
+    clock,
+    log,
+    store: { newest: () => undefined, list: () => [{ position: START + 4096 }], removeBefore: () => deleting('snapshots') },
+    stateMachine: { startPosition: () => START },
+    derived: { flush: nothing, trimBefore: () => deleting('indexes') },
+    appliedPosition: () => START + 8192,
+    startTrimmed: () => undefined,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  await clock.run(30_000);
+  expect([log.start.position, snapshots.filesBegin]).toEqual([START + 4096, 4096]);
+  deleted.resolve();
+  await snapshots.stop();
+  expect(snapshots.filesBegin).toBe(START + 4096);
+});
+
 test.each([
   ['each second of applying', 10, 256, [4, 8, 12, 16, 20]],
   ['more rarely if saving is slow', 200, 256, [4, 12, 20]],
