@@ -29,6 +29,7 @@ export function jobDetails(job: JobState, timeText: (ms: number) => string): str
     consumer !== undefined && `at ${consumer}`,
     dueAtMs !== undefined && `due ${timeText(dueAtMs)}`,
     before !== undefined && (before === 0 ? 'next in its queue' : `${counted(before, 'message')} before it`),
+    state === 'deadLetter' && letter === undefined && 'since deleted',
     letter !== undefined && letter.replays > 0 && counted(letter.replays, 'replay'),
   ];
   const facts = parts.filter((part) => part !== false).join(', ');

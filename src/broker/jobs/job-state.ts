@@ -78,6 +78,7 @@ export class JobStates {
   #deadLetter(group: string, letter: Sighting): State {
     const { brokerName, deadLetterReasons, retries } = this.#context.state;
     const offset = letter.offset as number;
+    if (offset < letter.queue.minOffset) return { state: 'deadLetter', attempts: letter.attempts };
     const [why] = deadLetterReasons.of(group, offset, offset + 1);
     const replays = retries.marks(group, offset, offset + 1)[0]?.replays ?? 0;
     return {

@@ -3,7 +3,7 @@ import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { MessageId } from '../../protocol/message-id.ts';
-import { dlqTopicOf, isRetryTopic } from '../../protocol/names.ts';
+import { dlqTopicOf, isDlqTopic, isRetryTopic } from '../../protocol/names.ts';
 import { Property } from '../../protocol/properties.ts';
 import { BATCH_HEADER_BYTES } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
@@ -181,10 +181,13 @@ async function placeIn(
   position: number,
   distance: number,
 ): Promise<Pick<Sighting, 'queue' | 'offset' | 'timeMs'> | null> {
-  const units = await unitAt(queue, position);
+  // A purged dead letter is found, too. Without it, the job would pass for finished.
+  const findsDeleted = isDlqTopic(queue.topic.name);
+  const units = await unitAt(queue, position, findsDeleted ? 0 : queue.logMinOffset);
   const copy = units === null ? queue.retained?.unitOfReference(position) : null;
   const [baseOffset, timeMs] = [units?.baseOffset[0] ?? copy?.baseOffset, units?.logTimeMs[0] ?? copy?.logTimeMs];
-  if (baseOffset === undefined || timeMs === undefined || baseOffset + distance < queue.minOffset) return null;
+  if (baseOffset === undefined || timeMs === undefined) return null;
+  if (baseOffset + distance < queue.minOffset && !findsDeleted) return null;
   return { queue, offset: baseOffset + distance, timeMs };
 }
 

@@ -148,16 +148,20 @@ export async function baseOffsetOf(queue: QueueState, position: number): Promise
 }
 
 /** @returns the unit at that position, in the first reference of the columns; null when the queue has none */
-export async function unitAt(queue: QueueState, position: number): Promise<UnitBatch | null> {
+export async function unitAt(queue: QueueState, position: number, minOffset: number = queue.logMinOffset): Promise<UnitBatch | null> {
   const unit = new UnitBatch(1);
-  const found = await queue.index.readUnits(await firstOffsetFrom(queue, position), 1, unit);
+  const found = await queue.index.readUnits(await firstOffsetFrom(queue, position, minOffset), 1, unit);
   return found > 0 && unit.position[0] === position ? unit : null;
 }
 
-/** Finds the first unit at or after a position by binary search: units are in the order of the log. @returns its first offset */
-export async function firstOffsetFrom(queue: QueueState, position: number): Promise<number> {
+/**
+ * Finds the first unit at or after a position by binary search: units are in the order of the log.
+ * @param minOffset 0 includes units that have left the queue, as long as the log has their entries
+ * @returns its first offset
+ */
+export async function firstOffsetFrom(queue: QueueState, position: number, minOffset: number = queue.logMinOffset): Promise<number> {
   const unit = new UnitBatch(1);
-  let low = queue.logMinOffset;
+  let low = minOffset;
   let high = queue.nextOffset;
   while (low < high) {
     const middle = Math.floor((low + high) / 2);

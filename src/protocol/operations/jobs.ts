@@ -20,7 +20,7 @@ const stateInGroup = map({
   before: optional(u53),
   /** deadLetter: the error of the last attempt, if it is known. */
   reason: optional(text),
-  /** deadLetter: its place, and how often it was replayed. */
+  /** deadLetter: its place, and how often it was replayed. Missing once it has been deleted. */
   letter: optional(map({ brokerName: name, offset: u53, replays: u53 })),
 });
 /** What has become of a message in one consumer group. */

@@ -114,6 +114,20 @@ describe('the state of a job', () => {
     expect([(await jobs.stateOf(0))?.state, (await jobs.stateOf(0, 'other'))?.state]).toEqual(['unknown', 'finished']);
   });
 
+  test('is a dead letter after the purge, without a place', async () => {
+    const jobs = new Jobs(2);
+    await jobs.pop({ maxAttempts: 1, maxMessages: 1 });
+    jobs.broker.replica.passTime(20_000);
+    await jobs.ack(await jobs.pop({ maxAttempts: 1 }), 1);
+    jobs.place('other', 2);
+    expect(await jobs.ask(Op.deadLettersPurge, { group: 'g' })).toEqual({ messages: 1 });
+    expect(await Promise.all([jobs.stateOf(0), jobs.stateOf(1), jobs.stateOf(0, 'other')])).toEqual([
+      { group: 'g', state: 'deadLetter', attempts: 1 },
+      { group: 'g', state: 'finished' },
+      { group: 'other', state: 'finished' },
+    ]);
+  });
+
   test('survives the relocation of backlogs and dead letters, and ends with their retention', async () => {
     const jobs = new Jobs(2);
     await jobs.pop({ maxAttempts: 1, maxMessages: 1 });
