@@ -14,7 +14,10 @@ interface ListFlags extends ClientFlags {
 }
 
 export function registerList(message: Command, context: Context): void {
-  withClientFlags(message.command('list').description('Lists the 50 newest messages of a topic, and their state in each consumer group.'))
+  withClientFlags(message.command('list'))
+    .description(
+      'Lists the 50 newest messages of a topic, and which consumer groups have passed them. "committed" includes retries and dead letters; `message status` shows the outcome.',
+    )
     .argument('<topic>')
     .option('--broker-group <brokerName>', 'with --queue: broker group of the queue')
     .option('--queue <id>', 'only this queue', integer(0, 65_535))
