@@ -117,7 +117,7 @@ export class CommitLog implements Log {
   #durableIndex: number;
   #durablePosition: number;
   #poisoned: Error | null = null;
-  /** Tail of the queue of file changes (truncation, trim, reset). They run one after the other, and no group is written meanwhile. */
+  /** Tail of the queue of file changes (truncation, trim, reset). They run one after the other; see #changeFiles(). */
   #fileWork: Promise<void> = Promise.resolve();
   readonly #chain: TailChain;
   /** End of a damaged last write, whose bytes stay until the first append replaces them; 0 = none. */

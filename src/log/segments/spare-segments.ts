@@ -45,13 +45,13 @@ export class SpareSegments {
     this.#beganMs.push(this.#options.clock.monotonicMs());
   }
 
-  /** Deletes the spares if the disk needs their space. */
+  /** Deletes the spares if the disk needs their space. It does so at once, because writes may be waiting for this call. */
   async spaceIs({ freeBytes, totalBytes }: DiskSpace): Promise<void> {
     const { reuse, segmentBytes, reserveBytes } = this.#options;
     // A reused file takes its whole size from the start, while a growing one does not.
     const leftBytes = freeBytes - segmentBytes;
     this.#hasCapacity = reuse !== null && leftBytes >= reserveBytes && totalBytes - leftBytes <= (totalBytes * reuse.maxUsedPercent) / 100;
-    await this.#trimTo(this.#wanted());
+    while (!this.#hasCapacity && this.#paths.length > 0) await this.#options.disk.remove(this.#paths.shift() as string);
   }
 
   /** Takes the file of a deleted segment if another spare is wanted. @returns false: the caller must delete it */
@@ -113,9 +113,9 @@ export class SpareSegments {
     this.#beganMs = this.#beganMs.filter((beganMs) => beganMs > oldestMs);
   }
 
-  async #trimTo(count: number): Promise<void> {
+  async #deleteSurplus(): Promise<void> {
     const { disk, segmentBytes } = this.#options;
-    while (this.#paths.length > count) {
+    while (this.#paths.length > this.#wanted()) {
       await deleteFile(disk, this.#paths.shift() as string, segmentBytes).catch((error: unknown) => {
         // clear() or an operator has deleted the directory of the spares.
         if (!(error instanceof DiskError && error.code === 'ENOENT')) throw error;
@@ -128,7 +128,7 @@ export class SpareSegments {
       this.#timer = null;
       if (this.#paths.length === 0) return;
       this.#trimLater();
-      this.#trimTo(this.#wanted()).catch((error: unknown) => this.#options.onError(error as Error));
+      this.#deleteSurplus().catch((error: unknown) => this.#options.onError(error as Error));
     });
   }
 }

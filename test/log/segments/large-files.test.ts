@@ -7,6 +7,7 @@ import type { MemoryDisk } from '../../support/memory-disk.ts';
 import { appendDurable, DIRECTORY, entriesOf, FIRST_SEGMENT, newDisk, openLog } from '../support.ts';
 
 const SEGMENT_BYTES = 4 * 1024 * 1024;
+const EMPTY_DISK = { freeBytes: 2 ** 40, totalBytes: 2 ** 40 };
 
 /** The first deletion of the file waits for go(). */
 function stallRemoval(disk: MemoryDisk, path: string) {
@@ -104,7 +105,8 @@ test('a file that a trim cannot delete poisons the log', async () => {
   expect(opened.errors).toHaveLength(1);
 });
 
-test('a spare that is not needed is freed in steps', async () => {
+/** One spare, which is wanted for SPARE_MS. `truncations()` counts the steps in which it was freed. */
+async function oneSpare() {
   const { disk, clock } = newDisk();
   const reuse = { isAllowed: () => true, maxUsedPercent: 100 };
   const options = { directory: DIRECTORY, spareDirectory: '/data/spare', segmentBytes: SEGMENT_BYTES, reserveBytes: 0 };
@@ -114,14 +116,28 @@ test('a spare that is not needed is freed in steps', async () => {
   await file.truncate(SEGMENT_BYTES);
   await file.close();
   spares.segmentBegan();
-  await spares.spaceIs({ freeBytes: 2 ** 40, totalBytes: 2 ** 40 });
+  await sleep(clock, 1_000);
+  await spares.spaceIs(EMPTY_DISK);
   expect(await spares.offer(FIRST_SEGMENT)).toBe(true);
   const operations: string[] = [];
   disk.fault = ({ operation }) => {
     operations.push(operation);
     return null;
   };
-  await sleep(clock, 2 * SPARE_MS);
-  expect(operations.filter((operation) => operation === 'truncate')).toHaveLength(3);
-  expect(await disk.list('/data/spare')).toEqual([]);
+  return { disk, clock, spares, truncations: () => operations.filter((operation) => operation === 'truncate').length };
+}
+
+test('a spare that is not needed is freed in steps, but not by a check of the space, for which writes may wait', async () => {
+  const { disk, clock, spares, truncations } = await oneSpare();
+  await sleep(clock, SPARE_MS - 500);
+  await spares.spaceIs(EMPTY_DISK);
+  expect(truncations()).toBe(0);
+  await sleep(clock, SPARE_MS);
+  expect([truncations(), await disk.list('/data/spare')]).toEqual([3, []]);
+});
+
+test('a spare whose space the disk needs is freed at once', async () => {
+  const { disk, spares, truncations } = await oneSpare();
+  await spares.spaceIs({ ...EMPTY_DISK, freeBytes: 0 });
+  expect([truncations(), await disk.list('/data/spare')]).toEqual([0, []]);
 });
