@@ -80,7 +80,11 @@ export class JobAdmin {
   }
 }
 
-/** The lowest rank counts. Two broker groups have one message if a dead letter was replayed while its queue was drained. */
+/**
+ * The lowest rank counts. Two broker groups have one message if a dead letter was replayed while its queue was drained. A deleted dead
+ * letter no longer has the count of its replays.
+ */
 function rankOf({ state, letter }: JobState): number {
-  return (letter?.replays ?? 0) > 0 ? JOB_STATES.indexOf('finished') + 0.5 : JOB_STATES.indexOf(state);
+  const mayBeReplayed = state === 'deadLetter' && letter?.replays !== 0;
+  return mayBeReplayed ? JOB_STATES.indexOf('finished') + 0.5 : JOB_STATES.indexOf(state);
 }
