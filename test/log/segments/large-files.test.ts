@@ -25,8 +25,7 @@ function stallRemoval(disk: MemoryDisk, path: string) {
 }
 
 /** A log whose first segment is sealed. `steps` gets what then happens to that file, and when. */
-async function sealed() {
-  const world = newDisk();
+async function sealed(world = newDisk()) {
   const opened = await openLog(world, { segmentBytes: SEGMENT_BYTES });
   for (let n = 0; opened.log.endPosition <= SEGMENT_BYTES + 8192; n++) await appendDurable(opened, n, 100);
   const steps: { operation: string; atMs: number }[] = [];
@@ -83,6 +82,23 @@ test('entries become durable while a trim deletes files', async () => {
   removal.go();
   await trimmed;
   expect(await world.disk.exists(FIRST_SEGMENT)).toBe(false);
+});
+
+test('a trim does not shorten a file that is being read', async () => {
+  const world = newDisk();
+  let mayRead = Promise.resolve();
+  const open = world.disk.open.bind(world.disk);
+  world.disk.open = async (path, options) => {
+    const file = await open(path, options);
+    return path === FIRST_SEGMENT ? { ...file, read: (into, at) => mayRead.then(() => file.read(into, at)) } : file;
+  };
+  const { log } = await sealed(world);
+  const trimmed = Promise.withResolvers<void>();
+  mayRead = trimmed.promise;
+  const read = log.readCold(new Uint8Array(BLOCK_BYTES), SEGMENT_BYTES / 2);
+  await log.trimTo(SEGMENT_BYTES);
+  trimmed.resolve();
+  expect(await read).toBe(BLOCK_BYTES);
 });
 
 test('a reset during a trim keeps its files, although they have the names of the deleted ones', async () => {
