@@ -5,7 +5,8 @@ import { assert } from '../../base/assert.ts';
  * newer entry, command, field or state only after the group was raised to the level that introduced it. So replicas of two releases
  * can run in one group, and a downgrade is possible until the level is raised. The numbers are stored on disk and never reused.
  *
- * The first release, commit 33f687c, supports level 6; the second, commit af1efb57, level 7; the third, commit 8dec11c3, level 8.
+ * The first release, commit 33f687c, supports level 6; the second, commit af1efb57, level 7; the third, commit 8dec11c3, level 8; the
+ * fourth, commit 9034037a, level 9.
  *
  * Every log begins at level 1, and the first leader raises it. With `featureLevelAutoRaise=off`, a group stays at level 1 until an
  * operator raises it. So a release must read the entries and snapshots of level 1, and serve such a group. It must also read levels 2 to
@@ -48,15 +49,17 @@ export const FEATURE_LEVELS = {
    */
   v8: 8,
   /**
-   * Not released yet: new formats go here. Sealed segments can be compressed. Backlogs can be kept, and drops are counted. A commit can
-   * move an offset back. Waiting retries have a limit of their own, and a changed rate grants no burst. Jobs can be removed, and their
-   * deduplication keys released. The archive overwrites no object.
+   * Sealed segments can be compressed. Backlogs can be kept, and drops are counted. A commit can move an offset back. Waiting retries
+   * have a limit of their own, and a changed rate grants no burst. Jobs can be removed, and their deduplication keys released. The
+   * archive overwrites no object.
    */
   v9: 9,
+  /** Not released yet: new formats go here. */
+  v10: 10,
 } as const;
 
 /** The highest level that this release supports. The first leader of a new group raises the group to it. */
-export const NEWEST_FEATURE_LEVEL: number = FEATURE_LEVELS.v9;
+export const NEWEST_FEATURE_LEVEL: number = FEATURE_LEVELS.v10;
 /** Level of a group before its first log entry, and of peers that announce none. */
 export const FIRST_FEATURE_LEVEL: number = FEATURE_LEVELS.v1;
 

@@ -30,7 +30,7 @@ async function restore(usedMib: number): Promise<Ran> {
 
 test('a restore says which feature level the group will have', async () => {
   const { stdout, stderr } = await restore(740);
-  expect(stderr).toMatch(/will have feature level 9.*older releases cannot run it/);
+  expect(stderr).toMatch(/will have feature level 10.*older releases cannot run it/);
   expect(stderr).not.toContain('% full');
   expect(JSON.parse(stdout)).toMatchObject({ featureLevel: 9 });
 });
