@@ -78,6 +78,8 @@ export { MemoryMarks } from './client/idempotent/memory-marks.ts';
 export { PostgresMarks } from './client/idempotent/postgres-marks.ts';
 export { type RedisCommands, RedisMarks, type RedisScripts } from './client/idempotent/redis-marks.ts';
 export { SqliteMarks, type SqliteMarksOptions } from './client/idempotent/sqlite-marks.ts';
+export type { AddOptions, JobBody, JobQueueOptions, NewJob, WorkOptions } from './client/jobs/job-options.ts';
+export { JobQueue } from './client/jobs/job-queue.ts';
 export { type ConnectOptions, LedgerClient } from './client/ledger-client.ts';
 export type { ReceivedMessage } from './client/message.ts';
 export type { MessageQueue } from './client/message-queue.ts';

@@ -9,6 +9,8 @@ import { closingFor, outsideCallbacks } from './callbacks.ts';
 import type { ClientCore } from './client-core.ts';
 import { Consumer } from './consuming/consumer.ts';
 import { PullConsumer } from './consuming/pull-consumer.ts';
+import type { JobBody, JobQueueOptions } from './jobs/job-options.ts';
+import { JobQueue, type JobQueuePorts } from './jobs/job-queue.ts';
 import type { Link } from './link.ts';
 import { type MemberPush, openCore } from './open-core.ts';
 import { milliseconds } from './options/field.ts';
@@ -22,7 +24,7 @@ import { Requests } from './replies/requests.ts';
 import type { Router } from './router.ts';
 import { DatabaseProducer, type DatabaseProducerOptions } from './transactions/database-producer.ts';
 import { TransactionProducer, type TransactionProducerOptions } from './transactions/transaction-producer.ts';
-import type { DataOf, ReplyBodyOf, TypedTopic } from './typed/typed-topic.ts';
+import type { BodyOf, DataOf, ReplyBodyOf, TypedTopic } from './typed/typed-topic.ts';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 /** Age of the client from which it warns that no broker answers. Brokers that start together with it need some time. */
@@ -51,6 +53,7 @@ export class LedgerClient {
   readonly #requests: Requests;
   readonly #transactionProducers = new Set<TransactionProducer>();
   readonly #consumers = new Set<Consumer | PopConsumer>();
+  readonly #jobPorts: JobQueuePorts;
   #nextConsumer = 1;
   /** Number of unfinished connect() calls. Their callers get an error if no broker answers, so there is no warning. */
   #connecting = 0;
@@ -77,6 +80,13 @@ export class LedgerClient {
       for (const all of [this.#transactionProducers, this.#consumers] as Set<object>[]) all.delete(closed);
     };
     router.makeTopic = async (topic) => void (await new Admin(this.#core).createTopic(topic));
+    const jobProducer = this.producer();
+    this.#jobPorts = {
+      core: this.#core,
+      admin: this.admin(),
+      producer: (given) => (given === undefined ? jobProducer : this.producer(given)),
+      worker: (given) => this.popConsumer(given),
+    };
   }
 
   /**
@@ -93,6 +103,18 @@ export class LedgerClient {
       this.#connecting--;
     }
     this.#assertOpen();
+  }
+
+  /**
+   * Returns a queue of jobs, to add them, to work on them and to look them up.
+   * @param topic its name, or a result of defineTopic() @throws LedgerError BAD_NAME, BAD_REQUEST
+   */
+  jobs<T extends TypedTopic>(topic: T, options?: JobQueueOptions): JobQueue<BodyOf<T>, DataOf<T>, ReplyBodyOf<T>>;
+  jobs<Data = unknown>(topic: string, options?: JobQueueOptions): JobQueue<Data & JobBody, Data>;
+  jobs(topic: string | TypedTopic, options?: JobQueueOptions): JobQueue;
+  jobs(topic: string | TypedTopic, options: JobQueueOptions = {}): JobQueue {
+    this.#assertOpen();
+    return new JobQueue(this.#jobPorts, topic, options);
   }
 
   /**
@@ -123,7 +145,7 @@ export class LedgerClient {
   }
 
   /**
-   * Creates a consumer for streams of events: it owns whole queues. Call start(), or iterate over it. For jobs, use popConsumer().
+   * Creates a consumer for streams of events: it owns whole queues. Call start(), or iterate over it. For jobs, use jobs().
    * @throws LedgerError BAD_NAME, BAD_REQUEST
    */
   consumer<T extends TypedTopic = never>(options: ConsumerOptions<T>): Consumer<DataOf<T>, ReplyBodyOf<T>> {
