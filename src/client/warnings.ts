@@ -1,6 +1,6 @@
 import type { Clock } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
-import { thrownText } from './thrown.ts';
+import { causesOf, thrownText } from './thrown.ts';
 
 /** Takes the client's warnings: a pino logger, `console`, or anything else with this method. */
 export interface ClientLogger {
@@ -53,8 +53,8 @@ function kindOf(error: unknown): string {
   return error instanceof Error ? error.name : typeof error;
 }
 
-/** Errors of the user are logged with their stack, errors of the client only with their message. */
+/** Errors of the user are logged with their stack, errors of the client only with their message. Their causes follow. */
 function textOf(error: unknown): string {
-  if (error instanceof LedgerError) return error.message;
-  return (error instanceof Error ? error.stack : undefined) ?? thrownText(error);
+  if (!(error instanceof Error) || error.stack === undefined) return thrownText(error);
+  return [error instanceof LedgerError ? error.message : error.stack, ...causesOf(error)].join('\n  caused by ');
 }

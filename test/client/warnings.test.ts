@@ -31,6 +31,12 @@ describe('warnings', () => {
     expect(lines).toEqual(['ledgermq: g: down']);
   });
 
+  test('the causes of an error follow its stack', () => {
+    const { lines, logger } = logged();
+    new Warnings(new ManualClock(), logger).of('g')(new TypeError('fetch failed', { cause: new Error('connect ECONNREFUSED') }));
+    expect(lines[0]).toMatch(/^ledgermq: g: TypeError: fetch failed\n\s+at .*\n {2}caused by Error: connect ECONNREFUSED$/s);
+  });
+
   test('kinds that never end take no more than their capacity', () => {
     const { lines, logger } = logged();
     const warnings = new Warnings(new ManualClock(), logger);
