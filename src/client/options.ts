@@ -176,7 +176,7 @@ export interface ProducerOptions {
   readonly maxWaitingSends?: number;
   /** Maximum size of a message, body and properties together. Default 4 MiB, which is also the highest value. */
   readonly maxMessageBytes?: number;
-  /** `zstd` (default) compresses the bodies of a batch together, if the broker supports it and they get smaller. `none` saves CPU time. */
+  /** `zstd` (default) compresses the bodies of a batch together, if broker and Node support it and they get smaller. `none` saves CPU time. */
   readonly compressType?: CompressType;
   /**
    * A batch is compressed if one of its bodies has more bytes than this. Default 4096. 0 = every batch, which helps with small messages
