@@ -89,7 +89,7 @@ export function openCore(given: ClientOptions, agent: string, events: CoreEvents
     refreshMs: settings.routeRefreshMs,
     backoff: reconnect,
   });
-  const tracing = Tracing.of(options.openTelemetry, io.clock, clientId);
+  const tracing = Tracing.of(options.openTelemetry, io.clock, clientId, warnings);
   router.start();
   return new ClientCore(io, router, connections, clientId, requestTimeoutMs, warnings, tracing);
 }

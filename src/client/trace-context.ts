@@ -34,19 +34,37 @@ type Properties = Readonly<Record<string, string>>;
 
 const propagatesW3c = ({ propagation }: OpenTelemetryApi): boolean => propagation?.fields().includes(TRACEPARENT) === true;
 
+/** Takes the error of a propagator. */
+type Warn = (error: unknown) => void;
+
 /** @param span the active span of `context` @returns the properties to add to a message, whose own ones take precedence */
-export function injected(api: OpenTelemetryApi, context: OtelContext, span: OtelSpanContext, own: Properties): [string, string][] {
+export function injected(
+  api: OpenTelemetryApi,
+  context: OtelContext,
+  span: OtelSpanContext,
+  own: Properties,
+  warn: Warn,
+): [string, string][] {
   const carrier: Record<string, string> = propagatesW3c(api) ? {} : Object.fromEntries(traceProperties(span));
-  api.propagation?.inject(context, carrier);
+  try {
+    api.propagation?.inject(context, carrier);
+  } catch (error) {
+    warn(error);
+  }
   // A tracestate belongs to its traceparent.
   if (own[TRACEPARENT] !== undefined) delete carrier[TRACESTATE];
   return Object.entries(carrier).filter(([name]) => own[name] === undefined);
 }
 
 /** @returns `base` with the context that the properties of a message carry */
-export function extracted(api: OpenTelemetryApi, properties: Properties, base: OtelContext): OtelContext {
+export function extracted(api: OpenTelemetryApi, properties: Properties, base: OtelContext, warn: Warn): OtelContext {
   const traceparent = properties[TRACEPARENT];
   const remote = traceparent === undefined || propagatesW3c(api) ? null : parseTraceparent(api, traceparent, properties[TRACESTATE]);
   const context = remote === null ? base : api.trace.setSpanContext(base, remote);
-  return api.propagation?.extract(context, properties) ?? context;
+  try {
+    return api.propagation?.extract(context, properties) ?? context;
+  } catch (error) {
+    warn(error);
+    return context;
+  }
 }

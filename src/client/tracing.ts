@@ -1,5 +1,6 @@
 import type { Clock } from '../io/clock.ts';
-import { LedgerError } from '../protocol/errors.ts';
+import { asLedgerError, LedgerError } from '../protocol/errors.ts';
+import { checkUserProperties, type PropertyList } from '../protocol/properties.ts';
 import { abandonmentOf } from './consuming/abandonment.ts';
 import { failureOf } from './consuming/handler-result.ts';
 import type { ReceivedMessage } from './message.ts';
@@ -13,9 +14,11 @@ import {
   SpanKind,
   STATUS_ERROR,
 } from './open-telemetry.ts';
+import { text } from './options/field.ts';
 import { thrownText } from './thrown.ts';
 import { extracted, injected } from './trace-context.ts';
 import type { ConsumeContext, Handler, HandlerResult, Message, SendResult } from './types.ts';
+import type { Warnings } from './warnings.ts';
 
 const LIBRARY = 'ledgermq';
 const MESSAGING_SYSTEM = 'ledgermq';
@@ -34,36 +37,56 @@ interface Scope {
  * the first transmission to the acknowledgement. `receive` lasts from the arrival in this process to the start of the handler; `process`
  * while the handler runs, and is the active span there. A message carries the context of its `send` in its properties, so that the last
  * two become its descendants. Clients without tracing have null instead, which costs one comparison for each message.
+ *
+ * Baggage comes from the headers of other people's requests, so a context that cannot be written or read fails neither a send nor a handler.
  */
 export class Tracing {
   readonly #api: OpenTelemetryApi;
   readonly #tracer: OtelTracer;
   readonly #clock: Clock;
   readonly #clientId: string;
+  readonly #warn: (error: unknown) => void;
   /** The `receive` span of each message: a message that is handled again has arrived only once. */
   readonly #received = new WeakMap<ReceivedMessage, Scope>();
 
-  constructor(api: OpenTelemetryApi, clock: Clock, clientId: string) {
+  constructor(api: OpenTelemetryApi, clock: Clock, clientId: string, warnings: Warnings) {
     this.#api = api;
     this.#tracer = api.trace.getTracer(LIBRARY);
     this.#clock = clock;
     this.#clientId = clientId;
+    this.#warn = warnings.of('tracing');
   }
 
   /** @param wanted the API; false: no tracing; undefined: trace if a provider is already registered in this process */
-  static of(wanted: OpenTelemetryApi | false | undefined, clock: Clock, clientId: string): Tracing | null {
+  static of(wanted: OpenTelemetryApi | false | undefined, clock: Clock, clientId: string, warnings: Warnings): Tracing | null {
     const api = wanted === undefined ? registeredOpenTelemetry() : wanted;
-    return api === null || api === false ? null : new Tracing(api, clock, clientId);
+    return api === null || api === false ? null : new Tracing(api, clock, clientId, warnings);
   }
 
   /** Starts the `send` span. A message with a traceparent of its own keeps it, and its span becomes a child of that one. */
   send(message: Message, bodyBytes: number): SendTrace {
     const own = message.properties ?? {};
-    const parent = extracted(this.#api, own, this.#api.context.active());
+    const parent = this.#extracted(own, this.#api.context.active());
     const span = this.#start('send', SpanKind.producer, message.topic, { 'messaging.message.body.size': bodyBytes }, parent);
     const context = this.#inside(parent, span);
-    const properties = injected(this.#api, context, span.spanContext(), own);
-    return new SendTrace(span, properties, () => this.#start('store', SpanKind.client, message.topic, {}, context));
+    const properties = injected(this.#api, context, span.spanContext(), own, this.#warn).filter((each) => this.#isAllowed(each));
+    const { topic } = message;
+    return new SendTrace(span, properties, () => this.#start('store', SpanKind.client, topic, {}, context), this.#warn);
+  }
+
+  #isAllowed([name, value]: readonly [string, string]): boolean {
+    try {
+      checkUserProperties([[name, text.read(value, 'the value of a property')]]);
+      return true;
+    } catch (error) {
+      const { code, detail } = asLedgerError(error);
+      this.#warn(new LedgerError(code, `a message is sent without one entry of its trace context: ${JSON.stringify(detail)}`));
+      return false;
+    }
+  }
+
+  #extracted(properties: Readonly<Record<string, string>>, base: OtelContext): OtelContext {
+    return extracted(this.#api, properties, base, this.#warn);
   }
 
   /** Wraps a handler so that each call is a `process` span. */
@@ -105,7 +128,7 @@ export class Tracing {
   #receive(message: ReceivedMessage, group: string): Scope {
     const known = this.#received.get(message);
     if (known !== undefined) return known;
-    const parent = extracted(this.#api, message.properties, this.#api.ROOT_CONTEXT);
+    const parent = this.#extracted(message.properties, this.#api.ROOT_CONTEXT);
     const attributes = {
       'messaging.consumer.group.name': group,
       'messaging.destination.partition.id': String(message.queueId),
@@ -172,23 +195,32 @@ export class Tracing {
   }
 }
 
-/** The spans of one message that is being sent. */
+/**
+ * The spans of one message that is being sent. Its methods run while the client writes frames and reads answers, so the errors of the
+ * application's span processors become warnings.
+ */
 export class SendTrace {
   readonly #span: OtelSpan;
   readonly #startStore: () => OtelSpan;
+  readonly #warn: (error: unknown) => void;
   #store: OtelSpan | null = null;
   /** Properties that carry the trace context in the message. */
-  readonly properties: readonly (readonly [string, string])[];
+  readonly properties: PropertyList;
 
-  constructor(span: OtelSpan, properties: readonly (readonly [string, string])[], startStore: () => OtelSpan) {
+  constructor(span: OtelSpan, properties: PropertyList, startStore: () => OtelSpan, warn: (error: unknown) => void) {
     this.#span = span;
     this.properties = properties;
     this.#startStore = startStore;
+    this.#warn = warn;
   }
 
   /** The message was put into a frame. A retransmission continues the same `store` span. */
   left(): void {
-    this.#store ??= this.#startStore();
+    try {
+      this.#store ??= this.#startStore();
+    } catch (error) {
+      this.#warn(error);
+    }
   }
 
   stored({ msgId, queueId, offset }: SendResult): void {
@@ -197,20 +229,29 @@ export class SendTrace {
       'messaging.destination.partition.id': String(queueId),
       ...(offset === null ? {} : { 'messaging.ledgermq.offset': offset }),
     };
-    for (const span of [this.#store, this.#span]) {
-      span?.setAttributes(place);
-      span?.end();
-    }
+    this.#endEach((span) => {
+      span.setAttributes(place);
+      span.end();
+    });
   }
 
   /** Ends the spans of a one-way message, which gets no acknowledgement. */
   gone(): void {
-    this.#store?.end();
-    this.#span.end();
+    this.#endEach((span) => span.end());
   }
 
   failed(error: LedgerError): void {
-    for (const span of [this.#store, this.#span]) if (span !== null) fail(span, error);
+    this.#endEach((span) => fail(span, error));
+  }
+
+  #endEach(endOne: (span: OtelSpan) => void): void {
+    for (const span of [this.#store, this.#span]) {
+      try {
+        if (span !== null) endOne(span);
+      } catch (error) {
+        this.#warn(error);
+      }
+    }
   }
 }
 
@@ -235,7 +276,7 @@ function fail(span: OtelSpan, error: unknown): void {
   const type = error instanceof LedgerError ? error.code : error instanceof Error ? error.name : typeof error;
   span.setAttributes({ 'error.type': type });
   span.recordException?.(error instanceof Error ? error : thrownText(error));
-  span.setStatus({ code: STATUS_ERROR, message: error instanceof Error ? error.message : String(error) });
+  span.setStatus({ code: STATUS_ERROR, message: error instanceof Error ? error.message : thrownText(error) });
   span.end();
 }
 

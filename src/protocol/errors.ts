@@ -141,5 +141,8 @@ export class LedgerError extends Error {
 /** Converts anything thrown to a LedgerError. An error without a code becomes BAD_REQUEST, because the caller's own code threw it. */
 export function asLedgerError(error: unknown): LedgerError {
   if (error instanceof LedgerError) return error;
-  return new LedgerError('BAD_REQUEST', error instanceof Error ? error.message : String(error));
+  // String() would throw for an object without a prototype.
+  const message = typeof error === 'object' && error !== null ? (error as Partial<Error>).message : String(error);
+  const converted = new LedgerError('BAD_REQUEST', typeof message === 'string' ? message : 'an object without a message was thrown');
+  return Object.defineProperty(converted, 'cause', { value: error, writable: true, configurable: true });
 }

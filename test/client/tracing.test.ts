@@ -1,11 +1,13 @@
 import * as api from '@opentelemetry/api';
 import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } from '@opentelemetry/core';
+import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
 import { afterAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { registeredOpenTelemetry } from '../../src/client/open-telemetry.ts';
+import { type OpenTelemetryApi, registeredOpenTelemetry } from '../../src/client/open-telemetry.ts';
 import type { ConsumerOptions } from '../../src/client/options.ts';
 import { PopConsumer } from '../../src/client/pop/pop-consumer.ts';
 import { parseTraceparent, traceProperties } from '../../src/client/trace-context.ts';
 import { Tracing } from '../../src/client/tracing.ts';
+import { Warnings } from '../../src/client/warnings.ts';
 import type { ClientOptions, LedgerClient, ReceivedMessage } from '../../src/index.ts';
 import { BatchReader } from '../../src/protocol/record-batch-reader.ts';
 import { popGroups } from '../support/pop-groups.ts';
@@ -148,7 +150,11 @@ describe('tracing', () => {
     const { clock, core } = popGroups(['a'], () => deliveries.pop() === true, { mostGiven: 1 });
     const active: unknown[] = [];
     const handler = () => active.push(api.trace.getActiveSpan());
-    await new PopConsumer(Object.assign(core, { tracing: new Tracing(api, clock, 'me') }), { group: 'g', topic: 't', handler }).start();
+    await new PopConsumer(Object.assign(core, { tracing: new Tracing(api, clock, 'me', new Warnings(clock)) }), {
+      group: 'g',
+      topic: 't',
+      handler,
+    }).start();
     await clock.run(100);
     expect(active).toMatchObject([{ name: 'process t', ended: true }]);
   });
@@ -247,5 +253,62 @@ describe('tracing', () => {
       expect(parseTraceparent(api, wrong, undefined)).toBeNull();
     }
     expect(setup({ openTelemetry: api }).client).toBeDefined();
+  });
+});
+
+describe('tracing that fails', () => {
+  const broken = (): never => {
+    throw new URIError('URI malformed');
+  };
+  const injecting = (entries: object): Partial<OpenTelemetryApi> => ({
+    propagation: { fields: () => [], extract: (context) => context, inject: (_, carrier) => void Object.assign(carrier, entries) },
+  });
+
+  /** Sends and consumes one message with parts of the API replaced. */
+  async function passOne(replaced: Partial<OpenTelemetryApi>): Promise<{ names: string[]; warnings: string[] }> {
+    const warnings: string[] = [];
+    const { group, client } = setup({ openTelemetry: { ...api, ...replaced }, logger: { warn: (text) => void warnings.push(text) } });
+    const sent = client.producer().send({ topic: 't', body: 'a' });
+    await group.clock.run(100);
+    expect(await sent).toMatchObject({ offset: 0 });
+    const names: string[] = [];
+    await consume(group, client, { handler: ({ properties }) => void names.push(...Object.keys(properties)) });
+    return { names, warnings };
+  }
+
+  test.each([
+    ['a long name', { ['k'.repeat(300)]: 'v' }, 'a property name has 300 bytes'],
+    ['a reserved name', { TAGS: 'v' }, 'TAGS is reserved'],
+    ['a separator', { user: 'a\u0001b' }, 'control characters'],
+    ['a value that is no string', { user: null }, 'must be a string'],
+  ])('baggage with %s is left out with a warning, and the rest travels', async (_, entry, warning) => {
+    expect(await passOne(injecting({ ...entry, tenant: 'a' }))).toEqual({
+      names: ['traceparent', 'tenant'],
+      warnings: [expect.stringContaining(warning)],
+    });
+  });
+
+  test('baggage that is too large for the message does not take the trace with it', async () => {
+    expect((await passOne(injecting({ large: 'x'.repeat(40_000), tenant: 'a' }))).names).toEqual(['traceparent', 'tenant']);
+  });
+
+  test('a propagator that throws fails neither the send nor the handler', async () => {
+    expect(await passOne({ propagation: { fields: () => [], inject: broken, extract: broken } })).toEqual({
+      names: ['traceparent'],
+      warnings: [expect.stringContaining('tracing: URIError')],
+    });
+  });
+
+  test.each([
+    ['onStart', 'store t'],
+    ['onEnd', 'send t'],
+  ])('a span processor that throws in %s of the span "%s" does not disturb the send', async (method, span) => {
+    const idle = async (): Promise<void> => undefined;
+    const failing = { [method]: ({ name }: { name: string }) => name === span && broken() };
+    const provider = new BasicTracerProvider({
+      spanProcessors: [{ onStart: idle, onEnd: idle, forceFlush: idle, shutdown: idle, ...failing }],
+    });
+    const trace = Object.assign(Object.create(api.trace) as typeof api.trace, { getTracer: () => provider.getTracer('test') });
+    expect((await passOne({ trace })).warnings).toEqual([expect.stringContaining('tracing: URIError')]);
   });
 });

@@ -1,12 +1,11 @@
 import type { Timer } from '../../io/clock.ts';
-import type { Compress } from '../../protocol/body-codecs.ts';
-import { type ErrorCode, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { asLedgerError, type ErrorCode, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { sendHeadroomBytes } from '../../protocol/frame.ts';
 import { topicNotFound } from '../../protocol/names.ts';
 import { droppedOfOffset, type SendPart, type SendResponse, type SendResult } from '../../protocol/operations/send.ts';
 import { Op, type SendOp } from '../../protocol/operations.ts';
 import { BATCH_HEADER_BYTES } from '../../protocol/record-batch.ts';
-import { type EncodedBatch, encodeBatch } from '../../protocol/record-batch-encoder.ts';
+import { type BatchHeader, type EncodedBatch, encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { backoffMs } from '../backoff.ts';
 import type { BufferPool } from '../buffer-pool.ts';
 import { DELAYED_HALF, isHalf } from '../delay.ts';
@@ -179,7 +178,7 @@ export class GroupSender {
           this.#putServedBehind(queue, sent);
           return lingerLeftMs;
         }
-        this.#encode(link, queue, batch, alone);
+        if (!this.#encode(link, queue, batch, alone)) continue;
         this.#put(frame, queue, batch);
         sent = true;
         if (alone) {
@@ -227,20 +226,40 @@ export class GroupSender {
     return used === 0 || used + sizeBytes <= window;
   }
 
-  #encode(link: Link, queue: SendQueue, batch: OutBatch, alone: boolean): void {
-    if (batch.encoded !== null) return;
+  /** @returns false if the batch cannot be encoded. It is then halved until the message that causes this fails alone */
+  #encode(link: Link, queue: SendQueue, batch: OutBatch, alone: boolean): boolean {
+    if (batch.encoded !== null) return true;
     const { idHigh } = this.#context;
     const producerId = producerIdOfLane(this.#context.producerId, queue.lane);
     if (batch.idLow === -1) batch.idLow = this.#context.takeIds(batch.count);
     const { idLow, deferral } = batch;
     const header = { producerId, producerEpoch: batch.epoch, firstSequence: batch.firstSequence, idHigh, idLow, deferral };
     const headroomBytes = alone ? sendHeadroomBytes(1, queue.queue.topic.length) : 0;
-    const compress = this.#compressionOf(link, queue, batch);
-    batch.encoded = encodeBatch(batch.messages, header, headroomBytes, 0, batch.count, this.#allocate, compress);
+    const encoded = this.#encoded(link, queue, batch, header, headroomBytes);
+    if (!(encoded instanceof LedgerError)) {
+      batch.encoded = encoded;
+      return true;
+    }
+    const halves = batch.halves();
+    if (halves === null) queue.drop(batch, encoded);
+    else queue.replace(batch, halves);
+    return false;
   }
 
-  #compressionOf(link: Link, queue: SendQueue, batch: OutBatch): Compress | null {
-    return this.#compression.of(queue.queue.topic, batch.largestBodyBytes, link.hello?.maxCodec ?? 0);
+  /**
+   * Bodies are not copied before this, so one may have become unreadable since send(), for example by a transfer to another thread. No
+   * caller could catch an exception here: it would end the process.
+   */
+  #encoded(link: Link, queue: SendQueue, batch: OutBatch, header: BatchHeader, headroomBytes: number): EncodedBatch | LedgerError {
+    const compress = this.#compression.of(queue.queue.topic, batch.largestBodyBytes, link.hello?.maxCodec ?? 0);
+    // No answer tells when the memory of a one-way batch can return to the pool.
+    const allocate = batch.oneWay ? undefined : this.#allocate;
+    try {
+      return encodeBatch(batch.messages, header, headroomBytes, 0, batch.count, allocate, compress);
+    } catch (error) {
+      const cause = asLedgerError(error).detail;
+      return new LedgerError('BAD_REQUEST', `the message cannot be encoded (${cause}): keep its body unchanged until the send has settled`);
+    }
   }
 
   #put(frame: SendFrame, queue: SendQueue, batch: OutBatch): void {
@@ -284,8 +303,14 @@ export class GroupSender {
       const headroom = sendHeadroomBytes(1, queue.queue.topic.length);
       const { deferral } = batch;
       const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: this.#context.idHigh, idLow, deferral };
-      const compress = this.#compressionOf(link, queue, batch);
-      const { buffer, bytes } = encodeBatch(batch.messages, header, headroom, 0, batch.count, undefined, compress);
+      const encoded = this.#encoded(link, queue, batch, header, headroom);
+      if (encoded instanceof LedgerError) {
+        const halves = batch.halves();
+        if (halves === null) this.#context.oneWayDone(queue, batch);
+        else queue.oneWay.unshift(...halves);
+        continue;
+      }
+      const { buffer, bytes } = encoded;
       const parts = [{ topic: queue.queue.topic, queueId: queue.queue.queueId, sizeBytes: bytes.length }];
       link.post(Op.send, { oneWay: true, replication: this.#context.settings.replication, parts }, buffer, headroom);
       batch.left();

@@ -145,6 +145,12 @@ export class OutBatch {
     return part;
   }
 
+  /** Two parts, in order. null if the batch cannot be split: it has one message, or is stored all or none. */
+  halves(): OutBatch[] | null {
+    const middle = this.count >>> 1;
+    return middle === 0 || this.whole ? null : [this.part(this.messages.slice(0, middle)), this.part(this.messages.slice(middle))];
+  }
+
   add(message: PendingMessage): void {
     this.messages.push(message);
     this.sizeBytes += message.sizeBytes;

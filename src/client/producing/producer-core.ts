@@ -266,7 +266,8 @@ export class ProducerCore {
     const expiry = mayExpire ? SendExpiry.of(message, deferral, this.#io.clock.monotonicMs()) : null;
     const system = withPriority(expiry === null ? reserved : [...reserved, expiry.property], message);
     const all = system.length === 0 ? list : [...system, ...(list ?? [])];
-    const pending = new PendingMessage(bytes, bornTimeMs, tag, keys, orderingKey, all);
+    // The keys are encoded in a later turn, when the caller may have changed its list.
+    const pending = new PendingMessage(bytes, bornTimeMs, tag, keys?.slice(), orderingKey, all);
     const refusal = checkMessage(pending, this.#limits);
     if (refusal !== null) throw new LedgerError(refusal, refusal === 'MESSAGE_TOO_LARGE' ? tooLargeText(pending, this.#limits) : undefined);
     pending.deferral = deferral;
@@ -278,12 +279,13 @@ export class ProducerCore {
     return pending;
   }
 
-  /** Adds the trace context to a message, unless its own properties leave no space for it. */
+  /** Adds the entries of the trace context for which the message has space, so that large baggage does not break the trace. */
   #trace(tracing: Tracing, message: Message, pending: PendingMessage, properties: (readonly [string, string])[]): void {
     pending.trace = tracing.send(message, pending.body.length);
-    const own = properties.length;
-    properties.push(...pending.trace.properties);
-    if (checkMessage(pending, this.#limits) !== null) properties.length = own;
+    for (const property of pending.trace.properties) {
+      properties.push(property);
+      if (checkMessage(pending, this.#limits) !== null) properties.pop();
+    }
   }
 
   /** Puts the messages into a batch, lets them wait for their route or for capacity, or rejects them. @returns the error of a rejection */
