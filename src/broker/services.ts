@@ -18,6 +18,7 @@ import { GroupAdminService } from './groups/group-admin.ts';
 import { GroupRemoval } from './groups/group-removal.ts';
 import { LockService } from './groups/lock-service.ts';
 import { GroupService } from './groups/service.ts';
+import { presentWorkers } from './jobs/present-workers.ts';
 import { JobService } from './jobs/service.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import { ListQueue } from './list-queue.ts';
@@ -168,7 +169,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
       wakePops: (group) => pops.controlsChanged(group),
       wakePulls: (group) => pulls.waiters.wakeIf(({ request }) => request.group === group),
     }),
-    groupRemoval: new GroupRemoval(context, commands, (group) => pops.isWaitedFor(group)),
+    groupRemoval: new GroupRemoval(context, commands, (group) => pops.isWaitedFor(group), presentWorkers(context, pops.registry)),
     settings: new ConfiguredSettings(context, commands, options.settings ?? {}, options.delayLevelsMs ?? null),
     featureLevel: new FeatureLevelRaiser(context, commands, options.featureLevel ?? { announcedLevel: () => 0, autoRaise: false }),
     topicReconciler: clusterTopics === undefined ? null : new TopicReconciler(context, commands, clusterTopics, brokerName),
@@ -179,7 +180,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     archive: new ArchiveService(context, commands, options.archive ?? null, options.hooks),
     quotas: new QuotaService(context, commands),
     retentions: new ExtendedRetentionService(context, commands),
-    backlogs: new BacklogService(context, commands),
+    backlogs: new BacklogService(context, commands, presentWorkers(context, pops.registry)),
     backlogWatch: new BacklogWatch(context, disks, relocation.costs),
     users: new UserService(context, commands, accounts),
     messages: new MessageGet(context, reader, entries, ids, delays),

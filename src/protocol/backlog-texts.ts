@@ -33,3 +33,9 @@ export function dropText({ group, topic, messages, logTimeMs, cause }: DroppedMe
 export function skipText(group: string, topic: string, messages: number): string {
   return `consumer group ${group} is new in ${topic}, and begins after ${counted(messages, 'retained message')}. To get them, run \`ledgermq group reset-offset ${group} --topic ${topic} --to first\`; consumeFromWhere chooses where a new group begins`;
 }
+
+/** Why a consumer group cannot be deleted. */
+export function groupUsersText(group: string, names: readonly string[], kind: 'members' | 'workers'): string {
+  const shown = `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
+  return `consumer group ${group} has ${names.length} ${kind} (${shown}): stop them first`;
+}

@@ -1,4 +1,5 @@
 import type { Budget, Task } from '../../base/task.ts';
+import { groupUsersText } from '../../protocol/backlog-texts.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { checkGroupName, dlqTopicOf, isDlqTopic, retryTopicOf } from '../../protocol/names.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
@@ -6,6 +7,7 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import { refuseUnlessReady } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
+import type { PresentWorkers } from '../jobs/present-workers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeOf } from '../refusals/causes.ts';
@@ -27,16 +29,18 @@ export class GroupRemoval implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #isPopped: (group: string) => boolean;
+  readonly #workers: PresentWorkers;
   /** Groups that the last search found expired and that are not proposed yet, the next one last. */
   #found: string[] = [];
   dueMs = 0;
   slot = -1;
 
   /** @param isPopped whether a pop request of the group is waiting for messages, which the replicated state does not record */
-  constructor(context: BrokerContext, commands: PendingCommands, isPopped: (group: string) => boolean) {
+  constructor(context: BrokerContext, commands: PendingCommands, isPopped: (group: string) => boolean, workers: PresentWorkers) {
     this.#context = context;
     this.#commands = commands;
     this.#isPopped = isPopped;
+    this.#workers = workers;
   }
 
   delete(session: Session, requestId: number, { group, deadLetters }: RequestBody<'groupDelete'>, key: RequestKey | null): void {
@@ -53,14 +57,16 @@ export class GroupRemoval implements Deadline, Lifecycle {
       return;
     }
     if (refuseUnlessReady(this.#context, session, requestId)) return;
-    this.#commands.propose({ type: 'groupDelete', group, deadLetters }, done, [], { key });
+    if (this.#workers(group).length > 0) done('GROUP_IN_USE', []);
+    else this.#commands.propose({ type: 'groupDelete', group, deadLetters }, done, [], { key });
   }
 
   #users(group: string): string {
     const members = [...(this.#context.state.groups.named(group)?.members.keys() ?? [])];
-    if (members.length === 0) return `consumer group ${group} has popped messages that are not acknowledged yet: stop its consumers first`;
-    const shown = members.slice(0, 3).join(', ');
-    return `consumer group ${group} has ${members.length} members (${shown}${members.length > 3 ? ', …' : ''}): stop them first`;
+    if (members.length > 0) return groupUsersText(group, members, 'members');
+    const workers = this.#workers(group);
+    if (workers.length > 0) return groupUsersText(group, workers, 'workers');
+    return `consumer group ${group} has popped messages that are not acknowledged yet: stop its consumers first`;
   }
 
   becameReady(): void {

@@ -227,7 +227,7 @@ export class Admin {
    * Deletes the offsets, popped messages and retries of a consumer group on all broker groups. Its dead letters stay until retention
    * deletes them, unless `deadLetters` is true.
    * @returns the number of dead letters that stay
-   * @throws LedgerError GROUP_IN_USE while it has members; GROUP_NOT_FOUND
+   * @throws LedgerError GROUP_IN_USE while it has members or workers; GROUP_NOT_FOUND
    */
   async deleteGroup(group: string, options: { readonly deadLetters?: boolean } = {}): Promise<number> {
     return deleteGroup(this.#groups, group, DELETE_GROUP_OPTIONS.read(options).deadLetters ?? false, ADMIN_TIMEOUT_MS);

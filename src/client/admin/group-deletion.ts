@@ -1,3 +1,4 @@
+import { groupUsersText } from '../../protocol/backlog-texts.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { askEveryGroup, type GroupPort } from './every-group.ts';
@@ -6,7 +7,7 @@ import { askEveryGroup, type GroupPort } from './every-group.ts';
  * Deletes a consumer group on all broker groups: its offsets, popped messages and retries.
  * @param withDeadLetters also deletes its dead letters; otherwise they stay until retention deletes them
  * @returns the number of dead letters that stay
- * @throws LedgerError GROUP_NOT_FOUND if no broker group has it; GROUP_IN_USE if it has members: nothing was deleted
+ * @throws LedgerError GROUP_NOT_FOUND if no broker group has it; GROUP_IN_USE if it has members or workers: nothing was deleted
  */
 export async function deleteGroup(port: GroupPort, group: string, withDeadLetters: boolean, timeoutMs: number): Promise<number> {
   const brokerNames = await port.brokerNames();
@@ -20,11 +21,16 @@ export async function deleteGroup(port: GroupPort, group: string, withDeadLetter
     if (error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND') return [];
     throw error;
   });
-  const members = [...new Set(descriptions.flatMap(({ body }) => body.members.map(({ member }) => member)))];
-  if (members.length > 0) {
-    const shown = `${members.slice(0, 3).join(', ')}${members.length > 3 ? ', …' : ''}`;
-    throw new LedgerError('GROUP_IN_USE', `consumer group ${group} has ${members.length} members (${shown}): stop them first`);
-  }
+  const members = descriptions.flatMap(({ body }) => body.members.map(({ member }) => member));
+  refuseIfAny(group, members, 'members');
+  const workers = descriptions
+    .flatMap(({ body }) => body.pop?.consumers ?? [])
+    .filter(({ kind, topics }) => kind === 'handler' && topics.length > 0);
+  refuseIfAny(
+    group,
+    workers.map(({ consumer }) => consumer),
+    'workers',
+  );
   const answers = await askEveryGroup(
     brokerNames,
     async (brokerName) =>
@@ -32,4 +38,8 @@ export async function deleteGroup(port: GroupPort, group: string, withDeadLetter
     'GROUP_NOT_FOUND',
   );
   return answers.reduce((sum, { body }) => sum + body, 0);
+}
+
+function refuseIfAny(group: string, users: readonly string[], kind: 'members' | 'workers'): void {
+  if (users.length > 0) throw new LedgerError('GROUP_IN_USE', groupUsersText(group, [...new Set(users)], kind));
 }

@@ -267,7 +267,7 @@ export const groupLag = operation(91, {
   response: groupLagResponse,
 });
 
-/** Rejected with GROUP_IN_USE while the group has members or unacknowledged popped messages. */
+/** Rejected with GROUP_IN_USE while the group has members, workers or unacknowledged popped messages. */
 export const groupDelete = operation(120, {
   needs: { group: 'Delete' },
   answeredBy: 'leader',

@@ -7,6 +7,7 @@ import { Op, PushKind, type RequestBody } from '../../../protocol/operations.ts'
 import type { RequestKey } from '../../../protocol/request-key.ts';
 import { refuse } from '../../answers.ts';
 import type { BrokerContext } from '../../context.ts';
+import type { PresentWorkers } from '../../jobs/present-workers.ts';
 import { StateLimits } from '../../limits.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import { nameRefusal } from '../../refusals/name-refusal.ts';
@@ -31,6 +32,8 @@ interface Change {
   readonly subject: { readonly group?: string; readonly topic?: string };
   /** Texts for the errors that only this request can explain. */
   readonly causes?: Partial<Record<ErrorCode, string>>;
+  /** What the leader knows against the change, beyond the replicated state. */
+  readonly refusal?: ErrorCode | null;
   respond(results: readonly number[]): void;
 }
 
@@ -48,12 +51,14 @@ export function dropsSeenBy({ access, state }: BrokerContext, session: Session):
 export class BacklogService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
+  readonly #workers: PresentWorkers;
   /** Covers the time until `dropsReported` is applied. A further drop replaces the record. */
   readonly #reported = new WeakSet<DropRecord>();
 
-  constructor(context: BrokerContext, commands: PendingCommands) {
+  constructor(context: BrokerContext, commands: PendingCommands, workers: PresentWorkers) {
     this.#context = context;
     this.#commands = commands;
+    this.#workers = workers;
     context.state.drops.onDropped = ({ drops, messages: inAllGroups }, cause) => {
       if (!context.leadership.leader) return;
       for (const drop of drops.slice(0, MAX_LOGGED_DROPS))
@@ -121,6 +126,7 @@ export class BacklogService {
       command: { type: 'groupForget', group, topicId: this.#context.state.topics.named(topic)?.id ?? NO_TOPIC },
       event: 'group forget',
       subject: { group, topic },
+      refusal: this.#workers(group, topic).length > 0 ? 'GROUP_IN_USE' : null,
       causes: {
         GROUP_IN_USE: `consumer group ${group} still consumes ${topic}: stop these consumers, or remove the topic from their subscriptions`,
       },
@@ -138,14 +144,16 @@ export class BacklogService {
     });
   }
 
-  #change({ session, requestId, key }: Asking, { command, event, subject, causes, respond }: Change): void {
+  #change({ session, requestId, key }: Asking, { command, event, subject, causes, refusal = null, respond }: Change): void {
     const done = (error: ErrorCode | null, results: readonly number[]): void => {
       this.#context.metrics.event(event, { ...subject, requestId, ...requester(session), error: error ?? '' });
       if (error === null) respond(results);
       else if (causes?.[error] !== undefined) session.refuse(requestId, error, causes[error]);
       else refuse(this.#context, session, requestId, error, subject);
     };
-    if (!this.#commands.repeated(key, done)) this.#commands.propose(command, done, [], { key });
+    if (this.#commands.repeated(key, done)) return;
+    if (refusal !== null) done(refusal, []);
+    else this.#commands.propose(command, done, [], { key });
   }
 }
 
