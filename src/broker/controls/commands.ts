@@ -32,9 +32,14 @@ export const CONTROL_COMMANDS = {
     parts: number,
   }),
   /** Charges a delivery to the group's rate. It precedes the delivery in the log, so no delivery is committed without it. */
-  groupRateCharge: command(184, FEATURE_LEVELS.v8, {
-    group: text,
-    topic: text,
-    messages: number,
-  }),
+  groupRateCharge: command(
+    184,
+    FEATURE_LEVELS.v8,
+    {
+      group: text,
+      topic: text,
+      messages: number,
+    },
+    { work: 'new' },
+  ),
 };

@@ -23,26 +23,36 @@ export const DELAY_COMMANDS = {
    * Delivers the messages [from, to) of a level, which are due; the references place them. `position` and `dueMs` are those of the last
    * unit. `released`: pairs [segment base, number of its uses that end].
    */
-  delayLevelDue: command(21, FEATURE_LEVELS.v3, {
-    level: number,
-    from: number,
-    to: number,
-    position: number,
-    dueMs: number,
-    /** Positions of the delivered batches that have cancelled messages. */
-    cancelled: field<readonly number[]>(),
-    released: field<readonly number[]>(),
-  }),
+  delayLevelDue: command(
+    21,
+    FEATURE_LEVELS.v3,
+    {
+      level: number,
+      from: number,
+      to: number,
+      position: number,
+      dueMs: number,
+      /** Positions of the delivered batches that have cancelled messages. */
+      cancelled: field<readonly number[]>(),
+      released: field<readonly number[]>(),
+    },
+    { work: 'due' },
+  ),
   /**
    * Delivers all timers after the first place in the order of delivery, up to the second one. `asOf` and `asOfLogTimeMs`: the leader's
    * applied index and log time when it gathered the references. `passed`: pairs [bucket, units].
    */
-  timersDue: command(22, FEATURE_LEVELS.v3, timersDueFields),
+  timersDue: command(22, FEATURE_LEVELS.v3, timersDueFields, { work: 'due' }),
   /** The same, but a reference whose number in `waitsMs` is above 0 is not placed: it becomes a timer for so much more log time. */
-  timersPostpone: command(24, FEATURE_LEVELS.v8, {
-    ...timersDueFields,
-    waitsMs: field<readonly number[]>(),
-  }),
+  timersPostpone: command(
+    24,
+    FEATURE_LEVELS.v8,
+    {
+      ...timersDueFields,
+      waitsMs: field<readonly number[]>(),
+    },
+    { work: 'due' },
+  ),
   /** If the next entry is a batch for a time of day, it gets a timer even if log time has reached that time. */
   timerHold: command(25, FEATURE_LEVELS.v8, {}),
   /** Cancels a message of the batch that waits at `position`. `level` 0: it waits for a time of its own, `dueMs`. */

@@ -10,15 +10,29 @@ export type GatheredCommit = readonly [group: string, member: string, offsets: r
 
 /** Offsets of consumer groups. */
 export const OFFSET_COMMANDS = {
-  offsetCommit: command(4, FEATURE_LEVELS.v1, {
-    commits: field<readonly GatheredCommit[]>(),
-  }),
+  offsetCommit: command(
+    4,
+    FEATURE_LEVELS.v1,
+    {
+      commits: field<readonly GatheredCommit[]>(),
+    },
+    {
+      work: 'running',
+      readsFrom: ({ commits }) =>
+        commits.flatMap(([group, , offsets]) => offsets.map(([topicId, queueId, offset]) => ({ group, topicId, queueId, offset }))),
+    },
+  ),
   /** A commit that may also move offsets back. */
-  offsetRewind: command(152, FEATURE_LEVELS.v9, {
-    group: text,
-    member: text,
-    offsets: field<readonly QueueOffset[]>(),
-  }),
+  offsetRewind: command(
+    152,
+    FEATURE_LEVELS.v9,
+    {
+      group: text,
+      member: text,
+      offsets: field<readonly QueueOffset[]>(),
+    },
+    { work: 'running', readsFrom: 'anywhere' },
+  ),
   groupRelease: command(8, FEATURE_LEVELS.v1, {
     group: text,
     member: text,
@@ -34,46 +48,61 @@ const expiryFields = {
 };
 
 export const GROUP_COMMANDS = {
-  groupJoin: command(5, FEATURE_LEVELS.v1, {
-    group: text,
-    member: text,
-    address: text,
-    /** Sorted, without duplicates. */
-    topics: field<readonly string[]>(),
-    strategy: field<'sticky'>(),
-    sessionTimeoutMs: number,
-  }),
+  groupJoin: command(
+    5,
+    FEATURE_LEVELS.v1,
+    {
+      group: text,
+      member: text,
+      address: text,
+      /** Sorted, without duplicates. */
+      topics: field<readonly string[]>(),
+      strategy: field<'sticky'>(),
+      sessionTimeoutMs: number,
+    },
+    { work: 'running', readsFrom: 'anywhere' },
+  ),
   /** A join with more fields than `sticky` needs. Lists are sorted and without duplicates. */
-  groupJoinBy: command(16, FEATURE_LEVELS.v3, {
-    group: text,
-    member: text,
-    address: text,
-    topics: field<readonly string[]>(),
-    strategy: field<AllocateStrategy>(),
-    sessionTimeoutMs: number,
-    /** Zone of the member. */
-    zone: text,
-    /** byConfig: the queues that the member wants. */
-    queues: field<readonly ConfiguredQueue[]>(),
-    /** The zones of broker groups, and the zones whose queues are consumed: the same for all members. */
-    brokerZones: field<readonly (readonly [brokerName: string, zone: string])[]>(),
-    machineRooms: field<readonly string[]>(),
-    /** The member supports retries. */
-    retries: flag,
-    /** Hash of the filters that the broker applies for its subscriptions; NO_FILTER_HASH: not known. */
-    filterHash: number,
-  }),
+  groupJoinBy: command(
+    16,
+    FEATURE_LEVELS.v3,
+    {
+      group: text,
+      member: text,
+      address: text,
+      topics: field<readonly string[]>(),
+      strategy: field<AllocateStrategy>(),
+      sessionTimeoutMs: number,
+      /** Zone of the member. */
+      zone: text,
+      /** byConfig: the queues that the member wants. */
+      queues: field<readonly ConfiguredQueue[]>(),
+      /** The zones of broker groups, and the zones whose queues are consumed: the same for all members. */
+      brokerZones: field<readonly (readonly [brokerName: string, zone: string])[]>(),
+      machineRooms: field<readonly string[]>(),
+      /** The member supports retries. */
+      retries: flag,
+      /** Hash of the filters that the broker applies for its subscriptions; NO_FILTER_HASH: not known. */
+      filterHash: number,
+    },
+    { work: 'running', readsFrom: 'anywhere' },
+  ),
   /** The join of a gateway's client. Such members own no queues, may differ in their topics, and may name only topics that are elsewhere. */
-  groupJoinClient: command(235, FEATURE_LEVELS.v8, {
-    group: text,
-    member: text,
-    address: text,
-    topics: field<readonly string[]>(),
-    strategy: field<'byClients' | 'broadcasting'>(),
-    sessionTimeoutMs: number,
-    /** Creates the group's %RETRY% topic, in which the member waits from its start. */
-    retries: flag,
-  }),
+  groupJoinClient: command(
+    235,
+    FEATURE_LEVELS.v8,
+    {
+      group: text,
+      member: text,
+      address: text,
+      topics: field<readonly string[]>(),
+      strategy: field<'byClients' | 'broadcasting'>(),
+      sessionTimeoutMs: number,
+      /** Creates the group's %RETRY% topic, in which the member waits from its start. */
+      retries: flag,
+    },
+    { work: 'running' },
+  ),
   groupLeave: command(6, FEATURE_LEVELS.v1, {
     group: text,
     member: text,
@@ -101,12 +130,17 @@ export const GROUP_COMMANDS = {
     queueId: number,
     epoch: number,
   }),
-  groupResetOffset: command(10, FEATURE_LEVELS.v1, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    offset: number,
-  }),
+  groupResetOffset: command(
+    10,
+    FEATURE_LEVELS.v1,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      offset: number,
+    },
+    { readsFrom: (offset) => [offset] },
+  ),
   /** Refused while the group has members. `deadLetters`: deletes its dead letters, too. */
   groupDelete: command(120, FEATURE_LEVELS.v7, {
     group: text,
@@ -124,7 +158,7 @@ const lockFields = { group: text, member: text, queues: field<readonly (readonly
 
 export const LOCK_COMMANDS = {
   /** Takes or renews locks. The results are the index of the entry, then an error number for each queue. */
-  queuesLock: command(236, FEATURE_LEVELS.v8, lockFields),
+  queuesLock: command(236, FEATURE_LEVELS.v8, lockFields, { work: 'running' }),
   /** Ends the member's locks, unless they were taken or renewed after the entry `upToIndex`. */
   queuesUnlock: command(237, FEATURE_LEVELS.v8, { ...lockFields, upToIndex: number }),
   /** Ends the locks that were not renewed after this entry. */

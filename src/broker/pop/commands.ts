@@ -11,66 +11,96 @@ export type PopReceipt = readonly [group: string, topicId: number, queueId: numb
  */
 export const POP_COMMANDS = {
   /** Makes messages from the cursor on invisible. `from` is the cursor from which the leader read: if it has changed, nothing is taken. */
-  popTake: command(50, FEATURE_LEVELS.v3, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    from: number,
-    count: number,
-    invisibleMs: number,
-  }),
+  popTake: command(
+    50,
+    FEATURE_LEVELS.v3,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      from: number,
+      count: number,
+      invisibleMs: number,
+    },
+    { work: 'new', readsFrom: ({ group, topicId, queueId, from }) => [{ group, topicId, queueId, offset: from }] },
+  ),
   /**
    * Delivers messages again that were not acknowledged in time: up to `upTo`, they move to a checkpoint of this entry. Messages that the
    * leader could not read along with them stay in the old one.
    */
-  popRevive: command(51, FEATURE_LEVELS.v3, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    checkpoint: number,
-    upTo: number,
-    invisibleMs: number,
-  }),
+  popRevive: command(
+    51,
+    FEATURE_LEVELS.v3,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      checkpoint: number,
+      upTo: number,
+      invisibleMs: number,
+    },
+    { work: 'new' },
+  ),
   /** Like popRevive, for messages with which a consumer has died. The leader decides on the state of the next delivery. */
-  popRescue: command(59, FEATURE_LEVELS.v8, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    checkpoint: number,
-    upTo: number,
-    invisibleMs: number,
-    attempts: number,
-    deaths: number,
-    phase: field<PhaseNumber>(),
-  }),
+  popRescue: command(
+    59,
+    FEATURE_LEVELS.v8,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      checkpoint: number,
+      upTo: number,
+      invisibleMs: number,
+      attempts: number,
+      deaths: number,
+      phase: field<PhaseNumber>(),
+    },
+    { work: 'new' },
+  ),
   /**
    * For order by key: moves the cursor like popTake, as far as there is room, and lets the messages wait. It also drops the waiting
    * messages that retention has deleted.
    */
-  popLook: command(65, FEATURE_LEVELS.v8, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    from: number,
-    count: number,
-  }),
+  popLook: command(
+    65,
+    FEATURE_LEVELS.v8,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      from: number,
+      count: number,
+    },
+    { work: 'new' },
+  ),
   /** Delivers the waiting messages at these ascending distances from `from`. If one of them does not wait, nothing is delivered. */
-  popPick: command(66, FEATURE_LEVELS.v8, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    from: number,
-    distances: field<readonly number[]>(),
-    invisibleMs: number,
-  }),
+  popPick: command(
+    66,
+    FEATURE_LEVELS.v8,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      from: number,
+      distances: field<readonly number[]>(),
+      invisibleMs: number,
+    },
+    { work: 'new' },
+  ),
   popAck: command(52, FEATURE_LEVELS.v3, {
     receipts: field<readonly PopReceipt[]>(),
   }),
   /** Keeps one message invisible until `invisibleMs` after this entry, under a checkpoint of its own. Its consumer still has it. */
-  popChange: command(53, FEATURE_LEVELS.v3, {
-    receipt: field<PopReceipt>(),
-    invisibleMs: number,
-  }),
+  popChange: command(
+    53,
+    FEATURE_LEVELS.v3,
+    {
+      receipt: field<PopReceipt>(),
+      invisibleMs: number,
+    },
+    { work: 'running' },
+  ),
   /** The same, for a message that has failed or that its consumer begins to run in isolation. */
   popChangePhase: command(58, FEATURE_LEVELS.v8, {
     receipt: field<PopReceipt>(),
@@ -78,13 +108,18 @@ export const POP_COMMANDS = {
     phase: field<PhaseNumber>(),
   }),
   /** Keeps a checkpoint invisible until at least `invisibleMs` after this entry. Its receipts stay valid. */
-  popRenew: command(57, FEATURE_LEVELS.v8, {
-    group: text,
-    topicId: number,
-    queueId: number,
-    checkpoint: number,
-    invisibleMs: number,
-  }),
+  popRenew: command(
+    57,
+    FEATURE_LEVELS.v8,
+    {
+      group: text,
+      topicId: number,
+      queueId: number,
+      checkpoint: number,
+      invisibleMs: number,
+    },
+    { work: 'running' },
+  ),
   /**
    * Returns the messages of [from, to) that are not acknowledged, as if they had not been delivered: no consumer has begun to handle them.
    * They are visible `invisibleMs` after this entry, under a checkpoint of their own, for which there are no receipts.

@@ -2,8 +2,9 @@ import type { DiskSpace } from '../../io/disk.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import type { PlainCommand } from '../state/commands.ts';
-import { DISK_THRESHOLDS, majorityIsFull, usablePart, usedPercent } from './disk-thresholds.ts';
+import { type PlainCommand, traitsOf } from '../state/commands.ts';
+import { type DiskRules, FULLEST_DISK_RULES, MAJORITY_RULES, majorityFreeBytes, majorityUsedPercent } from './disk-rules.ts';
+import { DISK_THRESHOLDS } from './disk-thresholds.ts';
 
 /** The disks of the group's replicas. */
 export interface DiskWatermark {
@@ -32,35 +33,6 @@ export interface DiskPressure {
 }
 export const NO_PRESSURE: DiskPressure = { consumedBytes: 0, dueBytes: 0, isLimit: false };
 
-type Types = ReadonlySet<PlainCommand['type']>;
-
-/** Refused in the second half of the reserve. They begin new work, which writes more entries. */
-const GROWING: Types = new Set([
-  'popTake',
-  'popLook',
-  'popPick',
-  'popRevive',
-  'popRescue',
-  'groupRateCharge',
-  'sendBack',
-  'sendBackFor',
-  'sendBackSeries',
-  'transactionChecks',
-]);
-/** Refused like those, unless a trim waits for them. */
-const DELIVERING: Types = new Set(['delayLevelDue', 'timersDue', 'timersPostpone']);
-/** Refused, too, in the last eighth. Running consumers write them without end; the rest is for operators' commands and the trim. */
-const RECURRING: Types = new Set([
-  'offsetCommit',
-  'offsetRewind',
-  'groupJoin',
-  'groupJoinBy',
-  'groupJoinClient',
-  'queuesLock',
-  'popRenew',
-  'popChange',
-]);
-
 /** Time between measurements while sends are refused. */
 const FULL_CHECK_MS = 1_000;
 /** Between two checks of retention, the disks are measured when the log has grown by this share of their free space. */
@@ -70,7 +42,11 @@ const MEASURED_SHARE = 1 / 16;
  * Measures the disks of all replicas at the leader, and decides what may still be written. Freeing space needs a committed trim and a
  * snapshot. So the leader refuses more and more as the disks fill, and a majority always has room for the way out.
  *
- * A broker group without a backlog policy keeps the rules of its release: whole volumes count, and the fullest one decides.
+ * | free space of the reserve | refused                                                                  |
+ * | ------------------------- | ------------------------------------------------------------------------ |
+ * | all of it                 | sends                                                                    |
+ * | less than half            | commands of `new` work, and of `due` work unless a trim waits for it     |
+ * | less than an eighth       | commands of `running` work; the rest is for operators' commands and trims |
  */
 export class DiskGuard implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -103,14 +79,13 @@ export class DiskGuard implements Deadline, Lifecycle {
     return this.#watermark !== null;
   }
 
-  /** Whether the group follows the rules of earlier releases. */
-  get isAsBefore(): boolean {
-    return this.#context.state.backlogPolicies.general === null || this.#watermark === null;
+  get rules(): DiskRules {
+    return this.#context.state.backlogPolicies.general === null || this.#watermark === null ? FULLEST_DISK_RULES : MAJORITY_RULES;
   }
 
   /** Whether the log has stopped growing for lack of space. */
   get isFull(): boolean {
-    return this.isAsBefore ? this.#context.replica.diskFull?.() === true : this.refusesSends;
+    return this.rules.guardsReserve ? this.refusesSends : this.#context.replica.diskFull?.() === true;
   }
 
   /** Space for the copies before a trim. */
@@ -118,11 +93,12 @@ export class DiskGuard implements Deadline, Lifecycle {
     return this.#freeBytes / 2;
   }
 
-  admits({ type }: PlainCommand): boolean {
+  admits(command: PlainCommand): boolean {
     const reserveBytes = this.#watermark?.reserveBytes ?? 0;
     if (this.#freeBytes >= reserveBytes / 2 || !this.#context.state.backlogPolicies.keepsAny) return true;
-    if (DELIVERING.has(type)) return this.trimAwaitsDelivery;
-    return !GROWING.has(type) && (this.#freeBytes >= reserveBytes / 8 || !RECURRING.has(type));
+    const { work } = traitsOf(command);
+    if (work === 'due') return this.trimAwaitsDelivery;
+    return work === undefined || (work === 'running' && this.#freeBytes >= reserveBytes / 8);
   }
 
   becameReady(): void {
@@ -130,7 +106,7 @@ export class DiskGuard implements Deadline, Lifecycle {
   }
 
   afterApply(): void {
-    if (this.#context.state.endPosition >= this.#measureAt && !this.isAsBefore) this.due();
+    if (this.#context.state.endPosition >= this.#measureAt && this.rules.guardsReserve) this.due();
   }
 
   leadershipLost(): void {
@@ -162,36 +138,28 @@ export class DiskGuard implements Deadline, Lifecycle {
     if (this.#watermark === null) return NO_PRESSURE;
     const { percent, reserveBytes = 0, space, others, voters, filesBegin } = this.#watermark;
     // While the files of the last trim exist, further trims would remove more and more messages from a disk that stays full.
-    const isTrimming = (filesBegin?.() ?? state.startPosition()) < state.startPosition();
+    const isFreeing = (filesBegin?.() ?? state.startPosition()) < state.startPosition();
     const own = await space().catch((error: unknown) => void metrics.event('disk space unknown', { error: String(error) }));
     if (!leadership.ready) return NO_PRESSURE;
-    const volumes = [...(others?.() ?? []), ...(own === undefined ? [] : [own])];
-    const minority = Math.floor((voters?.() ?? volumes.length) / 2);
-    /** The lowest value among the best disks that form a majority. */
-    const ofQuorum = (values: readonly number[]): number | undefined => ranked(values, Math.min(minority, values.length - 1));
-    const usable = volumes.map((volume) => usablePart(volume, reserveBytes));
-    const freeBytes = ofQuorum(volumes.map((volume) => volume.freeBytes)) ?? Number.POSITIVE_INFINITY;
+    const spaces = [...(others?.() ?? []), ...(own === undefined ? [] : [own])];
+    const volumes = { spaces, minority: Math.floor((voters?.() ?? spaces.length) / 2), reserveBytes };
     const stage = this.#stage;
-    this.usedPercent = 100 - (ofQuorum(usable.map((disk) => 100 - usedPercent(disk))) ?? 100);
-    this.#freeBytes = Math.min(freeBytes, own?.freeBytes ?? freeBytes);
+    this.usedPercent = majorityUsedPercent(volumes);
+    this.#freeBytes = Math.min(majorityFreeBytes(volumes), own?.freeBytes ?? Number.POSITIVE_INFINITY);
     this.#measureAt = state.endPosition + this.#freeBytes * MEASURED_SHARE;
 
-    const { isAsBefore } = this;
-    const byThresholds = percent === null && (!isAsBefore || state.setting('diskThresholds') === 1);
+    const { rules, refusesSends: refusesNow, promisedBytes } = this;
+    const byThresholds = percent === null && (rules.guardsReserve || state.setting('diskThresholds') === 1);
     const canTrim = byThresholds && state.segments.starts.length > 1;
-    const mayRefuse = isStuck || this.refusesSends;
-    if (!isAsBefore)
-      this.#refuse(freeBytes - this.promisedBytes < reserveBytes || (mayRefuse && canTrim && this.usedPercent >= DISK_THRESHOLDS.refusing));
-    else if (!isTrimming) this.#refuse(canTrim && majorityIsFull(volumes));
-    if (!isAsBefore && (this.refusesSends || this.#freeBytes < reserveBytes)) deadlines.set(this, FULL_CHECK_MS);
+    this.#refuse(rules.refusesSends(volumes, { refusesNow, canTrim, isStuck, isFreeing, promisedBytes }));
+    if (rules.guardsReserve && (this.refusesSends || this.#freeBytes < reserveBytes)) deadlines.set(this, FULL_CHECK_MS);
     if (this.#stage !== stage) this.onChange?.();
-    if (isTrimming) return NO_PRESSURE;
+    if (isFreeing) return NO_PRESSURE;
 
-    const disks = isAsBefore ? volumes : usable;
     const { cleaning, forced } = byThresholds ? DISK_THRESHOLDS : { cleaning: percent ?? 0, forced: percent ?? 0 };
     return {
-      consumedBytes: excessBytes(disks, cleaning, 0),
-      dueBytes: excessBytes(disks, forced, isAsBefore ? 0 : minority),
+      consumedBytes: rules.excessOfAny(volumes, cleaning),
+      dueBytes: rules.excessOfDeciding(volumes, forced),
       isLimit: percent !== null,
     };
   }
@@ -205,13 +173,4 @@ export class DiskGuard implements Deadline, Lifecycle {
       this.#context.metrics.event(refuses ? 'disks nearly full, messages refused' : 'messages taken again', {});
     this.refusesSends = refuses;
   }
-}
-
-/** The greatest value after `skipped` greater ones. */
-const ranked = (values: readonly number[], skipped: number): number | undefined => values.toSorted((a, b) => b - a)[skipped];
-
-/** Space to free so that at most `ignored` disks are above `percent`; 0 = no threshold. */
-function excessBytes(disks: readonly DiskSpace[], percent: number, ignored: number): number {
-  const excesses = disks.map(({ freeBytes, totalBytes }) => totalBytes - freeBytes - Math.floor((totalBytes * percent) / 100));
-  return percent === 0 ? 0 : Math.max(0, ranked(excesses, ignored) ?? 0);
 }

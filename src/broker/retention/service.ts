@@ -316,7 +316,7 @@ export class RetentionService implements Deadline, Lifecycle {
     const { replica, state } = this.#context;
     // One segment frees more than its copies need, and they fit into the log's reserve.
     const first = (state.segments.starts[0] as SegmentStart).position;
-    if (this.#disks.isFull) return this.#disks.isAsBefore || first === expired ? [first] : [expired, first];
+    if (this.#disks.isFull) return !this.#disks.rules.guardsReserve || first === expired ? [first] : [expired, first];
     const diskStart = this.#freeing(isStillConsumed === undefined ? this.#pressure.dueBytes : this.#pressure.consumedBytes) ?? 0;
     return relocatingTrims(state, expired, { diskStart, logTimeMs: replica.logTimeMs() });
   }

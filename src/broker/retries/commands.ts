@@ -20,17 +20,22 @@ export const RETRY_COMMANDS = {
     dead: flag,
   }),
   /** A delivery entry: reference i says where message i is delivered next. */
-  sendBack: command(41, FEATURE_LEVELS.v3, sendBackFields),
+  sendBack: command(41, FEATURE_LEVELS.v3, sendBackFields, { work: 'new' }),
   /** The same, with the reason of the failed attempts, for entries that make some of the messages dead letters. */
-  sendBackFor: command(160, FEATURE_LEVELS.v7, {
-    ...sendBackFields,
-    reason: text,
-  }),
+  sendBackFor: command(
+    160,
+    FEATURE_LEVELS.v7,
+    {
+      ...sendBackFields,
+      reason: text,
+    },
+    { work: 'new' },
+  ),
   /**
    * Like `sendBack`, but without dead letters, and reference i may stand for a series: its `count` offsets from that of message i on.
    * Applied completely or refused with NOT_READY, so it has no results.
    */
-  sendBackSeries: command(162, FEATURE_LEVELS.v7, sendBackFields),
+  sendBackSeries: command(162, FEATURE_LEVELS.v7, sendBackFields, { work: 'new' }),
   /** Marks dead letters of the group that were sent to their topic again. */
   deadLetterMark: command(42, FEATURE_LEVELS.v3, {
     group: text,

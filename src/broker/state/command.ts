@@ -14,7 +14,25 @@ export const text = field<string>();
 export const number = field<number>();
 export const flag = field<boolean>();
 
-export interface CommandDefinition<F = Readonly<Record<string, Field<unknown>>>> {
+export interface GroupOffset {
+  readonly group: string;
+  readonly topicId: number;
+  readonly queueId: number;
+  readonly offset: number;
+}
+
+/** What the leader must know about a command before it is applied. None of this is in the log. */
+export interface CommandTraits<C = never> {
+  /**
+   * Decides when full disks refuse the command (`retention/disk-guard.ts`). `new`: it begins work that writes more entries. `due`: it
+   * delivers delayed messages. `running`: consumers write it without end. Without this, it is never refused.
+   */
+  readonly work?: 'new' | 'due' | 'running';
+  /** The offsets from which it may make a group read, although the messages count as consumed now (`retention/rewinds.ts`). */
+  readonly readsFrom?: 'anywhere' | ((command: C) => readonly GroupOffset[]);
+}
+
+export interface CommandDefinition<F = Readonly<Record<string, Field<unknown>>>> extends CommandTraits {
   readonly number: number;
   /** The feature level that every replica must have before the command may be proposed. */
   readonly level: number;
@@ -26,8 +44,9 @@ export function command<const F extends Readonly<Record<string, Field<unknown>>>
   number: number,
   level: number,
   fields: F,
+  traits: CommandTraits<{ readonly [N in keyof F]: ValueOf<F[N]> }> = {},
 ): CommandDefinition<F> {
-  return { number, level, fields };
+  return { number, level, fields, ...traits };
 }
 
 type ValueOf<F> = F extends Field<infer T> ? T : never;

@@ -25,7 +25,7 @@ import { SETTING_COMMANDS } from '../settings/commands.ts';
 import { assertLevelKnown, FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
 import { TOPIC_COMMANDS } from '../topics/commands.ts';
 import { TRANSACTION_COMMANDS } from '../transactions/commands.ts';
-import type { CommandDefinition, CommandIn } from './command.ts';
+import type { CommandDefinition, CommandIn, CommandTraits } from './command.ts';
 
 /**
  * Commands of the state machine. The body of a `command` entry is [CRC-32 u32][msgpack array [level, number, …fields]].
@@ -111,6 +111,10 @@ export const plainPackr: { pack(value: unknown): Uint8Array; unpack(bytes: Uint8
 export function levelOf(command: Command): number {
   if (command.type === 'featureLevelRaise') return command.level;
   return LAYOUT[command.type].level;
+}
+
+export function traitsOf({ type }: PlainCommand): CommandTraits<PlainCommand> {
+  return COMMANDS[type] as CommandTraits<PlainCommand>;
 }
 
 function valuesOf(command: Command): unknown[] {

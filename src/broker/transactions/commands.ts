@@ -25,9 +25,14 @@ export const TRANSACTION_COMMANDS = {
     outcomes: field<readonly Outcome[]>(),
   }),
   /** Transactions whose producer groups are asked for the outcome, each with the number of earlier checks. */
-  transactionChecks: command(31, FEATURE_LEVELS.v3, {
-    checks: field<readonly (readonly [transaction: number, before: number])[]>(),
-  }),
+  transactionChecks: command(
+    31,
+    FEATURE_LEVELS.v3,
+    {
+      checks: field<readonly (readonly [transaction: number, before: number])[]>(),
+    },
+    { work: 'new' },
+  ),
   /** Rolls back transactions that have had all their checks. The references place them in TRANS_CHECK_MAX_TIME_TOPIC. */
   transactionsExpire: command(32, FEATURE_LEVELS.v3, {
     transactions: field<readonly number[]>(),

@@ -182,8 +182,8 @@ export class RelocationService implements Lifecycle {
     const planned = state.retentions.changes;
     // Backlogs get their units first.
     const freeUnits = StateLimits.maxRetainedUnits - (backlogs?.units ?? 0);
-    const { isFull, isAsBefore } = this.#disks;
-    let plan = isFull && isAsBefore ? NOTHING_RETAINED : await this.#planner.plan(position, expired, freeUnits);
+    const { isFull, rules } = this.#disks;
+    let plan = isFull && !rules.guardsReserve ? NOTHING_RETAINED : await this.#planner.plan(position, expired, freeUnits);
     const neededBytes = names.bytes + (await scan.waitingBytes());
     this.#check(leadership);
     const spareBytes = this.#maxNeededBytes(position, trim) - neededBytes;
@@ -219,10 +219,10 @@ export class RelocationService implements Lifecycle {
   /** Limit for the copies besides those of backlogs, which CopyCosts has weighed. */
   #maxNeededBytes(position: number, { cause, backlogs }: Trim): number {
     const { replica, state } = this.#context;
-    const { isFull, isAsBefore, roomBytes } = this.#disks;
+    const { isFull, rules, roomBytes } = this.#disks;
     const freedBytes = cause === 'size' && !isFull ? position - state.startPosition() : replica.diskBytes(state.startPosition(), position);
     if (!isFull) return MAX_NEEDED_SHARE * freedBytes;
-    if (isAsBefore) return MAX_NEEDED_SHARE_WHEN_FULL * freedBytes;
+    if (!rules.guardsReserve) return MAX_NEEDED_SHARE_WHEN_FULL * freedBytes;
     return Math.min(MAX_NEEDED_SHARE * freedBytes, roomBytes - (backlogs?.copyBytes ?? 0));
   }
 

@@ -1,0 +1,79 @@
+import type { DiskSpace } from '../../io/disk.ts';
+import { DISK_THRESHOLDS, majorityIsFull, usablePart, usedPercent } from './disk-thresholds.ts';
+
+/** One measurement of a group's disks. */
+export interface Volumes {
+  readonly spaces: readonly DiskSpace[];
+  /** Number of voters that a commit can do without. */
+  readonly minority: number;
+  readonly reserveBytes: number;
+}
+
+/** What decides about sends, besides the free space. */
+export interface SendFacts {
+  readonly refusesNow: boolean;
+  /** The standard thresholds apply, and the log has segments to delete. */
+  readonly canTrim: boolean;
+  /** Retention had its chance to free space, and did not. */
+  readonly isStuck: boolean;
+  /** The files of the last trim still exist. */
+  readonly isFreeing: boolean;
+  /** Copies that the running relocation has yet to write. */
+  readonly promisedBytes: number;
+}
+
+/** How the use of the disks is judged. */
+export interface DiskRules {
+  /** The leader watches the reserve of all replicas. Otherwise each replica's log refuses messages at its own reserve. */
+  readonly guardsReserve: boolean;
+  /** Space to free so that no disk is above `percent`. */
+  excessOfAny(volumes: Volumes, percent: number): number;
+  /** Space to free so that the disks which decide about unconsumed messages are not above `percent`. */
+  excessOfDeciding(volumes: Volumes, percent: number): number;
+  refusesSends(volumes: Volumes, facts: SendFacts): boolean;
+}
+
+/** For a group with a backlog policy: volumes count without their reserve, and the majority decides. */
+export const MAJORITY_RULES: DiskRules = {
+  guardsReserve: true,
+  excessOfAny: (volumes, percent) => excessBytes(usableOf(volumes), percent, 0),
+  excessOfDeciding: (volumes, percent) => excessBytes(usableOf(volumes), percent, volumes.minority),
+  refusesSends: (volumes, { refusesNow, canTrim, isStuck, promisedBytes }) =>
+    majorityFreeBytes(volumes) - promisedBytes < volumes.reserveBytes ||
+    ((isStuck || refusesNow) && canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing),
+};
+
+/** For a group that an earlier release formed, until it gets a backlog policy: whole volumes count, and the fullest one decides. */
+export const FULLEST_DISK_RULES: DiskRules = {
+  guardsReserve: false,
+  excessOfAny: ({ spaces }, percent) => excessBytes(spaces, percent, 0),
+  excessOfDeciding: ({ spaces }, percent) => excessBytes(spaces, percent, 0),
+  refusesSends: ({ spaces }, { refusesNow, canTrim, isFreeing }) => (isFreeing ? refusesNow : canTrim && majorityIsFull(spaces)),
+};
+
+/** Free space on the fullest disk that a commit needs. */
+export function majorityFreeBytes({ spaces, minority }: Volumes): number {
+  const values = spaces.map(({ freeBytes }) => freeBytes);
+  return ofMajority(values, minority) ?? Number.POSITIVE_INFINITY;
+}
+
+/** Used part of the usable space on the fullest disk that a commit needs. */
+export function majorityUsedPercent(volumes: Volumes): number {
+  const freePercents = usableOf(volumes).map((disk) => 100 - usedPercent(disk));
+  return 100 - (ofMajority(freePercents, volumes.minority) ?? 100);
+}
+
+const usableOf = ({ spaces, reserveBytes }: Volumes): DiskSpace[] => spaces.map((space) => usablePart(space, reserveBytes));
+
+/** The greatest value after `skipped` greater ones. */
+const ranked = (values: readonly number[], skipped: number): number | undefined => values.toSorted((a, b) => b - a)[skipped];
+
+/** The lowest value among the best disks that form a majority. */
+const ofMajority = (values: readonly number[], minority: number): number | undefined =>
+  ranked(values, Math.min(minority, values.length - 1));
+
+/** Space to free so that at most `ignored` disks are above `percent`; 0 = no threshold. */
+function excessBytes(disks: readonly DiskSpace[], percent: number, ignored: number): number {
+  const excesses = disks.map(({ freeBytes, totalBytes }) => totalBytes - freeBytes - Math.floor((totalBytes * percent) / 100));
+  return percent === 0 ? 0 : Math.max(0, ranked(excesses, ignored) ?? 0);
+}
