@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
 import { encodeCommand } from '../../broker/state/commands.ts';
 import type { BrokerConfig } from '../../config.ts';
 import { DiskError } from '../../io/disk.ts';
@@ -26,8 +26,8 @@ import { LogWriter } from './log-writer.ts';
 import { isoTime, type RestorePlan } from './plan.ts';
 import type { RestoreSource } from './source.ts';
 
-/** The restored time may be before the group was upgraded, and compressed segments need this level. */
-export const RESTORED_LEVEL: number = FEATURE_LEVELS.v9;
+/** The restored time may be before the group was upgraded, but the restore writes the files of this release. */
+export const RESTORED_LEVEL: number = NEWEST_FEATURE_LEVEL;
 
 /** Lies in the directory while a restore is under way, so that an interrupted one can be continued. */
 interface RestoreNote extends RestorePlan {
