@@ -208,6 +208,19 @@ const LEVEL_8: readonly Command[] = [
   { type: 'queueLocksExpire', upToIndex: 77 },
   { type: 'featureLevelRaise', level: 8 },
 ];
+const LEVEL_9: readonly Command[] = [
+  { type: 'trim', position: 2 ** 30, expired: 2 ** 31, asOf: 77, cause: 'disk', isForced: true },
+  { type: 'retain', topicId: 1, queueId: 2, from: 5, logTimesMs: [TIME_MS], cause: 'age', isForced: false },
+  { type: 'backlogPolicySet', topic: 'orders', policy: 'drop' },
+  { type: 'dropsReported', group: 'audit', topic: 'orders', messages: 3 },
+  { type: 'dropsClear', group: 'audit' },
+  { type: 'groupForget', group: 'audit', topicId: 1 },
+  { type: 'deadLettersPurge', group: 'audit' },
+  { type: 'offsetRewind', ...MEMBER, offsets: [[1, 2, 5, 9]] },
+  { type: 'popRemove', ...POPPED, offset: 5 },
+  { type: 'dedupRelease', keys: [[1, [1, 2, 3, 2 ** 31], '01'.repeat(16)]] },
+  { type: 'featureLevelRaise', level: 9 },
+];
 const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [1, LEVEL_1],
   [2, LEVEL_2],
@@ -215,6 +228,7 @@ const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [6, LEVEL_6],
   [7, LEVEL_7],
   [8, LEVEL_8],
+  [9, LEVEL_9],
 ]);
 
 describe('golden files', () => {

@@ -11,6 +11,7 @@ import { golden, PINNED_LEVELS } from './golden.ts';
 import { Level5Entries } from './state-5.ts';
 import { Level7Entries } from './state-7.ts';
 import { Level8Entries } from './state-8.ts';
+import { Level9Entries } from './state-9.ts';
 
 const SEGMENT_BYTES = 16_384;
 
@@ -61,7 +62,8 @@ function built(level: number, queues: MemoryQueues): BrokerStateMachine {
   command({ type: 'offsetCommit', commits: [['audit', '', [[1, 0, 5, 0]]]] });
   command({ type: 'cut', position: SEGMENT_BYTES });
   command({ type: 'setSetting', name: 'retentionBytes', value: 2 ** 33 });
-  if (level >= 8) new Level8Entries(machine, replica).addAll();
+  if (level >= 9) new Level9Entries(machine, replica).addAll();
+  else if (level >= 8) new Level8Entries(machine, replica).addAll();
   else if (level >= 7) new Level7Entries(machine, replica).addAll();
   else if (level >= 5) new Level5Entries(machine, replica).addAll();
   return machine;

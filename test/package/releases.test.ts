@@ -37,6 +37,7 @@ const RELEASES = [
   { name: 'level-6', changed: [...SINCE_LEVEL_7, ...SINCE_LEVEL_8] },
   { name: 'level-7', changed: SINCE_LEVEL_8 },
   { name: 'level-8', changed: [] },
+  { name: 'level-9', changed: [] },
 ];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out/;

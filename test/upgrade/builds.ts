@@ -20,7 +20,9 @@ export const FIRST_RELEASE: Release = { name: 'level-6', level: 6 };
 export const SECOND_RELEASE: Release = { name: 'level-7', level: 7 };
 /** Commit 8dec11c3. */
 export const THIRD_RELEASE: Release = { name: 'level-8', level: 8 };
-export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE];
+/** Commit 9034037a. */
+export const FOURTH_RELEASE: Release = { name: 'level-9', level: 9 };
+export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE];
 
 /** An unpacked build of an earlier commit (see README.md). */
 export interface PinnedBuild {
@@ -49,6 +51,12 @@ export function clientOf({ client }: PinnedBuild): typeof LedgerClient {
 export function unpackData({ name }: Release, dir: string): string {
   execFileSync('tar', ['-xzf', join(import.meta.dirname, 'builds', `${name}-data.tar.gz`), '-C', dir]);
   return join(dir, 'data');
+}
+
+/** The environment of a replica whose wall clock is ahead by so much. */
+export function shiftedClock(shiftMs: number): Record<string, string> {
+  const program = `const { now } = Date; Date.now = () => now() + ${shiftMs};`;
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(program)}` };
 }
 
 /** This checkout's own program. */

@@ -13,7 +13,10 @@ const QUEUE = { topic: 'jobs', brokerName: 'a', queueId: 0 };
 /** Single small messages fill 60 % of a segment, and large ones the rest. The pinned data directories have too little padding. */
 const BODIES = Array.from({ length: 2508 }, (_, n) => String(n).padEnd(n < 2500 ? 0 : 1_000_000));
 
-test.each(RELEASES)('a segment that $name wrote is compressed after the upgrade, and read whole', async (release) => {
+/** Later releases compress by themselves. */
+const UNCOMPRESSED = RELEASES.filter(({ level }) => level < 9);
+
+test.each(UNCOMPRESSED)('a segment that $name wrote is compressed after the upgrade, and read whole', async (release) => {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-compression-'));
   const [port, dataDir] = [await freeBasePort(HOST, 1), join(dir, 'data')];
   const args = ['--port', String(port), '--data-dir', dataDir, '--segment-bytes', '16MiB', '--flush', 'async'];

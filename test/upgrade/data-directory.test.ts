@@ -8,7 +8,7 @@ import { LocalReplica } from '../../src/cli/local/local-replica.ts';
 import { LedgerClient, type ReceivedMessage } from '../../src/index.ts';
 import { cli } from '../cli/run.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
-import { RELEASES, type Release, unpackData } from './builds.ts';
+import { RELEASES, type Release, shiftedClock, unpackData } from './builds.ts';
 import { COMMITTED, MESSAGES, messageOf, QUEUES, queueOf } from './data-content.ts';
 import { GROUPS, type KeptIds, QUOTA, RETENTION } from './data-features.ts';
 import { DELETED_GROUP, hasReusedSegment, type Level7Ids, PERMISSIONS, SERIES, USER } from './data-level-7.ts';
@@ -23,6 +23,15 @@ import {
   LIMIT,
   SCHEDULE,
 } from './data-level-8.ts';
+import {
+  BACKLOG,
+  hasCompressedSegment,
+  hasFirstSegment,
+  LEVEL_9_TOPICS,
+  type Level9Ids,
+  QUIET_BODIES,
+  STOPPED_GROUP,
+} from './data-level-9.ts';
 
 const idsOf = ({ name }: Release): unknown => JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
 
@@ -99,25 +108,48 @@ async function finishLevel8(client: LedgerClient): Promise<void> {
   expect((await ranked.pop(1)).map((message) => message.text())).toEqual(['priority 2']);
 }
 
+async function checkLevel9(client: LedgerClient, { removed }: Level9Ids): Promise<void> {
+  const { kept, dropped, quiet } = LEVEL_9_TOPICS;
+  const admin = client.admin();
+  expect(await admin.jobState(STOPPED_GROUP, kept, removed)).toMatchObject({ state: 'removed' });
+  expect((await admin.drops()).drops).toMatchObject([{ group: STOPPED_GROUP, topic: dropped, messages: BACKLOG.length, cause: 'age' }]);
+  expect(texts(await drain(client, { topic: quiet, brokerName: 'a', queueId: 0 }))).toEqual(QUIET_BODIES);
+}
+
+/** Consumes the relocated backlog, and skips the removed job behind it. */
+async function finishLevel9(client: LedgerClient): Promise<void> {
+  const topic = LEVEL_9_TOPICS.kept;
+  await client.producer().send({ topic, body: 'last' });
+  await using worker = client.popConsumer({ group: STOPPED_GROUP, topic });
+  const bodies: string[] = [];
+  while (!bodies.includes('last')) bodies.push(...(await worker.pop()).map((message) => message.text()));
+  expect(bodies).toEqual([...BACKLOG, 'last']);
+}
+
+async function finishAll(client: LedgerClient, { level }: Release): Promise<void> {
+  if (level >= 8) await finishLevel8(client);
+  if (level >= 9) await finishLevel9(client);
+}
+
 async function checkAll(client: LedgerClient, endpoint: string, release: Release): Promise<void> {
   const { level } = release;
   await checkContent(client, [
     'features',
     ...(level >= 7 ? ['level-7'] : []),
     ...(level >= 8 ? Object.values(LEVEL_8_TOPICS) : []),
+    ...(level >= 9 ? Object.values(LEVEL_9_TOPICS) : []),
     'orders',
   ]);
   await checkFeatures(client, idsOf(release) as KeptIds);
   if (level >= 7) await checkLevel7(endpoint, idsOf(release) as Level7Ids);
   if (level >= 8) await checkLevel8(client, idsOf(release) as Level8Ids);
+  if (level >= 9) await checkLevel9(client, idsOf(release) as Level9Ids);
 }
 
 /** Sets a replica's clock to a time at which the lease of the popped message has ended, and the deduplication window has not. */
 function clockFor(release: Release): Record<string, string> {
   if (release.level < 8) return {};
-  const shiftMs = (idsOf(release) as Level8Ids).writtenAtMs + 2 * LEASE_MS - Date.now();
-  const program = `const { now } = Date; Date.now = () => now() + ${shiftMs};`;
-  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(program)}` };
+  return shiftedClock((idsOf(release) as Level8Ids).writtenAtMs + 2 * LEASE_MS - Date.now());
 }
 
 /** Unpacks the release's data, and prepares a replica on the directory `name` beside it. */
@@ -144,7 +176,8 @@ async function start(replica: LocalReplica): Promise<void> {
 
 test.each(RELEASES)('a data directory of $name, killed with -9, is read whole, written to, raised, and read again', async (release) => {
   const { dataDir, replica } = await prepare(release, 'data');
-  expect(hasReusedSegment(dataDir)).toBe(release.level >= 7);
+  expect(hasReusedSegment(dataDir)).toBe(release.level === 7 || release.level === 8);
+  expect(hasCompressedSegment(dataDir) && !hasFirstSegment(dataDir)).toBe(release.level >= 9);
   for (const added of [0, 1]) {
     await start(replica);
     await until('its level is raised', async () => (await replica.status())?.['featureLevel'] === NEWEST_FEATURE_LEVEL);
@@ -153,7 +186,7 @@ test.each(RELEASES)('a data directory of $name, killed with -9, is read whole, w
     const queue = { topic: 'orders', brokerName: 'a', queueId: 1 };
     const { offset } = await client.producer().send({ topic: 'orders', queue, body: `more ${added}` });
     expect(offset).toBe(MESSAGES / QUEUES + added);
-    if (added === 1 && release.level >= 8) await finishLevel8(client);
+    if (added === 1) await finishAll(client, release);
     await replica.end('SIGKILL', 0);
   }
 });
@@ -167,5 +200,5 @@ test.each(RELEASES.filter(({ level }) => level >= 8))('an archive of $name is ve
   expect(await cli(['cluster', 'resume', '--endpoint', replica.endpoint])).toMatchObject({ exit: 0 });
   await using client = new LedgerClient({ endpoints: replica.endpoint });
   await checkAll(client, replica.endpoint, release);
-  await finishLevel8(client);
+  await finishAll(client, release);
 });

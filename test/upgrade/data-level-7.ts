@@ -15,11 +15,15 @@ export const PERMISSIONS = [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'] 
 export const DELETED_GROUP = 'former';
 export const SERIES = ['first', 'second', 'third'];
 
-/** Fills the log until retention has cut it, so that the next segments are written into the files of deleted ones. */
-export async function leaveSpareSegments(client: LedgerClient, topic: string, dataDir: string): Promise<void> {
+/** Writes several segments more than `RETENTION_BYTES`. */
+export async function fillLog(client: LedgerClient, topic: string): Promise<void> {
   const producer = client.producer({ compressType: 'none' });
   const body = new Uint8Array(MIB / 2).fill(1);
   for (let bytes = 0; bytes < RETENTION_BYTES + 40 * MIB; bytes += body.length) await producer.send({ topic, body });
+}
+
+/** Waits until retention has trimmed the log, so that the next segments are written into the files of deleted ones. */
+export async function untilSpareSegments(dataDir: string): Promise<void> {
   const spares = (): number =>
     readdirSync(dataDir, { recursive: true, encoding: 'utf8' }).filter((name) => name.startsWith('spare/')).length;
   await until('deleted segments wait to be reused', () => spares() > 1, 60_000);

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
 import { LedgerClient, type PoppedMessage } from '../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import { clientOf, FIRST_RELEASE, FOURTH_RELEASE, SECOND_RELEASE, THIRD_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 const FAST = { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 100 } as const;
@@ -91,12 +91,14 @@ test('replicas and clients of all earlier releases and of this one share all fea
   const first = unpackBuild(FIRST_RELEASE, dir);
   const second = unpackBuild(SECOND_RELEASE, dir);
   const third = unpackBuild(THIRD_RELEASE, dir);
+  const fourth = unpackBuild(FOURTH_RELEASE, dir);
   await using group = await UpgradeGroup.make();
   await group.start(first.program);
   await using client = new LedgerClient({ endpoints: group.endpoints });
   await using firstClient = new (clientOf(first))({ endpoints: group.endpoints });
   await using secondClient = new (clientOf(second))({ endpoints: group.endpoints });
   await using thirdClient = new (clientOf(third))({ endpoints: group.endpoints });
+  await using fourthClient = new (clientOf(fourth))({ endpoints: group.endpoints });
   const reaches = (level: number): Promise<void> =>
     until(`every replica is at level ${level}`, async () => (await group.levels()).every((each) => each === level));
   const useAll = async (when: string, ...older: LedgerClient[]): Promise<void> => {
@@ -127,8 +129,14 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await useAll('third-leads', thirdClient);
   await group.lead(3);
   await useAll('leads-third', thirdClient);
+  for (const replicaId of [1, 2]) await group.replace(replicaId, fourth.program);
+  await reaches(FOURTH_RELEASE.level);
+  await group.lead(1);
+  await useAll('fourth-leads', fourthClient);
+  await group.lead(3);
+  await useAll('leads-fourth', fourthClient);
   for (const replicaId of [1, 2]) await group.replace(replicaId, TODAYS_PROGRAM);
   await reaches(NEWEST_FEATURE_LEVEL);
   await Promise.all([firstClient, secondClient].map((older, i) => usePriorities(client, older, `priorities-${i}`)));
-  await useAll('raised', firstClient, secondClient, thirdClient);
-}, 240_000);
+  await useAll('raised', firstClient, secondClient, thirdClient, fourthClient);
+}, 300_000);

@@ -5,7 +5,16 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
 import { LedgerClient } from '../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, FIRST_RELEASE, type PinnedBuild, SECOND_RELEASE, THIRD_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import {
+  clientOf,
+  FIRST_RELEASE,
+  FOURTH_RELEASE,
+  type PinnedBuild,
+  SECOND_RELEASE,
+  THIRD_RELEASE,
+  TODAYS_PROGRAM,
+  unpackBuild,
+} from './builds.ts';
 import { Load } from './load.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
@@ -16,11 +25,13 @@ let dir: string;
 let first: PinnedBuild;
 let second: PinnedBuild;
 let third: PinnedBuild;
+let fourth: PinnedBuild;
 beforeAll(() => {
   dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
   first = unpackBuild(FIRST_RELEASE, dir);
   second = unpackBuild(SECOND_RELEASE, dir);
   third = unpackBuild(THIRD_RELEASE, dir);
+  fourth = unpackBuild(FOURTH_RELEASE, dir);
 });
 afterAll(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
 
@@ -30,8 +41,9 @@ async function withLoad(group: UpgradeGroup, topic: string, work: (load: Load) =
   await using oldest = new (clientOf(first))({ endpoints: group.endpoints });
   await using older = new (clientOf(second))({ endpoints: group.endpoints });
   await using old = new (clientOf(third))({ endpoints: group.endpoints });
+  await using previous = new (clientOf(fourth))({ endpoints: group.endpoints });
   await (topic === 'orders' ? oldest : client).admin().createTopic(topic, { queues: QUEUES });
-  const load = new Load(topic, [client, oldest, older, old], QUEUES);
+  const load = new Load(topic, [client, oldest, older, old, previous], QUEUES);
   await load.start();
   await work(load);
   await load.check(client);
@@ -50,10 +62,10 @@ async function administer(group: UpgradeGroup, topic: string): Promise<void> {
 }
 
 describe('rolling upgrade', () => {
-  test('from the third release to this one, back, and up again under load; then the level is raised and each is restarted', async () => {
+  test('from the fourth release to this one, back, and up again under load; then the level is raised and each is restarted', async () => {
     await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-    await group.start(third.program);
-    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: THIRD_RELEASE.level }] });
+    await group.start(fourth.program);
+    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FOURTH_RELEASE.level }] });
     await withLoad(group, 'orders', async (load) => {
       for (const replicaId of IDS) {
         await administer(group, `made-before-${replicaId}`);
@@ -62,16 +74,16 @@ describe('rolling upgrade', () => {
       }
       await group.lead(2);
       await administer(group, 'made-before-the-raise');
-      expect(await group.levels()).toEqual(IDS.map(() => THIRD_RELEASE.level));
+      expect(await group.levels()).toEqual(IDS.map(() => FOURTH_RELEASE.level));
 
       // The old release can read everything until the feature level is raised, so a downgrade must work.
       for (const replicaId of [3, 1]) {
-        await group.replace(replicaId, third.program);
+        await group.replace(replicaId, fourth.program);
         await load.progress();
       }
       await group.lead(1);
       await group.lead(2);
-      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: THIRD_RELEASE.level }] });
+      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FOURTH_RELEASE.level }] });
       const asked = await group.cli('cluster', 'upgrade', '--level', String(NEWEST_FEATURE_LEVEL));
       expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
       for (const replicaId of [1, 3]) {
