@@ -21,7 +21,8 @@ export function isOutOfSpace(error: unknown): boolean {
   // Clients' connections may use up all descriptors. If the leader ended because of that, they would move to the next leader.
   if (error.code === 'EMFILE' || error.code === 'ENFILE') return error.operation === 'open';
   if (error.code !== 'ENOSPC' && error.code !== 'EDQUOT') return false;
-  return error.operation === 'open' || error.operation === 'write' || error.operation === 'ftruncate' || error.operation === 'mkdir';
+  // A rename may need a block for its directory. It is atomic, so one that is refused has changed nothing.
+  return ['open', 'write', 'ftruncate', 'mkdir', 'rename'].includes(error.operation);
 }
 
 export interface OpenOptions {

@@ -77,12 +77,12 @@ export class SnapshotStore {
       await this.#disk.remove(`${this.#directory}/${SAVING}`);
       try {
         await this.#withFile(SAVING, true, (file) => writeSnapshot(file, meta, state));
+        await this.#install(SAVING, meta);
       } catch (error) {
         // An incomplete snapshot must not occupy space that the log needs.
         if (isOutOfSpace(error)) await this.#disk.remove(`${this.#directory}/${SAVING}`);
         throw error;
       }
-      await this.#install(SAVING, meta);
       this.savedCount++;
       return meta;
     });

@@ -63,7 +63,10 @@ export class SegmentForms {
     const mayReplace = (): boolean => isCurrent() && !segment.dirty;
     const replaced = await this.exclusive(async () => {
       if (!mayReplace()) return disk.remove(path + TEMPORARY).then(() => null);
-      await disk.rename(path + TEMPORARY, path);
+      await disk.rename(path + TEMPORARY, path).catch(async (error: unknown) => {
+        await disk.remove(path + TEMPORARY);
+        throw error;
+      });
       await disk.syncDirectory(directory);
       if (!mayReplace()) return unlink(disk, path, 0).then(() => null);
       this.#segments[this.#segments.indexOf(segment)] = isRaw ? { ...next, compressedBytes: sizeBytes } : { ...next, isExpanded: true };

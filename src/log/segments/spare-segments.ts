@@ -135,5 +135,5 @@ export class SpareSegments {
 
 /** The log does without a spare if the disk is full, if it is on another file system, or if an operator has deleted the spare. */
 function cannotMove(error: unknown): boolean {
-  return isOutOfSpace(error) || (error instanceof DiskError && ['ENOSPC', 'EXDEV', 'ENOENT'].includes(error.code));
+  return isOutOfSpace(error) || (error instanceof DiskError && ['EXDEV', 'ENOENT'].includes(error.code));
 }

@@ -184,7 +184,7 @@ describe('at each disk operation of a compression, and of an expansion for a rep
       const reached = Promise.withResolvers<boolean>();
       let left = step;
       world.disk.fault = ({ operation, path }) => {
-        const needsSpace = path.endsWith('.tmp') && operation !== 'rename' && operation !== 'remove';
+        const needsSpace = path.endsWith('.tmp') && operation !== 'remove';
         if (operation === 'read' || (code === 'ENOSPC' && !needsSpace) || left-- !== 0) return null;
         reached.resolve(true);
         return code;
