@@ -137,6 +137,7 @@ export interface BrokerGroupSummary {
   readonly leader: number | null;
   /** No replica that could name the leader can be verified. */
   readonly isLeaderUnknown?: true;
+  /** Voters that run and have space for new entries. */
   readonly votersUp: number;
   readonly voters: number;
   /** Used part of the fullest replica's disk, 0…1. */

@@ -4,6 +4,7 @@ import type { Problem, ReplicaRow, Sends, Trend } from './api.ts';
 import type { Finding } from './findings.ts';
 import { LIMITS } from './limits.ts';
 import type { GroupState } from './lists.ts';
+import { storesNothing } from './replica-states.ts';
 
 /** More groups with a problem are counted, not listed. */
 export const MAX_LISTED = 50;
@@ -23,6 +24,10 @@ export class ProblemAges {
   }
 }
 
+const ON_RESERVE =
+  'Only the reserve is left on this disk. Remove other files from it, or add space. Messages are refused when most replicas are full.';
+const STORES_NOTHING =
+  'This replica stores no new messages, so they have one copy fewer. Remove other files from its disk, or add space. It also catches up when retention has made the log small enough.';
 const TOO_SLOW = 'Its disk or its network is too slow for the load: mend that, or move the replica to another machine.';
 /** For a replica that is behind, by the trend of its distance. */
 const CATCHING_UP: Readonly<Record<Trend | 'unknown', string>> = {
@@ -72,8 +77,7 @@ export function replicaProblems(
       const object = `${brokerName}-${replicaId}`;
       const about = { object, link, severity: 'warning' } as const;
       if (diskFull) {
-        const remedy =
-          'Only the reserve is left on this disk. Remove other files from it, or add space. Messages are refused when most replicas are full.';
+        const remedy = storesNothing(replica) ? STORES_NOTHING : ON_RESERVE;
         found.push({ ...about, severity: 'bad', kind: 'diskReserve', title: 'Disk full', remedy });
       } else if ((diskUsed ?? 0) > LIMITS.diskUsed) {
         const severity = (diskUsed ?? 0) > LIMITS.diskNearlyFull ? 'bad' : 'warning';

@@ -6,6 +6,8 @@ import { replicaKey } from './rates.ts';
 
 /** Leadership is only given to a replica that is about this close, so that writes wait for milliseconds. */
 const NEARLY_EQUAL_ENTRIES = 1_000;
+/** The log grows its file in steps of up to 1 MiB, and so stops with less than this. */
+const NO_SPACE_BYTES = 2 * 1024 * 1024;
 
 export interface Replicas {
   readonly views: readonly ReplicaView[];
@@ -51,6 +53,12 @@ function stateOf(
   const featureLevel = status?.featureLevel ?? null;
   const health = { healthy: fault === null, fault, ...(unverified === undefined ? {} : { unverified }) };
   return { brokerName, replicaId, address, role, behind, silentMs, ...log, ...disk, featureLevel, ...health, canLead };
+}
+
+/** Whether a replica runs, but has no space for further entries. One that only uses its reserve still stores them. */
+export function storesNothing({ diskFull, diskSpace, behind }: ReplicaRow): boolean {
+  const hasNoSpace = (diskSpace?.freeBytes ?? 0) < NO_SPACE_BYTES;
+  return diskFull && (behind ?? 0) > (hasNoSpace ? 0 : LIMITS.behindEntries);
 }
 
 function roleOf(role: string, isVoter: boolean): ReplicaRow['role'] {

@@ -225,6 +225,22 @@ test('problems of replicas: one that is down, one that is behind, one with a ful
   expect((await page<OverviewPage>('overview')).problems.map(({ forMs }) => forMs)).toEqual([60_000, 60_000, 60_000]);
 });
 
+test.each([
+  ['has no space and is behind', 0, 49_990, 2, 'stores no new messages'],
+  ['has no space, but all entries', 0, 50_000, 3, 'Only the reserve'],
+  ['stores entries in its reserve', 1e9, 49_990, 3, 'Only the reserve'],
+])('the count of voters, if one %s', async (_, freeBytes, matchIndex, votersUp, remedy) => {
+  cluster.views = [
+    replica('a', 1, { lastIndex: 50_000, peers: [{ replicaId: 3, matchIndex, silentMs: 3 }] } as never),
+    replica('a', 2),
+    replica('a', 3, { belowReserve: true, disk: { freeBytes, totalBytes: 1e10 } }),
+  ];
+  expect(await page<OverviewPage>('overview')).toMatchObject({
+    brokerGroups: [{ votersUp, voters: 3 }],
+    problems: [{ object: 'a-3', remedy: expect.stringContaining(remedy) }],
+  });
+});
+
 test('a copy that the replicas of a group refuse is one problem', async () => {
   const conflicts = ['replica 1 runs twice. Stop it'];
   cluster.views = [replica('a', 1, { conflicts }), replica('a', 2, { conflicts }), replica('b', 1, { conflicts: [] })];

@@ -22,7 +22,7 @@ import { replicaKey } from '../rates.ts';
 import { recentFailures } from '../recent-failures.ts';
 import { askHistory, plotOf } from '../recent-plot.ts';
 import { failedGroups } from '../refusal.ts';
-import { replicaStates } from '../replica-states.ts';
+import { replicaStates, storesNothing } from '../replica-states.ts';
 import { answerOf, diagnosisOf, type Sources } from '../sources.ts';
 import { groupRows } from './groups.ts';
 import { scheduleProblems } from './schedules.ts';
@@ -134,7 +134,7 @@ function summaries(replicas: readonly ReplicaRow[], silent: readonly string[], s
       brokerName,
       leader,
       ...(isLeaderUnknown(voters) ? { isLeaderUnknown: true } : {}),
-      votersUp: voters.filter(({ role }) => role !== 'down').length,
+      votersUp: voters.filter((voter) => voter.role !== 'down' && !storesNothing(voter)).length,
       voters: voters.length,
       ...fullest(voters),
       sends: sends.get(brokerName) ?? null,
