@@ -164,7 +164,10 @@ export class Replica implements ReplicaApi {
         return fault === null;
       },
       onClock: (peer, wallMs) => this.#logClock.heard(peer, wallMs),
-      onHealth: (peer, health) => this.#handOvers.heard(peer, health),
+      onHealth: (peer, health) => {
+        this.#handOvers.heard(peer, health);
+        if (peer === this.#role.leader) this.#snapshots.leaderBeginsAt(health.logStart ?? 0);
+      },
       onSnapshotSlice: (peer, head, bytes) => {
         if (bytes.length > 0) this.#installer.slice(peer, head, bytes);
         else this.#sender.written(peer, head);
@@ -500,6 +503,7 @@ export class Replica implements ReplicaApi {
       derived: ports.derived,
       notifyWritten: (to, head) => links.sendSnapshotWritten(to, head),
       exclusive: (work) => this.#snapshots.exclusive(work),
+      lacksSpace: () => this.#snapshots.receivingFailed(),
       pauseApply: () => this.#applier.pause(),
       lowerDurableEnd: (endPosition) => this.#durable.lowerDurableEnd(endPosition),
       installed: (boundary) => {

@@ -376,6 +376,7 @@ export class Server implements ServerView {
       health: () => ({
         ...(this.#replica?.health() ?? { belowReserve: this.#recovered?.log.diskFull ?? false, priority: this.#config.leaderPriority }),
         ...this.#diskUse.read(),
+        logStart: state.startPosition(),
       }),
       formed: () => {
         if (this.#state === 'forming') this.#form().catch((error: unknown) => this.#failed(error));

@@ -52,9 +52,9 @@ export class ArchiveWorld {
   }
 
   /** Ends the host's process, and gives it an empty disk. */
-  empty(host: string): void {
+  empty(host: string, diskBytes = this.#diskBytes): void {
     this.kill(host);
-    this.machine(host).replaceDisk(new SimDisk(host, this.#world.scheduler, this.#diskBytes));
+    this.machine(host).replaceDisk(new SimDisk(host, this.#world.scheduler, diskBytes));
   }
 
   kill(host: string): void {

@@ -24,6 +24,8 @@ export interface PeerHealth {
   readonly disk?: DiskSpace;
   /** It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older release. */
   readonly isApplying?: boolean;
+  /** Start of the log after the trims that it has applied. Missing: an older release. */
+  readonly logStart?: number;
 }
 
 /** Another voter, as the leader sees it. */

@@ -22,6 +22,7 @@ const wireHealth = map({
   priority: u16,
   disk: optional(map({ freeBytes: u53, totalBytes: u53 })),
   isApplying: optional(bool),
+  logStart: optional(u53),
   isDuplicate: optional(bool),
 });
 

@@ -135,6 +135,8 @@ export interface InstallerPorts {
   notifyWritten(to: ReplicaId, head: Uint8Array): void;
   /** Runs while no snapshot is taken and no derived file is written. */
   exclusive(work: () => Promise<void>): Promise<void>;
+  /** The disk has no space for the snapshot. The leader sends it again. */
+  lacksSpace(): void;
   /** Stops applying entries until installed(). */
   pauseApply(): void;
   /** Lowers the recorded durable end, which must not exceed the remaining log. */
@@ -229,6 +231,7 @@ export class SnapshotInstaller {
     } catch (error) {
       // While nothing has changed yet, the leader is notified and tries again; on a full disk, until there is space.
       if (this.#replacing || ((error as Error).name !== 'SnapshotDamagedError' && !isOutOfSpace(error))) throw error;
+      if (isOutOfSpace(error)) this.#ports.lacksSpace();
       await this.#abandon(receiving);
     }
   }

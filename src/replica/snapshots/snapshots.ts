@@ -3,13 +3,14 @@ import { isOutOfSpace } from '../../io/disk.ts';
 import type { Scheduler } from '../../io/scheduler.ts';
 import { sleep } from '../../io/waits.ts';
 import { BLOCK_BYTES } from '../../log/layout.ts';
+import type { SnapshotMeta } from '../../log/metadata/snapshot-format.ts';
 import type { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
 import type { Log, LogBoundary } from '../../log/types.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import type { DerivedFiles } from '../derived.ts';
 import type { StateMachine } from '../types.ts';
 
-/** Interval at which derived files are written behind the log. */
+/** Pause between two writes of the derived files. With thousands of queues, one write can take longer than this. */
 const FLUSH_INTERVAL_MS = 500;
 /** Interval at which a snapshot checks whether the log has become durable up to it. */
 const DURABLE_POLL_MS = 20;
@@ -71,6 +72,10 @@ export class Snapshots {
   #givesWay = false;
   /** The disk is full for derived files. Reported once. */
   #noSpace = false;
+  /** A snapshot from the leader found no space, and no segment has been deleted since. */
+  #cannotReceive = false;
+  /** The log's start according to the leader's state. */
+  #leaderStart = 0;
   /** No new snapshot before this time, because the last one found no space. */
   #notBeforeMs = 0;
   /** The last advanced() that left the log's new start unsaved. isOld: one flush has passed without a further entry, so the group is idle. */
@@ -108,6 +113,16 @@ export class Snapshots {
     if (!this.#ports.store.list().some((meta) => meta.position === position)) this.#take(appliedIndex, logTimeMs, position);
   }
 
+  /** The leader has applied a trim to `position`. This replica may not have that entry yet. */
+  leaderBeginsAt(position: number): void {
+    this.#leaderStart = position;
+  }
+
+  /** The disk had no space for a snapshot from the leader. */
+  receivingFailed(): void {
+    this.#cannotReceive = true;
+  }
+
   /**
    * Runs `work` while no snapshot is taken and no derived file is written. Rejects as `work` does; does nothing after stop(). A
    * snapshot that waits for the log to become durable is given up: on a full disk, the log may wait for space that only `work`
@@ -127,6 +142,7 @@ export class Snapshots {
   /** A snapshot from the leader has replaced state and log. */
   restart(position: number): void {
     this.#unsaved = null;
+    this.#cannotReceive = false;
     this.#lastPosition = position;
     this.#trimAsked = position;
     this.#savedStart = this.#ports.stateMachine.startPosition();
@@ -188,6 +204,8 @@ export class Snapshots {
     // Committed entries may be ahead of the own disk, when a majority without this replica has stored them.
     while (log.durableIndex < index) {
       if (this.#stopped || this.#givesWay || log.poisoned !== null) return false;
+      // The log may wait for space, and no flush runs meanwhile.
+      await this.#makeRoom();
       await sleep(this.#ports.clock, DURABLE_POLL_MS);
     }
     // With asynchronous flush, durable means only written. The entries that the state includes must be synced before the state is saved.
@@ -216,13 +234,29 @@ export class Snapshots {
    * must also name the new start: after a restart, an older state would look for deleted segments.
    */
   async #trim(startPosition: number): Promise<void> {
+    const head = this.#ports.store.list().find((meta) => meta.position === startPosition + BLOCK_BYTES);
+    if (head !== undefined && this.#savedStart >= startPosition) await this.#deleteBefore(head);
+  }
+
+  /**
+   * A follower on a full disk can store neither the entry of a trim nor the leader's snapshot. So it deletes what the leader has trimmed.
+   * Its state then refers to deleted segments, as after an installed snapshot. It cannot serve as a leader before it has applied that trim.
+   */
+  async #makeRoom(): Promise<void> {
+    const { log, store, segmentBytes } = this.#ports;
+    if (!log.diskFull && !this.#noSpace && !this.#cannotReceive) return;
+    const limit = Math.min(this.#leaderStart + BLOCK_BYTES, log.syncedPosition);
+    const head = store.list().findLast(({ position }) => position % segmentBytes === BLOCK_BYTES && position <= limit);
+    if (head !== undefined && head.position > log.start.position) await this.#deleteBefore(head);
+  }
+
+  async #deleteBefore(head: SnapshotMeta): Promise<void> {
     const { log, store, derived } = this.#ports;
-    const head = store.list().find((meta) => meta.position === startPosition + BLOCK_BYTES);
-    if (head === undefined || this.#savedStart < startPosition) return;
     this.#trimmingFrom = log.start.position;
     try {
-      const start = await log.trimTo(startPosition, head);
+      const start = await log.trimTo(head.position - BLOCK_BYTES, head);
       this.#ports.startTrimmed(start);
+      this.#cannotReceive = false;
       await derived.trimBefore(start.position);
       await store.removeBefore(start.position);
     } finally {
@@ -232,21 +266,20 @@ export class Snapshots {
 
   #flushLater(): void {
     this.#ports.clock.setTimer(FLUSH_INTERVAL_MS, () => {
-      if (this.#stopped) return;
-      this.#run(() => this.#flush());
-      this.#flushLater();
+      this.#run(() => this.#flush().finally(() => this.#flushLater()));
     });
   }
 
   async #flush(): Promise<void> {
     const { derived, log, stateMachine, appliedPosition, onEvent } = this.#ports;
+    // Trims come first, because on a full disk the write fails. This one is retried if its head snapshot did not exist yet.
+    const start = stateMachine.startPosition();
+    if (start > log.start.position) await this.#trim(start);
+    await this.#makeRoom();
     // Durable entries may not be applied yet, and a file that is being rebuilt must not claim them.
     await derived.flush(Math.min(log.syncedPosition, appliedPosition()));
     if (this.#noSpace) onEvent('derived files written again', {});
     this.#noSpace = false;
-    // Retries a trim whose head snapshot did not exist yet.
-    const start = stateMachine.startPosition();
-    if (start > log.start.position) await this.#trim(start);
     this.#saveStartWhenIdle();
   }
 

@@ -56,6 +56,7 @@ async function transfer(stateBytes: number, notifiesWritten = true, spaceBytes =
     exclusive: async () => {
       seen.whole = true;
     },
+    lacksSpace: () => undefined,
     pauseApply: () => undefined,
     lowerDurableEnd: async () => undefined,
     installed: () => undefined,

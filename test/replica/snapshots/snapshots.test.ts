@@ -90,6 +90,32 @@ test('a trim whose snapshot found the disk full is made when there is space, alt
   await snapshots.stop();
 });
 
+test('a snapshot waits for at most one write of the derived files, however long these take', async () => {
+  const clock = new ManualClock();
+  const steps: string[] = [];
+  const nothing = async () => undefined;
+  const boundaryAt = (index: number) => ({ index, term: 1, position: 8192, previousChecksum: 0 });
+  const flush = () => new Promise((resolve) => clock.setTimer(2_000, () => resolve(steps.push('flush'))));
+  const snapshots = new Snapshots({
+    clock,
+    log: { start: { position: 0 }, durableIndex: 1, durablePosition: 8192, syncedPosition: 8192, boundaryAt },
+    store: { newest: () => undefined, save: () => steps.push('save'), removeBefore: nothing },
+    stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
+    derived: { flush, sync: nothing },
+    segmentBytes: 1 << 20,
+    intervalBytes: 1,
+    appliedPosition: () => 8192,
+    applyMs: () => 0,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  await clock.run(21_000);
+  steps.length = 0;
+  snapshots.advanced(1, 0, 8192);
+  await clock.run(5_000);
+  expect(steps).toEqual(['flush', 'flush', 'save']);
+  await during(clock, snapshots.stop());
+});
+
 test.each(['segments', 'indexes', 'snapshots'])('the files of a trim count as present while its %s are deleted', async (slow) => {
   const clock = new ManualClock();
   const START = 1 << 20;

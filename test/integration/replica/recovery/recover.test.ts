@@ -278,6 +278,7 @@ async function behind(at: World) {
     derived: own.derived,
     notifyWritten: () => undefined,
     exclusive: (work) => work(),
+    lacksSpace: () => undefined,
     pauseApply: () => undefined,
     lowerDurableEnd: (end) => durable.lowerDurableEnd(end),
     installed: () => {
