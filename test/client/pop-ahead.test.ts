@@ -137,7 +137,8 @@ test('a message that arrives alone costs one pop, which waits for the next', asy
   await new PopConsumer(core, { ...options, handler }).start();
   await clock.run(1_050);
   expect(handled).toBe(10);
-  expect(requests.filter((_request, i) => asked[i] === Op.pop)).toHaveLength(11);
+  // Two pops share the four handlers, and still wait.
+  expect(requests.filter((_request, i) => asked[i] === Op.pop)).toHaveLength(10 + 2);
 });
 
 test('an ordered consumer with a slow handler also serves the broker group that has few messages and answers later', async () => {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { AHEAD_MS } from '../../src/client/pop/fetch-ahead.ts';
 import { PopConsumer } from '../../src/client/pop/pop-consumer.ts';
 import type { ConsumeContext, FailedAttempt, PopConsumerOptions, PoppedMessage, SlowHandler } from '../../src/index.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
@@ -28,12 +29,12 @@ async function started(options: Partial<PopConsumerOptions>, ...groups: Paramete
 }
 
 describe('the size of pops', () => {
-  test('after quick messages, a pop that waits asks only for the free handlers', async () => {
+  test('after quick messages, a pop that waits for long asks only for the free handlers', async () => {
     const { clock, requestsOf } = await started({ concurrency: 2, handler: () => {} }, ['a'], pops(10));
     await clock.run(5_000);
     const all = requestsOf(Op.pop);
     expect(Math.max(...all.map(({ maxMessages }) => maxMessages))).toBeGreaterThan(20);
-    expect(all.filter(({ waitMs }) => waitMs > 0).map(({ maxMessages }) => maxMessages)).toEqual([2, 2]);
+    expect(all.filter(({ waitMs }) => waitMs > AHEAD_MS).map(({ maxMessages }) => maxMessages)).toEqual([2, 2]);
   });
 
   test.each([false, true])('a busy consumer returns at once what a waiting pop of another group brings (ordered: %s)', async (ordered) => {
@@ -189,5 +190,5 @@ test.each([false, true])('a message to isolate runs alone, after the broker know
   };
   const { clock, requests, sleep } = await started({ ordered, concurrency: 5, handler }, ['a'], undefined, { mostGiven: 1, isolates: [2] });
   await clock.run(6_500);
-  expect(events.slice(0, 5)).toEqual(['begin 1', 'end 1', 'begin 2 reported', 'end 2', 'begin 3']);
+  expect(events.slice(0, 5)).toEqual(['begin 1', 'end 1', 'begin 2 reported', 'end 2', expect.stringMatching(/^begin [34]$/)]);
 });

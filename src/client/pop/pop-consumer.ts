@@ -1,9 +1,8 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ControlsPush } from '../../protocol/operations/group-controls.ts';
 import type { PopConsumerKind } from '../../protocol/operations/pops.ts';
-import { backoffMs } from '../backoff.ts';
 import { closingFor, waitedFor } from '../callbacks.ts';
-import { type ClientCore, isTransient } from '../client-core.ts';
+import type { ClientCore } from '../client-core.ts';
 import { withErrorReports } from '../consuming/error-reports.ts';
 import { Expiry } from '../consuming/expiry.ts';
 import { failedAttempt, NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
@@ -13,32 +12,18 @@ import type { ReceivedMessage } from '../message.ts';
 import { guarded } from '../notify.ts';
 import { bodyErrorOf, guardedOnError, Recipient } from '../recipient.ts';
 import type { ErrorListener, Handler, HandlerStatistics } from '../types.ts';
+import { PopFetcher } from './pop-fetcher.ts';
 import { PopHandlers } from './pop-handlers.ts';
 import { POP_CONSUMER_OPTIONS, type PopConsumerOptions, type PopSettings, popSettings } from './pop-settings.ts';
 import { PopSource } from './pop-source.ts';
-import { PoppedMessage } from './popped-message.ts';
+import { PopTurns } from './pop-turns.ts';
+import type { PoppedMessage } from './popped-message.ts';
 
-/**
- * With several broker groups, a pop() waits at each in turn, for this long at most. Messages that arrive at another group must wait for its
- * turn.
- */
-const TURN_MS = 500;
-/** pop() leaves out a broker group for this time after it did not answer, because each try costs the other groups seconds. */
-const UNREACHABLE_MS = 15_000;
 /**
  * Time for brokers to answer the pops that close() has ended. A broker of an older release continues to hold them; their messages are
  * returned when they arrive.
  */
 const ENDED_MS = 200;
-/**
- * An empty pop was parked by the broker if it took at least half of its wait time. This range limits that half, since a broker may shorten
- * long waits.
- */
-const PARKED_MS = { min: 50, max: 1_000 } as const;
-/** Pause after an empty pop that the broker did not hold. */
-const EMPTY_BACKOFF = { baseMs: 50, factor: 2, capMs: 1_000, jitter: true } as const;
-/** Pause after a failed pop. */
-const FAILED_BACKOFF = { baseMs: 100, factor: 2, capMs: 5_000, jitter: true } as const;
 
 /**
  * Pop consumption: any number of consumers share any number of queues, message by message. Queues have no owner, so there is no
@@ -49,14 +34,11 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #settings: PopSettings;
   /** By topic and broker group. */
   readonly #sources = new Map<string, ReadonlyMap<string, PopSource>>();
-  /** Sources that probably have more messages for the handlers. */
-  readonly #backlogged = new Set<PopSource>();
-  readonly #popping = new Set<PopSource>();
-  /** Broker group → monotonic ms until which pop() leaves it out. */
-  readonly #unreachable = new Map<string, number>();
   /** Unanswered pops. */
   readonly #asked = new Set<Promise<unknown>>();
   readonly #handlers: PopHandlers;
+  readonly #fetcher: PopFetcher;
+  readonly #turns: PopTurns;
   readonly #pauses: Pauses;
   readonly #expiry: Expiry;
   readonly #recipient: Recipient;
@@ -64,10 +46,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #onError: ErrorListener;
   #endRouteListener: (() => void) | null = null;
   #closed = false;
-  /** Resolves at the next resume(). */
-  #resumed = Promise.withResolvers<void>();
   #closing: Promise<void> | null = null;
-  #next = 0;
 
   /** @internal @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER */
   constructor(core: ClientCore, options: PopConsumerOptions) {
@@ -88,6 +67,18 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#expiry = new Expiry(core, group, settings.onExpired);
     const traced = core.tracing?.traced(plain, group) ?? plain;
     this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, traced), this.#expiry);
+    this.#fetcher = new PopFetcher(core, this.#settings, this.#handlers, {
+      pop: (source, maxMessages, waitMs) => this.#pop(source, maxMessages, waitMs, 'handler'),
+      isPaused: (topic) => this.#pauses.has(topic),
+    });
+    this.#turns = new PopTurns(core, {
+      pop: async (source, maxMessages, waitMs) => {
+        const popped = await this.#pop(source, maxMessages, waitMs, 'manual');
+        return popped === null || settings.typedTopics === null ? popped : this.#withoutInvalid(popped);
+      },
+      isClosed: () => this.#closed,
+      onError: this.#onError,
+    });
   }
 
   /** Maximum number of handlers that run at the same time. */
@@ -110,15 +101,15 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     if (this.#settings.handler === undefined) throw new LedgerError('BAD_REQUEST', 'start() needs a handler: set the option handler');
     await this.#find();
     if (this.#closed) throw new LedgerError('CLOSED');
-    this.#endRouteListener ??= this.#core.router.onChange(() => this.#popAll());
-    this.#popAll();
+    this.#endRouteListener ??= this.#core.router.onChange(() => this.#fetcher.follow(this.#known()));
+    this.#fetcher.follow(this.#known());
   }
 
   /**
    * Returns messages of the next topic and broker group that have any. The caller must acknowledge them.
    * @param waitMs how long to wait if no message matches; topics and broker groups are asked in turn
-   * @throws LedgerError BAD_REQUEST if a number is out of range, CLOSED, and errors of the brokers. If only some broker groups do not
-   * answer, their errors go to onError
+   * @throws LedgerError BAD_REQUEST if a number is out of range, CLOSED, and errors of the brokers. The error of a broker group that
+   * does not answer goes to onError if another one has messages, and is thrown otherwise: an empty result means that all have answered
    */
   async pop(
     maxMessages: number = this.#settings.maxMessages,
@@ -130,50 +121,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     wait.read(typeof waitMs === 'number' ? Math.ceil(Math.max(0, waitMs)) : waitMs, 'waitMs');
     if (this.#closed) throw new LedgerError('CLOSED');
     const known = await this.#find();
-    return this.#popInTurn(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
-  }
-
-  /** Asks the reachable sources, or else all, until one has messages. @param endMs monotonic ms at which the wait ends */
-  async #popInTurn(known: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
-    const { clock } = this.#core.io;
-    const nowMs = clock.monotonicMs();
-    const reachable = known.filter(({ brokerName }) => (this.#unreachable.get(brokerName) ?? nowMs) <= nowMs);
-    const sources = reachable.length > 0 ? reachable : known;
-    const first = this.#next++;
-    // Number of consecutive groups without messages. A pop waits at a group only if all others have just been empty.
-    let idle = 0;
-    let rests = 0;
-    for (let asked = 1; sources.length > 0 && !this.#closed; asked++) {
-      const source = sources[(first + asked) % sources.length] as PopSource;
-      // Requests can only carry whole milliseconds.
-      const leftMs = idle < sources.length - 1 ? 0 : Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
-      const turnMs = sources.length === 1 ? leftMs : Math.min(leftMs, TURN_MS);
-      const askedMs = clock.monotonicMs();
-      let popped: PoppedMessage[] | null;
-      try {
-        popped = await this.#pop(source, maxMessages, turnMs);
-      } catch (error) {
-        return this.#popInTurn(this.#withoutUnreachable(known, source, error), maxMessages, endMs);
-      }
-      this.#unreachable.delete(source.brokerName);
-      const valid = popped === null || this.#settings.typedTopics === null ? popped : await this.#withoutInvalid(popped);
-      if (valid !== null && valid.length > 0) return valid;
-      idle = popped === null ? idle + 1 : 0;
-      if (asked < sources.length) continue;
-      if (clock.monotonicMs() >= endMs) break;
-      if (idle >= sources.length) rests = await this.#rest(askedMs, turnMs, rests, endMs - clock.monotonicMs());
-    }
-    return [];
-  }
-
-  /** @returns the sources in the other broker groups @throws the error if there are none, or if the broker group has answered */
-  #withoutUnreachable(sources: readonly PopSource[], { brokerName }: PopSource, error: unknown): readonly PopSource[] {
-    if (!(error instanceof LedgerError) || !isTransient(error) || error.code === 'TOO_MANY') throw error;
-    this.#unreachable.set(brokerName, this.#core.io.clock.monotonicMs() + UNREACHABLE_MS);
-    const others = sources.filter((source) => source.brokerName !== brokerName);
-    if (others.length === 0) throw error;
-    this.#onError(error);
-    return others;
+    return this.#turns.pop(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
   }
 
   /**
@@ -188,8 +136,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   /** Continues after pause(). @param topics default: all */
   resume(topics?: Topics): void {
     this.#pauses.set(topics, false);
-    this.#resumed.resolve();
-    this.#resumed = Promise.withResolvers();
+    this.#fetcher.wake();
   }
   /** Topics that are paused now. */
   get paused(): readonly string[] {
@@ -208,7 +155,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
 
   async #close(): Promise<void> {
     this.#closed = true;
-    this.#resumed.resolve();
+    this.#fetcher.follow([]);
     this.#endRouteListener?.();
     this.#handlers.close();
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
@@ -294,21 +241,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     );
   }
 
-  /**
-   * Pauses after an empty pop. If the broker parked it for its time, the next one follows at once. A broker answers immediately if it
-   * cannot park more pops or if the wait time is short; without a pause, all consumers together would flood it.
-   * @param rests number of pauses since a pop was parked
-   * @returns the value for the next call
-   */
-  async #rest(askedMs: number, waitMs: number, rests: number, mostMs = Number.POSITIVE_INFINITY): Promise<number> {
-    const parkedMs = Math.min(Math.max(waitMs / 2, PARKED_MS.min), PARKED_MS.max);
-    if (this.#core.io.clock.monotonicMs() - askedMs >= parkedMs) return 0;
-    await this.#core.sleep(Math.min(backoffMs(EMPTY_BACKOFF, rests, this.#core.io.random), mostMs));
-    return rests + 1;
-  }
-
   /** Pops from one source. Messages that arrive after close() are given back. */
-  async #pop(source: PopSource, maxMessages: number, waitMs: number, kind: PopConsumerKind = 'manual'): Promise<PoppedMessage[] | null> {
+  async #pop(source: PopSource, maxMessages: number, waitMs: number, kind: PopConsumerKind): Promise<PoppedMessage[] | null> {
     const answer = source.pop(maxMessages, waitMs, { consumer: { kind } }).then((popped) => {
       if (!this.#closed || popped === null) return popped;
       this.#handlers.add(popped);
@@ -316,79 +250,6 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     });
     this.#asked.add(answer);
     return answer.finally(() => this.#asked.delete(answer));
-  }
-
-  /** Pops from each source while a handler is free. */
-  #popAll(): void {
-    for (const source of this.#known()) void this.#popFrom(source);
-  }
-
-  async #popFrom(source: PopSource): Promise<void> {
-    if (this.#popping.has(source)) return;
-    this.#popping.add(source);
-    // Runs until the topic has left the broker group.
-    for (let failures = 0, rests = 0; !this.#closed && this.#sources.get(source.topic)?.get(source.brokerName) === source; ) {
-      if (this.#pauses.has(source.topic)) {
-        this.#backlogged.delete(source);
-        await this.#resumed.promise;
-        continue;
-      }
-      if (this.#handlers.unclaimed <= 0) {
-        await this.#handlers.hungry();
-        continue;
-      }
-      try {
-        rests = this.#backlogged.has(source) ? await this.#popBacklog(source) : await this.#popWaiting(source, rests);
-        failures = 0;
-      } catch (error) {
-        // A parked pop that ends because the client closes is not a failure.
-        if (this.#closed) break;
-        this.#backlogged.delete(source);
-        this.#settings.onError(error);
-        await this.#core.sleep(backoffMs(FAILED_BACKOFF, failures++, this.#core.io.random));
-      }
-    }
-    this.#backlogged.delete(source);
-    this.#popping.delete(source);
-  }
-
-  /** Only a backlog is fetched ahead, by pops that do not wait. @returns the rests for the next pop that waits */
-  async #popBacklog(source: PopSource): Promise<number> {
-    const { wanted, unclaimed } = this.#handlers;
-    const count = Math.min(Math.ceil(wanted / this.#backlogged.size), unclaimed, this.#settings.maxMessagesForHandlers);
-    const release = this.#popping.size > 1 ? this.#handlers.claim(count) : null;
-    try {
-      let popped: PoppedMessage[] | null;
-      // Expired and filtered messages do not end the turn: each of them would wait for a job of another source.
-      do popped = await this.#pop(source, count, 0, 'handler');
-      while (popped?.length === 0 && !this.#closed && !this.#pauses.has(source.topic) && this.#handlers.wanted > 0);
-      if (popped === null) this.#backlogged.delete(source);
-      else if (this.#pauses.has(source.topic)) await PoppedMessage.giveBackAll(popped);
-      else this.#handlers.add(popped);
-    } finally {
-      release?.();
-    }
-    return 0;
-  }
-
-  /**
-   * A pop that waits asks for the free handlers alone: the messages that end its wait may be slow ones, which idle consumers must get. It
-   * asks for one at least, or the backlog of another source would keep it out.
-   * @param rests as in #rest() @returns the value for the next call
-   */
-  async #popWaiting(source: PopSource, rests: number): Promise<number> {
-    const { waitMs, maxMessagesForHandlers, ordered } = this.#settings;
-    const count = Math.min(Math.max(1, this.#handlers.free), maxMessagesForHandlers);
-    const askedMs = this.#core.io.clock.monotonicMs();
-    const popped = await this.#pop(source, count, waitMs, 'handler');
-    if (popped === null) return this.#rest(askedMs, waitMs, rests);
-    // After fewer messages than requested, a pop that does not wait would usually be a round trip for nothing. An ordered pop is seldom
-    // full, and its source would always lose the handlers to a quicker one. So would a source that must first pass expired messages.
-    if (popped.length >= count || ordered || (popped.length === 0 && this.#backlogged.size > 0)) this.#backlogged.add(source);
-    // The consumer was paused while the pop was parked at the broker. Give the messages back, so that others can have them.
-    if (this.#pauses.has(source.topic)) await PoppedMessage.giveBackAll(popped);
-    else if (!this.#handlers.addAwaited(popped)) this.#backlogged.add(source);
-    return 0;
   }
 }
 

@@ -17,8 +17,6 @@ import type { PoppedMessage } from './popped-message.ts';
 const RENEW_AT = 0.5;
 /** Messages that no handler has started after this time are returned, so that idle consumers can have them. */
 const MAX_HOLD_MS = 1_000;
-/** A pop keeps handlers from other sources for at most this time: its broker group may be down. */
-const MAX_CLAIM_MS = 250;
 /** Maximum number of handler calls before the event loop serves sockets and timers. */
 const MAX_CALLS_PER_TURN = 256;
 /** Maximum duration of such a turn. */
@@ -57,6 +55,8 @@ interface Call extends HandlerCall, WatchedCall {
  * one after the other. Keeps the messages of running handlers invisible to other consumers, and returns those that wait for too long.
  */
 export class PopHandlers {
+  /** Called when `wanted` may have grown. */
+  onRoom: () => void = () => undefined;
   readonly #clock: Clock;
   readonly #settings: PopSettings;
   readonly #handler: Handler<readonly ReceivedMessage[]>;
@@ -80,17 +80,11 @@ export class PopHandlers {
   /** Size of the deliveries of which some messages wait. */
   #waitingBytes = 0;
   #running = 0;
-  /** Messages that unanswered pops have claimed; with `ordered`, handlers. */
-  #claimed = 0;
   /** Handler calls in this turn of the event loop; −1: none yet. */
   #calls = -1;
   #turnBeganMs = 0;
   #isStarting = false;
   #closed = false;
-  /**
-   * Resolves when messages are wanted. Repeated calls of Promise.race() would each leave a reaction at every handler that hangs.
-   */
-  #hungry: PromiseWithResolvers<void> | null = null;
   #idle: PromiseWithResolvers<void> | null = null;
 
   /** @param handler called with one message at a time */
@@ -121,9 +115,14 @@ export class PopHandlers {
     return this.#timings.statistics();
   }
 
+  /** Number of handlers that could start now, and for which no message waits. */
+  get freeHandlers(): number {
+    return Math.max(0, Math.min(this.#concurrency - this.#running - this.#queued, this.#allowed));
+  }
+
   /** Number of messages that handlers could start now, in addition to those that wait. */
   get free(): number {
-    const free = Math.max(0, Math.min(this.#concurrency - this.#running - this.#queued, this.#allowed));
+    const free = this.freeHandlers;
     // The messages of an ordered delivery use one handler, and keep all later ones of their queue from other consumers anyway.
     return this.#settings.ordered && free > 0 ? Number.POSITIVE_INFINITY : free;
   }
@@ -139,31 +138,6 @@ export class PopHandlers {
     return free > 0 || missing > ahead / 2 ? Math.min(missing, this.#allowed) : 0;
   }
 
-  /** The part of `wanted` that no pop has claimed. */
-  get unclaimed(): number {
-    if (!this.#settings.ordered) return this.wanted - this.#claimed;
-    return Math.min(this.#concurrency - this.#running - this.#queued, this.#allowed) > this.#claimed ? this.wanted : 0;
-  }
-
-  /**
-   * Keeps other sources from popping for the same handlers. The source with the quickest answer would always get them.
-   * @returns the function to call when the messages are added or have not come
-   */
-  claim(messages: number): () => void {
-    let claimed = this.#settings.ordered ? 1 : messages;
-    const release = (): void => {
-      this.#claimed -= claimed;
-      claimed = 0;
-      this.#notifyHungry();
-    };
-    const timer = this.#clock.setTimer(MAX_CLAIM_MS, release);
-    this.#claimed += claimed;
-    return () => {
-      if (claimed > 0) this.#clock.clearTimer(timer);
-      release();
-    };
-  }
-
   /** Messages that wait only for a handler, not for an earlier message. */
   get #queued(): number {
     return this.#settings.ordered ? this.#ready.length : this.#waiting;
@@ -175,12 +149,6 @@ export class PopHandlers {
     if (this.#rate === null) return Number.POSITIVE_INFINITY;
     const most = Math.max(1, Math.floor((this.#settings.maxMessagesPerSecond * AHEAD_MS) / 1_000));
     return this.#queued > most / 2 || this.#rate.waitMs(this.#clock.monotonicMs()) > AHEAD_MS ? 0 : most - this.#queued;
-  }
-
-  /** Resolves when messages are wanted, or after close(). Callers continue in the order of their calls, so sources take turns. */
-  hungry(): Promise<void> {
-    this.#hungry ??= Promise.withResolvers();
-    return this.#hungry.promise;
   }
 
   /**
@@ -244,7 +212,6 @@ export class PopHandlers {
     this.#closed = true;
     this.#rate?.close();
     this.giveBackWaiting(() => true);
-    this.#hungry?.resolve();
     this.#signals.abort();
   }
 
@@ -286,7 +253,7 @@ export class PopHandlers {
       this.#handle(delivery, popped);
     }
     this.#isStarting = false;
-    this.#notifyHungry();
+    this.onRoom();
   }
 
   /** If the process dies after the report, the broker blames this message. So no other handler may run from then on. */
@@ -415,7 +382,7 @@ export class PopHandlers {
       for (const { popped } of delivery.running) popped.detach();
       if (delivery.running.size === 0 && delivery.waiting.length === 0) this.#end(delivery);
       else this.#check(delivery, nowMs);
-      this.#notifyHungry();
+      this.onRoom();
     });
   }
 
@@ -437,12 +404,6 @@ export class PopHandlers {
     if (at >= 0) this.#ready.splice(at, 1);
     if (delivery.running.size === 0) this.#end(delivery);
     this.#outcomes.giveBack(rest, invisibleMs);
-  }
-
-  #notifyHungry(): void {
-    if (this.#hungry === null || this.unclaimed <= 0) return;
-    this.#hungry.resolve();
-    this.#hungry = null;
   }
 
   #notifyIdle(): void {

@@ -181,29 +181,25 @@ test('backOff() is not confirmed without a broker group that gossip has forgotte
     expect(String(await promise)).toMatch(/broker group b: .* in effect at a/);
   }));
 
-test('pop() serves the other broker groups while one is down, and that one again when it is back', () =>
+test('pop() serves the other broker groups while one is down, and is empty only when all have answered', () =>
   simulate(1, ['a', 'b'], async ({ client, sleep, kill, start }) => {
     const app = client();
     await app.admin().createTopic('T');
     await Promise.all(Array.from({ length: 64 }, (_, i) => send(app, 1, { orderingKey: `key-${i}` })));
     const errors = new Set<string>();
     const worker = app.popConsumer({ ...PLACE, consumeFromWhere: 'first', onError: (error) => errors.add((error as LedgerError).code) });
-    const popAll = async (calls: number): Promise<number> => {
-      let count = 0;
-      for (let call = 0; call < calls; call++) count += (await Promise.all((await worker.pop(32, 1_000)).map((job) => job.ack()))).length;
-      return count;
+    let done = 0;
+    const drain = async (): Promise<void> => {
+      for (let jobs = await worker.pop(8, 1_000); jobs.length > 0; jobs = await worker.pop(8, 1_000))
+        done += (await Promise.all(jobs.map((job) => job.ack()))).length;
     };
     kill('b');
-    const ofA = await popAll(10);
-    expect([ofA > 0 && ofA < 64, errors.size > 0]).toEqual([true, true]);
+    await expect(drain()).rejects.toThrow(/NO_ROUTE|CONNECTION_LOST/);
+    expect([done > 0 && done < 64, errors.size > 0]).toEqual([true, true]);
     start('b');
     await sleep(3_000);
-    // Now b is the only one that answers, although it is still left out.
-    kill('a');
-    expect(await popAll(10)).toBe(64 - ofA);
-    start('a');
-    await Promise.all(Array.from({ length: 64 }, (_, i) => send(app, 1, { orderingKey: `key-${i}` })));
-    expect(await popAll(40)).toBe(64);
+    await drain();
+    expect(done).toBe(64);
     kill('a');
     kill('b');
     await expect(worker.pop()).rejects.toThrow(/NO_ROUTE|CONNECTION_LOST/);

@@ -1,0 +1,234 @@
+import { backoffMs } from '../backoff.ts';
+import type { ClientCore } from '../client-core.ts';
+import { AHEAD_MS } from './fetch-ahead.ts';
+import { IdlePause } from './idle-pause.ts';
+import type { PopHandlers } from './pop-handlers.ts';
+import type { PopSettings } from './pop-settings.ts';
+import type { PopSource } from './pop-source.ts';
+import { PoppedMessage } from './popped-message.ts';
+
+/** Unanswered pops of one source: one for each write group that a leader has in flight, and one for its open group. */
+const MAX_POPS = 4;
+/** A pop that gets all it asked for indicates a backlog. A pop for one message would always do so. */
+const MIN_SHARE = 2;
+/** A pop keeps handlers from other sources for at most this time: its broker group may be down. */
+const MAX_CLAIM_MS = 250;
+/** Pause after a failed pop. */
+const FAILED_BACKOFF = { baseMs: 100, factor: 2, capMs: 5_000, jitter: true } as const;
+
+export interface FetcherPorts {
+  /** As PopSource.pop(). */
+  pop(source: PopSource, maxMessages: number, waitMs: number): Promise<PoppedMessage[] | null>;
+  isPaused(topic: string): boolean;
+}
+
+/** The pops of one source. */
+interface Feed {
+  readonly source: PopSource;
+  readonly idlePause: IdlePause;
+  flow: 'idle' | 'steady' | 'backlog';
+  /** Unanswered pops, the messages that they ask for, and those of them that other sources must leave to this one. */
+  pops: number;
+  asked: number;
+  claimed: number;
+  /** It pauses after a pop that has failed, or that the broker did not hold. */
+  isResting: boolean;
+  failures: number;
+}
+
+interface NextPop {
+  readonly count: number;
+  readonly waitMs: number;
+}
+
+/**
+ * Pops messages for the handlers. The last answer of a source decides how it is asked:
+ *
+ *  - `idle`: one pop waits at the broker, for the free handlers.
+ *  - `steady`: messages arrive. Several pops wait and share the free handlers, so that one is still there while the others are being
+ *    served. The leader can then take each message in the write group of its send.
+ *  - `backlog`: the last pop was full. Pops do not wait, and sources with a backlog take turns.
+ *
+ * Quick handlers also get messages ahead (fetch-ahead.ts). A pop that asks for those waits only briefly: messages that come later may be
+ * slow ones, which idle consumers must get.
+ */
+export class PopFetcher {
+  readonly #core: ClientCore;
+  readonly #settings: PopSettings;
+  readonly #handlers: PopHandlers;
+  readonly #ports: FetcherPorts;
+  /** The source that has popped last is last. */
+  readonly #feeds = new Map<PopSource, Feed>();
+  /** Sum over the feeds. */
+  #claimed = 0;
+  #isDue = false;
+
+  constructor(core: ClientCore, settings: PopSettings, handlers: PopHandlers, ports: FetcherPorts) {
+    this.#core = core;
+    this.#settings = settings;
+    this.#handlers = handlers;
+    this.#ports = ports;
+    handlers.onRoom = () => this.wake();
+  }
+
+  /** Pops from these sources from now on, and from no others. */
+  follow(sources: readonly PopSource[]): void {
+    const current = new Set(sources);
+    for (const source of this.#feeds.keys()) if (!current.has(source)) this.#feeds.delete(source);
+    for (const source of sources) {
+      if (this.#feeds.has(source)) continue;
+      const idlePause = new IdlePause(this.#core.io);
+      this.#feeds.set(source, { source, idlePause, flow: 'idle', pops: 0, asked: 0, claimed: 0, isResting: false, failures: 0 });
+    }
+    this.#popAll();
+  }
+
+  /** More pops may be possible. They are sent at the end of the turn, so that handlers which end together share one. */
+  wake(): void {
+    if (this.#isDue || this.#feeds.size === 0) return;
+    this.#isDue = true;
+    this.#core.io.clock.defer(() => {
+      this.#isDue = false;
+      this.#popAll();
+    });
+  }
+
+  #popAll(): void {
+    for (let round = 0; round < MAX_POPS && this.#handlers.wanted > 0; round++) {
+      const feeds = [...this.#feeds.values()].filter(({ source }) => !this.#ports.isPaused(source.topic));
+      const flowing = feeds.filter(({ flow }) => flow !== 'idle').length;
+      const backlogs = feeds.filter(({ flow }) => flow === 'backlog').length;
+      let hasPopped = false;
+      for (const feed of feeds) {
+        if (!this.#mayPop(feed)) continue;
+        const next = feed.flow === 'backlog' ? this.#nextOfBacklog(feed, backlogs) : this.#nextWaiting(feed, flowing);
+        if (next.count <= 0) continue;
+        hasPopped = true;
+        this.#feeds.delete(feed.source);
+        this.#feeds.set(feed.source, feed);
+        void this.#pop(feed, next);
+      }
+      if (!hasPopped) return;
+    }
+  }
+
+  #mayPop({ flow, pops, isResting }: Feed): boolean {
+    const { ordered } = this.#settings;
+    if (isResting || pops >= (flow === 'idle' || ordered ? 1 : MAX_POPS)) return false;
+    return (ordered ? this.#handlers.freeHandlers : this.#handlers.wanted) > this.#claimed;
+  }
+
+  /** @param backlogs number of sources that have one */
+  #nextOfBacklog({ asked, claimed, pops }: Feed, backlogs: number): NextPop {
+    const { wanted, free } = this.#handlers;
+    const room = wanted - asked - (this.#claimed - claimed);
+    // Few large pops cost less than many small ones.
+    const isSmall = pops > 0 && asked >= free && room < wanted / MAX_POPS;
+    return { count: isSmall ? 0 : Math.min(Math.ceil(wanted / backlogs), room), waitMs: 0 };
+  }
+
+  /** @param flowing number of sources that are not idle */
+  #nextWaiting({ flow, asked }: Feed, flowing: number): NextPop {
+    const { waitMs, ordered } = this.#settings;
+    // One at least, or the backlog of another source would keep this one out.
+    const free = Math.max(1, this.#handlers.free);
+    if (flow === 'idle' || ordered) return { count: free, waitMs };
+    const ahead = Math.floor((this.#handlers.wanted - free) / flowing);
+    // At a low rate, the free handlers are enough, and a brief wait would end in vain.
+    const all = ahead > free ? free + ahead : free;
+    const count = Math.min(all - asked, Math.max(MIN_SHARE, Math.ceil(all / MAX_POPS)));
+    return { count, waitMs: asked + count > free ? Math.min(waitMs, AHEAD_MS) : waitMs };
+  }
+
+  async #pop(feed: Feed, next: NextPop): Promise<void> {
+    const count = Math.min(next.count, this.#settings.maxMessagesForHandlers);
+    const isBacklog = feed.flow === 'backlog';
+    const release = isBacklog && this.#feeds.size > 1 ? this.#claim(feed, count) : null;
+    feed.pops++;
+    feed.asked += count;
+    try {
+      await (isBacklog ? this.#popBacklog(feed, count) : this.#popWaiting(feed, count, next.waitMs));
+      feed.failures = 0;
+    } catch (error) {
+      this.#failed(feed, error);
+    }
+    feed.pops--;
+    feed.asked -= count;
+    release?.();
+    this.wake();
+  }
+
+  async #popBacklog(feed: Feed, count: number): Promise<void> {
+    const { source } = feed;
+    let popped: PoppedMessage[] | null;
+    // Expired and filtered messages do not end the turn: each of them would wait for a job of another source.
+    do popped = await this.#ports.pop(source, count, 0);
+    while (popped?.length === 0 && this.#feeds.has(source) && !this.#ports.isPaused(source.topic) && this.#handlers.wanted > 0);
+    if (popped === null || (popped.length > 0 && !this.#isFull(popped, count))) feed.flow = 'steady';
+    if (popped === null) return;
+    if (this.#ports.isPaused(source.topic)) await PoppedMessage.giveBackAll(popped);
+    else this.#handlers.add(popped);
+  }
+
+  async #popWaiting(feed: Feed, count: number, waitMs: number): Promise<void> {
+    const askedMs = this.#core.io.clock.monotonicMs();
+    const popped = await this.#ports.pop(feed.source, count, waitMs);
+    if (popped === null) {
+      const pauseMs = feed.isResting ? 0 : feed.idlePause.afterEmptyMs(askedMs, waitMs);
+      if (pauseMs > 0 || waitMs === this.#settings.waitMs) feed.flow = 'idle';
+      if (pauseMs > 0) this.#rest(feed, pauseMs);
+      return;
+    }
+    feed.idlePause.reset();
+    // A source that must first pass expired messages would always lose the handlers to another one's backlog.
+    const isPassing = popped.length === 0 && [...this.#feeds.values()].some(({ flow }) => flow === 'backlog');
+    feed.flow = isPassing || this.#isFull(popped, count) ? 'backlog' : 'steady';
+    // The consumer was paused while the pop was parked at the broker. Give the messages back, so that others can have them.
+    if (this.#ports.isPaused(feed.source.topic)) await PoppedMessage.giveBackAll(popped);
+    else if (!this.#handlers.addAwaited(popped)) feed.flow = 'backlog';
+  }
+
+  /** An ordered pop is seldom full, and its source would always lose the handlers to a quicker one. */
+  #isFull(popped: readonly PoppedMessage[], count: number): boolean {
+    return popped.length >= count || this.#settings.ordered;
+  }
+
+  #failed(feed: Feed, error: unknown): void {
+    // A parked pop that ends because the client closes is not a failure. Pops that fail together are one.
+    if (!this.#feeds.has(feed.source) || feed.isResting) return;
+    feed.flow = 'idle';
+    this.#rest(feed, backoffMs(FAILED_BACKOFF, feed.failures++, this.#core.io.random));
+    this.#settings.onError(error);
+  }
+
+  #rest(feed: Feed, forMs: number): void {
+    feed.isResting = true;
+    void this.#core.sleep(forMs).then(() => {
+      feed.isResting = false;
+      this.wake();
+    });
+  }
+
+  /**
+   * Keeps other sources from popping for the same handlers. The source with the quickest answer would always get them.
+   * @returns the function to call when the messages are added or have not come
+   */
+  #claim(feed: Feed, messages: number): () => void {
+    const { clock } = this.#core.io;
+    // The messages of an ordered pop use one handler.
+    let claimed = this.#settings.ordered ? 1 : messages;
+    const release = (): void => {
+      this.#claimed -= claimed;
+      feed.claimed -= claimed;
+      claimed = 0;
+      this.wake();
+    };
+    const timer = clock.setTimer(MAX_CLAIM_MS, release);
+    this.#claimed += claimed;
+    feed.claimed += claimed;
+    return () => {
+      if (claimed > 0) clock.clearTimer(timer);
+      release();
+    };
+  }
+}

@@ -1,0 +1,89 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import { type ClientCore, isTransient } from '../client-core.ts';
+import { IdlePause } from './idle-pause.ts';
+import type { PopSource } from './pop-source.ts';
+import type { PoppedMessage } from './popped-message.ts';
+
+/** With several sources, a pop() waits at each for this long at most. Messages that arrive at another one must wait for its turn. */
+const TURN_MS = 500;
+/** A broker group is asked last for this time after it did not answer, because each try costs the other groups seconds. */
+const UNREACHABLE_MS = 15_000;
+
+export interface TurnPorts {
+  /** As PopSource.pop(). */
+  pop(source: PopSource, maxMessages: number, waitMs: number): Promise<PoppedMessage[] | null>;
+  isClosed(): boolean;
+  onError(error: unknown): void;
+}
+
+/** Serves a program that calls pop() itself: asks the sources in turn until one has messages. An empty result means that all have answered. */
+export class PopTurns {
+  readonly #core: ClientCore;
+  readonly #ports: TurnPorts;
+  /** Broker group → monotonic ms until which it is asked last. */
+  readonly #unreachable = new Map<string, number>();
+  #next = 0;
+
+  constructor(core: ClientCore, ports: TurnPorts) {
+    this.#core = core;
+    this.#ports = ports;
+  }
+
+  /**
+   * @param endMs monotonic ms at which the wait ends
+   * @throws LedgerError a broker's refusal; or the error of a broker group that does not answer, if the others have no messages
+   */
+  async pop(sources: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
+    const nowMs = this.#core.io.clock.monotonicMs();
+    const isReachable = ({ brokerName }: PopSource): boolean => (this.#unreachable.get(brokerName) ?? nowMs) <= nowMs;
+    const failures = new Map<string, LedgerError>();
+    for (const some of [sources.filter(isReachable), sources.filter((source) => !isReachable(source))]) {
+      const popped = await this.#popInTurn(some, maxMessages, endMs, failures);
+      if (popped.length === 0) continue;
+      for (const error of failures.values()) this.#ports.onError(error);
+      return popped;
+    }
+    if (failures.size > 0) throw failures.values().next().value;
+    return [];
+  }
+
+  /** @param failures gets the errors of the broker groups that do not answer */
+  async #popInTurn(
+    sources: readonly PopSource[],
+    maxMessages: number,
+    endMs: number,
+    failures: Map<string, LedgerError>,
+  ): Promise<PoppedMessage[]> {
+    if (sources.length === 0) return [];
+    const { clock } = this.#core.io;
+    const pause = new IdlePause(this.#core.io);
+    const first = this.#next++;
+    // Number of consecutive sources without messages. A pop waits at a source only if all others have just been empty.
+    let idle = 0;
+    for (let asked = 1; !this.#ports.isClosed(); asked++) {
+      const source = sources[(first + asked) % sources.length] as PopSource;
+      // Requests can only carry whole milliseconds.
+      const leftMs = idle < sources.length - 1 ? 0 : Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
+      const turnMs = sources.length === 1 ? leftMs : Math.min(leftMs, TURN_MS);
+      const askedMs = clock.monotonicMs();
+      let popped: PoppedMessage[] | null;
+      try {
+        popped = await this.#ports.pop(source, maxMessages, turnMs);
+      } catch (error) {
+        if (!(error instanceof LedgerError) || !isTransient(error) || error.code === 'TOO_MANY') throw error;
+        failures.set(source.brokerName, error);
+        this.#unreachable.set(source.brokerName, clock.monotonicMs() + UNREACHABLE_MS);
+        const others = sources.filter(({ brokerName }) => brokerName !== source.brokerName);
+        return this.#popInTurn(others, maxMessages, endMs, failures);
+      }
+      this.#unreachable.delete(source.brokerName);
+      if (popped !== null && popped.length > 0) return popped;
+      idle = popped === null ? idle + 1 : 0;
+      if (asked < sources.length) continue;
+      if (clock.monotonicMs() >= endMs) break;
+      const pauseMs = idle < sources.length ? 0 : pause.afterEmptyMs(askedMs, turnMs);
+      if (pauseMs > 0) await this.#core.sleep(Math.min(pauseMs, endMs - clock.monotonicMs()));
+    }
+    return [];
+  }
+}
