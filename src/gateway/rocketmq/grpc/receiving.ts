@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { PoppedDelivery } from '../../../client/pop/popped-delivery.ts';
 import type { PoppedMessage } from '../../../client/pop/popped-message.ts';
 import type { Clock } from '../../../io/clock.ts';
@@ -26,6 +27,9 @@ const MAX_BATCH = 1_024;
 const MAX_ID_CHARACTERS = 512;
 /** The most that a dead letter can show. */
 const MAX_ATTEMPTS = 0xffff;
+const MAX_GIVEN_UP = 20_000;
+/** Longer than the name of any delivery that exists. */
+const MAX_NAME_CHARACTERS = 2_048;
 const INVISIBLE_MS = { min: 10_000, max: 12 * 3_600_000 };
 /** The answer must arrive before the client gives up: messages that it does not get are invisible to others. */
 const ANSWER_MS = 500;
@@ -50,6 +54,11 @@ export class Receiving {
   readonly #clock: Clock;
   readonly #renewals: Renewals;
   readonly #sources = new PopSources();
+  /**
+   * The attempts of deliveries that are to become dead letters, by name. If that request fails or times out, the client for Go 5.1.3
+   * repeats it as an acknowledgement, which would drop the message.
+   */
+  readonly #givenUp = new BoundedMap<number>(MAX_GIVEN_UP);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -86,7 +95,9 @@ export class Receiving {
   async ackMessage({ group, topic, entries }: Request<'ackMessage'>, call: ClientCall): Promise<Response<'ackMessage'>> {
     const [groupName, topicName] = [nameOf(group), nameOf(topic)];
     const acked = entries.map(async ({ messageId, receiptHandle }) => {
-      const status = await this.#settle(groupName, topicName, receiptHandle, call, (delivery) => delivery.ack());
+      const attempts = this.#givenUp.peek(deliveryName(call, groupName, topicName, receiptHandle));
+      const settle = (delivery: PoppedDelivery): Promise<void> => (attempts === undefined ? delivery.ack() : delivery.deadLetter(attempts));
+      const status = await this.#settle(groupName, topicName, receiptHandle, call, settle);
       return { messageId, receiptHandle, status };
     });
     const results = await Promise.all(acked);
@@ -118,7 +129,12 @@ export class Receiving {
     call: ClientCall,
   ): Promise<Response<'forwardMessageToDeadLetterQueue'>> {
     const attempts = Math.min(Math.max(0, deliveryAttempt), MAX_ATTEMPTS);
-    const status = await this.#settle(nameOf(group), nameOf(topic), receiptHandle, call, (delivery) => delivery.deadLetter(attempts));
+    const [groupName, topicName] = [nameOf(group), nameOf(topic)];
+    const status = await this.#settle(groupName, topicName, receiptHandle, call, (delivery) => {
+      const name = deliveryName(call, groupName, topicName, receiptHandle);
+      if (name.length <= MAX_NAME_CHARACTERS) this.#givenUp.set(name, attempts);
+      return delivery.deadLetter(attempts);
+    });
     // The message was delivered again, or is done. Clients repeat this request until it succeeds, and consume nothing else meanwhile.
     return { status: status.code === Code.INVALID_RECEIPT_HANDLE ? OK : status };
   }

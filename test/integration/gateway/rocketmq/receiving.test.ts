@@ -1,5 +1,5 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { GatewayCluster } from '../../../../src/gateway/rocketmq/cluster.ts';
 import type { ClientCall } from '../../../../src/gateway/rocketmq/grpc/client-call.ts';
 import { MAX_DELIVERIES } from '../../../../src/gateway/rocketmq/grpc/client-settings.ts';
@@ -14,6 +14,7 @@ import { Receiving } from '../../../../src/gateway/rocketmq/grpc/receiving.ts';
 import { duration } from '../../../../src/gateway/rocketmq/grpc/times.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { nodeIo } from '../../../../src/io/node/io.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
 
@@ -272,4 +273,15 @@ test('push and simple consumers are listed with their messages in progress', asy
     ],
     messages: [{ consumer: 'push@1' }, { consumer: 'simple@1' }],
   });
+});
+
+test('an acknowledgement that follows a failed request for a dead letter makes that dead letter', async () => {
+  const place = { topic: 'outage', group: 'outage', queueId: 0 };
+  await ordered(place.topic, 2);
+  const handles = (await receive(place)).map(({ handle }) => handle);
+  const outage = vi.spyOn(cluster.core, 'askLeader').mockRejectedValueOnce(new LedgerError('NO_ROUTE'));
+  expect(await giveUp(place, handles[0] as string)).toBe(Code.INTERNAL_SERVER_ERROR);
+  outage.mockRestore();
+  expect(await ack(place, handles)).toBe(Code.OK);
+  expect(await deadLettersOf(place.group)).toEqual([[9, '0']]);
 });
