@@ -8,7 +8,7 @@ import { StateLimits } from '../limits.ts';
 import type { PopTable } from '../pop/state.ts';
 import { type Backlogs, BROADCAST_PREFIX } from '../retention/backlog/backlogs.ts';
 import type { Drops } from '../retention/backlog/drops.ts';
-import type { Retries } from '../retries/state.ts';
+import { isSendBack, type Retries } from '../retries/state.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { SettingName } from '../settings/state.ts';
 import type { CommandsIn } from '../state/command.ts';
@@ -135,8 +135,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     if (featureLevel() < FEATURE_LEVELS.v7) return;
     if (command.type === 'offsetCommit') for (const [group] of command.commits) groups.used(group, logTimeMs);
     else if (command.type === 'featureLevelRaise') for (const { name } of groups.all()) groups.used(name, logTimeMs);
-    else if (command.type === 'sendBack' || command.type === 'sendBackFor' || command.type === 'sendBackSeries')
-      groups.used(command.group, logTimeMs + this.#longestDelayMs(command.messages));
+    else if (isSendBack(command)) groups.used(command.group, logTimeMs + this.#longestDelayMs(command.messages));
     else if ('group' in command) groups.used(command.group, logTimeMs);
   }
 

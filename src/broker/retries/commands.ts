@@ -36,6 +36,8 @@ export const RETRY_COMMANDS = {
    * Applied completely or refused with NOT_READY, so it has no results.
    */
   sendBackSeries: command(162, FEATURE_LEVELS.v7, sendBackFields, { work: 'new' }),
+  /** Like `sendBack`, but also takes messages below the committed offset. */
+  sendBackLate: command(240, FEATURE_LEVELS.v10, sendBackFields, { work: 'new' }),
   /** Marks dead letters of the group that were sent to their topic again. */
   deadLetterMark: command(42, FEATURE_LEVELS.v3, {
     group: text,

@@ -20,7 +20,7 @@ import { requester, type Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
 import type { SentBack } from './commands.ts';
 import type { SendBackCommand } from './state.ts';
 
@@ -57,7 +57,8 @@ export class RetryService {
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
-    this.#begin(session, requestId, request, key, this.#context.state.featureLevel >= FEATURE_LEVELS.v7);
+    const joins = this.#context.state.featureLevel >= FEATURE_LEVELS.v7 && request.mayBeLate !== true;
+    this.#begin(session, requestId, request, key, joins);
   }
 
   /** @param joins whether neighbours that are retried at the same time share a reference */
@@ -85,7 +86,7 @@ export class RetryService {
     session.respond(Op.sendBack, requestId, { errors, ...causes });
   }
 
-  #refusal({ group: name, member, topic: topicName, queueId, epoch, messages }: SendBackRequest): ErrorCode | null {
+  #refusal({ group: name, member, topic: topicName, queueId, epoch, messages, mayBeLate }: SendBackRequest): ErrorCode | null {
     const { leadership, state, limits } = this.#context;
     const refusal = leadership.refusal() ?? nameRefusal(() => checkUserGroupName(name))?.code ?? null;
     if (refusal !== null) return refusal;
@@ -96,7 +97,12 @@ export class RetryService {
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if (topic.queues[queueId] === undefined) return 'QUEUE_NOT_FOUND';
     const group = state.groups.named(name);
-    return group === undefined ? 'UNKNOWN_MEMBER' : ownership(group, member, topic.id, queueId, epoch);
+    if (group === undefined) return 'UNKNOWN_MEMBER';
+    const committed = group.offsets.get(queueKey(topic.id, queueId)) ?? 0;
+    // Apply would confirm these messages and drop them.
+    if (mayBeLate === true && state.featureLevel < FEATURE_LEVELS.v10 && messages.some(({ offset }) => offset < committed))
+      return 'FEATURE_LEVEL';
+    return ownership(group, member, topic.id, queueId, epoch);
   }
 
   async #sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null, joins: boolean): Promise<void> {
@@ -117,7 +123,7 @@ export class RetryService {
     }
     const what = { group, member, topicId, queueId, epoch, messages };
     this.#commands.propose(
-      hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request.reason),
+      hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request),
       (error, results, _index, before) => {
         if (error !== null) {
           // Some of the messages were sent back before, or there is no room for all: each needs a result of its own.
@@ -139,8 +145,10 @@ export class RetryService {
   }
 
   /** Only dead letters have a reason, and only at a feature level at which all replicas can read it. */
-  #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, reason: string | undefined): SendBackCommand {
-    const isKept = reason !== undefined && this.#context.state.featureLevel >= FEATURE_LEVELS.v7;
+  #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, { reason, mayBeLate }: SendBackRequest): SendBackCommand {
+    const { featureLevel } = this.#context.state;
+    if (mayBeLate === true && featureLevel >= FEATURE_LEVELS.v10) return { type: 'sendBackLate', ...what };
+    const isKept = reason !== undefined && featureLevel >= FEATURE_LEVELS.v7;
     if (isKept && what.messages.some(([, level]) => level === DEAD)) return { type: 'sendBackFor', ...what, reason };
     return { type: 'sendBack', ...what };
   }

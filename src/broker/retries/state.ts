@@ -12,7 +12,7 @@ import { ownership } from '../groups/state.ts';
 import { StateLimits } from '../limits.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import type { CommandsIn } from '../state/command.ts';
-import type { CommandOf } from '../state/commands.ts';
+import type { CommandOf, PlainCommand } from '../state/commands.ts';
 import type { PackedReader } from '../state/packed-reader.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import { PreparedDrop } from '../state/prepared-drop.ts';
@@ -52,7 +52,10 @@ type PackedRetries = readonly [
   marks: readonly (readonly [string, ...(readonly [number, number, number])[]])[],
 ];
 
-export type SendBackCommand = CommandOf<'sendBack'> | CommandOf<'sendBackFor'> | CommandOf<'sendBackSeries'>;
+export type SendBackCommand = CommandOf<'sendBack'> | CommandOf<'sendBackFor'> | CommandOf<'sendBackSeries'> | CommandOf<'sendBackLate'>;
+
+const SEND_BACKS: ReadonlySet<string> = new Set<SendBackCommand['type']>(['sendBack', 'sendBackFor', 'sendBackSeries', 'sendBackLate']);
+export const isSendBack = (command: PlainCommand): command is SendBackCommand => SEND_BACKS.has(command.type);
 
 const OK = 0;
 const NONE: readonly number[] = [];
@@ -108,7 +111,8 @@ function* copyMarks(group: string, marks: SortedRows, budget: Budget): Task<Capt
  * both, so the message cannot be lost in between.
  *
  * The table records which offsets above the committed one were sent back. This prevents a second copy when a send-back is repeated
- * because its answer was lost, or when the queue's next owner gets the message again before the offset is committed.
+ * because its answer was lost, or when the queue's next owner gets the message again before the offset is committed. Below the committed
+ * offset, a send-back is taken for such a repetition, unless it says that it may be late: RocketMQ's clients can commit first.
  */
 export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COMMANDS>, OffsetListener {
   readonly name = 'retries';
@@ -159,6 +163,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       case 'sendBack':
       case 'sendBackFor':
       case 'sendBackSeries':
+      case 'sendBackLate':
         return this.#sendBack(command, entry, placed);
       case 'deadLetterMark':
         return this.#note(command, entry.logTimeMs);
@@ -191,12 +196,13 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const committed = group.offsets.get(key) ?? 0;
     if (command.type === 'sendBackSeries') return this.#sendBackSeries(command, key, committed, entry, placed);
     const results = messages.map(([offset, delayLevel, delayMs], i) => {
-      if (offset < committed || this.isSentBack(group.name, key, offset)) return OK;
-      if (!this.#hasCapacity(group.name, key, 1)) return ERRORS.TOO_MANY.number;
+      const isLate = offset < committed;
+      if (isLate ? command.type !== 'sendBackLate' : this.isSentBack(group.name, key, offset)) return OK;
+      if (!isLate && !this.#hasCapacity(group.name, key, 1)) return ERRORS.TOO_MANY.number;
       const reference = placed.references[i] as DeliveryReference;
       // The topic was created before this command was proposed, and a group's internal topics live as long as the group.
       if (this.#ports.topics.queue(reference.topicId, reference.queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
-      this.#remember(group.name, key, offset, 1);
+      if (!isLate) this.#remember(group.name, key, offset, 1);
       if (delayLevel >= 0) this.#defer(reference, placed.referencePosition(i), entry, delayLevel, delayMs);
       else {
         const deadLetterOffset = this.#ports.placeReference(reference, placed.referencePosition(i), entry.logTimeMs);

@@ -1,5 +1,5 @@
 import { itemCauses } from '../item-errors.ts';
-import { int, list, map, optional, textUpTo, u16, u53, type Value } from '../schema.ts';
+import { bool, int, list, map, optional, textUpTo, u16, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
 /** Maximum number of messages in one send-back, and of offsets in one mark. */
@@ -37,6 +37,8 @@ const sendBackRequest = map({
   messages: list(sentBackMessage, MAX_SENT_BACK),
   /** Error of the attempt. It is stored with dead letters from feature level 7 on. */
   reason: optional(textUpTo(MAX_REASON)),
+  /** The member may have committed past the messages, and still wants them again. Otherwise such messages count as done. */
+  mayBeLate: optional(bool),
 });
 export type SendBackRequest = Value<typeof sendBackRequest>;
 

@@ -97,6 +97,22 @@ describe('send-back', () => {
     expect(references(broker, RETRY)).toEqual([]);
   });
 
+  test.each([
+    ['is done already', FEATURE_LEVELS.v10, false, [0], 0],
+    ['is taken if it may be late', FEATURE_LEVELS.v10, true, [0], 1],
+    ['is refused if it may be late, but the feature level would drop it', FEATURE_LEVELS.v9, true, 'FEATURE_LEVEL', 0],
+  ])('a message below the committed offset %s', async (_, level, mayBeLate, answer, retries) => {
+    const broker = start(level);
+    const session = broker.session();
+    const epoch = epochOf(join(broker, session), 'T', 0);
+    broker.request(session, Op.offsetCommit, { group: 'g', member: 'a@1', epoch, offsets: [{ topic: 'T', queueId: 0, offset: 2 }] });
+    broker.clock.advance(1_000);
+    broker.replica.settle();
+    expect(await sendBack(broker, session, { epoch, messages: [failed(1)], mayBeLate })).toEqual(answer);
+    expect(broker.machine.timers.levels.known(3)?.nextOffset ?? 0).toBe(retries);
+    expect(packedRetries(broker.machine)).toEqual([[], []]);
+  });
+
   test('levels as asked, and exponential delays in log time', async () => {
     const broker = start();
     const session = broker.session();
