@@ -1,5 +1,5 @@
 import { askAll, type FailedGroup } from '../client/admin/every-group.ts';
-import type { Diagnosis, FilterUse, OpenTransactions, Refused } from '../protocol/operations/diagnosis.ts';
+import type { Diagnosis, FilterUse, OpenTransactions, PartlyRead, Refused } from '../protocol/operations/diagnosis.ts';
 import { Op } from '../protocol/operations.ts';
 import type { Evidence } from './api.ts';
 import { ANSWER_MS, type Cluster } from './cluster.ts';
@@ -7,6 +7,7 @@ import { ANSWER_MS, type Cluster } from './cluster.ts';
 /** The diagnoses of all broker groups together. */
 export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 'transactions' | 'throttled' | 'unacknowledged'> {
   readonly failed: readonly FailedGroup[];
+  readonly partlyRead: readonly PartlyRead[];
   /** By broker group. */
   readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog'>>;
 }
@@ -47,6 +48,11 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
       parts.flatMap(({ unacknowledged }) => unacknowledged),
       ({ group, consumer }) => `${group} ${consumer}`,
       (a, b) => ({ ...a, expired: a.expired + b.expired, acknowledged: a.acknowledged + b.acknowledged }),
+    ),
+    partlyRead: merged(
+      parts.flatMap(({ partlyRead = [] }) => partlyRead),
+      ({ group }) => group,
+      (first) => first,
     ),
     retention: new Map(answers.map(({ brokerName, body }) => [brokerName, body])),
   };

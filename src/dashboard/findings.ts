@@ -1,6 +1,6 @@
 import type { QueueLag } from '../client/admin/backlog.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../protocol/names.ts';
-import type { FilterUse, OpenTransactions } from '../protocol/operations/diagnosis.ts';
+import type { FilterUse, OpenTransactions, PartlyRead } from '../protocol/operations/diagnosis.ts';
 import type { Problem } from './api.ts';
 import { backlogFindings, policyOf } from './backlog-findings.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
@@ -84,6 +84,15 @@ export function ackFindings(unacknowledged: ClusterDiagnosis['unacknowledged']):
   });
 }
 
+/** RocketMQ's classic consumers share out the queues of a topic among all members, also those that do not subscribe to it. */
+export function subscriptionFindings(partlyRead: readonly PartlyRead[]): Finding[] {
+  return partlyRead.map(({ group, topic, members, subscribers, subscriber, other }): Finding => {
+    const cause = `The member ${subscriber} subscribes to ${topic}, but ${other} does not (${subscribers} of ${members} members do).`;
+    const remedy = `${cause} Queues that fall to the others are not read. Give all members the same topics, or each service a group of its own.`;
+    return { ...about('group', group), kind: 'topicsDiffer', title: 'Members have different topics', remedy };
+  });
+}
+
 const NEAR = {
   age: ['they are near the end of their retention', 'raise retentionHours'],
   size: ['the log is near its maximum size', 'raise retentionBytes'],
@@ -138,6 +147,7 @@ export function withFindings(
   const guess = expiries.length > 0 || (isDeserted && refused !== null) ? null : hint;
   const texts = [
     refused,
+    ...textsOf(subscriptionFindings(diagnosis.partlyRead.filter(isOwn))),
     handlerCause(diagnosis, group, cause !== null || queues.some(({ lag }) => lag > 0)),
     ...textsOf(filterFindings(diagnosis.filters.filter(isOwn), viewer, cause === null ? 1 : MIN_SKIPPED)),
     ...expiries,

@@ -274,3 +274,14 @@ describe('refusals', () => {
     expect([refusals.length, refusals[0]?.group]).toEqual([1_000, 'g500']);
   });
 });
+
+test('classic consumers of one group with different topics are a problem, until they agree', async () => {
+  const enter = (member: string, topics: string[]): unknown =>
+    broker.ask(session, Op.groupJoin, { group: 'g', member, topics, strategy: 'byClients', sessionTimeoutMs: 10_000, retries: true });
+  enter('billing', ['jobs']);
+  enter('mailer', ['mails']);
+  const text = /member billing subscribes to jobs, but mailer does not \(1 of 2 members do\)/;
+  expect([await problems(), await cause()]).toEqual([only(text), expect.stringMatching(text)]);
+  enter('mailer', ['jobs']);
+  expect(await problems()).toEqual([]);
+});

@@ -5,11 +5,14 @@ import {
   type HandlerError,
   MAX_DIAGNOSED,
   type OpenTransactions,
+  type PartlyRead,
   type Refused,
 } from '../../protocol/operations/diagnosis.ts';
 import { acksManually } from '../../protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
+import { isSelfAssigned } from '../groups/state.ts';
+import { partlyReadTopics } from '../groups/subscribers.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { dropsSeenBy } from '../retention/backlog/service.ts';
 import { NEAR_LIMIT, type RetentionService } from '../retention/service.ts';
@@ -59,6 +62,7 @@ export class DiagnosisService {
   *#diagnosis(session: Session): Task<Diagnosis> {
     const { access, observations, state } = this.#context;
     const transactions = yield* this.#openTransactions(session);
+    const partlyRead = yield* this.#partlyRead(session);
     const sees = ({ topic }: { readonly topic: string }): boolean =>
       state.topics.named(topic) !== undefined && access.seesTopic(session, topic);
     const expiring = this.#sources.retention.expiring();
@@ -76,6 +80,7 @@ export class DiagnosisService {
       handlerErrors: this.#handlerErrors(session),
       throttled: throttled.filter((each) => each.forMs >= THROTTLED_MS && sees(each)),
       unacknowledged: this.#unacknowledged(session),
+      partlyRead,
       ...(expiring !== null && { expiring }),
       ...(state.featureLevel >= state.drops.level && { backlog: this.#backlog(session) }),
       extended: extended.filter(sees).slice(0, MAX_DIAGNOSED),
@@ -131,6 +136,19 @@ export class DiagnosisService {
         .map(({ name, kind, expired, acknowledged }) => ({ group, consumer: name, isManual: acksManually(kind), expired, acknowledged })),
     );
     return rows.slice(0, MAX_DIAGNOSED);
+  }
+
+  *#partlyRead(session: Session): Task<PartlyRead[]> {
+    const { access, scheduler, state } = this.#context;
+    const rows: PartlyRead[] = [];
+    for (const group of state.groups.all()) {
+      if (scheduler.shouldYield(1)) yield;
+      if (!isSelfAssigned(group) || !access.mayInspectGroup(session, group.name)) continue;
+      const all = yield* partlyReadTopics(group, scheduler);
+      const row = all.find(({ topic }) => state.topics.named(topic) !== undefined && access.seesTopic(session, topic));
+      if (row !== undefined && rows.push(row) === MAX_DIAGNOSED) break;
+    }
+    return rows;
   }
 
   *#openTransactions(session: Session): Task<OpenTransactions[]> {

@@ -10,7 +10,8 @@ import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { queueIdOf, queueKey, recordOf, topicIdOf } from '../topics/state.ts';
 import { routeOfRecord } from '../topics/topic-records.ts';
-import type { GroupState } from './state.ts';
+import { type GroupState, isSelfAssigned } from './state.ts';
+import { subscribersOf } from './subscribers.ts';
 
 export function topicRoute(topic: TopicState): TopicRoute {
   return routeOfRecord(recordOf(topic));
@@ -47,11 +48,19 @@ export function lagOf({ name, offsets, members }: GroupState, queue: QueueState,
 /** Work of lagOf(), in rows. */
 export const lagCostOf = (popped: PopQueue | undefined): number => 1 + (popped?.checkpoints.size ?? 0);
 
-/** Keys of the queues without an offset, in the topics of a group without members. It will read them from their first message. */
+/**
+ * Keys of the queues that have neither an offset nor an owner, in the topics that a group has begun or that its self-assigned members
+ * subscribe to. Such members may leave a queue unread for good.
+ */
 function* unreadKeys(group: GroupState, state: BrokerStateMachine, budget: Budget): Task<number[]> {
   const keys: number[] = [];
-  if (group.members.size > 0) return keys;
-  for (const { id: topicId, queues } of yield* state.backlogs.topicsOf(group, budget)) {
+  if (group.members.size > 0 && !isSelfAssigned(group)) return keys;
+  const topics = new Set(yield* state.backlogs.topicsOf(group, budget));
+  for (const name of (yield* subscribersOf([...group.members.values()], budget)).keys()) {
+    const topic = state.topics.named(name);
+    if (topic !== undefined) topics.add(topic);
+  }
+  for (const { id: topicId, queues } of topics) {
     for (const { queueId } of queues) {
       if (!group.offsets.has(queueKey(topicId, queueId))) keys.push(queueKey(topicId, queueId));
       if (budget.shouldYield(1)) yield;

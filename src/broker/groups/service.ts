@@ -205,7 +205,9 @@ export class GroupService implements Lifecycle {
     const group = groups.named(request.group);
     const member = group?.members.get(request.member);
     // The member joined before the feature level allowed retries. UNKNOWN_MEMBER makes it join again, and it keeps its queues.
-    const outgrown = request.retries === true && member?.retries === false && featureLevel >= FEATURE_LEVELS.v3;
+    // Self-assigned members own no queues, so their state never has the flag.
+    const lacksRetries = request.retries === true && member?.retries === false && group?.plan.strategy !== 'byClients';
+    const outgrown = lacksRetries && featureLevel >= FEATURE_LEVELS.v3;
     if (refusal !== null || group === undefined || member === undefined || outgrown) {
       refuse(this.#context, session, requestId, refusal ?? 'UNKNOWN_MEMBER', request);
       return;

@@ -5,7 +5,7 @@ import { archiveProblems, withArchiveLag } from '../archive.ts';
 import { backlogFindings, policyAdvice, policyFindings } from '../backlog-findings.ts';
 import type { ClusterDiagnosis } from '../diagnosis.ts';
 import { evidenceAbout, refusalProblems } from '../evidence.ts';
-import { ackFindings, filterFindings, retentionFindings, topicFindings, withFindings } from '../findings.ts';
+import { ackFindings, filterFindings, retentionFindings, subscriptionFindings, topicFindings, withFindings } from '../findings.ts';
 import { groupNow } from '../group-state.ts';
 import { LIMITS, WATCHED_MS } from '../limits.ts';
 import { SERIES } from '../lists.ts';
@@ -72,6 +72,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
       .slice(0, MAX_LISTED),
     ...ackFindings(diagnosis.unacknowledged).slice(0, MAX_LISTED),
     ...filterFindings(diagnosis.filters, sources.viewer).slice(0, MAX_LISTED),
+    ...subscriptionFindings(diagnosis.partlyRead).slice(0, MAX_LISTED),
     ...groupProblems(known),
   ];
   const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));

@@ -64,6 +64,10 @@ export type Refused = Value<typeof refused>;
 const handlerError = map({ group: name, topic: name, client: text, reason: textUpTo(MAX_REASON), agoMs: u53 });
 export type HandlerError = Value<typeof handlerError>;
 
+/** A topic to which only some members of a self-assigned group subscribe. The names are those of one member of each kind. */
+const partlyRead = map({ group: name, topic: name, members: u32, subscribers: u32, subscriber: name, other: name });
+export type PartlyRead = Value<typeof partlyRead>;
+
 const diagnosis = map({
   /** Of the last minutes. Brokers of earlier releases have neither list. */
   refusals: optional(list(refused, MAX_DIAGNOSED)),
@@ -76,6 +80,8 @@ const diagnosis = map({
   throttled: list(map({ topic: name, refused: u53, forMs: u53, cause: text }), MAX_DIAGNOSED),
   /** Pop consumers that have let more messages expire than they have acknowledged. */
   unacknowledged: list(map({ group: name, consumer: name, isManual: bool, expired: u53, acknowledged: u53 }), MAX_DIAGNOSED),
+  /** At most one for each group. Brokers of earlier releases have no such list. */
+  partlyRead: optional(list(partlyRead, MAX_DIAGNOSED)),
   /** Missing: the log is near none of its limits. */
   expiring: optional(expiring),
   /** From feature level 9 on. */

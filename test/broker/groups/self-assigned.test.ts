@@ -73,6 +73,21 @@ describe('a group whose members share out the queues themselves', () => {
     expect(broker.join(broker.session(), 'g', 'native')).toBe('GROUP_MODE_CONFLICT');
   });
 
+  test('accepts the heartbeats of a member that takes retries', () => {
+    const broker = new Broker();
+    const { epoch } = broker.enter('a');
+    expect(broker.ask(broker.gateway, Op.groupHeartbeat, { group: 'g', member: 'a', epoch, retries: true })).toEqual({ assignment: null });
+  });
+
+  test('has a lag in the queues that no member reads', () => {
+    const broker = new Broker();
+    const lag = (): unknown => broker.ask(broker.gateway, Op.groupDescribe, { group: 'g' }).queues.find(({ topic }) => topic === 'T')?.lag;
+    broker.enter('a', ['elsewhere']);
+    expect(lag()).toBeUndefined();
+    broker.enter('b');
+    expect(lag()).toBe(5);
+  });
+
   test('fences pulls and earlier commits until a member confirms a reset', () => {
     const broker = new Broker();
     broker.enter('a');
