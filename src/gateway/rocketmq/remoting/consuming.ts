@@ -5,9 +5,10 @@
  * The gateway knows only which consumer a connection belongs to (members.ts). A client that has reconnected says that with its next
  * heartbeat, up to 30 s later; until then it is served without a name.
  */
+import type { MessageQueue } from '../../../client/message-queue.ts';
 import type { Clock, Timer } from '../../../io/clock.ts';
 import { RETRY_TOPIC_PREFIX } from '../../../protocol/names.ts';
-import { Op, type ResponseBody } from '../../../protocol/operations.ts';
+import { Op } from '../../../protocol/operations.ts';
 import { isNotYetCreated } from '../routes.ts';
 import type { BrokerAddresses } from './addresses.ts';
 import { RemotingError, ResponseCode } from './codes.ts';
@@ -28,11 +29,11 @@ import {
   type Send,
 } from './request.ts';
 import { checkOrigin, placeIn, retryLimitOf, sendBack } from './send-backs.ts';
+import { committedOffsets, type QueueRange, queueRange, startOffset } from './start-offsets.ts';
 
 /** mqadmin, RocketMQ's dashboard and its exporter read single messages under this name. They share no queues, so they need not join. */
 const TOOLS_GROUP = 'TOOLS_CONSUMER';
 const SWEEP_MS = 5_000;
-const NO_RANGE = { minOffset: 0, maxOffset: 0, timeOffset: 0, youngOffset: 0 } as const;
 
 const offsetAnswer = (offset: number): Answer => ({ fields: { offset: String(offset) } });
 
@@ -86,7 +87,8 @@ export class Consuming implements RemotingPart {
     const place = await placeOf(request.cluster, brokerName, commitLogOffset);
     const committer = this.#committer({ ...request, brokerName }, send.topic.slice(RETRY_TOPIC_PREFIX.length));
     const [attempts, limit] = [send.reconsumeTimes, retryLimitOf(send.maxReconsumeTimes)];
-    await sendBack(committer, place, { offset: place.offset, delayLevel: attempts >= limit ? -1 : 0, delayMs: 0, attempts }, limit);
+    const message = { offset: place.offset, delayLevel: attempts >= limit ? -1 : 0, delayMs: 0, attempts, mayBeLate: true };
+    await sendBack(committer, place, message, limit);
     const msgId = offsetMessageId(this.#addresses.storeHost(brokerName, request), commitLogOffset);
     return { fields: { msgId, queueId: '0', queueOffset: '0' } };
   }
@@ -127,20 +129,20 @@ export class Consuming implements RemotingPart {
     const group = fields.text('consumerGroup');
     await this.#members.of(request, group)?.join(brokerName);
     const { members } = (await cluster.core.askLeader(brokerName, Op.groupMembers, { group }, REQUEST_TIMEOUT_MS)).body;
-    // With an error, a client keeps its queues. With an empty list it would drop them.
+    // With an empty list, a client would drop its queues.
     if (members.length === 0) throw new RemotingError(ResponseCode.SYSTEM_ERROR, `no consumer for this group, ${group}`);
     return { body: JSON.stringify({ consumerIdList: members }) };
   }
 
-  /** As in RocketMQ, a new group begins at the first message of a young queue. Otherwise the client applies its consumeFromWhere. */
   async #queryOffset(request: RemotingRequest): Promise<Answer> {
-    const { cluster, brokerName, fields } = request;
+    const { cluster, fields } = request;
     const group = fields.text('consumerGroup');
-    const queues = [{ topic: fields.text('topic'), queueId: fields.integer('queueId') }];
-    const [offset = -1] = (await cluster.core.askLeader(brokerName, Op.offsetFetch, { group, queues }, REQUEST_TIMEOUT_MS)).body.offsets;
-    if (offset >= 0) return offsetAnswer(offset);
-    const mayBegin = fields.boolean('setZeroIfNotFound', true) && this.#members.of(request, group)?.declared.beginsAtTime !== true;
-    if (mayBegin && (await rangeOf(request)).youngOffset === 0) return offsetAnswer(0);
+    const queue = queueOf(request);
+    const [committed = -1] = await committedOffsets(cluster, group, queue, [queue.queueId]);
+    if (committed >= 0) return offsetAnswer(committed);
+    const wanted = this.#members.of(request, group)?.declared.start ?? 'unknown';
+    const start = fields.boolean('setZeroIfNotFound', true) ? await startOffset(cluster, group, queue, wanted) : null;
+    if (start !== null) return offsetAnswer(start);
     return { code: ResponseCode.QUERY_NOT_FOUND, remark: `consumer group ${group} has no offset in this queue` };
   }
 
@@ -158,21 +160,19 @@ export class Consuming implements RemotingPart {
     const committer = this.#committer(request, fields.text('group'));
     const place = await placeOf(cluster, brokerName, fields.long('offset'));
     await checkOrigin(request, place);
-    const message = { offset: place.offset, delayLevel: fields.integer('delayLevel', 0), delayMs: 0, attempts: 1 };
+    const message = { offset: place.offset, delayLevel: fields.integer('delayLevel', 0), delayMs: 0, attempts: 1, mayBeLate: true };
     await sendBack(committer, place, message, retryLimitOf(fields.integer('maxReconsumeTimes', -1)));
     return {};
   }
 }
 
-async function rangeOf({ cluster, brokerName, fields }: RemotingRequest, timeMs = 0): Promise<ResponseBody<'queueRange'>> {
-  const request = { topic: fields.text('topic'), queueId: fields.integer('queueId'), timeMs, young: true };
-  try {
-    return (await cluster.core.askLeader(brokerName, Op.queueRange, request, REQUEST_TIMEOUT_MS)).body;
-  } catch (error) {
-    if (isNotYetCreated(error, request.topic)) return NO_RANGE;
-    throw error;
-  }
-}
+const queueOf = ({ brokerName, fields }: RemotingRequest): MessageQueue => ({
+  topic: fields.text('topic'),
+  brokerName,
+  queueId: fields.integer('queueId'),
+});
+
+const rangeOf = (request: RemotingRequest, timeMs = 0): Promise<QueueRange> => queueRange(request.cluster, queueOf(request), timeMs);
 
 /** The first offset at or after a time; with the boundary UPPER, the last one at or before it. */
 async function searchOffset(request: RemotingRequest): Promise<Answer> {

@@ -7,6 +7,7 @@ import type { GatewayCluster } from '../cluster.ts';
 import type { RemotingConnection } from './connection.ts';
 import type { Fields } from './fields.ts';
 import { REQUEST_TIMEOUT_MS, type RemotingRequest } from './request.ts';
+import { type WantedStart, wantedStartOf } from './start-offsets.ts';
 
 const SESSION = { heartbeatIntervalMs: 2_000, sessionTimeoutMs: 10_000 } as const;
 /** As in RocketMQ. Clients send a heartbeat every 30 s. */
@@ -24,7 +25,7 @@ export interface Declaration {
   readonly group: string;
   readonly clientId: string;
   readonly isBroadcasting: boolean;
-  readonly beginsAtTime: boolean;
+  readonly start: WantedStart;
   /** By topic. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
 }
@@ -40,7 +41,7 @@ export function declarationOf(clientId: string, fields: Fields): Declaration {
     group: fields.text('groupName'),
     clientId,
     isBroadcasting: fields.text('messageModel', '').toUpperCase() === 'BROADCASTING',
-    beginsAtTime: fields.text('consumeFromWhere', '') === 'CONSUME_FROM_TIMESTAMP',
+    start: wantedStartOf(fields),
     subscriptions: new Map(fields.objects('subscriptionDataSet').map((each) => [each.text('topic'), subscriptionOf(each, 'subString')])),
   };
 }

@@ -158,7 +158,7 @@ export class Pulling {
       const offset = fetched.offset++;
       const message = wanted(batch, offset, filter);
       if (message?.decodable === false) {
-        const dead = { offset, delayLevel: -1, delayMs: 0, attempts: 1 };
+        const dead = { offset, delayLevel: -1, delayMs: 0, attempts: 1, mayBeLate: false };
         if (pull.consumer?.declared.isBroadcasting !== true) await sendBack(pull, { topic, queueId }, dead, 0);
       } else if (message !== null && !isExpired(cluster.core, message) && !isForOtherGroup(group, message)) {
         const commitLogOffset = commitLogOffsetOf(fetched.topicNumber, queueId, offset);
@@ -177,7 +177,8 @@ export class Pulling {
 /** @param declared by the last heartbeat of this connection @returns null: all messages */
 function subscriptionFor({ fields, language }: RemotingRequest, flags: number, declared: Subscription | undefined): Subscription | null {
   const asked = subscriptionOf(fields, 'subscription');
-  if ((flags & PullFlag.hasSubscription) !== 0) return asked;
+  // The client for Go calls every expression in a pull a list of tags. As such, its SQL would skip all messages.
+  if ((flags & PullFlag.hasSubscription) !== 0) return declared?.expression === asked.expression ? declared : asked;
   if (declared !== undefined && declared.version >= asked.version) return declared;
   // The client for Java compares tags itself, so it need not wait for its next heartbeat after a reconnect.
   if (language === 'JAVA' && !asked.isSql) return null;

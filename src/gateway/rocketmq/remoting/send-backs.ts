@@ -62,11 +62,14 @@ async function idAt({ core }: GatewayCluster, { brokerName, topic, queueId, offs
 /** @param asked negative or missing: RocketMQ's default */
 export const retryLimitOf = (asked = -1): number => (asked < 0 ? DEFAULT_RETRIES : Math.min(asked, MAX_U16));
 
-/** Has a message delivered again later, or makes it a dead letter. The group's own limit wins over `maxReconsumeTimes`. Safe to repeat. */
+/**
+ * Has a message delivered again later, or makes it a dead letter. The group's own limit wins over `maxReconsumeTimes`. Safe to repeat
+ * until the group has committed past the message.
+ */
 export async function sendBack(
   { cluster, brokerName, group, member }: Committer,
   { topic, queueId }: { readonly topic: string; readonly queueId: number },
-  { offset, delayLevel, delayMs, attempts }: SentBackMessage,
+  { offset, delayLevel, delayMs, attempts, mayBeLate }: SentBackMessage & { readonly mayBeLate: boolean },
   maxReconsumeTimes: number,
 ): Promise<void> {
   const message = {
@@ -75,7 +78,7 @@ export async function sendBack(
     delayLevel: Math.max(-1, Math.min(delayLevel, MAX_U16)),
     attempts: Math.max(1, Math.min(attempts, MAX_U16)),
   };
-  const request = { group, member, topic, queueId, epoch: 0, maxReconsumeTimes, messages: [message] };
+  const request = { group, member, topic, queueId, epoch: 0, maxReconsumeTimes, messages: [message], mayBeLate };
   const { body } = await cluster.core.askLeader(brokerName, Op.sendBack, request, REQUEST_TIMEOUT_MS);
   const [error = 0] = body.errors;
   if (error !== 0) throw itemError(body, error, `cannot send back offset ${offset}`);

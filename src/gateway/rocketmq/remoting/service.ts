@@ -22,6 +22,7 @@ import { type Answer, RemotingConnection } from './connection.ts';
 import { Consuming } from './consuming.ts';
 import { Fields } from './fields.ts';
 import { type Frame, FrameFlag, MAX_HEADER_BYTES } from './frame.ts';
+import { wouldBeMisread } from './misread-errors.ts';
 import { ClusterCommands } from './mqadmin/cluster.ts';
 import { GROUP_COMMANDS } from './mqadmin/groups.ts';
 import { MessageCommands } from './mqadmin/messages.ts';
@@ -58,11 +59,6 @@ const QUIET_MS = 25;
 const AWAIT_QUIET_MS = 2_000;
 /** The client for Java 5.3.2. Earlier ones do not handle GO_AWAY reliably. */
 const GO_AWAY_VERSION = 477;
-const PASSING_ERRORS: readonly (ResponseCode | undefined)[] = [
-  ResponseCode.SYSTEM_ERROR,
-  ResponseCode.SYSTEM_BUSY,
-  ResponseCode.SERVICE_NOT_AVAILABLE,
-];
 const RESPONSE_NAMES = new Map<number, string>(Object.entries(ResponseCode).map(([name, code]) => [code, name]));
 
 export class RemotingService {
@@ -156,7 +152,7 @@ export class RemotingService {
       answer = refusalOf(error);
     }
     this.#calls.count(handler?.name ?? 'other', RESPONSE_NAMES.get(answer.code ?? ResponseCode.SUCCESS) ?? 'OTHER', startedMs);
-    return wouldSkipMessages(frame, answer) ? null : answer;
+    return wouldBeMisread(frame, answer) ? null : answer;
   }
 
   /** @throws RemotingError if the broker is stopping, and the client should make this request elsewhere */
@@ -179,14 +175,6 @@ export class RemotingService {
     const isOneWay = (flag & FrameFlag.oneWay) !== 0;
     return { connection, cluster, brokerName, language, version, isOneWay, fields: new Fields(fields), body };
   }
-}
-
-/**
- * The client for Java 4.9 takes any error for "this group has no offset", and by default then begins at the end of the queue. After a
- * timeout it asks again. So an error that may pass, such as a long election, must look like a timeout.
- */
-function wouldSkipMessages(request: Frame, answer: Answer): boolean {
-  return request.code === RequestCode.queryConsumerOffset && PASSING_ERRORS.includes(answer.code);
 }
 
 function notServed(code: number): RemotingError {

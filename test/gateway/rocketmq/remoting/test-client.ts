@@ -8,6 +8,8 @@ import { parseProperties } from '../../../../src/gateway/rocketmq/remoting/prope
 
 export interface ClientOptions {
   readonly isBinary?: boolean;
+  /** Default: JAVA. */
+  readonly language?: string;
   /** Default: that of 5.3.3. */
   readonly version?: number;
   readonly tls?: boolean;
@@ -62,7 +64,7 @@ export class TestClient {
   }
 
   #write(name: RequestName | number, flag: number, given: TestFields, content: TestBody): number {
-    const { isBinary = false, version = 479, login } = this.#options;
+    const { isBinary = false, language = 'JAVA', version = 479, login } = this.#options;
     const body = Buffer.isBuffer(content) ? content : Buffer.from(typeof content === 'string' ? content : JSON.stringify(content));
     const fields = Object.fromEntries(Object.entries(given).map(([field, value]) => [field, String(value)]));
     if (login !== undefined) {
@@ -72,7 +74,7 @@ export class TestClient {
       fields['Signature'] = signed.update(body).digest('base64');
     }
     const code = typeof name === 'number' ? name : RequestCode[name];
-    const head = { isBinary, code, language: 'JAVA', version, opaque: ++this.#opaque, flag, remark: '', fields };
+    const head = { isBinary, code, language, version, opaque: ++this.#opaque, flag, remark: '', fields };
     this.socket.write(Buffer.concat([encodeHead(head, body.length), body]));
     return head.opaque;
   }

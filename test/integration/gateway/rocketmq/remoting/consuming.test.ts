@@ -9,7 +9,14 @@ import { formatProperties } from '../../../../../src/gateway/rocketmq/remoting/p
 import type { RemotingRequest } from '../../../../../src/gateway/rocketmq/remoting/request.ts';
 import { LedgerClient } from '../../../../../src/index.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { decodeMessages, type StoredMessage, TestClient, type TestFields } from '../../../../gateway/rocketmq/remoting/test-client.ts';
+import { until } from '../../../../e2e/test-cluster.ts';
+import {
+  type ClientOptions,
+  decodeMessages,
+  type StoredMessage,
+  TestClient,
+  type TestFields,
+} from '../../../../gateway/rocketmq/remoting/test-client.ts';
 import { metricValue } from '../../../../server/group.ts';
 import { OneBroker } from '../../../../server/one-broker.ts';
 
@@ -36,8 +43,8 @@ class Consumer extends TestClient {
   readonly group: string;
   readonly id: string;
 
-  constructor(group: string, id = 'c1') {
-    super(broker.port + 3);
+  constructor(group: string, id = 'c1', options: ClientOptions = {}) {
+    super(broker.port + 3, options);
     this.group = group;
     this.id = id;
   }
@@ -265,20 +272,45 @@ test.each(['%RETRY%flawless', '%DLQ%flawless'])('%s is empty before its first me
   expect((await consumer.pull(0, { topic })).code).toBe(ResponseCode.PULL_NOT_FOUND);
 });
 
-test('a request for an offset gets no error while no leader answers, which a client would take for a missing offset', async () => {
-  const consumer = new Consumer('leaderless');
-  const asked = consumer.about('queryConsumerOffset', { bname: 'down' }).then(({ remark }) => remark, String);
+test.concurrent.each([
+  ['queryConsumerOffset', { version: 409 }],
+  ['consumerSendMsgBack', { language: 'GO' }],
+  ['getConsumerListByGroup', { language: 'GO' }],
+] as const)('%s gets no error while no leader answers, if its client would take that for an answer: %o', async (method, options) => {
+  const fields = { bname: 'down', group: 'leaderless', offset: 0 };
+  const consumer = new Consumer('leaderless', 'c1', options);
+  await using java5 = new Consumer('leaderless');
+  const asked = consumer.about(method, fields).then(({ remark }) => remark, String);
+  expect((await java5.about(method, fields)).code).toBe(ResponseCode.SERVICE_NOT_AVAILABLE);
   const failures = async (): Promise<number> => {
     const metrics = await (await fetch(`http://127.0.0.1:${broker.port + 2}/metrics`)).text();
-    return metricValue(metrics, 'ledgermq_rocketmq_call_milliseconds_count', {
-      method: 'queryConsumerOffset',
-      code: 'SERVICE_NOT_AVAILABLE',
-    });
+    return metricValue(metrics, 'ledgermq_rocketmq_call_milliseconds_count', { method, code: 'SERVICE_NOT_AVAILABLE' });
   };
-  await expect.poll(failures, { ...PATIENT, interval: 500 }).toBe(1);
+  await until('both requests have failed', async () => (await failures()) === 2, PATIENT.timeout);
   expect((await consumer.about('queryConsumerOffset')).code).toBe(0);
   consumer.socket.destroy();
   expect(await asked).toContain('the connection has closed');
+});
+
+test('a message that is sent back after its commit is retried, also as a copy', async () => {
+  await using consumer = await Consumer.start('afterwards');
+  await cluster.core.askLeader('a', Op.groupSettingsSet, { group: consumer.group, settings: { retryDelaysMs: [1] } });
+  const [one, two] = [await consumer.first('T', 1), await consumer.first('T', 2)];
+  await consumer.about('updateConsumerOffset', { commitOffset: 3 });
+  await consumer.ask('consumerSendMsgBack', { group: consumer.group, offset: one.commitLogOffset });
+  expect((await consumer.first('%RETRY%afterwards')).body).toBe('1');
+  await consumer.ask(
+    'sendMessageV2',
+    { a: 'inner', b: '%RETRY%afterwards', j: 1, i: formatProperties(Object.entries(two.properties)) },
+    '2',
+  );
+  expect((await consumer.first('%RETRY%afterwards', 1)).body).toBe('2');
+});
+
+test('SQL that a pull calls a list of tags, as those of the client for Go do, is still SQL', async () => {
+  await using consumer = await Consumer.start('posted', 'c1', { subString: 'n = 1', expressionType: 'SQL92' });
+  const { body } = await consumer.pull(0, { sysFlag: 4, subscription: 'n = 1', expressionType: 'TAG' });
+  expect(decodeMessages(body)).toMatchObject([{ body: '1' }]);
 });
 
 test('a very long list of tags is refused', async () => {
