@@ -52,7 +52,7 @@ export function describeLogins(languages: readonly Language[], driverOf: (langua
     await broker[Symbol.asyncDispose]();
   });
 
-  test.concurrent.each(languages)('%s logs in over TLS, and is refused without the secret or the permission', async (language) => {
+  test.concurrent.each(languages)('%s logs in, and is refused without the secret or the permission', async (language) => {
     const driver = driverOf(language);
     const topic = `orders-${language}`;
     await native.admin().createTopic(topic, { queues: 1 });
@@ -64,7 +64,8 @@ export function describeLogins(languages: readonly Language[], driverOf: (langua
       ]);
       await driver.ask({ do: 'stop', client });
     }
-    const access = { ...as('shop'), tls: true };
+    // The released client for Go has no TLS.
+    const access = { ...as('shop'), tls: language !== 'go' };
     await driver.ask({ do: 'produce', client: 'shop', ...access });
     await send(driver, 'shop', 'sync', [{ topic, body: 'signed' }]);
     const received = await consume(driver, `billing-${language}`, { ...access, topic, failures: 1 });

@@ -31,7 +31,7 @@ type command struct {
 	ID                                                      int
 	Do, Client, NameServer, How, Kind, Group, Topic, Filter string
 	Login                                                   struct{ User, Password string }
-	TLS, SQL                                                bool
+	SQL                                                     bool
 	Messages                                                []outgoing
 	Failures, MaxRetries, HandleMs                          int32
 }
@@ -106,7 +106,7 @@ func produce(c command) error {
 	options := func(name string) []producer.Option {
 		return []producer.Option{
 			producer.WithNsResolver(resolverOf(c)), producer.WithGroupName(name), producer.WithInstanceName(name),
-			producer.WithCredentials(credentialsOf(c)), producer.WithTls(c.TLS), producer.WithSendMsgTimeout(timeout),
+			producer.WithCredentials(credentialsOf(c)), producer.WithSendMsgTimeout(timeout),
 			producer.WithQueueSelector(selector{producer.NewRoundRobinQueueSelector()}),
 		}
 	}
@@ -150,7 +150,7 @@ func stateOf(outcome string) primitive.LocalTransactionState {
 	case "rollback":
 		return primitive.RollbackMessageState
 	}
-	return primitive.UnkonwnState
+	return primitive.UnknowState
 }
 
 func send(c command) []object {
@@ -232,7 +232,7 @@ func consume(c command) error {
 	}
 	push, err := rocketmq.NewPushConsumer(
 		consumer.WithNsResolver(resolverOf(c)), consumer.WithGroupName(c.Group), consumer.WithInstance(c.Client),
-		consumer.WithCredentials(credentialsOf(c)), consumer.WithTls(c.TLS), consumer.WithConsumerModel(model),
+		consumer.WithCredentials(credentialsOf(c)), consumer.WithConsumerModel(model),
 		consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset), consumer.WithConsumerOrder(c.Kind == "orderly"),
 		consumer.WithMaxReconsumeTimes(c.MaxRetries),
 	)
