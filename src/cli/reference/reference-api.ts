@@ -16,7 +16,7 @@ export function apiReference(): string {
     'The second argument of a handler.',
     table('client/types.ts', 'ConsumeContext'),
     '## Admin methods',
-    'The methods of `client.admin()`.',
+    'The methods of `client.admin()`. Some resolve even if broker groups refuse or do not answer, and name those in `failed`: the methods for backlogs, drops, retentions, quotas, users and resets, and the lists. **Check that `failed` is empty.** Each such call also logs a warning with the broker groups that it missed, and is safe to repeat.',
     table('client/admin/admin.ts', 'Admin'),
     '## startTestBroker',
     '`startTestBroker(options)` from `ledgermq/testing` takes these options:',

@@ -46,7 +46,16 @@ import {
 import { DeadLetters } from './dead-letters.ts';
 import { findDedupKey, type TakenDedupKey } from './dedup-keys.ts';
 import { cancelDelayed, type DelayedInGroup, delayed } from './delay-admin.ts';
-import { ADMIN_TIMEOUT_MS, askEveryGroup, type GroupAnswer, type GroupOutcome, type GroupPort, groupsOf } from './every-group.ts';
+import {
+  ADMIN_TIMEOUT_MS,
+  askEveryGroup,
+  type FailedGroup,
+  type GroupAnswer,
+  type GroupOutcome,
+  type GroupPort,
+  groupsOf,
+  warnOfMissed,
+} from './every-group.ts';
 import { assertEverywhere, GroupControlAdmin, type GroupControlsList } from './group-controls.ts';
 import type { GroupLimit, PauseOptions } from './group-controls-types.ts';
 import { deleteGroup } from './group-deletion.ts';
@@ -107,7 +116,10 @@ const TOPIC_DEFINITION = new Shape<TopicDefinition>(
   { known: { queueNum: 'queues', readQueueNums: 'queues', writeQueueNums: 'queues', partitions: 'queues', numPartitions: 'queues' } },
 );
 
-/** Administration of topics, groups, brokers and single messages. A change applies to all broker groups unless you name some. */
+/**
+ * Administration of topics, groups, brokers and single messages. A change applies to all broker groups unless you name some. A method
+ * whose result has `failed` resolves even if every broker group has refused, and logs a warning that names those it missed.
+ */
 export class Admin {
   readonly #core: ClientCore;
   readonly #groups: GroupPort;
@@ -178,7 +190,7 @@ export class Admin {
    * @param topics default: all
    */
   async topics(topics: readonly (string | TypedTopic)[] = []): Promise<TopicDescription[]> {
-    return this.#topics.describe(TOPICS.read(topics, 'topics'));
+    return (await this.#warned('topics()', this.#topics.described(TOPICS.read(topics, 'topics')))).described;
   }
 
   /**
@@ -186,7 +198,7 @@ export class Admin {
    * @param topics default: all @param timeoutMs how long to wait for a broker group without a leader
    */
   async listTopics(topics: readonly (string | TypedTopic)[] = [], timeoutMs = ADMIN_TIMEOUT_MS): Promise<TopicList> {
-    return listTopics(this.#groups, TOPICS.read(topics, 'topics'), TIMEOUT.read(timeoutMs, 'timeoutMs'));
+    return this.#warned('listTopics()', listTopics(this.#groups, TOPICS.read(topics, 'topics'), TIMEOUT.read(timeoutMs, 'timeoutMs')));
   }
 
   /**
@@ -203,7 +215,7 @@ export class Admin {
    * @param timeoutMs how long to wait for a broker group without a leader
    */
   async listGroups(timeoutMs = ADMIN_TIMEOUT_MS): Promise<GroupList> {
-    return listGroups(this.#groups, TIMEOUT.read(timeoutMs, 'timeoutMs'));
+    return this.#warned('listGroups()', listGroups(this.#groups, TIMEOUT.read(timeoutMs, 'timeoutMs')));
   }
 
   /**
@@ -220,7 +232,10 @@ export class Admin {
    * @throws LedgerError GROUP_NOT_FOUND if every broker group answered and none has it
    */
   async inspectGroup(group: string, timeoutMs = ADMIN_TIMEOUT_MS): Promise<GroupDetails> {
-    return inspectGroup(this.#groups, text.read(group, 'group'), TIMEOUT.read(timeoutMs, 'timeoutMs'));
+    return this.#warned(
+      `inspectGroup(${group})`,
+      inspectGroup(this.#groups, text.read(group, 'group'), TIMEOUT.read(timeoutMs, 'timeoutMs')),
+    );
   }
 
   /**
@@ -269,7 +284,7 @@ export class Admin {
 
   /** Settings, pauses and limits. Groups without any are left out. @param group default: all */
   groupControls(group = ''): Promise<GroupControlsList> {
-    return this.#controls.list(group);
+    return this.#warned(`groupControls(${group})`, this.#controls.list(group));
   }
 
   /**
@@ -291,7 +306,7 @@ export class Admin {
 
   /** Lists schedules, and names the broker groups that did not answer. @param topic default: all */
   listSchedules(topic: string | TypedTopic = ''): Promise<ScheduleList> {
-    return this.#schedules.list({ topic: nameOf(topic) });
+    return this.#warned(`listSchedules(${nameOf(topic)})`, this.#schedules.list({ topic: nameOf(topic) }));
   }
 
   /** Once this resolves, no occurrence is stored until resumeSchedule(). @throws LedgerError SCHEDULE_NOT_FOUND, TOPIC_NOT_FOUND */
@@ -340,7 +355,7 @@ export class Admin {
    * @throws LedgerError GROUP_NOT_FOUND if no broker group has the consumer group
    */
   async backlog(group: string, topic: string | TypedTopic = '', timeoutMs = ADMIN_TIMEOUT_MS): Promise<Backlog> {
-    return backlog(this.#groups, group, nameOf(topic), TIMEOUT.read(timeoutMs, 'timeoutMs'));
+    return this.#warned(`backlog(${group})`, backlog(this.#groups, group, nameOf(topic), TIMEOUT.read(timeoutMs, 'timeoutMs')));
   }
 
   /**
@@ -349,7 +364,10 @@ export class Admin {
    */
   async resetOffsets(group: string, topic: string | TypedTopic, to: ResetPlace, scope: ResetScope = {}): Promise<ResetOutcome> {
     const target = RESET_TARGET.read(to, 'to');
-    return resetOffsets(this.#groups, group, nameOf(topic), target, RESET_SCOPE.read(scope, 'scope'), ADMIN_TIMEOUT_MS);
+    return this.#warned(
+      `resetOffsets(${group}, ${nameOf(topic)})`,
+      resetOffsets(this.#groups, group, nameOf(topic), target, RESET_SCOPE.read(scope, 'scope'), ADMIN_TIMEOUT_MS),
+    );
   }
 
   /** Skips all messages that are stored now; the group continues with new ones. RocketMQ's skipAccumulatedMessage. */
@@ -359,22 +377,22 @@ export class Admin {
 
   /** Users and their permissions. Only super users may use them, once access is restricted. */
   users(): UserAdmin {
-    return usersOf(this.#core);
+    return usersOf(this.#core, this.#groups, this.#core.warnings);
   }
 
   /** Sets a quota on all broker groups and replaces an earlier one for the same client or namespace. @throws LedgerError BAD_REQUEST */
   async setQuota(subject: QuotaSubject, limits: QuotaLimits): Promise<GroupOutcome> {
-    return setQuota(this.#groups, quotaOf(subject, limits), ADMIN_TIMEOUT_MS);
+    return this.#warned(`setQuota(${JSON.stringify(subject)})`, setQuota(this.#groups, quotaOf(subject, limits), ADMIN_TIMEOUT_MS));
   }
 
   /** Removes a quota on all broker groups. */
   async removeQuota(subject: QuotaSubject): Promise<GroupOutcome> {
-    return removeQuota(this.#groups, subject, ADMIN_TIMEOUT_MS);
+    return this.#warned(`removeQuota(${JSON.stringify(subject)})`, removeQuota(this.#groups, subject, ADMIN_TIMEOUT_MS));
   }
 
   /** All quotas and their current use, for each broker group. */
   quotas(): Promise<{ readonly quotas: readonly GroupQuota[] } & GroupOutcome> {
-    return quotas(this.#groups, ADMIN_TIMEOUT_MS);
+    return this.#warned('quotas()', quotas(this.#groups, ADMIN_TIMEOUT_MS));
   }
 
   /**
@@ -383,30 +401,37 @@ export class Admin {
    * @throws LedgerError BAD_REQUEST. `failed` has FEATURE_LEVEL if a replica runs a release without longer retentions
    */
   async setRetention(name: string | TypedTopic, retention: TopicRetention): Promise<GroupOutcome> {
-    return setRetention(this.#groups, { name: nameOf(name), ...RETENTION.read(retention, 'retention') }, ADMIN_TIMEOUT_MS);
+    return this.#warned(
+      `setRetention(${nameOf(name)})`,
+      setRetention(this.#groups, { name: nameOf(name), ...RETENTION.read(retention, 'retention') }, ADMIN_TIMEOUT_MS),
+    );
   }
 
   /**
    * Chooses whether retention keeps the messages of a topic that a consumer group has not finished.
    * @param topic `'*'`: all topics without a policy of their own @param policy `'default'` removes an earlier choice
+   * @returns the broker groups that have the policy in `done`, and the others in `failed`
    */
   async setBacklogPolicy(topic: string | TypedTopic, policy: BacklogPolicy | 'default'): Promise<GroupOutcome> {
-    return setBacklogPolicy(this.#groups, nameOf(topic), BACKLOG_POLICY.read(policy, 'policy'));
+    return this.#warned(
+      `setBacklogPolicy(${nameOf(topic)})`,
+      setBacklogPolicy(this.#groups, nameOf(topic), BACKLOG_POLICY.read(policy, 'policy')),
+    );
   }
 
   /** The backlog policies of each broker group. */
   backlogPolicies(): Promise<{ readonly brokerGroups: readonly GroupBacklogPolicies[] } & GroupOutcome> {
-    return backlogPolicies(this.#groups);
+    return this.#warned('backlogPolicies()', backlogPolicies(this.#groups));
   }
 
   /** The messages that retention has deleted before a consumer group had finished them, by group and topic; newest first. */
   drops(): Promise<{ readonly drops: readonly GroupDrops[] } & GroupOutcome> {
-    return drops(this.#groups);
+    return this.#warned('drops()', drops(this.#groups));
   }
 
   /** Removes the records of a consumer group's drops, which ends their alert and their finding. */
   async clearDrops(group: string): Promise<GroupOutcome> {
-    return clearDrops(this.#groups, text.read(group, 'group'));
+    return this.#warned(`clearDrops(${group})`, clearDrops(this.#groups, text.read(group, 'group')));
   }
 
   /**
@@ -425,12 +450,12 @@ export class Admin {
 
   /** Removes a longer retention. The messages that it kept are deleted with the next cleanup of the log. */
   removeRetention(name: string | TypedTopic): Promise<GroupOutcome> {
-    return removeRetention(this.#groups, nameOf(name), ADMIN_TIMEOUT_MS);
+    return this.#warned(`removeRetention(${nameOf(name)})`, removeRetention(this.#groups, nameOf(name), ADMIN_TIMEOUT_MS));
   }
 
   /** All longer retentions and how much they keep, for each broker group. */
   retentions(): Promise<{ readonly retentions: readonly GroupRetention[] } & GroupOutcome> {
-    return retentions(this.#groups, ADMIN_TIMEOUT_MS);
+    return this.#warned('retentions()', retentions(this.#groups, ADMIN_TIMEOUT_MS));
   }
 
   /**
@@ -490,7 +515,7 @@ export class Admin {
    * @param timeoutMs how long to wait for a broker group without a leader
    */
   async listDelayed(maxBuckets = 10, timeoutMs = ADMIN_TIMEOUT_MS): Promise<DelayedList> {
-    return listDelayed(this.#groups, maxBuckets, TIMEOUT.read(timeoutMs, 'timeoutMs'));
+    return this.#warned('listDelayed()', listDelayed(this.#groups, maxBuckets, TIMEOUT.read(timeoutMs, 'timeoutMs')));
   }
 
   /** All broker groups that one replica knows, and the status of that replica. */
@@ -548,7 +573,10 @@ export class Admin {
    */
   async queryMessages(query: MessageQuery<TypedTopic>): Promise<MessageQueryResult> {
     const wanted = MESSAGE_QUERY.read(query);
-    return queryMessages(this.#groups, wanted, wanted.timeoutMs ?? this.#core.requestTimeoutMs);
+    const result = await queryMessages(this.#groups, wanted, wanted.timeoutMs ?? this.#core.requestTimeoutMs);
+    const failed = result.groups.flatMap(({ brokerName, error }) => (error === undefined ? [] : { brokerName, error }));
+    warnOfMissed(this.#core.warnings, 'queryMessages()', failed);
+    return result;
   }
 
   /** Hashes of the logs of all replicas of a broker group, by replica id. Equal hashes mean equal logs. */
@@ -583,7 +611,7 @@ export class Admin {
     timeoutMs = ADMIN_TIMEOUT_MS,
   ): Promise<TransactionList> {
     const { producerGroup = '', max = 1_000 } = PENDING_OPTIONS.read(options);
-    return listTransactions(this.#groups, producerGroup, max, TIMEOUT.read(timeoutMs, 'timeoutMs'));
+    return this.#warned('listTransactions()', listTransactions(this.#groups, producerGroup, max, TIMEOUT.read(timeoutMs, 'timeoutMs')));
   }
 
   /**
@@ -595,6 +623,12 @@ export class Admin {
     text.read(transactionId, 'transactionId');
     word(['commit', 'rollback']).read(outcome, 'outcome');
     return endByHand(this.#groups, transactionId, outcome, ADMIN_TIMEOUT_MS);
+  }
+
+  async #warned<T extends { readonly failed: readonly FailedGroup[] }>(call: string, asked: Promise<T>): Promise<T> {
+    const result = await asked;
+    warnOfMissed(this.#core.warnings, call, result.failed);
+    return result;
   }
 
   /** Sends a request to the leaders of all broker groups. @throws LedgerError as askEveryGroup() */

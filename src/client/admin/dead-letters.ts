@@ -9,7 +9,7 @@ import { Shape } from '../options/shape.ts';
 import { QUEUE_OFFSET, TIMEOUT } from './admin-fields.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { type DeadLetterChanges, type ReplayedLetter, Replayer } from './dead-letter-replay.ts';
-import { askAll, type FailedGroup } from './every-group.ts';
+import { askAll, type FailedGroup, warnOfMissed } from './every-group.ts';
 
 /** Long enough for an election to complete. */
 const TIMEOUT_MS = 15_000;
@@ -139,6 +139,7 @@ export class DeadLetters {
       for await (const letter of this.#walk(brokerName, Math.max(first, until - limit), until)) letters.push(letter);
       return { first, until, total: end - first, letters };
     });
+    warnOfMissed(this.#core.warnings, `deadLetters(${this.group}).newest()`, failed);
     const letters = answers.flatMap(({ body }) => body.letters.toReversed()).sort((a, b) => b.deadTimeMs - a.deadTimeMs);
     const page = letters.slice(0, limit);
     const next = answers.map(({ brokerName, body }) => {

@@ -1,6 +1,7 @@
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { operationOf, type RequestOp, type Requests } from '../../protocol/operations.ts';
 import type { ClientCore, Reply } from '../client-core.ts';
+import type { Warnings } from '../warnings.ts';
 
 /** Long enough for an election to complete. */
 export const ADMIN_TIMEOUT_MS = 15_000;
@@ -34,6 +35,17 @@ function finalError(op: RequestOp, body: object): ErrorCode {
 export interface FailedGroup {
   readonly brokerName: string;
   readonly error: LedgerError;
+}
+
+/**
+ * For each public call that resolves although broker groups failed. A program that does not read `failed` would believe that all have
+ * the change, or that a list is complete.
+ * @param call with its subject, like `setBacklogPolicy(orders)`: calls for different subjects don't suppress each other's warnings
+ */
+export function warnOfMissed(warnings: Warnings, call: string, failed: readonly FailedGroup[]): void {
+  if (failed.length === 0) return;
+  const each = ({ brokerName, error }: FailedGroup): string => `broker group ${brokerName} (${error.message})`;
+  warnings.warn(call, () => `${call} missed ${failed.map(each).join(' and ')}; repeat the call when that is resolved`);
 }
 
 /** The answer of one broker group. */

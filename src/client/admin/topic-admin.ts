@@ -6,7 +6,7 @@ import type { GroupQueue } from '../../protocol/operations/groups.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
-import { ADMIN_TIMEOUT_MS, type GroupPort, groupsOf } from './every-group.ts';
+import { ADMIN_TIMEOUT_MS, type FailedGroup, type GroupPort, groupsOf } from './every-group.ts';
 import {
   closedIn,
   isDrained,
@@ -66,8 +66,7 @@ interface Described {
   readonly closed: ReadonlyMap<string, GroupMark>;
   /** Groups that cannot change the type of a topic. */
   readonly keepType: readonly string[];
-  /** Whether all groups have answered. */
-  readonly isComplete: boolean;
+  readonly failed: readonly FailedGroup[];
 }
 
 /** Returns the new record of a topic for a change of one broker group; null: the topic does not change. */
@@ -106,7 +105,7 @@ export class TopicAdmin {
 
   /** @param brokerNames default: all groups that are not drained @throws LedgerError TOPIC_EXISTS, BAD_NAME, NO_ROUTE, QUEUES_CLOSED */
   async create(topic: string, wanted: NewTopic, brokerNames?: readonly string[]): Promise<TopicOutcome> {
-    const { described, closed, isComplete } = await this.#ask([topic]);
+    const { described, closed, failed } = await this.described([topic]);
     const isOpen = (brokerName: string): boolean => !closed.has(brokerName) && this.#port.isGone?.(brokerName) !== true;
     const groups = brokerNames ?? (await this.#port.brokerNames()).filter(isOpen);
     assertOpen(groups, closed);
@@ -114,7 +113,7 @@ export class TopicAdmin {
       planCreate(topic, known, wanted, groups, newIncarnation(this.#port.random), brokerNames !== undefined);
     const record = plan(described);
     if (described.length === 0 && record.priorities !== undefined) await this.#assertKnowPriorities(topic, groups);
-    const outcome = await this.put(record, described, isComplete && described.length === 0);
+    const outcome = await this.put(record, described, failed.length === 0 && described.length === 0);
     if (described.length > 0 || !outcome.groups.some(isTaken)) return outcome;
     // Another client has created the topic at the same time.
     const now = await this.describe([topic]);
@@ -148,7 +147,7 @@ export class TopicAdmin {
 
   /** @param brokerNames broker groups to change, including new ones for the topic; default: all that have it */
   async update(topic: string, change: TopicChange, brokerNames?: readonly string[]): Promise<TopicOutcome> {
-    const { described, closed, keepType } = await this.#ask([topic]);
+    const { described, closed, keepType } = await this.described([topic]);
     if (brokerNames !== undefined) assertOpen(brokerNames, closed);
     if (change.messageType !== undefined) assertTypeChanges(described, change.messageType, keepType);
     const record = planUpdate(topic, described, change, brokerNames);
@@ -284,17 +283,19 @@ export class TopicAdmin {
    * @throws LedgerError if no group answers
    */
   async describe(topics: readonly string[]): Promise<DescribedTopic[]> {
-    return (await this.#ask(topics)).described;
+    return (await this.described(topics)).described;
   }
 
   /** Like describe(), with the state of the groups. */
-  async #ask(topics: readonly string[]): Promise<Described> {
+  async described(topics: readonly string[]): Promise<Described> {
     const brokerNames = await this.#port.brokerNames();
     const answers = await Promise.allSettled(
       brokerNames.map((brokerName) => this.#port.askLeader(brokerName, Op.topicList, { topics }, LIST_TIMEOUT_MS)),
     );
-    const refused = answers.find((answer) => answer.status === 'rejected');
-    if (refused !== undefined && answers.every(({ status }) => status === 'rejected')) throw orInternal(refused.reason);
+    const failed = answers.flatMap((answer, at) =>
+      answer.status === 'rejected' ? { brokerName: brokerNames[at] as string, error: orInternal(answer.reason) } : [],
+    );
+    if (failed[0] !== undefined && failed.length === answers.length) throw failed[0].error;
     const described = answers.flatMap((answer, at) =>
       answer.status === 'fulfilled' ? answer.value.body.topics.map((topic) => ({ ...topic, describedBy: brokerNames[at] as string })) : [],
     );
@@ -304,7 +305,7 @@ export class TopicAdmin {
       if (mark !== 'open') closed.set(brokerNames[at] as string, mark);
     }
     const keepType = brokerNames.filter((_, at) => answers[at]?.status === 'fulfilled' && answers[at].value.body.changesType !== true);
-    return { described, closed, keepType, isComplete: refused === undefined };
+    return { described, closed, keepType, failed };
   }
 
   /** Sends a record to every group that it names, and to groups that have to give up the topic. */

@@ -12,7 +12,8 @@ import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { flag, list, text, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
-import { askAll, type FailedGroup, type GroupAnswer, type GroupOutcome, type GroupPort, groupsOf } from './every-group.ts';
+import type { Warnings } from '../warnings.ts';
+import { askAll, type FailedGroup, type GroupAnswer, type GroupOutcome, type GroupPort, groupsOf, warnOfMissed } from './every-group.ts';
 import { type Explanation, explain, type FoundUser, newestOf, type Question, type User, viewOf } from './user-records.ts';
 
 /** One entry of a user's permissions. */
@@ -105,11 +106,11 @@ const SALT_BYTES = 16;
 /** Errors that concern the request, not a broker group. */
 const isFatal = ({ code }: LedgerError): boolean => ['BAD_REQUEST', 'NO_PERMISSION', 'AUTHENTICATION_FAILED'].includes(code);
 
-/** @param groups access to the broker groups, if it is not the usual one */
-export function usersOf(core: ClientCore, groups: GroupPort = groupsOf(core)): UserAdmin {
+/** @param groups access to the broker groups, if it is not the usual one @param warnings null: the caller reports `failed` itself */
+export function usersOf(core: ClientCore, groups: GroupPort = groupsOf(core), warnings: Warnings | null = null): UserAdmin {
   const { clock, random } = core.io;
   const { brokerNames, askLeader } = groups;
-  return new UserAdmin({ clock, random, brokerNames, askLeader, sleep: (delayMs) => core.sleep(delayMs) });
+  return new UserAdmin({ clock, random, brokerNames, askLeader, sleep: (delayMs) => core.sleep(delayMs) }, warnings);
 }
 
 /**
@@ -118,10 +119,12 @@ export function usersOf(core: ClientCore, groups: GroupPort = groupsOf(core)): U
  */
 export class UserAdmin {
   readonly #port: UserPort;
+  readonly #warnings: Warnings | null;
 
   /** @internal */
-  constructor(port: UserPort) {
+  constructor(port: UserPort, warnings: Warnings | null = null) {
     this.#port = port;
+    this.#warnings = warnings;
   }
 
   /** All users, sorted by name. @param options `deleted`: only deleted ones, whose names can be used again */
@@ -135,12 +138,12 @@ export class UserAdmin {
       const newest = newestOf(found);
       return newest === null || newest.body.user.deleted !== (options.deleted ?? false) ? [] : [viewOf(newest.body, found)];
     });
-    return { users, failed };
+    return this.#warned('users().list()', { users, failed });
   }
 
   /** @throws LedgerError USER_NOT_FOUND */
   async get(name: string): Promise<User> {
-    const { answers } = await this.#find(name);
+    const { answers } = this.#warned(`users().get(${name})`, await this.#find(name));
     return viewOf(existing(name, newestOf(answers)?.body), answers);
   }
 
@@ -258,6 +261,11 @@ export class UserAdmin {
     return bytes.toString('base64');
   }
 
+  #warned<T extends { readonly failed: readonly FailedGroup[] }>(call: string, result: T): T {
+    if (this.#warnings !== null) warnOfMissed(this.#warnings, call, result.failed);
+    return result;
+  }
+
   /** @throws LedgerError if no group answers */
   async #ask<T>(
     ask: (brokerName: string) => Promise<T>,
@@ -296,7 +304,7 @@ export class UserAdmin {
       const version = (newest?.body.user.version ?? 0) + 1;
       try {
         const outcome = await this.#putAll({ ...next, user: { ...next.user, version } }, newest, answers);
-        return { version, done: outcome.done, failed: [...failed, ...outcome.failed] };
+        return this.#warned(`the change of user ${name}`, { version, done: outcome.done, failed: [...failed, ...outcome.failed] });
       } catch (error) {
         if (!isConflict(error) || attempt === MAX_ATTEMPTS) throw error;
       }

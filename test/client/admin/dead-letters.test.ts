@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { DeadLetters, type NewestDeadLetters } from '../../../src/client/admin/dead-letters.ts';
 import type { ClientCore, LeaderRequestOptions } from '../../../src/client/client-core.ts';
+import { Warnings } from '../../../src/client/warnings.ts';
 import { ERRORS, LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { batchFirstSequence, batchProducerEpoch, batchProducerId } from '../../../src/protocol/record-batch.ts';
@@ -36,7 +37,8 @@ function deadLettersAt(groups: Readonly<Record<string, { readonly from: number; 
     };
   };
   const router = { findBrokerNames: async () => ['a', 'b', 'c'].filter((brokerName) => brokerName in groups) };
-  return new DeadLetters({ io: { random: new SeededRandom() }, router, askLeader } as unknown as ClientCore, 'g');
+  const warnings = new Warnings(new ManualClock(), false);
+  return new DeadLetters({ io: { random: new SeededRandom() }, router, askLeader, warnings } as unknown as ClientCore, 'g');
 }
 const DEAD_LETTERS = { b: { from: 0, ids: [20, 21] }, a: { from: 5, ids: [10, 11, 12, 13, 14] }, c: { from: 0, ids: [] } };
 
