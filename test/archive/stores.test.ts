@@ -9,7 +9,7 @@ import { openArchive } from '../../src/cli/input/archive-flags.ts';
 import { resolveConfig } from '../../src/config.ts';
 import { DirectoryStore } from '../../src/io/node/directory-store.ts';
 import { CredentialSource } from '../../src/io/node/s3/credentials.ts';
-import { bucketUrl, containerUrl, type Environment } from '../../src/io/node/s3/endpoints.ts';
+import { bucketUrl, containerUrl, type Environment, proxyVariable } from '../../src/io/node/s3/endpoints.ts';
 import { httpCall } from '../../src/io/node/s3/http-call.ts';
 import { S3Store } from '../../src/io/node/s3/s3-store.ts';
 import { tempDisk } from '../support/temp-disk.ts';
@@ -121,6 +121,16 @@ describe('S3', () => {
     expect(String(await s3At(endpoint, 'container', env).get('x'))).toBe(`proxied ${endpoint}/bucket/a%26b/x`);
     expect(String(await s3At(endpoint, 'container', { ...env, no_proxy: 'other, 127.0.0.1' }).get('x'))).toBe('direct');
     expect(() => s3At(endpoint, 'env', { HTTP_PROXY: 'socks5://me:secret@127.0.0.1' })).toThrow(/^HTTP_PROXY must be(?!.*secret)/);
+  });
+
+  test('NO_PROXY exempts the addresses of a network', async () => {
+    const [endpoint, proxy] = [await serve(() => [200, 'direct']), await serve(() => [200, 'proxied'])];
+    const wayWith = async (NO_PROXY: string): Promise<string> =>
+      String(await s3At(endpoint, 'env', { ...KEYS, HTTP_PROXY: proxy, NO_PROXY }).get('x'));
+    expect(await wayWith('.svc, fd00::/8, 127.0.0.0/8')).toBe('direct');
+    expect(await wayWith('127.0.1.0/24,127.0.0.0/33')).toBe('proxied');
+    const env = { HTTPS_PROXY: proxy, no_proxy: 'fd00::/8' };
+    expect(['[fd12::1]', '[fe12::1]'].map((host) => proxyVariable(new URL(`https://${host}`), env))).toEqual([undefined, 'HTTPS_PROXY']);
   });
 
   test('HTTPS asks the proxy for a tunnel, with its login', async () => {

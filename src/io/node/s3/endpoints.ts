@@ -2,6 +2,7 @@ import type { Agent } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
 import { BUCKET_IN_HOST, endpointProblem, StoreError } from '../../object-store.ts';
 import { httpModule } from '../http-module.ts';
+import { familyOf, NetworkList, networkOf } from '../networks.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -35,9 +36,19 @@ export function containerUrl(env: Environment): URL {
   throw new Error('set the environment variable AWS_CONTAINER_CREDENTIALS_FULL_URI; on ECS, give the task a role');
 }
 
-/** The variable that names a proxy for this URL's protocol; undefined if none does. */
-export const proxyVariable = ({ protocol }: URL, env: Environment): string | undefined =>
-  protocol === 'https:' ? firstSet(env, 'https_proxy', 'HTTPS_PROXY') : firstSet(env, 'http_proxy', 'HTTP_PROXY');
+const exemptions = (env: Environment): string[] => (env['no_proxy'] || env['NO_PROXY'] || '').split(/[\s,]+/);
+
+/** Node's agent does not know networks like 10.0.0.0/8. As in curl and Go, they match an address in the URL; a name is not resolved. */
+function isInExemptNetwork({ hostname }: URL, env: Environment): boolean {
+  const address = hostname.replace(/^\[(.*)\]$/, '$1');
+  return familyOf(address) !== null && new NetworkList(exemptions(env).flatMap((entry) => networkOf(entry) ?? [])).has(address);
+}
+
+/** The variable that names a proxy for this URL's protocol; undefined if none does, or if NO_PROXY has the URL's network. */
+export function proxyVariable(url: URL, env: Environment): string | undefined {
+  if (isInExemptNetwork(url, env)) return undefined;
+  return url.protocol === 'https:' ? firstSet(env, 'https_proxy', 'HTTPS_PROXY') : firstSet(env, 'http_proxy', 'HTTP_PROXY');
+}
 
 /** Connects through the environment's proxy, unless NO_PROXY has the host. @throws StoreError */
 export function agentFor(url: URL, env: Environment): Agent {
@@ -50,8 +61,6 @@ export function agentFor(url: URL, env: Environment): Agent {
   if (!/^https?:/.test(proxy) || !URL.canParse(proxy))
     throw new StoreError(`${variable} must be like http://HOST:PORT or http://USER:PASSWORD@HOST:PORT`);
   // For curl and AWS's tools, a name also stands for its subdomains. Node needs a dot for that.
-  const direct = (env['no_proxy'] || env['NO_PROXY'] || '')
-    .split(/[\s,]+/)
-    .flatMap((name) => (/^[a-z]/i.test(name) ? [name, `.${name}`] : name));
+  const direct = exemptions(env).flatMap((name) => (/^[a-z]/i.test(name) ? [name, `.${name}`] : name));
   return new AgentClass({ keepAlive: true, proxyEnv: { [variable]: proxy, NO_PROXY: direct.join() } });
 }
