@@ -95,11 +95,12 @@ spec:
   podSelector:
     matchLabels: {{ $brokers }}
   policyTypes: [Ingress, Egress]
+  # Ports are numbers, because OpenShift's network plug-in reads a name as all ports.
   ingress:
     - ports:
-        - { protocol: TCP, port: client }
-        - { protocol: TCP, port: rocketmq }
-        - { protocol: TCP, port: remoting }
+        - { protocol: TCP, port: 7460 } # client
+        - { protocol: TCP, port: 7464 } # rocketmq
+        - { protocol: TCP, port: 7463 } # remoting
       {{- /* A rule without `from` admits every address. */}}
       {{- if or .Values.networkPolicy.clientNetworks (eq .Values.service.type "ClusterIP") }}
       from:
@@ -112,25 +113,32 @@ spec:
         - podSelector:
             matchLabels: {{ $brokers }}
       ports:
-        - { protocol: TCP, port: peers }
-        - { protocol: UDP, port: gossip }
+        - { protocol: TCP, port: 7461 } # peers
+        - { protocol: UDP, port: 7461 } # gossip
     - from:
         - podSelector: {}
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: {{ quote .Values.monitoring.namespace }} }
       ports:
-        - { protocol: TCP, port: admin }
+        - { protocol: TCP, port: 7462 } # admin
   egress:
     - to:
         - podSelector:
             matchLabels: {{ $brokers }}
       ports:
-        - { protocol: TCP, port: client }
-        - { protocol: TCP, port: peers }
-        - { protocol: UDP, port: gossip }
+        - { protocol: TCP, port: 7460 } # client
+        - { protocol: TCP, port: 7461 } # peers
+        - { protocol: UDP, port: 7461 } # gossip
     - ports:
         - { protocol: UDP, port: 53 }
         - { protocol: TCP, port: 53 }
+    # OpenShift's name servers listen on 5353, and a policy applies after their service has translated port 53.
+    - to:
+        - namespaceSelector:
+            matchLabels: { kubernetes.io/metadata.name: openshift-dns }
+      ports:
+        - { protocol: UDP, port: 5353 }
+        - { protocol: TCP, port: 5353 }
     {{- with and .Values.archive.url .Values.archive }}
     {{- $port := regexFind ":[0-9]+/?$" .endpoint | trimAll ":/" | default (hasPrefix "http:" .endpoint | ternary 80 443) }}
     - ports:

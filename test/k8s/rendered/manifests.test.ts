@@ -13,6 +13,7 @@ import {
   isService,
   isStatefulSet,
   type KubeObject,
+  type PolicyPort,
   portNumber,
   type StatefulSet,
   selects,
@@ -174,13 +175,21 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
         for (const each of spec.ports) expect(portNumber(broker, each.targetPort)).toBe(each.port);
       }
       for (const { spec } of objects.filter(isNetworkPolicy)) {
-        const named = [...spec.ingress, ...spec.egress].flatMap(({ ports }) => ports).filter((each) => typeof each.port === 'string');
-        for (const { port: name, protocol } of named) {
-          const found = broker.ports.find((each) => each.name === name);
-          expect([name, found?.protocol ?? (found && 'TCP')]).toEqual([name, protocol]);
-        }
+        // By number: OpenShift reads a named port in a policy as all ports.
+        const namesOf = ({ ports }: { readonly ports: readonly PolicyPort[] }): unknown[] =>
+          ports.map(
+            (one) => broker.ports.find((each) => each.containerPort === one.port && (each.protocol ?? 'TCP') === one.protocol)?.name,
+          );
+        expect(spec.ingress.map(namesOf)).toEqual([['client', 'rocketmq', 'remoting'], ['peers', 'gossip'], ['admin']]);
+        expect(spec.egress.map(namesOf)[0]).toEqual(['client', 'peers', 'gossip']);
       }
     }
+  });
+
+  test("brokers can reach name servers, also OpenShift's", () => {
+    const both = (port: number): PolicyPort[] => ['UDP', 'TCP'].map((protocol) => ({ protocol, port }));
+    const openShift = { namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'openshift-dns' } } };
+    expect(objects.find(isNetworkPolicy)?.spec.egress.slice(1, 3)).toEqual([{ ports: both(53) }, { to: [openShift], ports: both(5353) }]);
   });
 
   test('probes ask paths that are served, each for its own question', () => {
