@@ -105,8 +105,8 @@ async function measure(mode: string, replica: Pick<LocalReplica, 'dataDir' | 'pi
 
 /** Unlike the size of the directory, it includes a deleted file that is still being freed. */
 function volumeUse(path: string): number {
-  const { blocks, bfree, bsize } = statfsSync(path);
-  return (blocks - bfree) * bsize;
+  const { blocks, bfree, frsize } = statfsSync(path);
+  return (blocks - bfree) * frsize;
 }
 
 function useOf(pid: number): { cpu_s: number; peak_rss_mib: number } {

@@ -19,8 +19,8 @@ export class Volume {
   }
 
   get freeBytes(): number {
-    const { bavail, bsize } = statfsSync(this.path);
-    return bavail * bsize;
+    const { bavail, frsize } = statfsSync(this.path);
+    return bavail * frsize;
   }
 
   /** Fills the volume until only `leaveBytes` are free. @returns the free bytes afterwards */

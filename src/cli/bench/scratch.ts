@@ -1,5 +1,6 @@
 import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
+import { spaceOf } from '../../io/node/disk-space.ts';
 import { CommandError, Exit } from '../context.ts';
 import type { GivenSettings } from '../local/inherited-settings.ts';
 import { LocalCluster } from '../local/local-cluster.ts';
@@ -22,8 +23,7 @@ export class Scratch {
   constructor(parent: string, groups: number) {
     try {
       makeDirectory(parent);
-      const { bavail, bsize } = statfsSync(parent);
-      this.freeBytes = bavail * bsize;
+      this.freeBytes = spaceOf(statfsSync(parent)).freeBytes;
       const neededBytes = groups * MIN_FREE_BYTES;
       if (this.freeBytes < neededBytes)
         throw new Error(

@@ -5,6 +5,7 @@ import { alignUp } from '../../base/bytes.ts';
 import { type Disk, DiskError, type DiskFile, type DiskSpace, type OpenOptions, type SmallFiles } from '../disk.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { NodeClock } from './clock.ts';
+import { spaceOf } from './disk-space.ts';
 import { DIRECTORY_MODE, FILE_MODE } from './file-modes.ts';
 import { type DurableMode, type Platform, platformOf } from './platform.ts';
 import { NodeScheduler } from './scheduler.ts';
@@ -334,10 +335,7 @@ export class NodeDisk implements Disk {
 
   async space(path: string): Promise<DiskSpace> {
     const full = this.#resolve(path);
-    const stats = await call<fs.StatsFs>('statfs', full, (done) => fs.statfs(full, done));
-    // Blocks that are reserved for root or outside a quota are neither used nor free.
-    const usedBlocks = stats.blocks - stats.bfree;
-    return { freeBytes: stats.bavail * stats.bsize, totalBytes: (usedBlocks + stats.bavail) * stats.bsize };
+    return spaceOf(await call<fs.StatsFs>('statfs', full, (done) => fs.statfs(full, done)));
   }
 
   bootId(): Promise<string> {
