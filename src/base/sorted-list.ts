@@ -27,6 +27,20 @@ export class SortedList<T> {
     return undefined;
   }
 
+  /**
+   * Searches backwards from the last item for which `isBefore` holds. That must be true for a start of the list, and false for the rest.
+   * @returns the first one that passes the test
+   */
+  findBackwards(isBefore: (item: T) => boolean, test: (item: T) => boolean): T | undefined {
+    const blocks = this.#blocks;
+    for (let at = countWhile(blocks.length, (i) => isBefore(blocks[i]?.[0] as T)) - 1; at >= 0; at--) {
+      const block = blocks[at] as T[];
+      for (let place = countWhile(block.length, (i) => isBefore(block[i] as T)) - 1; place >= 0; place--)
+        if (test(block[place] as T)) return block[place];
+    }
+    return undefined;
+  }
+
   add(item: T): void {
     const at = this.#blockOf(item);
     const block = this.#blocks[at];

@@ -71,6 +71,15 @@ export class SortedRows {
     if (hasKeyAt(page, at, key)) this.#remove(index, at, at + this.#columns);
   }
 
+  /** Number of rows with smaller keys, without a step for each. */
+  countBelow(key: number): number {
+    const index = this.#pageOf(key);
+    const page = this.#pages[index];
+    let numbers = page === undefined ? 0 : this.#firstFrom(page, key);
+    for (let before = 0; before < index; before++) numbers += (this.#pages[before] as Page).length;
+    return numbers / this.#columns;
+  }
+
   /** Deletes the rows with smaller keys, without a step for each. @returns their number */
   deleteBelow(key: number): number {
     const before = this.#size;
@@ -83,7 +92,8 @@ export class SortedRows {
   /** The rows with keys from `from` to before `to`, ascending. Each is valid until the next one. The table must not change meanwhile. */
   *between(from: number, to: number): Generator<Float64Array, void, void> {
     const row = new Float64Array(this.#columns);
-    for (const page of this.#pages.slice(this.#pageOf(from))) {
+    for (let index = this.#pageOf(from); index < this.#pages.length; index++) {
+      const page = this.#pages[index] as Page;
       for (let at = this.#firstFrom(page, from); at < page.length; at += row.length) {
         if ((page.numbers[at] as number) >= to) return;
         for (let column = 0; column < row.length; column++) row[column] = page.numbers[at + column] as number;

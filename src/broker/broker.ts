@@ -9,7 +9,7 @@ import type { ListedControls } from '../protocol/operations/group-controls.ts';
 import type { QuotaUse } from '../protocol/operations/quotas.ts';
 import { DROPPED } from '../protocol/operations/send.ts';
 import type { RequestBody } from '../protocol/operations.ts';
-import type { ReplicaApi, ReplicaRole } from '../replica/types.ts';
+import type { AppliedEntry, ReplicaApi, ReplicaRole } from '../replica/types.ts';
 import type { TopicRecord } from '../routing/records.ts';
 import { Access } from './access/access.ts';
 import { Accounts } from './access/accounts.ts';
@@ -312,9 +312,9 @@ export class Broker implements RequestHandler, ApplyListener {
 
   // ---- applied entries -------------------------------------------------------------------------------------------------
 
-  onBatch(index: number, topicId: number, queueId: number, error: number, baseOffset: number, logTimeMs: number): void {
-    if (error === 0 && baseOffset > DROPPED) this.onPlaced(topicId, queueId);
-    this.#services.produce.applied(index, topicId, queueId, error, baseOffset, logTimeMs);
+  onBatch(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
+    if (error === 0 && baseOffset > DROPPED) this.onPlaced(entry.topicId, entry.queueId);
+    this.#services.produce.applied(entry, error, baseOffset, logTimeMs);
   }
 
   onPlaced(topicId: number, queueId: number): void {

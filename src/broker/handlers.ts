@@ -32,6 +32,8 @@ type MessageOperation =
   | 'send'
   | 'sendDeduplicated'
   | 'sendUnique'
+  | 'sendJobs'
+  | 'sendRetries'
   | StartingWith<'message' | 'job' | 'dedup' | 'delay' | 'transaction' | 'producer' | 'schedule'>;
 type ConsumerOperation = 'pull' | 'sendBack' | Exclude<StartingWith<'offset' | 'group' | 'deadLetter' | 'pop'>, 'groupMark'>;
 
@@ -49,6 +51,8 @@ function messageHandlers(services: Services, context: BrokerContext): Pick<Handl
     send: (session, id, body, _key, raw) => sends.send('send', session, id, body, raw),
     sendDeduplicated: (session, id, body, _key, raw) => sends.send('sendDeduplicated', session, id, body, raw),
     sendUnique: (session, id, body, _key, raw) => sends.send('sendUnique', session, id, body, raw),
+    sendJobs: (session, id, body, _key, raw) => sends.send('sendJobs', session, id, body, raw),
+    sendRetries: (session, id, body, _key, raw) => sends.send('sendRetries', session, id, body, raw),
     dedupKeyGet: (session, id, body) => getDedupKey(context, session, id, body),
     messageGet: (session, id, body) => {
       const refused = (topic: string): boolean => refuseFor(session, id, access.refusalOf(session, 'messageGet', [onTopic(topic, 'Sub')]));
@@ -123,6 +127,7 @@ function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation>
     sendBack: (session, id, body, key) => sendBacks.sendBack(session, id, body, key),
     deadLetterMark: (session, id, body, key) => sendBacks.mark(session, id, body, key),
     deadLettersPurge: (session, requestId, body, key) => backlogs.purge({ session, requestId, key }, body),
+    deadLetterRemove: (session, id, body) => sendBacks.remove(session, id, body),
     deadLetterMarks: (session, id, body) => sendBacks.marks(session, id, body),
     pop: (session, id, body, key) => {
       backlogs.reportDrops(session, body);

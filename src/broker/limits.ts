@@ -49,7 +49,7 @@ export const StateLimits = {
   maxSentBackPerQueue: 8_192,
   /** The same over all groups. */
   maxSentBack: 1_000_000,
-  /** Dead letters that are marked as replayed, over all groups; beyond, marking fails with TOO_MANY. */
+  /** Dead letters that are marked as replayed or removed, over all groups; beyond, marking fails with TOO_MANY. */
   maxReplayMarks: 1_000_000,
   /** Reasons of dead letters, over all groups; beyond, the oldest is dropped. ≈ 400 bytes each, 1 KB at most. */
   maxDeadLetterReasons: 20_000,
@@ -68,8 +68,13 @@ export const StateLimits = {
   keptBatchResults: 8,
   /** Deduplication keys of all topics, ≈ 56 bytes each. A topic gets 80 % of what the other topics do not use; beyond: TOO_MANY. */
   maxDedupKeys: 1_000_000,
+  /** Keys that follow their job, ≈ 76 bytes each, shared like those; and the consumer groups for which one topic has them. */
+  maxJobKeys: 1_250_000,
+  maxJobKeyGroups: 32,
   /** Cancelled messages whose delayed batches are not due yet; beyond: TOO_MANY. */
   maxCancelledMessages: 100_000,
+  /** The same from feature level 10 on, 24 bytes each. A topic gets 80 % of what the other topics do not use. */
+  maxCancelledMessagesSinceV10: 1_250_000,
   /** Removed jobs that the cursors of their groups have not passed. */
   maxRemovedJobs: 10_000,
   /**
@@ -118,8 +123,8 @@ export const StateLimits = {
   maxPopWaitingPerQueue: 32_768,
 } as const;
 
-/** Largest delayed batch of which single messages can be cancelled: the remaining ones need a reference each. */
-export const MAX_CANCELLABLE_MESSAGES = 1_024;
+/** Largest delayed batch of which single messages can be cancelled: the remaining ones need a reference each, in one entry. */
+export const MAX_CANCELLABLE_MESSAGES = 4_096;
 
 /** Topic and group names: protocol/names.ts. */
 export const MAX_MEMBER_NAME_CHARACTERS = 255;

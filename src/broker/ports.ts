@@ -3,6 +3,7 @@ import type { ReportEvent } from '../metrics/events.ts';
 import type { HistoryResponse } from '../protocol/operations/history.ts';
 import type { RaftStatus, VerifyChainRequest, VerifyChainResponse } from '../protocol/operations/replicas.ts';
 import type { RequestBody } from '../protocol/operations.ts';
+import type { AppliedEntry } from '../replica/types.ts';
 import type { TopicRecord } from '../routing/records.ts';
 import type { Routing } from '../routing/routing.ts';
 import type { StoredResult } from './state/stored-result.ts';
@@ -173,7 +174,7 @@ export const NO_METRICS: BrokerMetrics = {
  */
 export interface ApplyListener {
   /** `baseOffset` is −1 for a batch that is not placed yet, and DROPPED or lower if its guard has dropped messages. */
-  onBatch(index: number, topicId: number, queueId: number, error: number, baseOffset: number, logTimeMs: number): void;
+  onBatch(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void;
   /** A message that was stored earlier was placed in a queue. */
   onPlaced(topicId: number, queueId: number): void;
   /**

@@ -75,6 +75,11 @@ export interface SendResult {
   readonly offset: number | null;
   /** Only for a message with a `dedupKey`. true: an earlier message has the key, so this one was not stored and `msgId` finds nothing. */
   readonly duplicate?: boolean;
+  /**
+   * For a duplicate: the id of the stored message that has the key. Missing with brokers before 0.4.0, and if an answer was lost and the key
+   * has become free since.
+   */
+  readonly duplicateOf?: string;
 }
 
 /** Called once, with either the error or the result of a send. */

@@ -177,7 +177,11 @@ export const METRICS = {
     'Ordering keys whose messages wait behind one that has failed or is in progress for 30 s; only with order by key (leader).',
   ),
   ledgermq_consumer_blocked_messages: gauge('messages', LAG, 'Messages that wait behind the first message of a blocked key (leader).'),
-  ledgermq_consumer_dead_letters: gauge('messages', ['consumer_group'], 'Stored dead letters of the group (leader).'),
+  ledgermq_consumer_dead_letters: gauge(
+    'messages',
+    ['consumer_group'],
+    'Dead letters of the group that were not retried, replayed or removed (leader).',
+  ),
   rocketmq_consumer_lag_latency_milliseconds: renamed(
     'rocketmq_consumer_lag_latency',
     gauge('ms', LAG, 'Age of the oldest message that the group has not committed yet (leader).'),

@@ -148,6 +148,7 @@ export const EVENTS = {
   'topic delete': 'info',
   'offset reset': 'info',
   'dead letter replay': 'info',
+  'dead letter remove': 'info',
   'delayed message cancel': 'info',
   'job remove': 'info',
   'group delete': 'info',

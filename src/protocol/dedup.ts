@@ -8,6 +8,12 @@ export const MAX_DEDUP_BATCH_MESSAGES = 32;
 /** The window of a message that names none. It is part of the log's format. */
 export const DEFAULT_DEDUP_WINDOW_MS = 5 * 60_000;
 export const MAX_DEDUP_WINDOW_MS = 7 * 24 * 3_600_000;
+/** A key that follows its job is free so long after the job was due, at the latest. It is part of the log's format. */
+export const JOB_KEY_BOUND_MS = 90 * 24 * 3_600_000;
+
+export const DEDUP_UNTIL = ['finished', 'started'] as const;
+/** How long a job keeps its key: until it has ended, or only while an attempt has yet to begin. */
+export type DedupUntil = (typeof DEDUP_UNTIL)[number];
 
 const ZERO = 0x30;
 
@@ -41,10 +47,16 @@ export function dedupGroupOf(batch: Uint8Array, i: number): string | null {
   return group === null ? null : Buffer.from(group).toString();
 }
 
+/** @returns null if message `i` of a checked batch has no valid `dedupUntil` */
+export function dedupUntilOf(batch: Uint8Array, i: number): DedupUntil | null {
+  const bytes = findMessageProperty(batch, i, Property.dedupUntil);
+  return DEDUP_UNTIL.find((name) => bytes?.length === name.length && bytes.every((byte, at) => byte === name.charCodeAt(at))) ?? null;
+}
+
 /** The window of message `i` of a checked batch. @returns 0 if it is not valid */
-export function dedupWindowOf(batch: Uint8Array, i: number): number {
+export function dedupWindowOf(batch: Uint8Array, i: number, defaultMs: number = DEFAULT_DEDUP_WINDOW_MS): number {
   const digits = findMessageProperty(batch, i, Property.dedupWindowMs);
-  if (digits === null) return DEFAULT_DEDUP_WINDOW_MS;
+  if (digits === null) return defaultMs;
   let windowMs = 0;
   for (const digit of digits) {
     windowMs = 10 * windowMs + digit - ZERO;

@@ -11,7 +11,7 @@ import {
 } from './operations/backlogs.ts';
 import { clusterStatus, groupMark } from './operations/cluster.ts';
 import { authenticate, type GoAwayPush, goAway, hello, ping, relay } from './operations/connection.ts';
-import { dedupKeyGet, sendDeduplicated, sendUnique } from './operations/dedup.ts';
+import { dedupKeyGet, sendDeduplicated, sendJobs, sendUnique } from './operations/dedup.ts';
 import { delayCancel, delayCount, delayList } from './operations/delays.ts';
 import { diagnose, groupHandlerError } from './operations/diagnosis.ts';
 import {
@@ -52,7 +52,7 @@ import { pull } from './operations/pull.ts';
 import { quotaList, quotaRemove, quotaSet } from './operations/quotas.ts';
 import { featureLevelRaise, raftAdd, raftRemove, raftStatus, raftTransfer, verifyChain } from './operations/replicas.ts';
 import { retentionList, retentionRemove, retentionSet } from './operations/retentions.ts';
-import { deadLetterMark, deadLetterMarks, sendBack } from './operations/retries.ts';
+import { deadLetterMark, deadLetterMarks, deadLetterRemove, sendBack, sendRetries } from './operations/retries.ts';
 import { type RouteResponse, route, routeResponse } from './operations/routes.ts';
 import {
   scheduleList,
@@ -97,6 +97,8 @@ export const OPERATIONS = {
   sendDeduplicated,
   dedupKeyGet,
   sendUnique,
+  sendJobs,
+  sendRetries,
   jobState,
   jobRemove,
   pull,
@@ -144,6 +146,7 @@ export const OPERATIONS = {
   sendBack,
   deadLetterMark,
   deadLetterMarks,
+  deadLetterRemove,
   pop,
   popAck,
   popChange,
@@ -208,8 +211,9 @@ export type Responses = {
 };
 export type RequestOp = keyof Requests;
 /** Operations whose requests carry batches, and which are answered by send acks. */
-export type SendOp = typeof Op.send | typeof Op.sendDeduplicated | typeof Op.sendUnique;
-export const isSend = (op: number): op is SendOp => op === Op.send || op === Op.sendDeduplicated || op === Op.sendUnique;
+export type SendOp = (typeof Op)['send' | 'sendDeduplicated' | 'sendUnique' | 'sendJobs' | 'sendRetries'];
+export const isSend = (op: number): op is SendOp =>
+  op === Op.send || op === Op.sendDeduplicated || op === Op.sendUnique || op === Op.sendJobs || op === Op.sendRetries;
 /** Bodies by the operation's name. */
 export type RequestBody<K extends OperationName> = Requests[Operations[K]['number']];
 export type ResponseBody<K extends OperationName> = Responses[Operations[K]['number']];

@@ -48,6 +48,9 @@ export const Property = {
   dedupKey: '__RMQ.TRANSIENT.DEDUP',
   dedupWindowMs: '__RMQ.TRANSIENT.DEDUP_MS',
   dedupGroup: '__RMQ.TRANSIENT.DEDUP_GROUP',
+  dedupUntil: '__RMQ.TRANSIENT.DEDUP_UNTIL',
+  /** In the retry of a dead letter: its offset among those of `onlyGroup` (letter-retry.ts). */
+  retriedLetter: '__RMQ.TRANSIENT.RETRIED_LETTER',
   /** In the replay of a dead letter: the consumers of all other groups skip it. */
   onlyGroup: '__RMQ.TRANSIENT.ONLY_GROUP',
 } as const;

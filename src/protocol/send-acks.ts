@@ -12,7 +12,8 @@ import { MAX_TEXT } from './schema.ts';
  * logTimeMs u64. Encoding these as MessagePack would cost more than the rest of an acknowledgement.
  *
  * The texts of errors are a list in a fifth element of the header. `cause` is a position in it, from 1; 0: none. A part without an error has
- * no text, so there `cause` is the bitmap of its dropped messages.
+ * no text, so there `cause` is the bitmap of its dropped messages. A part with dropped messages has no offset, so there `baseOffset` may be
+ * the position of a text: the ids of the messages that have their keys, with a space between them.
  */
 const ACK_BYTES = 8;
 const PART_BYTES = 24;
@@ -83,8 +84,8 @@ export class SendAckWriter {
     const at = this.#end;
     writeU32(bytes, at, error);
     writeU32(bytes, at + 4, error === 0 ? droppedOfOffset(baseOffset) : cause);
-    if (baseOffset >= 0) {
-      writeU53(bytes, at + 8, baseOffset);
+    if (baseOffset >= 0 || (error === 0 && cause > 0)) {
+      writeU53(bytes, at + 8, baseOffset >= 0 ? baseOffset : cause);
     } else {
       writeU32(bytes, at + 8, 0xffff_ffff);
       writeU32(bytes, at + 12, 0xffff_ffff);
@@ -137,7 +138,11 @@ function readResult(raw: Uint8Array, at: number, causes: readonly string[]): Sen
     throw new LedgerError('BAD_REQUEST', 'the answer to a send has a number that is not below 2^53');
   const error = readU32(raw, at);
   const position = readU32(raw, at + 4);
-  if (error === 0) return { error, baseOffset: position === 0 ? baseOffset : offsetOfDropped(position), logTimeMs };
+  if (error === 0 && position === 0) return { error, baseOffset, logTimeMs };
+  if (error === 0) {
+    const holders = causes[baseOffset - 1]?.split(' ');
+    return { error, baseOffset: offsetOfDropped(position), logTimeMs, ...(holders && { holders }) };
+  }
   const cause = causes[position - 1];
   return cause === undefined ? { error, baseOffset, logTimeMs } : { error, baseOffset, logTimeMs, cause };
 }

@@ -4,7 +4,7 @@ import { type ErrorCode, LedgerError } from '../../src/protocol/errors.ts';
 import { decodeRequest, encodeRefusal, encodeResponse, type Request } from '../../src/protocol/frame.ts';
 import type { ClusterStatus } from '../../src/protocol/operations/cluster.ts';
 import type { RaftStatus } from '../../src/protocol/operations/replicas.ts';
-import { Op } from '../../src/protocol/operations.ts';
+import { isSend, Op } from '../../src/protocol/operations.ts';
 
 /** The response of a scripted replica: a body, or an error code. Operations that the script does not handle are rejected. */
 export type Script = (replicaId: number, request: Request) => unknown;
@@ -89,8 +89,7 @@ export async function fakeBrokers(script: Script, leader = 2, keys?: TlsKeys): P
         if ('error' in request) throw request.error;
         const body = answer(replicaId, request);
         if (typeof body === 'string') connection.send(encodeRefusal(request.requestId, body as ErrorCode));
-        else if (request.op === Op.send || request.op === Op.sendDeduplicated || request.op === Op.sendUnique)
-          throw new LedgerError('UNKNOWN_OPERATION');
+        else if (isSend(request.op)) throw new LedgerError('UNKNOWN_OPERATION');
         else connection.send(encodeResponse(request.op, request.requestId, body as never));
       },
       onClose: () => undefined,

@@ -199,6 +199,9 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.userList]: { name: '', after: 'a', keys: false },
   [Op.sendDeduplicated]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
   [Op.sendUnique]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
+  [Op.sendJobs]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
+  [Op.sendRetries]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
+  [Op.deadLetterRemove]: { group: 'g', offsets: [0, 2 ** 40] },
   [Op.dedupKeyGet]: { topic: 't', key: 'order-4711/paid' },
   [Op.jobState]: { id: 'AB'.repeat(16), topic: 't', group: '' },
   [Op.jobRemove]: { id: 'AB'.repeat(16), topic: 't', group: 'g' },
@@ -281,6 +284,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.featureLevelRaise]: { featureLevel: 2 },
   [Op.sendBack]: { errors: [0, 15] },
   [Op.deadLetterMark]: { errors: [0, 50] },
+  [Op.deadLetterRemove]: { errors: [0, 50] },
   [Op.deadLetterMarks]: { marks: [{ offset: 3, replays: 2, lastReplayMs: 2 ** 41 }] },
   [Op.messageQuery]: {
     found: [{ queueId: 1, baseOffset: 5, logTimeMs: 6, position: 7, sizeBytes: 8, messageIndexes: [9, 2] }],

@@ -36,6 +36,8 @@ const FOLLOWED: ReadonlySet<number> = new Set([
   Op.send,
   Op.sendDeduplicated,
   Op.sendUnique,
+  Op.sendJobs,
+  Op.sendRetries,
   Op.pull,
   Op.offsetCommit,
   Op.offsetFetch,

@@ -221,6 +221,7 @@ export class ScriptedGroup {
         return;
       case Op.sendDeduplicated:
       case Op.sendUnique:
+      case Op.sendJobs:
         if (this.dedupKeys === null) connection.send(encodeRefusal(requestId, 'UNKNOWN_OPERATION'));
         else this.#send(endpoint, connection, request);
         return;

@@ -1,9 +1,8 @@
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../base/task.ts';
+import { DIGEST_WORDS, hasDigestAt, ID_BYTES } from './digest.ts';
 
 /** A row has ten words of 32 bits: the digest of the key, the message id, and the end of the window as a 64-bit float. */
 const ROW_WORDS = 10;
-export const DIGEST_WORDS = 4;
-export const ID_BYTES = 16;
 const ID_AT_BYTE = 16;
 const ROW_FLOATS = 5;
 const UNTIL_FLOAT = 4;
@@ -47,7 +46,8 @@ export class KeyTable {
   find(digest: Uint32Array, nowMs: number): number {
     if (this.#size === 0) return NO_ROW;
     let row = this.#firstOf[this.#bucketOf(digest[0] as number)] as number;
-    while (row !== NO_ROW && !(this.#hasDigest(row, digest) && this.untilMs(row) > nowMs)) row = this.#next[row] as number;
+    while (row !== NO_ROW && !(hasDigestAt(this.#words, row * ROW_WORDS, digest) && this.untilMs(row) > nowMs))
+      row = this.#next[row] as number;
     return row;
   }
 
@@ -139,11 +139,6 @@ export class KeyTable {
   #countExpired(at: number, nowMs: number): number {
     if (at >= this.#size || this.#untilAt(at) > nowMs) return 0;
     return 1 + this.#countExpired(2 * at + 1, nowMs) + this.#countExpired(2 * at + 2, nowMs);
-  }
-
-  #hasDigest(row: number, digest: Uint32Array): boolean {
-    for (let i = 0; i < DIGEST_WORDS; i++) if (this.#words[row * ROW_WORDS + i] !== digest[i]) return false;
-    return true;
   }
 
   #bucketOf(firstWord: number): number {

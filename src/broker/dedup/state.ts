@@ -1,12 +1,9 @@
-import { hash } from 'node:crypto';
-import { readU53, writeU53 } from '../../base/bytes.ts';
 import { isWithinShare, largestShare } from '../../base/fair-share.ts';
 import type { Budget, Task } from '../../base/task.ts';
 import { dedupKeyOf, dedupWindowOf, MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
-import { formatMessageId, MESSAGE_ID_HIGH_BYTES } from '../../protocol/message-id.ts';
 import type { DedupUse } from '../../protocol/operations/dedup.ts';
 import { Property } from '../../protocol/properties.ts';
-import { batchCount, batchIdHigh, batchIdLow } from '../../protocol/record-batch.ts';
+import { batchCount } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
 import type { BatchGuard, GuardVerdict } from '../produce/guards.ts';
@@ -16,7 +13,8 @@ import { CapturedTable } from '../state/packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
 import type { DEDUP_COMMANDS, HeldKey } from './commands.ts';
-import { DIGEST_WORDS, ID_BYTES, KeyTable, NO_ROW } from './key-table.ts';
+import { DIGEST_WORDS, digestOf, ID_BYTES, idOf, idText, isRepeated } from './digest.ts';
+import { KeyTable, NO_ROW } from './key-table.ts';
 
 /** Expired rows that one entry removes. An entry adds at most half as many, so removal keeps up, and a million rows never go in one turn. */
 const REMOVED_PER_ENTRY = 2 * MAX_DEDUP_BATCH_MESSAGES;
@@ -26,26 +24,16 @@ interface TopicKeys {
   duplicates: number;
 }
 
-/** Writes the first 128 bits of the key's SHA-256. A text as the result costs less than a buffer. */
-function digestOf(key: Uint8Array, into: Uint32Array): Uint32Array {
-  const text = hash('sha256', key, 'binary');
-  for (let word = 0, at = 0; word < DIGEST_WORDS; word++, at += 4)
-    into[word] = text.charCodeAt(at) | (text.charCodeAt(at + 1) << 8) | (text.charCodeAt(at + 2) << 16) | (text.charCodeAt(at + 3) << 24);
-  return into;
+/** The message that has taken a key, and the log time at which the key is free at the latest. */
+export interface KeyHolder {
+  readonly msgId: string;
+  readonly untilMs: number;
 }
 
-function holderOf(table: KeyTable, row: number): string {
-  const id = table.messageId(row);
-  return formatMessageId({ high: id, low: readU53(id, MESSAGE_ID_HIGH_BYTES) });
-}
-
-function isSameDigest(a: Uint32Array, b: Uint32Array): boolean {
-  for (let word = 0; word < DIGEST_WORDS; word++) if (a[word] !== b[word]) return false;
-  return true;
-}
+const holderOf = (table: KeyTable, row: number): string => idText(table.messageId(row));
 
 /**
- * The deduplication keys of all topics, and the guard of the batches that have one (produce/guards.ts). The first stored message takes its
+ * The deduplication keys with a window, of all topics, and the guard of the batches that have one (produce/guards.ts). The first stored message takes its
  * key until the end of its window, by log time. Until then, further messages of the topic with that key are dropped.
  *
  * A batch takes all its keys or none. If some are taken, the answer names those messages, and the client sends the others again.
@@ -84,8 +72,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
       this.#windowsMs[i] = dedupWindowOf(body, i);
       if (key === null || this.#windowsMs[i] === 0) return 'BAD_REQUEST';
       const digest = digestOf(key, this.#digests[i] as Uint32Array);
-      // The second of two equal keys cannot be called a duplicate, because the first is not stored without it.
-      for (let before = 0; before < i; before++) if (isSameDigest(digest, this.#digests[before] as Uint32Array)) return 'BAD_REQUEST';
+      if (isRepeated(this.#digests, i)) return 'BAD_REQUEST';
       if (table !== undefined && table.find(digest, logTimeMs) !== NO_ROW) this.#taken |= 1 << i;
     }
     if (this.#taken !== 0) return 'drop';
@@ -95,11 +82,8 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   admitted({ body, topicId, logTimeMs }: AppliedEntry): void {
     const count = batchCount(body, 0);
     const { table } = this.#keysOf(topicId);
-    this.#id.set(batchIdHigh(body, 0));
-    for (let i = 0; i < count; i++) {
-      writeU53(this.#id, MESSAGE_ID_HIGH_BYTES, batchIdLow(body, 0) + i);
-      table.add(this.#digests[i] as Uint32Array, this.#id, logTimeMs + (this.#windowsMs[i] as number));
-    }
+    for (let i = 0; i < count; i++)
+      table.add(this.#digests[i] as Uint32Array, idOf(body, i, this.#id), logTimeMs + (this.#windowsMs[i] as number));
     this.#size += count;
     this.#firstUntilMs = Math.min(this.#firstUntilMs, table.firstUntilMs);
   }
@@ -116,9 +100,9 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   }
 
   /** @returns null if the key is free */
-  find(topicId: number, key: string, nowMs: number): { readonly msgId: string; readonly untilMs: number } | null {
+  find(topicId: number, key: Uint8Array, nowMs: number): KeyHolder | null {
     const table = this.#topics.get(topicId)?.table;
-    const row = table?.find(digestOf(Buffer.from(key), new Uint32Array(DIGEST_WORDS)), nowMs) ?? NO_ROW;
+    const row = table?.find(digestOf(key), nowMs) ?? NO_ROW;
     if (table === undefined || row === NO_ROW) return null;
     return { msgId: holderOf(table, row), untilMs: table.untilMs(row) };
   }
@@ -126,7 +110,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   /** Like find(), in the form that a release needs. */
   held(topicId: number, key: Uint8Array, nowMs: number): HeldKey | null {
     const table = this.#topics.get(topicId)?.table;
-    const digest = digestOf(key, new Uint32Array(DIGEST_WORDS));
+    const digest = digestOf(key);
     const row = table?.find(digest, nowMs) ?? NO_ROW;
     return table === undefined || row === NO_ROW ? null : [topicId, [...digest], holderOf(table, row)];
   }

@@ -1,6 +1,6 @@
 import { AssertionError } from '../../base/assert.ts';
 import { isWithinShare } from '../../base/fair-share.ts';
-import { dedupGroupOf, dedupKeyOf, MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
+import { dedupGroupOf, dedupKeyOf, dedupUntilOf, MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { SendRequest } from '../../protocol/operations/send.ts';
 import { batchCount } from '../../protocol/record-batch.ts';
@@ -14,12 +14,16 @@ import type { Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { TopicState } from '../topics/state.ts';
 import type { HeldKey } from './commands.ts';
+import type { GuardedOp } from './service.ts';
 
 /** Memory for the sends that wait, of all connections; and what one costs besides its batches. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 const SEND_BYTES = 1024;
 
-type Kind = 'send' | 'sendDeduplicated' | 'sendUnique';
+type Kind = 'send' | GuardedOp;
+
+/** The retry of a dead letter may have such a key, too. */
+const mayClaim = (kind: Kind): boolean => kind === 'sendUnique' || kind === 'sendRetries';
 
 interface Send {
   readonly kind: Kind;
@@ -42,7 +46,7 @@ interface Claim {
 }
 
 /**
- * Deduplication until a job is finished. If a key of a `sendUnique` is taken, the leader looks up the job that has it. If that has ended,
+ * Deduplication with `dedupUntilFinishedBy`, which also serves groups that consume a stream. If a key of a `sendUnique` is taken, the leader looks up the job that has it. If that has ended,
  * a release goes into the log just before the batch, which apply then judges like any other. So an acknowledgement knows nothing of keys,
  * and of several sends that find the same ended job, one is stored.
  *
@@ -66,13 +70,13 @@ export class UniqueSends {
   /** All sends pass here. One-way sends have no order, so they never wait. */
   send(kind: Kind, session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
     const send = { kind, requestId, request, raw };
-    if (request.oneWay || (kind !== 'sendUnique' && !this.#lines.has(session))) this.#propose(session, send);
+    if (request.oneWay || (!mayClaim(kind) && !this.#lines.has(session))) this.#propose(session, send);
     else this.#enqueue(session, send);
   }
 
   #propose(session: Session, { kind, requestId, request, raw }: Send): void {
     if (kind === 'send') this.#produce.send(session, requestId, request, raw);
-    else this.#produce.sendDeduplicated(session, requestId, request, raw);
+    else this.#produce.sendGuarded(kind, session, requestId, request, raw);
   }
 
   #enqueue(session: Session, send: Send): void {
@@ -110,7 +114,7 @@ export class UniqueSends {
   /** Leaves out the parts that the produce service is going to refuse. */
   #claimsOf(session: Session, { kind, request, raw }: Send): Claim[] | ErrorCode {
     const { access, leadership, limits, replica, state } = this.#context;
-    if (kind !== 'sendUnique' || leadership.refusal() !== null || request.parts.length > limits.maxPartsPerSend) return [];
+    if (!mayClaim(kind) || leadership.refusal() !== null || request.parts.length > limits.maxPartsPerSend) return [];
     if (state.featureLevel < FEATURE_LEVELS.v9) return 'FEATURE_LEVEL';
     const claims: Claim[] = [];
     let at = 0;
@@ -122,7 +126,7 @@ export class UniqueSends {
       for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
         const [bytes, group] = [dedupKeyOf(batch, i), dedupGroupOf(batch, i)];
         const key = bytes && state.dedupKeys.held(topic.id, bytes, replica.logTimeMs());
-        if (key !== null && group !== null) claims.push({ topic, key, group });
+        if (key !== null && group !== null && dedupUntilOf(batch, i) === null) claims.push({ topic, key, group });
       }
     }
     return claims;

@@ -1,76 +1,108 @@
-import { sortedInSteps } from '../../base/sorted.ts';
-import { type Budget, mapInSteps, type Task } from '../../base/task.ts';
-import type { StateLimits } from '../limits.ts';
+import { isWithinShare } from '../../base/fair-share.ts';
+import { SortedRows } from '../../base/sorted-rows.ts';
+import type { Budget, Task } from '../../base/task.ts';
+import { StateLimits } from '../limits.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
+
+/**
+ * Columns of a cancelled message. The key is the position of its batch plus its index there. An entry has more bytes than messages, so the
+ * keys of a batch are neighbours, and lie below those of the next batch.
+ */
+const [KEY, POSITION, TOPIC_ID] = [0, 1, 2];
+const COLUMNS = 3;
+/** The topic of a message that was cancelled below feature level 10. */
+export const NO_TOPIC = 0;
+
+/** The third element is written from feature level 10 on. */
+type PackedBatch = readonly [position: number, indexes: readonly number[], topicId?: number];
 
 /** Cancelled messages of batches that wait for their time. */
 export class Cancellations {
-  readonly #max: number;
-  /** Position of the batch → indexes of its cancelled messages, ascending. */
-  readonly #byPosition = new Map<number, number[]>();
-  #messages = 0;
-
-  /** @param max number of cancelled messages in all batches */
-  constructor(max: typeof StateLimits.maxCancelledMessages) {
-    this.#max = max;
-  }
+  #rows = new SortedRows(COLUMNS);
+  /** Number of rows by topic id. */
+  readonly #counts = new Map<number, number>();
 
   get messages(): number {
-    return this.#messages;
+    return this.#rows.size;
   }
 
-  get full(): boolean {
-    return this.#messages >= this.#max;
+  hasRoomFor(topicId: number): boolean {
+    if (topicId === NO_TOPIC) return this.messages < StateLimits.maxCancelledMessages;
+    return isWithinShare(this.#counts.get(topicId) ?? 0, 1, this.messages, StateLimits.maxCancelledMessagesSinceV10);
   }
 
   clear(): void {
-    this.#byPosition.clear();
-    this.#messages = 0;
+    this.#rows = new SortedRows(COLUMNS);
+    this.#counts.clear();
   }
 
   *capture(budget: Budget): Task<CapturedTable> {
-    const positions = yield* sortedInSteps(this.#byPosition.keys(), budget);
-    const rows = yield* mapInSteps(budget, positions, (position) => [position, this.#byPosition.get(position)?.slice() ?? []] as const);
-    return CapturedTable.ofRows(rows, ([, indexes]) => 4 + indexes.length);
+    const numbers = yield* this.#rows.copy(budget);
+    /** A batch that has cancellations from below level 10 and later ones is written as several. */
+    const endOfBatch = (from: number): number => {
+      const isAlike = (at: number, column: number): boolean => numbers[at + column] === numbers[from + column];
+      let end = from + COLUMNS;
+      while (end < numbers.length && isAlike(end, POSITION) && isAlike(end, TOPIC_ID)) end += COLUMNS;
+      return end;
+    };
+    return new CapturedTable(function* (out) {
+      let batches = 0;
+      for (let at = 0; at < numbers.length; at = endOfBatch(at), batches++) if (out.shouldYield()) yield;
+      out.list(batches);
+      for (let at = 0; at < numbers.length; ) {
+        const [position, topicId] = [numbers[at + POSITION] as number, numbers[at + TOPIC_ID] as number];
+        const indexes: number[] = [];
+        for (const end = endOfBatch(at); at < end; at += COLUMNS) indexes.push((numbers[at + KEY] as number) - position);
+        const packed: PackedBatch = topicId === NO_TOPIC ? [position, indexes] : [position, indexes, topicId];
+        out.value(packed, 4 + indexes.length);
+        if (out.shouldYield()) yield;
+      }
+    });
   }
 
   unpack(packed: unknown): void {
-    for (const [position, indexes] of packed as [number, number[]][]) {
-      this.#byPosition.set(position, [...indexes]);
-      this.#messages += indexes.length;
-    }
+    for (const [position, indexes, topicId = NO_TOPIC] of packed as PackedBatch[])
+      for (const index of indexes) this.add(position, index, topicId);
   }
 
-  /** Undefined if no message of the batch is cancelled. */
+  /** The indexes of a batch's cancelled messages, ascending. Undefined if there are none. */
   of(position: number): readonly number[] | undefined {
-    return this.#messages === 0 ? undefined : this.#byPosition.get(position);
+    if (this.messages === 0) return undefined;
+    const indexes: number[] = [];
+    for (const row of this.#rows.between(position, Number.POSITIVE_INFINITY)) {
+      if (row[POSITION] !== position) break;
+      indexes.push((row[KEY] as number) - position);
+    }
+    return indexes.length === 0 ? undefined : indexes;
   }
 
   has(position: number, messageIndex: number): boolean {
-    return this.of(position)?.includes(messageIndex) === true;
+    return this.#rows.get(position + messageIndex, POSITION) === position;
   }
 
-  add(position: number, messageIndex: number): void {
-    const indexes = this.#byPosition.get(position) ?? [];
-    const at = indexes.findIndex((index) => index > messageIndex);
-    indexes.splice(at < 0 ? indexes.length : at, 0, messageIndex);
-    this.#byPosition.set(position, indexes);
-    this.#messages++;
+  /** @param messageIndex of a message that is not cancelled yet */
+  add(position: number, messageIndex: number, topicId: number): void {
+    this.#rows.set([position + messageIndex, position, topicId]);
+    this.#counts.set(topicId, (this.#counts.get(topicId) ?? 0) + 1);
   }
 
   /** The batch has moved to another position. */
   move(from: number, to: number): void {
-    const indexes = this.#byPosition.get(from);
-    if (indexes === undefined || from === to) return;
-    this.#byPosition.delete(from);
-    this.#byPosition.set(to, indexes);
+    for (const index of this.of(from) ?? []) this.add(to, index, this.#remove(from + index));
   }
 
   /** The batch waits no longer. */
   forget(position: number): void {
-    const indexes = this.#byPosition.get(position);
-    if (indexes === undefined) return;
-    this.#byPosition.delete(position);
-    this.#messages -= indexes.length;
+    for (const index of this.of(position) ?? []) this.#remove(position + index);
+  }
+
+  /** @returns the topic of the row */
+  #remove(key: number): number {
+    const topicId = this.#rows.get(key, TOPIC_ID) as number;
+    const left = (this.#counts.get(topicId) as number) - 1;
+    this.#rows.delete(key);
+    if (left > 0) this.#counts.set(topicId, left);
+    else this.#counts.delete(topicId);
+    return topicId;
   }
 }

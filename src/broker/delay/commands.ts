@@ -14,6 +14,8 @@ const timersDueFields = {
   released: field<readonly number[]>(),
 };
 
+const cancelFields = { position: number, messageIndex: number, level: number, dueMs: number };
+
 export const DELAY_COMMANDS = {
   /** The delay of each level, level 1 first, ms. */
   delayLevelsSet: command(20, FEATURE_LEVELS.v3, {
@@ -56,12 +58,9 @@ export const DELAY_COMMANDS = {
   /** If the next entry is a batch for a time of day, it gets a timer even if log time has reached that time. */
   timerHold: command(25, FEATURE_LEVELS.v8, {}),
   /** Cancels a message of the batch that waits at `position`. `level` 0: it waits for a time of its own, `dueMs`. */
-  delayCancel: command(23, FEATURE_LEVELS.v3, {
-    position: number,
-    messageIndex: number,
-    level: number,
-    dueMs: number,
-  }),
+  delayCancel: command(23, FEATURE_LEVELS.v3, cancelFields),
+  /** The same with the message's topic, which has a share of a higher limit. */
+  delayCancelIn: command(202, FEATURE_LEVELS.v10, { ...cancelFields, topicId: number }),
   /**
    * Moves the messages [from, to) of a level to the log's head, where they wait as references. `units` has for each reference: position of
    * the unit that waited, position of its batch, log time at which it is due.

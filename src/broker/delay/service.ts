@@ -16,12 +16,14 @@ import type { MessageIdIndex } from '../ports.ts';
 import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { baseOffsetOf, type StoredEntries, unitAt } from '../search/stored-entries.ts';
+import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import type { PlainCommand } from '../state/commands.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { DELAY_FLAGS, dueOf } from './state.ts';
 import type { TimerDelivery } from './timer-delivery.ts';
 import { BUCKET_MS, bucketOf } from './timer-wheel.ts';
 
-const TOO_MANY_CANCELLED = `the broker group keeps ${StateLimits.maxCancelledMessages} cancelled messages, the maximum, each until its delivery time: try again when some are due, which \`ledgermq delay list\` shows`;
+const WHEN_DUE = 'each until its delivery time: try again when some are due, which `ledgermq delay list` shows';
 
 /** Where a delayed message waits. */
 export interface WaitingPlace {
@@ -136,17 +138,30 @@ export class DelayService {
         (one) => typeof one === 'object',
       );
       if (typeof found === 'string') throw refusalError(this.#context, found, { messageId: id });
-      const error = await this.#cancelAt(found, { key, note: [found.stored, found.messageIndex], redo });
+      const error = await this.#cancelAt(found, topic, { key, note: [found.stored, found.messageIndex], redo });
       // The message was moved within the log after the search, so the command missed it: searches again.
       if (relocated.changes !== changes && this.#hasMissed([found.stored, found.messageIndex], error)) continue;
       if (error === null) return;
-      throw error === 'TOO_MANY' ? new LedgerError(error, TOO_MANY_CANCELLED) : refusalError(this.#context, error, { messageId: id });
+      throw error === 'TOO_MANY' ? this.#tooMany(topic) : refusalError(this.#context, error, { messageId: id });
     }
   }
 
-  #cancelAt({ stored, messageIndex, level, dueMs }: Waiting, asked: Asked): Promise<ErrorCode | null> {
+  #tooMany({ name }: TopicState): LedgerError {
+    const { featureLevel, timers } = this.#context.state;
+    const cause =
+      featureLevel < FEATURE_LEVELS.v10
+        ? `the broker group keeps ${StateLimits.maxCancelledMessages} cancelled messages, the maximum`
+        : `topic ${name} has used up its share of cancelled messages. The broker group keeps ${timers.cancelled.messages} of at most ${StateLimits.maxCancelledMessagesSinceV10}`;
+    return new LedgerError('TOO_MANY', `${cause}, ${WHEN_DUE}`);
+  }
+
+  #cancelAt({ stored, messageIndex, level, dueMs }: Waiting, topic: TopicState, asked: Asked): Promise<ErrorCode | null> {
     return new Promise((resolve) => {
-      const command = { type: 'delayCancel', position: stored, messageIndex, level, dueMs: level > 0 ? 0 : dueMs } as const;
+      const fields = { position: stored, messageIndex, level, dueMs: level > 0 ? 0 : dueMs };
+      const hasShares = this.#context.state.featureLevel >= FEATURE_LEVELS.v10;
+      const command: PlainCommand = hasShares
+        ? { type: 'delayCancelIn', ...fields, topicId: topic.id }
+        : { type: 'delayCancel', ...fields };
       this.#commands.propose(command, resolve, [], asked);
     });
   }

@@ -5,7 +5,7 @@ import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { Deferral } from '../../protocol/half-delay.ts';
 import { BatchFlag, batchDelay, tagBloom } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
-import { StateLimits } from '../limits.ts';
+import type { JobKeys } from '../dedup/job-keys.ts';
 import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../references/delivery.ts';
 import { placesSeries } from '../references/reference-series.ts';
 import { SegmentReferences } from '../retention/relocation/segment-references.ts';
@@ -16,7 +16,7 @@ import type { CommandOf } from '../state/commands.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import type { CommandHandler, CommandResult, DeferredBatches, LargeStateTable, PlacedReferences } from '../state/state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics/state.ts';
-import { Cancellations } from './cancellations.ts';
+import { Cancellations, NO_TOPIC } from './cancellations.ts';
 import type { DELAY_COMMANDS } from './commands.ts';
 import { DelayLevels, SCHEDULE_TOPIC } from './delay-levels.ts';
 import { bucketOf, isAfter, type TimerKey, TimerWheel, WHEEL_TOPIC } from './timer-wheel.ts';
@@ -28,6 +28,8 @@ export const DELAY_FLAGS = BatchFlag.delayLevel | BatchFlag.deliverAt | BatchFla
 export interface TimersPorts {
   readonly topics: Topics;
   readonly relocated: RelocatedBatches;
+  /** The keys of delayed jobs are recorded under the position of their batch, as cancellations are. */
+  readonly jobKeys: Pick<JobKeys, 'moved' | 'cancelled'>;
   featureLevel(): number;
   /** Indexes the reference, so that the message that it delivers can be found by its id. @param position of the reference */
   indexReference(reference: DeliveryReference, position: number, logTimeMs: number): void;
@@ -92,7 +94,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   readonly wheel: TimerWheel;
   /** References from delayed messages into the log, by segment. */
   readonly referenceCounts: SegmentReferences;
-  readonly cancelled = new Cancellations(StateLimits.maxCancelledMessages);
+  readonly cancelled = new Cancellations();
   readonly #ports: TimersPorts;
   #listener: TimersListener | null = null;
   /** Since this process started, replay included; not part of the state. */
@@ -252,7 +254,9 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
       case 'timersCarry':
         return this.#relocateTimers(command, entry, placed);
       case 'delayCancel':
-        return this.#cancel(command);
+        return this.#cancel(command, NO_TOPIC);
+      case 'delayCancelIn':
+        return this.#cancel(command, command.topicId);
     }
   }
 
@@ -366,7 +370,10 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.#ports.relocated.waitsAgain();
     placed.references.forEach((reference, i) => {
       const [, batch, dueMs] = units.slice(RELOCATED_FIELDS * i, RELOCATED_FIELDS * (i + 1)) as [number, number, number];
-      if (reference.attempts === 0) this.cancelled.move(batch, reference.position);
+      if (reference.attempts === 0) {
+        this.cancelled.move(batch, reference.position);
+        this.#ports.jobKeys.moved(batch, reference.position);
+      }
       this.#waitAsReference(reference, placed.referencePosition(i), dueMs, entry);
     });
   }
@@ -383,18 +390,19 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   #meetsCancelled(references: readonly DeliveryReference[]): boolean {
     if (this.cancelled.messages === 0) return false;
     return references.some(({ position, messageIndex, attempts }) => {
-      const indexes = attempts === 0 ? this.cancelled.of(position) : undefined;
-      return indexes !== undefined && (messageIndex === WHOLE_BATCH || indexes.includes(messageIndex));
+      if (attempts > 0) return false;
+      return messageIndex === WHOLE_BATCH ? this.cancelled.of(position) !== undefined : this.cancelled.has(position, messageIndex);
     });
   }
 
   /** Safe to repeat. */
-  #cancel({ position, messageIndex, level, dueMs }: CommandOf<'delayCancel'>): CommandResult {
+  #cancel({ position, messageIndex, level, dueMs }: CommandOf<'delayCancel' | 'delayCancelIn'>, topicId: number): CommandResult {
     const pending = level > 0 ? this.levels.isPending(level, position) : this.wheel.isPending(dueMs, position);
     if (!pending) return refused('ALREADY_DELIVERED');
     if (this.cancelled.has(position, messageIndex)) return done;
-    if (this.cancelled.full) return refused('TOO_MANY');
-    this.cancelled.add(position, messageIndex);
+    if (!this.cancelled.hasRoomFor(topicId)) return refused('TOO_MANY');
+    this.cancelled.add(position, messageIndex, topicId);
+    this.#ports.jobKeys.cancelled(position, messageIndex);
     return done;
   }
 

@@ -191,8 +191,10 @@ export function withoutCancelled(
     if (gone === undefined) left.push(reference);
     else {
       cancelled.push(reference.position);
+      let next = 0;
       for (let messageIndex = 0; messageIndex < reference.count; messageIndex++) {
-        if (!gone.includes(messageIndex)) left.push({ ...reference, messageIndex, count: 1 });
+        if (gone[next] === messageIndex) next++;
+        else left.push({ ...reference, messageIndex, count: 1 });
       }
     }
   }

@@ -80,11 +80,12 @@ export class JobStates {
     const offset = letter.offset as number;
     if (offset < letter.queue.minOffset) return { state: 'deadLetter', attempts: letter.attempts };
     const [why] = deadLetterReasons.of(group, offset, offset + 1);
-    const replays = retries.marks(group, offset, offset + 1)[0]?.replays ?? 0;
+    const [mark] = retries.marks(group, offset, offset + 1);
+    if (mark?.replays === 0) return { state: 'removed' };
     return {
       state: 'deadLetter',
       attempts: letter.attempts,
-      letter: { brokerName, offset, replays },
+      letter: { brokerName, offset, replays: mark?.replays ?? 0 },
       ...(why !== undefined && { reason: why.reason }),
       ...(why !== undefined && why.member !== '' && { consumer: why.member }),
     };

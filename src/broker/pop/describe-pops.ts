@@ -1,8 +1,6 @@
 import type { Budget, Task } from '../../base/task.ts';
-import { dlqTopicOf } from '../../protocol/names.ts';
 import { MAX_LISTED_IN_PROGRESS, type MessageInProgress, type PopDescription } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { QueueState } from '../topics/state.ts';
 import { BlockedKeySummary } from './by-key/blocked-keys.ts';
 import { type Checkpoint, Phase } from './checkpoints.ts';
@@ -29,12 +27,6 @@ export function countInvisible({ checkpoints }: PopQueue, { minOffset }: QueueSt
     if (checkpoint.isHeld) sum.inProgress += checkpoint.leftFrom(minOffset);
     else if (checkpoint.delivery.phase === Phase.failed) sum.retrying += checkpoint.leftFrom(minOffset);
   }
-}
-
-/** Stored dead letters of a group; null if it has never had one. */
-export function deadLetterCount({ topics }: BrokerStateMachine, group: string): number | null {
-  const queue = topics.named(dlqTopicOf(group))?.queues[0];
-  return queue === undefined ? null : queue.nextOffset - queue.minOffset;
 }
 
 /** Collects the description of a group that pops, queue by queue. */
@@ -88,7 +80,7 @@ export class PopSummary {
     const topics = [...this.#topics].map(([topic, { lag, ...invisible }]) => {
       return { topic, waiting: lag - invisible.inProgress - invisible.retrying, ...invisible };
     });
-    const deadLetters = deadLetterCount(this.#context.state, this.#group) ?? 0;
+    const deadLetters = this.#context.state.retries.countDead(this.#group) ?? 0;
     const blocked = this.#blocked.description();
     return { consumers, topics, messages: this.#messages(), deadLetters, ...(blocked !== undefined && { blocked }) };
   }

@@ -44,6 +44,8 @@ export class PopQueue {
   /** Missing from #byOffset until that is next used: a series of acknowledgements then moves its checkpoint once. */
   #acking: Checkpoint | null = null;
   #heldCount = 0;
+  /** No checkpoint spans more offsets. It bounds a search, and is no part of the state. */
+  #largestCount = 0;
 
   constructor(group: string, topicId: number, queueId: number, cursor: number) {
     this.group = group;
@@ -95,6 +97,7 @@ export class PopQueue {
     assert(!this.#checkpoints.has(checkpoint.id), 'an entry makes at most one checkpoint in a queue');
     this.#checkpoints.set(checkpoint.id, checkpoint);
     if (checkpoint.isHeld) this.#heldCount++;
+    this.#largestCount = Math.max(this.#largestCount, checkpoint.count);
     this.#byTime.add(checkpoint);
     this.#byOffset.add(checkpoint);
   }
@@ -146,10 +149,14 @@ export class PopQueue {
     return Math.min(this.cursor, this.waiting.first, this.#allByOffset().first?.firstLeft() ?? this.cursor);
   }
 
-  /** The checkpoint in which a message is not acknowledged. It may read all, so it is not for pops. */
+  /** The checkpoint in which a message is not acknowledged. */
   checkpointWith(offset: number): Checkpoint | undefined {
-    for (const checkpoint of this.checkpoints.values()) if (checkpoint.contains(offset) && !checkpoint.isAcked(offset)) return checkpoint;
-    return undefined;
+    const has = (checkpoint: Checkpoint): boolean => checkpoint.contains(offset) && !checkpoint.isAcked(offset);
+    const found = this.#allByOffset().findBackwards(
+      (checkpoint) => checkpoint.firstLeft() <= offset,
+      (checkpoint) => has(checkpoint) || checkpoint.firstLeft() + this.#largestCount <= offset,
+    );
+    return found !== undefined && has(found) ? found : undefined;
   }
 
   /** Number of messages from `minOffset` on that are done, although a message before them is not. */

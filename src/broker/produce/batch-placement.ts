@@ -17,6 +17,7 @@ import {
   tagBloom,
 } from '../../protocol/record-batch.ts';
 import { type AppliedEntry, EntryType } from '../../replica/types.ts';
+import type { JobKeys } from '../dedup/job-keys.ts';
 import { DELAY_FLAGS, type Timers } from '../delay/state.ts';
 import type { ApplyListener, MessageIdIndex } from '../ports.ts';
 import { type DeliveryReference, REFERENCE_BYTES } from '../references/delivery.ts';
@@ -38,6 +39,7 @@ export interface PlacementPorts {
   readonly topics: Topics;
   readonly producers: Producers;
   readonly guards: BatchGuards;
+  readonly jobKeys: JobKeys;
   readonly timers: Timers;
   readonly pinned: PinnedSegments;
   readonly relocated: RelocatedBatches;
@@ -58,6 +60,7 @@ export class BatchPlacement {
   readonly #topics: Topics;
   readonly #producers: Producers;
   readonly #guards: BatchGuards;
+  readonly #jobKeys: JobKeys;
   readonly #timers: Timers;
   readonly #pinned: PinnedSegments;
   readonly #relocated: RelocatedBatches;
@@ -75,6 +78,7 @@ export class BatchPlacement {
     this.#topics = ports.topics;
     this.#producers = ports.producers;
     this.#guards = ports.guards;
+    this.#jobKeys = ports.jobKeys;
     this.#timers = ports.timers;
     this.#pinned = ports.pinned;
     this.#relocated = ports.relocated;
@@ -102,7 +106,7 @@ export class BatchPlacement {
     if (deferral !== 0 && !this.#defer(deferral, entry, queue, count)) return;
     const baseOffset = deferral === 0 ? queue.nextOffset : deferredOffset(deferral, entry);
     this.#advanceSequence(entry, queue, count, baseOffset);
-    guard?.admitted(entry);
+    guard?.admitted(entry, baseOffset);
     if (deferral === 0) this.#place(entry, queue, count);
     else this.#batchDone(entry, 0, baseOffset, entry.logTimeMs);
   }
@@ -159,6 +163,7 @@ export class BatchPlacement {
     const baseOffset = queue.nextOffset;
     queue.nextOffset += reference.count;
     queue.openIndex().append(baseOffset, position, logTimeMs, REFERENCE_BYTES, reference.count, reference.tagBloom);
+    this.#jobKeys.placed(reference, baseOffset);
     this.#pinned.pin(position, reference.position);
     this.#relocated.refer(reference.position, reference.sizeBytes);
     this.#ids.putReference(reference.position, position, logTimeMs);
@@ -187,6 +192,6 @@ export class BatchPlacement {
   #batchDone(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
     this.#digest.mix(error * 65_536 + entry.queueId);
     this.#digest.mix(baseOffset + 1);
-    this.#listener()?.onBatch(entry.index, entry.topicId, entry.queueId, error, baseOffset, logTimeMs);
+    this.#listener()?.onBatch(entry, error, baseOffset, logTimeMs);
   }
 }

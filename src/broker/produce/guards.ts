@@ -2,6 +2,7 @@ import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { batchChecksum, batchCount } from '../../protocol/record-batch.ts';
 import { type AppliedEntry, EntryType, type ProposeRefusal, type ReplicaApi } from '../../replica/types.ts';
+import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 
 /*
  * A guarded batch is an ordinary batch in an entry of the type `guarded` (feature level 8). A property of each message states a condition,
@@ -31,8 +32,11 @@ export interface BatchGuard {
    * @param value of the first message's property, valid during the call
    */
   check(entry: AppliedEntry, value: Uint8Array): GuardVerdict;
-  /** The batch that check() has just admitted is stored. Not called if something else refuses it, such as its delay. */
-  admitted(entry: AppliedEntry): void;
+  /**
+   * The batch that check() has just admitted is stored. Not called if something else refuses it, such as its delay.
+   * @param baseOffset in its queue; −1 if it is delayed
+   */
+  admitted(entry: AppliedEntry, baseOffset: number): void;
   /** The batch that check() has just judged is dropped. @returns the bitmap of the messages that fail; without this method, the first */
   dropped?(entry: AppliedEntry): number;
 }
@@ -40,6 +44,17 @@ export interface BatchGuard {
 /** The guards of all features. */
 export class BatchGuards {
   readonly #guards: BatchGuard[] = [];
+  readonly #overriding: BatchGuard[] = [];
+  readonly #featureLevel: () => number;
+
+  constructor(featureLevel: () => number) {
+    this.#featureLevel = featureLevel;
+  }
+
+  /** Adds a guard of feature level 10, whose messages may also have the properties of other guards. The one added first decides. */
+  addOverriding(guard: BatchGuard): void {
+    this.#overriding.push(guard);
+  }
 
   add(guard: BatchGuard): void {
     this.#guards.push(guard);
@@ -50,6 +65,11 @@ export class BatchGuards {
    * none, or of several: so a client that may use one guard cannot reach another one. Also null if the batch has too many messages.
    */
   of(batch: Uint8Array): { readonly guard: BatchGuard; readonly value: Uint8Array } | null {
+    if (this.#featureLevel() >= FEATURE_LEVELS.v10)
+      for (const guard of this.#overriding) {
+        const value = findMessageProperty(batch, 0, guard.property);
+        if (value !== null) return batchCount(batch, 0) > (guard.maxMessages ?? 1) ? null : { guard, value };
+      }
     let found: ReturnType<BatchGuards['of']> = null;
     for (const guard of this.#guards) {
       const value = findMessageProperty(batch, 0, guard.property);

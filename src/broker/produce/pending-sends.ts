@@ -11,7 +11,7 @@ export class SendGather {
   readonly #answered: (error: number) => void;
   readonly #parts: readonly SendPart[];
   readonly #explain: (error: number, part: SendPart) => string;
-  /** By part; null while none was refused. */
+  /** By part; null while none was refused or dropped. */
   #causes: string[] | null = null;
   #error = 0;
   /** Error, base offset and log time of each part. */
@@ -35,9 +35,9 @@ export class SendGather {
     this.#missing = parts.length;
   }
 
-  /** @param cause of the error; default: what its code means for this part */
+  /** @param cause of the error; default: what its code means for this part. For a dropped part: the holders of its keys */
   set(part: number, error: number, baseOffset: number, logTimeMs: number, cause?: string): void {
-    if (error !== 0) {
+    if (error !== 0 || cause !== undefined) {
       this.#causes ??= [];
       this.#causes[part] = cause ?? this.#explain(error, this.#parts[part] as SendPart);
     }

@@ -1,9 +1,9 @@
 import { readU32 } from '../../base/bytes.ts';
 import { type Budget, oneStep, type Task } from '../../base/task.ts';
 import { NEWEST_CODEC } from '../../protocol/body-codecs.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import type { ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { ERRORS, errorCodeOf } from '../../protocol/errors.ts';
-import { ReplicationMode, type SendPart, type SendRequest } from '../../protocol/operations/send.ts';
+import { droppedOfOffset, ReplicationMode, type SendPart, type SendRequest } from '../../protocol/operations/send.ts';
 import { Op } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
 import type { BatchLimits } from '../../protocol/record-batch.ts';
@@ -22,10 +22,10 @@ import {
   checkBatch,
   DEFERRED_FLAGS,
 } from '../../protocol/record-batch.ts';
-import { EntryType } from '../../replica/types.ts';
+import { type AppliedEntry, EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { refusalCode } from '../context.ts';
-import { dedupRefusal, dedupSendCause } from '../dedup/service.ts';
+import { type GuardedOp, guardedRefusal, guardedSendCause, holdersOf } from '../dedup/service.ts';
 import { needsHold } from '../delay/clock-wait.ts';
 import { delayIsAllowed } from '../delay/state.ts';
 import type { Lifecycle } from '../lifecycle.ts';
@@ -63,7 +63,6 @@ export class ProduceService implements Lifecycle {
   readonly #isFull: () => boolean;
   readonly #onSingle: (queue: QueueState) => void;
   readonly #explain = (error: number, part: SendPart): string => sendCause(this.#context, errorCodeOf(error), part);
-  readonly #explainGuarded = (error: number, part: SendPart): string => dedupSendCause(this.#context, errorCodeOf(error), part);
   readonly #uncommitted = new UncommittedSequences();
 
   /**
@@ -93,16 +92,16 @@ export class ProduceService implements Lifecycle {
   }
 
   send(session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
-    this.#send(session, requestId, request, raw, false);
+    this.#send(session, requestId, request, raw, null);
   }
 
-  /** Each part is a guarded batch, which apply stores only if all its deduplication keys are free. */
-  sendDeduplicated(session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
+  /** Each part is a guarded batch, which apply stores only if its condition holds: for example, that its deduplication keys are free. */
+  sendGuarded(op: GuardedOp, session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
     if (request.oneWay) session.refuse(requestId, 'BAD_REQUEST', 'a deduplicated send cannot be one-way: set oneWay to 0');
-    else this.#send(session, requestId, request, raw, true);
+    else this.#send(session, requestId, request, raw, op);
   }
 
-  #send(session: Session, requestId: number, request: SendRequest, raw: Uint8Array, isGuarded: boolean): void {
+  #send(session: Session, requestId: number, request: SendRequest, raw: Uint8Array, guarded: GuardedOp | null): void {
     const refusal = this.#requestRefusal(request, raw);
     if (refusal !== null) {
       this.#refuse(
@@ -120,7 +119,7 @@ export class ProduceService implements Lifecycle {
       this.#refuse(session, requestId, request, 'NO_PERMISSION', denied.reason);
       return;
     }
-    const gather = request.oneWay ? null : this.#gather(session, requestId, request.parts, isGuarded);
+    const gather = request.oneWay ? null : this.#gather(session, requestId, request.parts, guarded);
     let at = 0;
     for (let part = 0; part < request.parts.length; part++) {
       const { topic, sizeBytes } = request.parts[part] as SendPart;
@@ -140,10 +139,13 @@ export class ProduceService implements Lifecycle {
         this.#noteDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
         continue;
       }
-      const code = this.#sendPart(request, part, batch, gather, isGuarded);
-      if (code !== null) this.#noteDropped(session, request, code, undefined, part);
-      if (code !== null) gather?.set(part, ERRORS[code].number, NO_OFFSET, 0);
-      else this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
+      const fault = this.#sendPart(request, part, batch, gather, guarded !== null);
+      if (fault === null) this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
+      else {
+        const [code, cause] = typeof fault === 'string' ? [fault] : [fault.code, fault.detail];
+        this.#noteDropped(session, request, code, cause, part);
+        gather?.set(part, ERRORS[code].number, NO_OFFSET, 0, cause);
+      }
     }
   }
 
@@ -159,12 +161,14 @@ export class ProduceService implements Lifecycle {
     if (body.oneWay) this.#context.observations.refusals.refused(session, { op: Op.send, body }, code, cause, part);
   }
 
-  #gather(session: Session, requestId: number, parts: readonly SendPart[], isGuarded: boolean): SendGather {
+  #gather(session: Session, requestId: number, parts: readonly SendPart[], guarded: GuardedOp | null): SendGather {
     const { clock, metrics } = this.#context;
     const arrivedMs = clock.monotonicMs();
-    return new SendGather(session, requestId, parts, isGuarded ? this.#explainGuarded : this.#explain, (error) =>
-      metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error),
-    );
+    const explain =
+      guarded === null
+        ? this.#explain
+        : (error: number, part: SendPart) => guardedSendCause(this.#context, errorCodeOf(error), part, guarded);
+    return new SendGather(session, requestId, parts, explain, (error) => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error));
   }
 
   #requestRefusal(request: SendRequest, raw: Uint8Array): ErrorCode | null {
@@ -180,7 +184,13 @@ export class ProduceService implements Lifecycle {
   }
 
   /** @returns the error if the part was not proposed; null: its result comes later, or is already set (replication mode `leader`) */
-  #sendPart(request: SendRequest, part: number, batch: Uint8Array, gather: SendGather | null, isGuarded: boolean): ErrorCode | null {
+  #sendPart(
+    request: SendRequest,
+    part: number,
+    batch: Uint8Array,
+    gather: SendGather | null,
+    isGuarded: boolean,
+  ): ErrorCode | LedgerError | null {
     const { state, replica, metrics } = this.#context;
     const { topic: topicName, queueId } = request.parts[part] as SendPart;
     const topic = state.topics.named(topicName);
@@ -190,7 +200,8 @@ export class ProduceService implements Lifecycle {
     const queue = topic.queues[queueId];
     if (queue === undefined) return 'QUEUE_NOT_FOUND';
     if (gather !== null && this.#pending.isFullFor(gather.session)) return 'BUSY';
-    const fault = checkBatch(batch, this.#limits) ?? (isGuarded ? dedupRefusal(this.#context, batch) : null);
+    const fault =
+      checkBatch(batch, this.#limits) ?? (isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, batch) : null);
     if (fault !== null) return fault;
     const refusal = this.#codecRefusal(batch) ?? this.#deferralRefusal(batch) ?? this.#hold(batch);
     if (refusal !== null) return refusal;
@@ -248,19 +259,21 @@ export class ProduceService implements Lifecycle {
   }
 
   /** Called at apply, in log order. */
-  applied(index: number, topicId: number, queueId: number, error: number, baseOffset: number, logTimeMs: number): void {
+  applied({ index, topicId, queueId, body }: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
     const pending = this.#pending;
     this.#uncommitted.applied(topicId, queueId, index);
     if (pending.firstIndex() !== index) return;
     const mode = pending.firstMode();
     const part = pending.firstPart();
     const gather = pending.shift();
+    const dropped = error === 0 ? droppedOfOffset(baseOffset) : 0;
+    const holders = dropped === 0 ? undefined : holdersOf(this.#context, topicId, body, dropped);
     if (mode !== ReplicationMode.all || error !== 0) {
-      gather.set(part, error, baseOffset, logTimeMs);
+      gather.set(part, error, baseOffset, logTimeMs, holders);
       return;
     }
     this.#context.replica.whenAllInSync(index, (ok) => {
-      if (ok) gather.set(part, 0, baseOffset, logTimeMs);
+      if (ok) gather.set(part, 0, baseOffset, logTimeMs, holders);
       else this.#failInSync(() => gather.set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, logTimeMs));
     });
   }

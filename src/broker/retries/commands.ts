@@ -43,4 +43,9 @@ export const RETRY_COMMANDS = {
     group: text,
     offsets: field<readonly number[]>(),
   }),
+  /** Marks dead letters as removed, unless they were sent again. */
+  deadLetterRemove: command(203, FEATURE_LEVELS.v10, {
+    group: text,
+    offsets: field<readonly number[]>(),
+  }),
 };

@@ -220,6 +220,16 @@ export class RetryService {
     if (!this.#commands.repeated(key, done)) this.#commands.propose({ type: 'deadLetterMark', group, offsets }, done, [], { key });
   }
 
+  /** Safe to repeat: a letter that was removed before counts as removed. */
+  remove(session: Session, requestId: number, { group, offsets }: RequestBody<'deadLetterRemove'>): void {
+    this.#commands.propose({ type: 'deadLetterRemove', group, offsets }, (error, errors) => {
+      const removed = { group, count: offsets.length, firstOffset: offsets[0] ?? -1 };
+      this.#context.metrics.event('dead letter remove', { ...removed, requestId, ...requester(session), error: error ?? '' });
+      if (error !== null) refuse(this.#context, session, requestId, error, { group });
+      else session.respond(Op.deadLetterRemove, requestId, { errors });
+    });
+  }
+
   marks(session: Session, requestId: number, { group, from, to }: RequestBody<'deadLetterMarks'>): void {
     const { retries, deadLetterReasons } = this.#context.state;
     const reasons = deadLetterReasons.of(group, from, to);

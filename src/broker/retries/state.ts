@@ -17,7 +17,7 @@ import type { PackedReader } from '../state/packed-reader.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import { PreparedDrop } from '../state/prepared-drop.ts';
 import type { CommandHandler, CommandResult, LargeStateTable, PlacedReferences } from '../state/state-table.ts';
-import type { TopicState, Topics } from '../topics/state.ts';
+import type { QueueState, TopicState, Topics } from '../topics/state.ts';
 import { queueKey } from '../topics/state.ts';
 import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../topics/topic-keys.ts';
 import type { RETRY_COMMANDS } from './commands.ts';
@@ -42,7 +42,10 @@ export interface RetryPorts {
   groupChanged(group: string): void;
 }
 
-/** Columns of a replay mark: the offset of the dead letter, how often it was replayed, and the log time in ms of the last replay. */
+/**
+ * Columns of a mark: the offset of the dead letter, how often it was retried or replayed, and the log time in ms of the last time. A mark
+ * without replays is that of a removed letter. A letter counts as dead only while it has no mark.
+ */
 const [OFFSET, REPLAYS, LAST_REPLAY_MS] = [0, 1, 2];
 const MARK_COLUMNS = 3;
 
@@ -166,6 +169,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       case 'sendBackLate':
         return this.#sendBack(command, entry, placed);
       case 'deadLetterMark':
+      case 'deadLetterRemove':
         return this.#note(command, entry.logTimeMs);
     }
   }
@@ -277,7 +281,39 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     if (queues?.delete(key) === true && queues.size === 0) this.#sentBack.delete(group);
   }
 
-  /** Number of the dead letters from `from` to before `to` that were replayed. */
+  /** Whether the group has a dead letter at this offset that was not retried, replayed or removed. */
+  isDead(group: string, offset: number): boolean {
+    const queue = this.#lettersOf(group);
+    return queue !== undefined && offset >= queue.minOffset && offset < queue.nextOffset && this.#marks.get(group)?.has(offset) !== true;
+  }
+
+  /** Number of the letters for which isDead() holds; null if the group has never had one. */
+  countDead(group: string): number | null {
+    const queue = this.#lettersOf(group);
+    return queue === undefined ? null : queue.nextOffset - queue.minOffset - this.#marksFrom(group, queue.minOffset);
+  }
+
+  /** The marks of the group's deleted letters make room for a new one. */
+  hasRoomForMark(group: string): boolean {
+    const minOffset = this.#lettersOf(group)?.minOffset ?? 0;
+    return this.#markCount < StateLimits.maxReplayMarks || this.#marksFrom(group, minOffset) < (this.#marks.get(group)?.size ?? 0);
+  }
+
+  /** @param offset of a letter that is dead, and for which there is room */
+  markRetried(group: string, offset: number, logTimeMs: number): void {
+    this.#note({ type: 'deadLetterMark', group, offsets: [offset] }, logTimeMs);
+  }
+
+  #lettersOf(group: string): QueueState | undefined {
+    return this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
+  }
+
+  #marksFrom(group: string, offset: number): number {
+    const marks = this.#marks.get(group);
+    return marks === undefined ? 0 : marks.size - marks.countBelow(offset);
+  }
+
+  /** Number of the dead letters from `from` to before `to` that were replayed or removed. */
   countReplayed(group: string, from: number, to: number): number {
     let count = 0;
     for (const _ of this.#marks.get(group)?.between(from, to) ?? []) count++;
@@ -307,8 +343,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     this.#sentBackCount -= size;
   }
 
-  #note({ group, offsets }: CommandOf<'deadLetterMark'>, logTimeMs: number): CommandResult {
-    const queue = this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
+  #note({ type, group, offsets }: CommandOf<'deadLetterMark' | 'deadLetterRemove'>, logTimeMs: number): CommandResult {
+    const queue = this.#lettersOf(group);
     if (queue === undefined) return refused('GROUP_NOT_FOUND');
     const marks = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
     this.#marks.set(group, marks);
@@ -316,9 +352,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const results = offsets.map((offset) => {
       if (offset < queue.minOffset || offset >= queue.nextOffset) return ERRORS.MESSAGE_NOT_FOUND.number;
       const replays = marks.get(offset, REPLAYS);
+      if (type === 'deadLetterRemove' && replays !== undefined) return replays === 0 ? OK : ERRORS.MESSAGE_NOT_FOUND.number;
       if (replays === undefined && this.#markCount >= StateLimits.maxReplayMarks) return ERRORS.TOO_MANY.number;
       if (replays === undefined) this.#markCount++;
-      marks.set([offset, (replays ?? 0) + 1, logTimeMs]);
+      marks.set([offset, type === 'deadLetterRemove' ? 0 : (replays ?? 0) + 1, logTimeMs]);
       return OK;
     });
     if (marks.size === 0) this.#marks.delete(group);

@@ -13,6 +13,7 @@ import { ArchiveState } from '../archive/state.ts';
 import { CONTROL_COMMANDS } from '../controls/commands.ts';
 import { GroupControls } from '../controls/state.ts';
 import { DEDUP_COMMANDS } from '../dedup/commands.ts';
+import { JobKeys } from '../dedup/job-keys.ts';
 import { DedupKeys } from '../dedup/state.ts';
 import { DELAY_COMMANDS } from '../delay/commands.ts';
 import { Timers } from '../delay/state.ts';
@@ -50,6 +51,7 @@ import { RelocatedBatches } from '../retention/relocation/state.ts';
 import { Segments } from '../retention/state.ts';
 import { RETRY_COMMANDS } from '../retries/commands.ts';
 import { DeadLetterReasons } from '../retries/dead-letter-reasons.ts';
+import { RetryGuard } from '../retries/retry-guard.ts';
 import { Retries } from '../retries/state.ts';
 import { SCHEDULE_COMMANDS } from '../schedules/commands.ts';
 import { OccurrenceGuard } from '../schedules/guard.ts';
@@ -111,8 +113,9 @@ export class BrokerStateMachine implements StateMachine {
   readonly tokens = new Tokens();
   readonly archive: ArchiveState;
   readonly producers = new Producers();
-  readonly guards = new BatchGuards();
+  readonly guards = new BatchGuards(() => this.#featureLevel);
   readonly dedupKeys = new DedupKeys();
+  readonly jobKeys: JobKeys = new JobKeys(this);
   readonly groups: Groups;
   readonly locks: QueueLocks;
   readonly groupCommands: GroupCommands;
@@ -195,13 +198,7 @@ export class BrokerStateMachine implements StateMachine {
     });
     this.#add(this.retained, RETAIN_COMMANDS, this.retained);
     this.#add(this.retentions, RETENTION_COMMANDS, this.retentions);
-    this.timers = new Timers({
-      topics: this.topics,
-      relocated: this.relocated,
-      featureLevel: () => this.#featureLevel,
-      indexReference: (reference, position, logTimeMs) => options.ids.putReference(reference.position, position, logTimeMs),
-      placeReference: (reference, position, logTimeMs) => this.#batches.placeReference(reference, position, logTimeMs),
-    });
+    this.timers = this.#makeTimers();
     this.#add(this.timers, DELAY_COMMANDS, this.timers);
     this.pop = this.#makePop();
     this.#add(this.pop, POP_COMMANDS, this.pop);
@@ -224,6 +221,7 @@ export class BrokerStateMachine implements StateMachine {
       topics,
       producers,
       guards: this.guards,
+      jobKeys: this.jobKeys,
       timers,
       transactions,
       pinned,
@@ -234,6 +232,17 @@ export class BrokerStateMachine implements StateMachine {
     });
     this.#trims = this.#makeTrims();
     this.#handle(TOPIC_COMMANDS, this.#makeTopicCommands());
+  }
+
+  #makeTimers(): Timers {
+    return new Timers({
+      topics: this.topics,
+      relocated: this.relocated,
+      jobKeys: this.jobKeys,
+      featureLevel: () => this.#featureLevel,
+      indexReference: (reference, position, logTimeMs) => this.#options.ids.putReference(reference.position, position, logTimeMs),
+      placeReference: (reference, position, logTimeMs) => this.#batches.placeReference(reference, position, logTimeMs),
+    });
   }
 
   #makeTrims(): LogTrims {
@@ -250,6 +259,9 @@ export class BrokerStateMachine implements StateMachine {
   #addDedupKeys(): void {
     this.#add(this.dedupKeys, DEDUP_COMMANDS, this.dedupKeys);
     this.guards.add(this.dedupKeys);
+    this.#added.push(this.jobKeys);
+    this.guards.addOverriding(new RetryGuard(this));
+    this.guards.addOverriding(this.jobKeys);
   }
 
   #addSchedules(): void {
@@ -408,7 +420,10 @@ export class BrokerStateMachine implements StateMachine {
     this.dedupKeys.expire(entry.logTimeMs);
     switch (entry.type) {
       case EntryType.batch:
+        this.#batches.apply(entry);
+        return;
       case EntryType.guarded:
+        this.jobKeys.makeRoom(entry);
         this.#batches.apply(entry);
         return;
       case EntryType.command:
@@ -481,6 +496,7 @@ export class BrokerStateMachine implements StateMachine {
       this.#commandDone(index, error, results);
     } else this.#applyPlain(command, entry);
     this.groupCommands.used(command, entry.logTimeMs);
+    this.jobKeys.sweep(entry);
   }
 
   #applyPlain(command: PlainCommand, entry: AppliedEntry): void {

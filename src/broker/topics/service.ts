@@ -13,6 +13,7 @@ import type { TopicRecord } from '../../routing/records.ts';
 import { needsOfRecord } from '../access/topic-needs.ts';
 import { refuse, refuseUnlessReady, refuseWith, reportChange } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
+import { dedupUseOf } from '../dedup/service.ts';
 import { topicDescription, topicRoute } from '../groups/describe.ts';
 import { StateLimits } from '../limits.ts';
 import { beginOffset } from '../offsets/group-starts.ts';
@@ -255,7 +256,7 @@ export class TopicService {
         if (!access.seesTopic(viewer, topic.name)) continue;
         queues += topic.queues.length;
         if (from !== undefined && queues > PART_QUEUES && described.length > 0) return { topics: described, next: topic.id, ...marked };
-        const dedup = state.dedupKeys.use(topic.id, replica.logTimeMs());
+        const dedup = dedupUseOf(state, topic.id, replica.logTimeMs());
         const description = { ...(yield* topicDescription(topic, budget)), ...(numbered && { number: topic.id }), ...(dedup && { dedup }) };
         described.push(warnings.isUnordered(topic) ? { ...description, unordered: true } : description);
       }

@@ -5,23 +5,30 @@ import { Op } from '../../protocol/operations.ts';
 import { text } from '../options/field.ts';
 import { askAll, type GroupPort } from './every-group.ts';
 
-/** A deduplication key whose window is open. */
+/** A deduplication key whose window is open, or that follows an unfinished job. */
 export interface TakenDedupKey {
   /** Id of the message that was stored with the key. */
   readonly msgId: string;
-  /** End of the window by the clock of the broker group, ms since 1970. */
+  /** End of the window, or the time at which a job loses its key at the latest. By the clock of the broker group, ms since 1970. */
   readonly untilMs: number;
 }
 
 /**
  * Asks all broker groups, since an ordering key or an earlier placement may have chosen any of them.
+ * @param group of the job that the key follows; default: any
  * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group that does not answer, unless another one has the key
  */
-export async function findDedupKey(port: GroupPort, topic: string, key: string, timeoutMs: number): Promise<TakenDedupKey | null> {
+export async function findDedupKey(
+  port: GroupPort,
+  topic: string,
+  key: string,
+  timeoutMs: number,
+  group = '',
+): Promise<TakenDedupKey | null> {
   text.read(topic, 'topic');
   checkDedupKey(text.read(key, 'key'), 'key');
   const ask = async (brokerName: string): Promise<TakenDedupKey | undefined> =>
-    (await port.askLeader(brokerName, Op.dedupKeyGet, { topic, key }, timeoutMs)).body.stored;
+    (await port.askLeader(brokerName, Op.dedupKeyGet, { topic, key, ...(group !== '' && { group }) }, timeoutMs)).body.stored;
   const { answers, failed } = await askAll(await port.brokerNames(), ask);
   const [taken] = answers.flatMap(({ body }) => body ?? []).sort((a, b) => b.untilMs - a.untilMs);
   if (taken !== undefined) return { msgId: taken.msgId, untilMs: taken.untilMs };

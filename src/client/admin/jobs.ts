@@ -7,7 +7,7 @@ import { Shape } from '../options/shape.ts';
 import { findDedupKey } from './dedup-keys.ts';
 import { askAll, type GroupPort } from './every-group.ts';
 
-/** Names a job: the `msgId` from send(), or a deduplication key whose window is open. */
+/** Names a job: the `msgId` from send(), or a deduplication key that is taken. */
 export type JobId = string | { readonly dedupKey: string };
 
 /** What has become of a message in the consumer groups of its topic. */
@@ -39,7 +39,7 @@ export class JobAdmin {
 
   /** @param group default: all */
   async states(topic: string, job: JobId, group = ''): Promise<JobStates | null> {
-    const id = await this.#idOf(topic, job);
+    const id = await this.#idOf(topic, job, group);
     if (id === null) return null;
     const answers = await this.#ask(Op.jobState, { id, topic, group }, ({ groups }) => groups !== undefined);
     if (answers.length === 0) return null;
@@ -50,15 +50,15 @@ export class JobAdmin {
 
   async remove(group: string, topic: string, job: JobId): Promise<boolean> {
     checkUserGroupName(text.read(group, 'group'));
-    const id = await this.#idOf(topic, job);
+    const id = await this.#idOf(topic, job, group);
     return id !== null && (await this.#ask(Op.jobRemove, { id, topic, group }, ({ isRemoved }) => isRemoved)).length > 0;
   }
 
   /** A key is resolved once, so that a repeated request cannot remove the next job with that key. */
-  async #idOf(topic: string, job: JobId): Promise<string | null> {
+  async #idOf(topic: string, job: JobId, group: string): Promise<string | null> {
     text.read(topic, 'topic');
     if (typeof job === 'object' && job !== null)
-      return (await findDedupKey(this.#port, topic, BY_KEY.read(job, 'job').dedupKey, this.#timeoutMs))?.msgId ?? null;
+      return (await findDedupKey(this.#port, topic, BY_KEY.read(job, 'job').dedupKey, this.#timeoutMs, group))?.msgId ?? null;
     if (typeof job === 'string' && MESSAGE_ID.test(job.trim())) return job.trim().toUpperCase();
     throw refused('job', 'a msgId of 32 hexadecimal digits, or { dedupKey } for an id of your own', job);
   }

@@ -1,4 +1,4 @@
-import { checkDedupKey, dedupProperties, MAX_DEDUP_WINDOW_MS } from '../../protocol/dedup.ts';
+import { checkDedupKey, type DedupUntil, dedupProperties, MAX_DEDUP_WINDOW_MS } from '../../protocol/dedup.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
 import { Op, type SendOp } from '../../protocol/operations.ts';
@@ -10,11 +10,15 @@ import type { Message } from '../types.ts';
 
 export const DEDUP_WINDOW = milliseconds(1, MAX_DEDUP_WINDOW_MS);
 
+/** Names the field by which `client.jobs()` gives a message a key that follows its job. It is no part of the API of send(). */
+export const FOLLOWS_JOB: unique symbol = Symbol('followsJob');
+export interface JobMessage extends Message {
+  readonly [FOLLOWS_JOB]?: { readonly until: DedupUntil; readonly group: string };
+}
+
 /** @param reserved the message's other reserved properties @returns all of them @throws LedgerError BAD_REQUEST */
-export function withDedupProperties(
-  { dedupKey, dedupWindowMs, dedupUntilFinishedBy: group }: Message,
-  reserved: PropertyList,
-): PropertyList {
+export function withDedupProperties(message: JobMessage, reserved: PropertyList): PropertyList {
+  const { dedupKey, dedupWindowMs, dedupUntilFinishedBy: group } = message;
   if (dedupKey === undefined) {
     if (dedupWindowMs === undefined && group === undefined) return reserved;
     throw new LedgerError('BAD_REQUEST', `${group === undefined ? 'dedupWindowMs' : 'dedupUntilFinishedBy'} needs a dedupKey`);
@@ -22,6 +26,8 @@ export function withDedupProperties(
   checkDedupKey(text.read(dedupKey, 'dedupKey'), 'dedupKey');
   const windowMs = dedupWindowMs === undefined ? undefined : DEDUP_WINDOW.read(dedupWindowMs, 'dedupWindowMs');
   const properties = [...reserved, ...dedupProperties(dedupKey, windowMs)];
+  const job = message[FOLLOWS_JOB];
+  if (job !== undefined) return [...properties, [Property.dedupGroup, job.group], [Property.dedupUntil, job.until]];
   if (group === undefined) return properties;
   checkUserGroupName(text.read(group, 'dedupUntilFinishedBy'));
   // No default fits: a short window ends while the job still waits, and a long one fills the table of keys.
@@ -31,9 +37,10 @@ export function withDedupProperties(
 }
 
 /** Each kind of deduplication has its own operation, so that a broker that does not know it refuses the message. */
-export function sendOpOf({ dedupKey, dedupUntilFinishedBy }: Message): SendOp {
-  if (dedupKey === undefined) return Op.send;
-  return dedupUntilFinishedBy === undefined ? Op.sendDeduplicated : Op.sendUnique;
+export function sendOpOf(message: JobMessage): SendOp {
+  if (message.dedupKey === undefined) return Op.send;
+  if (message[FOLLOWS_JOB] !== undefined) return Op.sendJobs;
+  return message.dedupUntilFinishedBy === undefined ? Op.sendDeduplicated : Op.sendUnique;
 }
 
 const WITHOUT_KEYS = {

@@ -341,7 +341,7 @@ export class GroupSender {
         this.#recycle(batch);
         const dropped = droppedOfOffset(result.baseOffset);
         if (dropped === 0) queue.stored(batch, result.baseOffset);
-        else queue.dropped(batch, dropped);
+        else queue.dropped(batch, dropped, result.holders);
       } else if (error !== null) this.#failed(queue, batch, frameErrorOf(error, frame), frame);
       else this.#failed(queue, batch, refusalOf(queue, batch, result), frame);
     }
@@ -545,10 +545,15 @@ function refuse(queue: SendQueue, batch: OutBatch, error: LedgerError): void {
 /** All batches of a frame are of one kind, since the kinds have different operations. */
 const opOf = ({ batches }: SendFrame): SendOp => batches[0]?.op ?? Op.send;
 
+const NEEDS: { readonly [O in SendOp]?: string } = {
+  [Op.sendUnique]: 'dedupUntilFinishedBy needs feature level 9',
+  [Op.sendJobs]: 'dedupUntil needs feature level 10',
+};
+
 /** The error of a request that was refused as a whole. Every broker knows `send`, so an unknown operation is a deduplicated one. */
 function frameErrorOf(error: LedgerError, frame: SendFrame): LedgerError {
   if (error.code !== 'UNKNOWN_OPERATION') return error;
-  const need = opOf(frame) === Op.sendUnique ? 'dedupUntilFinishedBy needs feature level 9' : 'dedupKey needs feature level 8';
+  const need = NEEDS[opOf(frame)] ?? 'dedupKey needs feature level 8';
   return new LedgerError(
     'FEATURE_LEVEL',
     `${need}, which the release of this broker does not have: upgrade the brokers, or send without the key`,

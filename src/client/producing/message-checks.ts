@@ -65,6 +65,7 @@ export const MESSAGE = new Shape<Message>(
       orderKey: 'orderingKey',
       attempts: 'the option maxAttempts of the consumer',
       jobId: 'dedupKey',
+      dedupUntil: 'client.jobs(topic).add(body, { dedupKey, dedupUntil })',
       deduplication: 'dedupKey',
       deduplicationId: 'dedupKey',
       idempotencyKey: 'dedupKey',

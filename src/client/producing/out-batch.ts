@@ -100,6 +100,8 @@ export class OutBatch {
   /** It waits for its next attempt, and so do the batches behind it in its lane. */
   isBackingOff = false;
   readonly causes: LedgerError[] = [];
+  /** In a batch of duplicates: the ids of the messages that have their keys, as far as the broker has told them. */
+  holders: readonly string[] | null = null;
 
   constructor(createdAt: number, deadlineAt: number, kind: BatchKind) {
     this.createdAt = createdAt;
@@ -216,6 +218,7 @@ export class OutBatch {
       const msgId = ids.at(this.idLow + i);
       const place: SendResult = { msgId, topic, brokerName, queueId, offset: baseOffset < 0 ? null : baseOffset + i };
       const result = message.dedupKey === undefined ? place : Object.assign(place, { duplicate: baseOffset === DROPPED });
+      if (this.holders?.[i]) Object.assign(result, { duplicateOf: this.holders[i] });
       if (message.trace !== null) message.trace.stored(result);
       if (message.resolve !== null) message.resolve(result);
       else if (message.callback !== null) callBack(message.callback, null, result, thrown);

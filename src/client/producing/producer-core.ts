@@ -33,6 +33,8 @@ import { SendQueue, type SendQueueEvents } from './send-queue.ts';
 
 /** Maximum time between the first and the last message of a batch that cannot be sent yet. */
 const MAX_AGE_IN_BATCH_MS = 1_000;
+/** Brokers of every release can cancel single messages of a delayed batch of this size. */
+const MAX_DELAYED_IN_BATCH = 1_024;
 
 export interface SendDetails {
   /** Reserved properties. */
@@ -366,7 +368,8 @@ export class ProducerCore {
   /** @param queue `placed` or one of its lanes */
   #addToBatch(topic: ProducerTopic, placed: SendQueue, queue: SendQueue, movable: boolean, keyed: boolean, unplaced: Unplaced): void {
     const { pending, oneWay } = unplaced;
-    const { maxBatchBytes, maxBatchMessages } = this.#settings;
+    const { maxBatchBytes } = this.#settings;
+    const maxBatchMessages = Math.min(this.#settings.maxBatchMessages, pending.deferral === null ? Infinity : MAX_DELAYED_IN_BATCH);
     let batch = oneWay ? queue.oneWay[queue.oneWay.length - 1] : queue.open();
     const fits =
       batch !== undefined &&

@@ -131,11 +131,13 @@ export class SendQueue {
    * Called for a deduplicated batch of which nothing was stored, although it has used its sequence. The duplicates are settled, and the
    * other messages take its place as another batch.
    * @param bitmap bit i is set if message i is a duplicate
+   * @param holders for each duplicate, the id of the message that has its key
    */
-  dropped(batch: OutBatch, bitmap: number): void {
+  dropped(batch: OutBatch, bitmap: number, holders: readonly string[] = []): void {
     const isDuplicate = (i: number): boolean => ((bitmap >>> i) & 1) === 1;
     const duplicates = batch.part(batch.messages.filter((_, i) => isDuplicate(i)));
     duplicates.idLow = batch.idLow;
+    duplicates.holders = holders;
     const others = batch.messages.filter((_, i) => !isDuplicate(i));
     const at = this.#remove(batch);
     if (others.length > 0) this.pending.splice(at, 0, batch.part(others));

@@ -24,6 +24,15 @@ export const sendUnique = operation(165, {
   response: send.response,
 });
 
+/** The same, and each message says how long its job keeps the key in that group. */
+export const sendJobs = operation(202, {
+  needs: 'handler',
+  answeredBy: 'any',
+  movesMessages: true,
+  request: send.request,
+  response: send.response,
+});
+
 const storedKey = map({
   /** Id of the message that has taken the key. */
   msgId: textUpTo(32),
@@ -31,17 +40,18 @@ const storedKey = map({
   untilMs: u53,
 });
 
+/** Finds the unfinished job that a key follows, in `group` or in any; else the message in whose window the key is. */
 export const dedupKeyGet = operation(201, {
   needs: { topic: ['Pub', 'Sub'] },
   answeredBy: 'currentLeader',
-  request: map({ topic: name, key: textUpTo(MAX_DEDUP_KEY_BYTES) }),
+  request: map({ topic: name, key: textUpTo(MAX_DEDUP_KEY_BYTES), group: optional(name) }),
   /** Without `stored`, the key is free. */
   response: map({ stored: optional(storedKey) }),
 });
 
 /** Deduplication in one topic and broker group. */
 export const dedupUse = map({
-  /** Keys whose window is open. */
+  /** Keys whose window is open, and those that follow a job and are not swept yet. */
   keys: u53,
   /** Most keys that the topic can have, given those of the other topics. */
   maxKeys: u53,

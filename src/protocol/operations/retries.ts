@@ -1,6 +1,7 @@
 import { itemCauses } from '../item-errors.ts';
 import { bool, int, list, map, optional, textUpTo, u16, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
+import { send } from './send.ts';
 
 /** Maximum number of messages in one send-back, and of offsets in one mark. */
 export const MAX_SENT_BACK = 1_024;
@@ -64,13 +65,30 @@ export const deadLetterMark = operation(71, {
   response: errors,
 });
 
+/** Like `send`, but each part is the copy of a dead letter, which is stored only if that is still dead. It also needs Sub on the group. */
+export const sendRetries = operation(203, {
+  needs: 'handler',
+  answeredBy: 'any',
+  movesMessages: true,
+  request: send.request,
+  response: send.response,
+});
+
+/** Removes single dead letters. One that was sent again gets MESSAGE_NOT_FOUND; one that was removed before counts as removed. */
+export const deadLetterRemove = operation(204, {
+  needs: { group: 'Sub' },
+  answeredBy: 'leader',
+  request: map({ group: name, offsets: list(u53, MAX_SENT_BACK) }),
+  response: errors,
+});
+
 /** Returns replays and failure reasons of the dead letters at offsets from `from` to before `to`. */
 export const deadLetterMarks = operation(72, {
   needs: { group: ['Sub', 'Get'] },
   answeredBy: 'currentLeader',
   request: map({ group: name, from: u53, to: u53 }),
   response: map({
-    /** By offset, without those that were never replayed. */
+    /** By offset, without those that are still dead. A letter with 0 replays was removed. */
     marks: list(map({ offset: u53, replays: u53, lastReplayMs: u53 })),
     /** By offset: error and member of the last attempt, if they were reported. */
     reasons: optional(list(map({ offset: u53, member: name, reason: textUpTo(MAX_REASON) }))),

@@ -42,6 +42,8 @@ export interface SendResult {
   readonly logTimeMs: number;
   /** The text of the error. Brokers of earlier releases send none. */
   readonly cause?: string;
+  /** For each dropped message, the id of the one that has its key; empty if that is not known. Earlier releases send none. */
+  readonly holders?: readonly string[];
 }
 
 export const MAX_SEND_PARTS = 1_024;

@@ -1,4 +1,5 @@
-import { deadLetterCount, type Invisible } from '../../broker/pop/describe-pops.ts';
+import { dedupUseOf } from '../../broker/dedup/service.ts';
+import type { Invisible } from '../../broker/pop/describe-pops.ts';
 import type { Drops } from '../../broker/retention/backlog/drops.ts';
 import type { BucketCounts } from '../../metrics/bucket-counts.ts';
 import type { MetricsRegistry } from '../../metrics/registry.ts';
@@ -114,8 +115,8 @@ function bindDedup(registry: MetricsRegistry, view: ServerView): void {
     registry.source(name, function* (emit) {
       const { stateMachine, replica, broker } = view;
       if (broker?.ready !== true || stateMachine === null || replica === null) return;
-      for (const topicId of stateMachine.dedupKeys.topicIds()) {
-        const [topic, use] = [stateMachine.topics.withId(topicId), stateMachine.dedupKeys.use(topicId, replica.logTimeMs())];
+      for (const topicId of new Set([...stateMachine.dedupKeys.topicIds(), ...stateMachine.jobKeys.topicIds()])) {
+        const [topic, use] = [stateMachine.topics.withId(topicId), dedupUseOf(stateMachine, topicId, replica.logTimeMs())];
         if (topic !== undefined && use !== null) yield emit(use[field], topic.name);
       }
     });
@@ -289,7 +290,7 @@ function bindPops(registry: MetricsRegistry, view: ServerView, sampled: Sampled)
     const state = view.broker?.ready === true ? view.stateMachine : null;
     if (state === null) return;
     for (const { name } of state.groups.all()) {
-      const count = deadLetterCount(state, name);
+      const count = state.retries.countDead(name);
       yield count === null ? undefined : emit(count, name);
     }
   });

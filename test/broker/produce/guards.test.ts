@@ -41,7 +41,7 @@ function setUp() {
   const apply = (batch: Uint8Array): unknown[] => {
     proposeGuarded(harness.replica, topic?.id ?? 0, 0, batch);
     harness.replica.settle();
-    return onBatch.mock.lastCall?.slice(3, 5) ?? [];
+    return onBatch.mock.lastCall?.slice(1, 3) ?? [];
   };
   return { harness, guard, apply, stored: () => topic?.queues[0]?.nextOffset };
 }
