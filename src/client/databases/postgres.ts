@@ -1,6 +1,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { unlessAborted } from '../consuming/abandonment.ts';
-import { withMethods } from '../options/field.ts';
+import { textOrNone, withMethods } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
+import { thrownText } from '../thrown.ts';
+import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of a PostgreSQL client. A `PoolClient` of pg has them. */
 export interface PostgresClient {
@@ -20,6 +23,14 @@ export interface PostgresPool<C extends PostgresClient> {
   on(event: 'error', listener: (error: Error) => void): unknown;
 }
 
+export interface PostgresOptions {
+  /** Name of the store's table, with or without a schema. */
+  readonly table?: string;
+}
+
+export const POSTGRES_OPTIONS = new Shape<PostgresOptions>('options of a PostgreSQL store', { table: textOrNone }, { known: TABLE_WORDS });
+
+const INSUFFICIENT_PRIVILEGE = '42501';
 /** read_only_sql_transaction: the server became a replica. A new connection may reach the new primary. */
 const READ_ONLY = '25006';
 
@@ -28,6 +39,10 @@ const ignore = (): void => undefined;
 
 /** Advisory lock that serialises the creation of the table by members that start together ("ledgermq" in ASCII). */
 const CREATION_LOCK = '7810759568219630961';
+
+/** Finds a table that the role could not have created. CREATE TABLE IF NOT EXISTS would fail, because it checks the privilege first. */
+const CREATED_BY_OTHERS = `SELECT WHERE to_regclass($1) IS NOT NULL
+  AND NOT has_schema_privilege(coalesce((parse_ident($1))[cardinality(parse_ident($1)) - 1], current_schema()), 'CREATE')`;
 
 /** Runs transactions on the connections of an application's pool. */
 export class PostgresTransactions<C extends PostgresClient> {
@@ -43,13 +58,24 @@ export class PostgresTransactions<C extends PostgresClient> {
     }
   }
 
-  /** Runs a CREATE TABLE IF NOT EXISTS. */
-  async define(text: string): Promise<void> {
-    await this.run(async (client) => {
-      await client.query(`SELECT pg_advisory_xact_lock(${CREATION_LOCK})`);
-      await client.query(text);
-      return true;
-    });
+  /** Creates a table, unless it exists. @param table quoted @throws LedgerError NO_PERMISSION, with the statement for an administrator */
+  async createTable(table: string, columns: readonly string[]): Promise<void> {
+    const create = `CREATE TABLE IF NOT EXISTS ${table} (${columns.join(', ')})`;
+    try {
+      await this.run(async (client) => {
+        if ((await client.query(CREATED_BY_OTHERS, [table])).rowCount === 1) return true;
+        await client.query(`SELECT pg_advisory_xact_lock(${CREATION_LOCK})`);
+        await client.query(create);
+        return true;
+      });
+    } catch (error) {
+      if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      const remedy = `${create}; GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO your_role`;
+      throw new LedgerError(
+        'NO_PERMISSION',
+        `this database role can neither find nor create the table ${table} (${thrownText(error)}). Grant it USAGE on the schema, and run as the schema's owner: ${remedy}`,
+      );
+    }
   }
 
   /** Runs one statement. @returns the number of its rows */
@@ -81,7 +107,7 @@ export class PostgresTransactions<C extends PostgresClient> {
         throw new LedgerError('BAD_REQUEST', 'a statement of the handler failed, so the whole transaction was rolled back');
       return keep;
     } catch (error) {
-      if (broken) broken = (await failed(query('ROLLBACK'))) || (error as { code?: unknown } | null)?.code === READ_ONLY;
+      if (broken) broken = (await failed(query('ROLLBACK'))) || sqlStateOf(error) === READ_ONLY;
       throw error;
     } finally {
       // Close a connection in an unknown state: the next user would continue its transaction.
@@ -90,6 +116,10 @@ export class PostgresTransactions<C extends PostgresClient> {
       client.removeListener?.('error', ignore);
     }
   }
+}
+
+function sqlStateOf(error: unknown): unknown {
+  return (error as { code?: unknown } | null)?.code;
 }
 
 function failed(query: Promise<unknown>): Promise<boolean> {

@@ -4,7 +4,9 @@ import { nodeIo } from '../../io/node/io.ts';
 import { sleep } from '../../io/waits.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { isPromiseLike } from '../consuming/handler-result.ts';
-import { amount, withMethods } from '../options/field.ts';
+import { amount, asGiven, textOrNone, withMethods } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
+import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of an SQLite connection. `DatabaseSync` of node:sqlite and `Database` of better-sqlite3 have them. */
 export interface SqliteDatabase {
@@ -18,6 +20,12 @@ export interface SqliteOptions {
   readonly waitMs?: number;
   readonly clock?: Clock;
 }
+
+const OPTIONS = new Shape<SqliteOptions>(
+  'options of an SQLite store',
+  { table: textOrNone, waitMs: { ...amount(0), mayBeNull: true }, clock: asGiven('a clock') },
+  { known: TABLE_WORDS },
+);
 
 const DEFAULT_WAIT_MS = 30_000;
 /** SQLite waits for locks synchronously, which blocks the whole process. Limits for creating or pruning the table, and for a transaction. */
@@ -64,8 +72,9 @@ export class SqliteTransactions<D extends SqliteDatabase> {
 
   constructor(database: D, options: SqliteOptions) {
     this.#database = withMethods<D>('an SQLite connection', 'exec', 'prepare').read(database, 'database');
-    this.#waitMs = amount(0).read(options.waitMs ?? DEFAULT_WAIT_MS, 'waitMs');
-    this.#clock = options.clock ?? nodeIo().clock;
+    const { waitMs = DEFAULT_WAIT_MS, clock = nodeIo().clock } = OPTIONS.read(options);
+    this.#waitMs = waitMs;
+    this.#clock = clock;
     this.#hasTimeout = waitsForLocks(database);
   }
 

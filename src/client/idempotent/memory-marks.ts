@@ -1,7 +1,19 @@
 import type { Clock } from '../../io/clock.ts';
 import { nodeIo } from '../../io/node/io.ts';
 import { LedgerError } from '../../protocol/errors.ts';
+import { amount, asGiven } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
 import type { Claim, MarkStore } from './marks.ts';
+
+interface MemoryMarksOptions {
+  readonly maxMarks?: number;
+  readonly clock?: Clock;
+}
+
+const OPTIONS = new Shape<MemoryMarksOptions>('options of MemoryMarks', {
+  maxMarks: { ...amount(1), mayBeNull: true },
+  clock: asGiven('a clock'),
+});
 
 interface Mark {
   /** null: the work is done. */
@@ -20,10 +32,10 @@ export class MemoryMarks implements MarkStore {
   readonly #done = new Map<string, Mark>();
   readonly #claims = new Map<string, Mark>();
 
-  constructor(options: { readonly maxMarks?: number; readonly clock?: Clock } = {}) {
-    this.#maxMarks = options.maxMarks ?? 100_000;
-    this.#clock = options.clock ?? nodeIo().clock;
-    if (!(this.#maxMarks >= 1)) throw new LedgerError('BAD_REQUEST', `maxMarks must be at least 1, not ${this.#maxMarks}`);
+  constructor(options: MemoryMarksOptions = {}) {
+    const { maxMarks = 100_000, clock = nodeIo().clock } = OPTIONS.read(options);
+    this.#maxMarks = maxMarks;
+    this.#clock = clock;
   }
 
   /** Number of marks and claims. */

@@ -1,5 +1,5 @@
-import { type PostgresClient, type PostgresPool, PostgresTransactions } from '../databases/postgres.ts';
-import { checkedTableName } from '../databases/table-name.ts';
+import { POSTGRES_OPTIONS, type PostgresClient, type PostgresOptions, type PostgresPool, PostgresTransactions } from '../databases/postgres.ts';
+import { quotedTableName } from '../databases/table-name.ts';
 import { amount } from '../options/field.ts';
 import type { TransactionalMarkStore } from './marks.ts';
 
@@ -26,21 +26,19 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
    * @param pool a pool, or a function that takes a client from one. With a function, add your own `error` listener to the pool: without
    * one, the process ends when an idle connection is lost
    */
-  constructor(pool: PostgresPool<C> | (() => Promise<C>), options: { readonly table?: string } = {}) {
+  constructor(pool: PostgresPool<C> | (() => Promise<C>), options: PostgresOptions = {}) {
     this.#transactions = new PostgresTransactions(pool);
-    this.#table = checkedTableName(options.table ?? 'ledgermq_done');
+    this.#table = quotedTableName(POSTGRES_OPTIONS.read(options).table ?? 'ledgermq_done');
   }
 
-  /** Creates the table if it does not exist. If the user lacks the privilege, an administrator must run these statements once. */
+  /** Creates the table if it does not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
   createTable(): Promise<void> {
-    return this.#transactions.define(
-      `CREATE TABLE IF NOT EXISTS ${this.#table} (
-        consumer_group text NOT NULL,
-        message_key text NOT NULL,
-        done_at timestamptz NOT NULL DEFAULT now(),
-        PRIMARY KEY (consumer_group, message_key)
-      )`,
-    );
+    return this.#transactions.createTable(this.#table, [
+      'consumer_group text NOT NULL',
+      'message_key text NOT NULL',
+      'done_at timestamptz NOT NULL DEFAULT now()',
+      'PRIMARY KEY (consumer_group, message_key)',
+    ]);
   }
 
   async once(group: string, key: string, work: (client: C) => Promise<void>, signal?: AbortSignal): Promise<boolean> {

@@ -1,4 +1,5 @@
-import { refused } from '../options/field.ts';
+import { refused, textOrNone } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
 import type { Claim, MarkStore } from './marks.ts';
 
 /** The required method of a Redis client. `Redis` and `Cluster` of ioredis have it. */
@@ -10,6 +11,8 @@ export interface RedisCommands {
 export interface RedisScripts {
   eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
 }
+
+const OPTIONS = new Shape<{ readonly prefix?: string }>('options of RedisMarks', { prefix: textOrNone }, { known: { keyPrefix: 'prefix' } });
 
 const DONE = 'done';
 const CLAIM = 'claim:';
@@ -32,7 +35,7 @@ export class RedisMarks implements MarkStore {
   /** @param prefix prepended to each key; consumers share marks only if prefix and group are the same */
   constructor(redis: RedisCommands | RedisScripts, options: { readonly prefix?: string } = {}) {
     this.#redis = commandsOf(redis);
-    this.#prefix = options.prefix ?? 'ledgermq:once:';
+    this.#prefix = OPTIONS.read(options).prefix ?? 'ledgermq:once:';
   }
 
   async claim(mark: string, owner: string, leaseMs: number): Promise<Claim> {

@@ -1,5 +1,5 @@
 import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
-import { checkedTableName } from '../databases/table-name.ts';
+import { quotedTableName } from '../databases/table-name.ts';
 import { amount } from '../options/field.ts';
 import type { TransactionalMarkStore } from './marks.ts';
 
@@ -18,7 +18,7 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   /** Creates the table if it does not exist. */
   constructor(database: D, options: SqliteMarksOptions = {}) {
     this.#transactions = new SqliteTransactions(database, options);
-    this.#table = checkedTableName(options.table ?? 'ledgermq_done');
+    this.#table = quotedTableName(options.table ?? 'ledgermq_done');
     this.#transactions.changeNow(
       `CREATE TABLE IF NOT EXISTS ${this.#table} (
         consumer_group TEXT NOT NULL,

@@ -1,5 +1,5 @@
-import { type PostgresClient, type PostgresPool, PostgresTransactions } from '../databases/postgres.ts';
-import { checkedTableName } from '../databases/table-name.ts';
+import { POSTGRES_OPTIONS, type PostgresClient, type PostgresOptions, type PostgresPool, PostgresTransactions } from '../databases/postgres.ts';
+import { quotedTableName } from '../databases/table-name.ts';
 import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
 /**
@@ -14,22 +14,20 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
   readonly #table: string;
 
   /** @param pool as for PostgresMarks */
-  constructor(pool: PostgresPool<C> | (() => Promise<C>), options: { readonly table?: string } = {}) {
+  constructor(pool: PostgresPool<C> | (() => Promise<C>), options: PostgresOptions = {}) {
     this.#transactions = new PostgresTransactions(pool);
-    this.#table = checkedTableName(options.table ?? OUTCOMES_TABLE);
+    this.#table = quotedTableName(POSTGRES_OPTIONS.read(options).table ?? OUTCOMES_TABLE);
   }
 
-  /** Creates the table if it does not exist. If the user lacks the privilege, an administrator must run this statement once. */
+  /** Creates the table if it does not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
   createTable(): Promise<void> {
-    // The constraint is the index for prune(). CREATE INDEX IF NOT EXISTS would lock the table at each start.
-    return this.#transactions.define(
-      `CREATE TABLE IF NOT EXISTS ${this.#table} (
-        msg_id text PRIMARY KEY,
-        outcome text NOT NULL,
-        decided_at timestamptz NOT NULL DEFAULT now(),
-        UNIQUE (decided_at, msg_id)
-      )`,
-    );
+    return this.#transactions.createTable(this.#table, [
+      'msg_id text PRIMARY KEY',
+      'outcome text NOT NULL',
+      'decided_at timestamptz NOT NULL DEFAULT now()',
+      // The index for prune(). CREATE INDEX IF NOT EXISTS would lock the table at each start.
+      'UNIQUE (decided_at, msg_id)',
+    ]);
   }
 
   commit(msgId: string, work: (client: C) => unknown): Promise<boolean> {

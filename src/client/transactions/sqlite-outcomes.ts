@@ -1,5 +1,5 @@
 import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
-import { checkedTableName } from '../databases/table-name.ts';
+import { quotedTableName } from '../databases/table-name.ts';
 import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
 /** The store of a database producer whose work changes an SQLite file. As with SqliteMarks, the work must be synchronous. */
@@ -11,7 +11,7 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
   /** Creates the table if it does not exist. */
   constructor(database: D, options: SqliteOptions = {}) {
     this.#transactions = new SqliteTransactions(database, options);
-    this.#table = checkedTableName(options.table ?? OUTCOMES_TABLE);
+    this.#table = quotedTableName(options.table ?? OUTCOMES_TABLE);
     // The constraint is the index for prune().
     this.#transactions.changeNow(
       `CREATE TABLE IF NOT EXISTS ${this.#table} (
