@@ -440,6 +440,13 @@ groups:
         annotations:
           summary: 'Messages of {{ $labels.topic }} become dead letters of {{ $labels.consumer_group }}'
           runbook_url: docs/operations/alerts.md#ledgermqdeadletters
+      - alert: LedgerMQTransactionsUnanswered
+        expr: max by (namespace, cluster, node_id) (ledgermq_transaction_unanswered_seconds) > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Transactions of {{ $labels.node_id }} wait for a producer to report their outcome'
+          runbook_url: docs/operations/alerts.md#ledgermqtransactionsunanswered
       - alert: LedgerMQTransactionsDiscarded
         expr: sum by (namespace, cluster, node_id) (increase(ledgermq_transactions_discarded_total[15m])) > 0
         labels: { severity: warning }

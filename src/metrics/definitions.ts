@@ -152,6 +152,11 @@ export const METRICS = {
       'Time between a half message and the commit or rollback of its transaction, in log time (leader).',
     ),
   ),
+  ledgermq_transaction_unanswered_seconds: gauge(
+    'seconds',
+    [],
+    'Age of the oldest open transaction that has had a check, in log time; 0 if there is none.',
+  ),
   ledgermq_transactions_discarded_total: counter(
     'messages',
     [],

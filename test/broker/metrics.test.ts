@@ -53,8 +53,8 @@ describe('what the broker reports to its metrics', () => {
     broker.end(broker.half(), 'rollback');
     broker.pass(1_000);
     expect(broker.harness.counted['discarded']).toBeUndefined();
-    broker.pass(60_000);
-    broker.pass(60_000);
+    broker.silentMember();
+    broker.pass(1_000);
     expect(broker.harness.counted['discarded']).toBe(2);
   });
 

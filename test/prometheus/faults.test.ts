@@ -187,8 +187,8 @@ describe('faults, alerts and what to do', () => {
     await cluster.createTopic('payments');
     const producer = client.transactionProducer({ group: 'payers', checkLocalTransaction: async () => 'unknown' });
     const { msgId } = await producer.begin({ topic: 'payments', body: 'nobody knows' });
-    await producer.close();
     await holds('LedgerMQTransactionsDiscarded');
+    await producer.close();
     expect((await cluster.cli('transaction', 'list', '--discarded')).stdout).toContain(msgId);
     expect((await cluster.cli('transaction', 'list', '--discarded', '--json')).stdout).toContain('nobody knows');
   });

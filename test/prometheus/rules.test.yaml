@@ -1065,6 +1065,26 @@ tests:
       - alertname: LedgerMQDeadLetters
         eval_time: 15m
         exp_alerts: []
+  - name: 'LedgerMQTransactionsUnanswered fires'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_transaction_unanswered_seconds{cluster="c",node_id="a",replica_id="1"}', values: '0+15x80' }
+    alert_rule_test:
+      - alertname: LedgerMQTransactionsUnanswered
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: warning }
+            exp_annotations:
+              summary: 'Transactions of a wait for a producer to report their outcome'
+              runbook_url: docs/operations/alerts.md#ledgermqtransactionsunanswered
+  - name: 'LedgerMQTransactionsUnanswered does not'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_transaction_unanswered_seconds{cluster="c",node_id="a",replica_id="1"}', values: '3600+15x8 0x20' }
+    alert_rule_test:
+      - alertname: LedgerMQTransactionsUnanswered
+        eval_time: 2m
+        exp_alerts: []
   - name: 'LedgerMQTransactionsDiscarded fires'
     interval: 15s
     input_series:

@@ -81,6 +81,11 @@ export class TransactionBroker {
     return this.harness.ask(session, Op.producerHeartbeat, { group, leave });
   }
 
+  /** Connects a member that stays silent, so that the checks of the next 30 s count. */
+  silentMember(): void {
+    this.heartbeat(this.harness.session());
+  }
+
   checksOf(session: FakeSession): TransactionCheckPush[] {
     return session.pushes as TransactionCheckPush[];
   }

@@ -19,9 +19,9 @@ export interface HalfMessage {
   readonly storedMs: number;
   /** Log time before which a committed message is not delivered; undefined if it has no delay. */
   readonly dueMs?: number | undefined;
-  /** How often the producer group was asked for the outcome. */
+  /** The checks that count towards the rollback. */
   checks: number;
-  /** Log time of the next check, or of the rollback after the last check. */
+  /** Log time from which the next check counts, or the rollback after the last check is due. */
   nextCheckMs: number;
 }
 
@@ -47,6 +47,12 @@ export class HalfMessages implements PendingReferences {
   /** In the order of the log. */
   all(): IterableIterator<HalfMessage> {
     return this.#byTransaction.values();
+  }
+
+  /** Log time at which the oldest message that has had a check was stored; null if there is none. */
+  oldestCheckedMs(): number | null {
+    for (const half of this.all()) if (half.checks > 0) return half.storedMs;
+    return null;
   }
 
   ofGroup(producerGroup: string): number {

@@ -11,6 +11,7 @@ interface Member {
   /** The user, or without a login the host. */
   readonly owner: string;
   heardMs: number;
+  waitForOutcome: boolean;
 }
 
 /**
@@ -45,12 +46,13 @@ export class ProducerSessions {
   }
 
   /** @returns false if there are too many members */
-  heard(group: string, session: Session): boolean {
+  heard(group: string, session: Session, waitForOutcome = false): boolean {
     if (session.closed) return true;
     const heardMs = this.#clock.monotonicMs();
     const known = this.#bySession.get(session)?.get(group);
     if (known !== undefined) {
       known.heardMs = heardMs;
+      known.waitForOutcome = waitForOutcome;
       this.#members.delete(known);
       this.#members.add(known);
       return true;
@@ -62,7 +64,7 @@ export class ProducerSessions {
     const owner = session.identity === null ? `host ${hostOf(session.address)}` : `user ${session.identity.user}`;
     if (!this.#freeCapacity(owner)) return false;
     this.#owned.set(owner, (this.#owned.get(owner) ?? 0) + 1);
-    const member = { group, session, owner, heardMs };
+    const member = { group, session, owner, heardMs, waitForOutcome };
     this.#members.add(member);
     const ofGroup = this.#byGroup.get(group);
     if (ofGroup === undefined) this.#byGroup.set(group, new Set([member]));
@@ -104,6 +106,17 @@ export class ProducerSessions {
   has(group: string, mayAsk: (session: Session) => boolean): boolean {
     for (const member of this.#byGroup.get(group) ?? []) if (this.#isLive(member) && mayAsk(member.session)) return true;
     return false;
+  }
+
+  /** Whether an unanswered check says that the outcome is not known: a member can be asked, and none wants the broker to wait. */
+  countsChecks(group: string, mayAsk: (session: Session) => boolean): boolean {
+    let canAsk = false;
+    for (const member of this.#byGroup.get(group) ?? []) {
+      if (!this.#isLive(member) || !mayAsk(member.session)) continue;
+      if (member.waitForOutcome) return false;
+      canAsk = true;
+    }
+    return canAsk;
   }
 
   #isLive({ session, heardMs }: Member): boolean {

@@ -131,7 +131,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     this.#context.metrics.event('transaction ended by hand', fields);
   }
 
-  heartbeat(session: Session, requestId: number, { group, leave = false }: RequestBody<'producerHeartbeat'>): void {
+  heartbeat(session: Session, requestId: number, { group, leave = false, waitForOutcome }: RequestBody<'producerHeartbeat'>): void {
     const name = nameRefusal(() => checkGroupName(group));
     const refusal = this.#context.leadership.refusal() ?? name?.code ?? null;
     if (refusal !== null)
@@ -140,7 +140,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
       this.#sessions.left(group, session);
       this.#checks.left(group, session);
       session.respond(Op.producerHeartbeat, requestId, {});
-    } else if (!this.#sessions.heard(group, session))
+    } else if (!this.#sessions.heard(group, session, waitForOutcome))
       session.refuse(
         requestId,
         'TOO_MANY',

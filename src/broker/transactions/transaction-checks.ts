@@ -1,6 +1,7 @@
 import { assert } from '../../base/assert.ts';
 import type { Task } from '../../base/task.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../protocol/names.ts';
+import { TRANSACTION_WAIT_MS } from '../../protocol/operations/transactions.ts';
 import { PushKind } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
@@ -37,8 +38,11 @@ class HalfDeadline implements Deadline {
 
 /**
  * Asks producer groups for missing outcomes, at the leader. The number and the times of checks are replicated, so a new leader makes its
- * schedule from the state. A check counts when its entry is applied, even if there is no member to ask. If there is none, or the member
- * disconnects without an answer, the next member that is available is asked.
+ * schedule from the state. If there is no member to ask, or the member disconnects without an answer, the next one that is available is
+ * asked.
+ *
+ * A check counts when its entry is applied, and the last one leads to a rollback. That must not hit committed work whose producers are
+ * down, or cannot reach their database. So while an answer may still come, the leader repeats the latest check without an entry.
  */
 export class TransactionChecks {
   readonly #context: BrokerContext;
@@ -181,15 +185,41 @@ export class TransactionChecks {
     const max = state.setting('transactionCheckMax');
     const checks: HalfMessage[] = [];
     const expired: HalfMessage[] = [];
+    const counting = new Map<string, boolean>();
     for (const transaction of due) {
       const half = state.transactions.halfMessages.get(transaction);
       if (half === undefined || !this.#deadlines.has(transaction)) continue;
       if (half.nextCheckMs > replica.logTimeMs()) this.#schedule(half, 1);
+      else if (this.#isAwaited(half, counting)) this.#repeat(half);
       else if (half.checks < max) checks.push(half);
       else expired.push(half);
     }
     for (let i = 0; i < checks.length; i += MAX_GATHERED) this.#check(checks.slice(i, i + MAX_GATHERED));
     for (let i = 0; i < expired.length; i += MAX_GATHERED) this.#expire(expired.slice(i, i + MAX_GATHERED));
+  }
+
+  /**
+   * The first check always counts: it is what makes the transaction a finding on any leader.
+   * @param counting results of countsChecks() in this turn, by topic and producer group; it passes over all members
+   */
+  #isAwaited({ checks, storedMs, topicId, producerGroup }: HalfMessage, counting: Map<string, boolean>): boolean {
+    if (checks === 0 || this.#context.replica.logTimeMs() - storedMs >= TRANSACTION_WAIT_MS) return false;
+    const key = `${topicId} ${producerGroup}`;
+    const counts = counting.get(key) ?? this.#sessions.countsChecks(producerGroup, this.#mayAnswer(topicId));
+    counting.set(key, counts);
+    return !counts;
+  }
+
+  #repeat(half: HalfMessage): void {
+    this.#schedule(half, this.#context.state.setting('transactionCheckIntervalMs'));
+    this.#ask(half.transaction);
+  }
+
+  /** Any user can join a producer group. Only members that may send to the topic may answer. */
+  #mayAnswer(topicId: number): (member: Session) => boolean {
+    const { state, access } = this.#context;
+    const topic = state.topics.withId(topicId)?.name ?? '';
+    return (member) => access.maySend(member, topic);
   }
 
   #check(halfMessages: readonly HalfMessage[]): void {
@@ -238,15 +268,12 @@ export class TransactionChecks {
   }
 
   #ask(transaction: number): void {
-    const { state, access } = this.#context;
-    const half = state.transactions.halfMessages.get(transaction);
+    const half = this.#context.state.transactions.halfMessages.get(transaction);
     if (half === undefined) return;
     const { messageId, producerGroup, checks } = half;
     this.#forgetAsked(transaction);
     this.#forgetUnheard(producerGroup, transaction);
-    const topic = state.topics.withId(half.topicId)?.name ?? '';
-    // Any user can join a producer group. Only members that may send to the topic may answer.
-    const session = this.#sessions.pick(producerGroup, (member) => access.maySend(member, topic));
+    const session = this.#sessions.pick(producerGroup, this.#mayAnswer(half.topicId));
     if (session === null) {
       const waiting = this.#unheard.get(producerGroup);
       if (waiting === undefined) this.#unheard.set(producerGroup, new Set([transaction]));

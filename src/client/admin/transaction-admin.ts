@@ -17,11 +17,11 @@ export interface PendingTransaction {
   readonly queueId: number;
   /** Time at which the half message was stored (log time), ms since 1970. */
   readonly storedMs: number;
-  /** Time of the next check (log time), ms since 1970. */
+  /** Time of the next check (log time), ms since 1970. It is in the past while checks do not count, as without a producer. */
   readonly nextCheckMs: number;
   /** Time since the half message was stored, in log time, ms. */
   readonly ageMs: number;
-  /** Number of times that the broker asked the producer group for the outcome. */
+  /** Number of checks that count towards the rollback. */
   readonly checks: number;
 }
 

@@ -38,6 +38,10 @@ export function bindBroker(
   gauge('rocketmq_topic_number', () => state()?.topics.public().length);
   gauge('rocketmq_consumer_group_number', () => state()?.groups.size);
   gauge('rocketmq_half_messages', () => state()?.transactions.halfMessages.size);
+  gauge('ledgermq_transaction_unanswered_seconds', () => {
+    const nowMs = view.replica?.logTimeMs() ?? 0;
+    return Math.max(0, nowMs - (state()?.transactions.halfMessages.oldestCheckedMs() ?? nowMs)) / 1_000;
+  });
   counters.transactions.bind(registry);
   gauge('ledgermq_group_mark', () => state()?.setting('groupMark'));
   gauge('ledgermq_forced_removals_total', () => counters.forcedRemovals);

@@ -2,6 +2,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Deadlines } from '../../../src/broker/deadlines.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../../src/protocol/names.ts';
+import { TRANSACTION_WAIT_MS } from '../../../src/protocol/operations/transactions.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { makeBatch } from '../../support/fake-broker.ts';
 import { GROUP, TransactionBroker } from '../../support/transaction-broker.ts';
@@ -208,6 +209,7 @@ describe('checks', () => {
       expect(broker.checksOf(member).at(-1)?.check).toBe(check);
     }
     broker.pass(59_999);
+    broker.heartbeat(member);
     expect(broker.harness.machine.transactions.halfMessages.size).toBe(1);
     broker.pass(1);
     expect(member.pushes).toHaveLength(15);
@@ -216,6 +218,44 @@ describe('checks', () => {
     expect(broker.visible(DISCARDED_HALF_MESSAGES_TOPIC)).toEqual([[0, 1]]);
     expect(broker.end({ transaction, messageId, producerGroup: GROUP }, 'commit')).toBe('TRANSACTION_CONFLICT');
     expect(broker.end({ transaction, messageId, producerGroup: GROUP }, 'rollback')).toBe(-1);
+  });
+
+  describe('that may still be answered', () => {
+    const settings = { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_000, transactionCheckMax: 3 };
+    const passChecks = (broker: TransactionBroker, checks: number): void => {
+      for (let check = 0; check < checks; check++) broker.pass(1_000);
+    };
+
+    test('do not count without a producer, under any leader, and cost no entries', () => {
+      const broker = new TransactionBroker({}, settings);
+      const half = broker.half();
+      passChecks(broker, 1);
+      broker.lead();
+      const index = broker.harness.replica.appliedIndex();
+      passChecks(broker, 10);
+      expect(broker.harness.replica.appliedIndex()).toBe(index);
+      const member = broker.harness.session();
+      broker.heartbeat(member);
+      passChecks(broker, 2);
+      expect(broker.checksOf(member).map(({ check }) => check)).toEqual([1, 2, 3]);
+      expect(broker.end(half, 'commit')).toBe(0);
+    });
+
+    test('are repeated for 7 days while one member waits for the outcome', () => {
+      const broker = new TransactionBroker({}, settings);
+      const member = broker.harness.session();
+      const heartbeat = (): unknown => broker.harness.ask(member, Op.producerHeartbeat, { group: GROUP, waitForOutcome: true });
+      broker.half();
+      heartbeat();
+      broker.silentMember();
+      passChecks(broker, 10);
+      expect(member.pushes).toHaveLength(5);
+      broker.harness.replica.passTime(TRANSACTION_WAIT_MS - 20_000);
+      passChecks(broker, 9);
+      expect([...broker.harness.machine.transactions.halfMessages.all()]).toMatchObject([{ checks: 1 }]);
+      passChecks(broker, 3);
+      expect(broker.visible(DISCARDED_HALF_MESSAGES_TOPIC)).toEqual([[0, 1]]);
+    });
   });
 
   test('the group’s settings count, and a message’s own first wait more', () => {

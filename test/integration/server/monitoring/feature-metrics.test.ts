@@ -46,6 +46,10 @@ describe('metrics of features', () => {
     expect(metricValue(text, 'rocketmq_half_messages')).toBe(1);
     expect(metricValue(text, 'ledgermq_transactions_discarded_total')).toBe(0);
     expect(metricValue(await page((leader % 3) + 1), 'rocketmq_commit_messages_total')).toBeNaN();
+    expect(metricValue(text, 'ledgermq_transaction_unanswered_seconds')).toBe(0);
+    const checked = await producer.begin({ topic: 'pay', body: 'checked' }, { checkImmunityTimeInSeconds: 0 });
+    await pageAfter((later) => metricValue(later, 'ledgermq_transaction_unanswered_seconds') > 0);
+    await checked.rollback();
     await open.rollback();
     expect(metricValue(await page(), 'rocketmq_rollback_messages_total', { topic: 'pay' })).toBe(2);
     await producer.close();
