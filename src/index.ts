@@ -63,15 +63,17 @@ export { FileOffsetStore } from './client/consuming/file-offset-store.ts';
 export { HANDLER_DURATION_BUCKETS_MS } from './client/consuming/handler-timings.ts';
 export type { OffsetOwner, OffsetStore, StoredOffset, StoredQueue } from './client/consuming/offset-store.ts';
 export { PullConsumer } from './client/consuming/pull-consumer.ts';
-export type { PostgresClient, PostgresPool } from './client/databases/postgres.ts';
+export type { PostgresClient, PostgresOptions, PostgresPool } from './client/databases/postgres.ts';
 export type { SqliteDatabase } from './client/databases/sqlite.ts';
 export { IDEMPOTENT_DEFAULTS, type IdempotentOptions, idempotent } from './client/idempotent/idempotent.ts';
+export { type IdempotentInOwnTransactionOptions, idempotentInOwnTransaction } from './client/idempotent/idempotent-in-own-transaction.ts';
 export { type IdempotentInTransactionOptions, idempotentInTransaction } from './client/idempotent/idempotent-in-transaction.ts';
 export {
   type Claim,
   type IdempotenceKey,
   MAX_IDEMPOTENCE_KEY_LENGTH,
   type MarkStore,
+  type StatementMarkStore,
   type TransactionalMarkStore,
 } from './client/idempotent/marks.ts';
 export { MemoryMarks } from './client/idempotent/memory-marks.ts';
@@ -102,7 +104,13 @@ export { PoppedMessage } from './client/pop/popped-message.ts';
 export { Producer } from './client/producing/producer.ts';
 export { selectByOrderingKeyHash } from './client/producing/selector.ts';
 export type { RequestOptions } from './client/replies/requests.ts';
-export { DatabaseProducer, type DatabaseProducerOptions, type DatabaseSendResult } from './client/transactions/database-producer.ts';
+export {
+  DatabaseProducer,
+  type DatabaseProducerOptions,
+  type DatabaseSendResult,
+  type OwnTransactionResult,
+  type PrepareMessage,
+} from './client/transactions/database-producer.ts';
 export type { OutcomeStore } from './client/transactions/outcome-store.ts';
 export { PostgresOutcomes } from './client/transactions/postgres-outcomes.ts';
 export { SqliteOutcomes } from './client/transactions/sqlite-outcomes.ts';

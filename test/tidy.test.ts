@@ -157,7 +157,7 @@ describe('tidy', () => {
     const cited = /\b(F\d\d|FAULTS \d+|I\d{1,2}|DESIGN\.md)\b|semantics §|(?<!-)\b[Ss]eeds? \d{3,}/;
     const prose = ['docs', 'test'].flatMap((folder) =>
       readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
-        .filter((name) => /\.(md|ts)$/.test(name) && !name.startsWith('golden/'))
+        .filter((name) => /\.(md|ts)$/.test(name) && !name.startsWith('golden/') && !name.includes('node_modules/'))
         .map((name) => ({ path: join(folder, name), text: readFileSync(join(ROOT, folder, name), 'utf8') })),
     );
     const citing = [...files, ...prose]

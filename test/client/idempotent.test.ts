@@ -8,6 +8,7 @@ import {
   type ConsumeContext,
   type IdempotentOptions,
   idempotent,
+  idempotentInOwnTransaction,
   idempotentInTransaction,
   MAX_IDEMPOTENCE_KEY_LENGTH,
   type MarkStore,
@@ -357,4 +358,42 @@ test('SqliteMarks.prune() waits for the lock of another process, and handlers st
   new SqliteMarks({ exec: (sql) => database.exec(sql), prepare }).prune(1_000);
   expect(whilePruning).toBeGreaterThan(0);
   expect(timeoutMs()).toBe(0);
+});
+
+describe("a mark in the application's own transaction", () => {
+  function wrapped(work: (database: DatabaseSync, mark: () => string) => unknown, key = 'k') {
+    const database = new DatabaseSync(':memory:');
+    const seen = { calls: 0, duplicates: 0 };
+    const options = { store: new SqliteMarks(database), key: () => key, onDuplicate: () => seen.duplicates++ };
+    const handler = idempotentInOwnTransaction(options, (_message, mark) => {
+      seen.calls++;
+      return work(database, mark);
+    });
+    return { handler, seen };
+  }
+
+  test.each(['k', `'); -- ? \\ \n 🙂`, 'ü'.repeat(512)])('skips the second message with key %#', async (key) => {
+    const { handler, seen } = wrapped((database, mark) => database.exec(mark()), key);
+    await handler(M0, contextOf());
+    await handler(M1, contextOf());
+    expect(seen).toEqual({ calls: 1, duplicates: 1 });
+  });
+
+  test('is not needed by a handler that has nothing to do', async () => {
+    await expect(wrapped(() => {}).handler(M0, contextOf())).resolves.toBeUndefined();
+  });
+
+  test('that is not committed ends the attempts, since the work may be', async () => {
+    const context = contextOf();
+    const { handler } = wrapped((database, mark) => database.exec(`BEGIN; ${mark()}; ROLLBACK`));
+    await expect(handler(M0, context)).rejects.toThrow('is not in the database');
+    expect(context.delayLevelWhenNextConsume).toBe(-1);
+  });
+
+  test('does not hide an error after the commit', async () => {
+    const { handler, seen } = wrapped((database, mark) => database.exec(`${mark()}; SELECT missing`));
+    await expect(handler(M0, contextOf())).rejects.toThrow('missing');
+    await handler(M0, contextOf());
+    expect(seen).toEqual({ calls: 1, duplicates: 1 });
+  });
 });

@@ -2,8 +2,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import type { LedgerClient, MessageQueue } from '../../src/index.ts';
+import { DatabaseSync } from 'node:sqlite';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { type LedgerClient, type MessageQueue, SqliteOutcomes } from '../../src/index.ts';
 import { drain, TestCluster, texts, until } from './test-cluster.ts';
 
 /** Short check intervals keep the tests fast. */
@@ -15,7 +16,7 @@ const never = (): never => {
 
 let cluster: TestCluster;
 let client: LedgerClient;
-/** Id of a half message for which no producer answers the checks. */
+/** Id of a half message whose producer answers every check with `unknown`. */
 let lost: string;
 beforeAll(async () => {
   cluster = await TestCluster.start(SETTINGS);
@@ -23,9 +24,8 @@ beforeAll(async () => {
   await until('feature level 3', async () => Number((await cluster.status(1))['featureLevel']) >= 3);
   // Stored early, so that all its checks are over when the last test needs it.
   await cluster.createTopic('f14-lost');
-  const producer = client.transactionProducer({ group: 'f14-lost', checkLocalTransaction: never });
+  const producer = client.transactionProducer({ group: 'f14-lost', checkLocalTransaction: () => 'unknown' });
   lost = (await producer.begin({ topic: 'f14-lost', body: 'lost' })).msgId;
-  await producer.close();
 });
 afterAll(() => cluster.stop());
 
@@ -195,5 +195,15 @@ describe('what waits', () => {
     await until('the last check is over', async () => (await discarded()).length === 1);
     expect(await discarded()).toMatchObject([{ msgId: lost, body: 'lost', topic: 'f14-lost' }]);
     expect(await all({ topic: 'f14-lost', brokerName: 'a', queueId: 0 })).toEqual([]);
+  });
+
+  test('checks do not count while a database producer cannot reach its database', async () => {
+    await cluster.createTopic('outage');
+    const store = new SqliteOutcomes(new DatabaseSync(':memory:'));
+    const decide = vi.spyOn(store, 'decide').mockRejectedValue(new Error('down'));
+    await using producer = client.databaseProducer({ group: 'outage', store, onError: () => undefined });
+    await expect(producer.sendInOwnTransaction((prepare) => prepare({ topic: 'outage', body: '' }))).rejects.toThrow('OUTCOME_UNKNOWN');
+    await until('the broker has asked again and again', () => decide.mock.calls.length > 3);
+    expect(await client.admin().pendingTransactions({ producerGroup: 'outage' })).toMatchObject([{ checks: 1 }]);
   });
 });

@@ -1,10 +1,18 @@
 /** Database producers and abandoned attempts, with a PostgreSQL server. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { idempotentInTransaction, LedgerClient, type PostgresClient, PostgresMarks, PostgresOutcomes } from '../../src/index.ts';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import {
+  idempotentInOwnTransaction,
+  idempotentInTransaction,
+  LedgerClient,
+  type PostgresClient,
+  PostgresMarks,
+  PostgresOutcomes,
+} from '../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../src/testing.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { PostgresServer } from './postgres-server.ts';
@@ -62,7 +70,7 @@ describe.concurrent('a database producer', () => {
     await expectInBoth(topic, [5]);
   });
 
-  const STEPS = ['the half message', 'BEGIN', 'the work', 'the lock', 'the record', 'COMMIT', "the message's commit"];
+  const STEPS = ['the half message', 'BEGIN', 'the record', 'the work', 'the verification', 'COMMIT', "the message's commit"];
   test.each(STEPS)('that is killed after %s leaves both or neither', async (name) => {
     const topic = await newTopic();
     const step = STEPS.indexOf(name);
@@ -74,12 +82,45 @@ describe.concurrent('a database producer', () => {
 
   test('cannot commit work after a check has rolled its message back', async () => {
     const topic = await newTopic();
-    const slow = (tx: PostgresClient): Promise<unknown> => save(tx, topic, 5).then(() => decided(topic));
+    const slow = (tx: PostgresClient): Promise<unknown> => decided(topic).then(() => save(tx, topic, 5));
     const sent = client
       .databaseProducer({ group: topic, store })
       .sendInTransaction({ topic, body: '5' }, slow, { checkImmunityTimeInSeconds: 1 });
     await expect(sent).rejects.toThrow(/DEADLINE_EXCEEDED.*checkImmunityTimeInSeconds/);
     await expectInBoth(topic, []);
+  });
+
+  test('commits work that outlasts a check, without a warning', async () => {
+    const topic = await newTopic();
+    const watched = new PostgresOutcomes(pool);
+    const decide = vi.spyOn(watched, 'decide');
+    const onError = vi.fn();
+    const slow = (tx: PostgresClient): Promise<unknown> =>
+      save(tx, topic, 5).then(() => until('a check has given up', () => decide.mock.settledResults[0]?.type === 'rejected'));
+    await client
+      .databaseProducer({ group: topic, store: watched, onError })
+      .sendInTransaction({ topic, body: '5' }, slow, { checkImmunityTimeInSeconds: 3 });
+    await expectInBoth(topic, [5]);
+    expect(onError).not.toHaveBeenCalled();
+  });
+
+  test('lets the work choose its isolation level', async () => {
+    const topic = await newTopic();
+    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
+      await tx.query('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE');
+      await save(tx, topic, 5);
+      return (await tx.query('SHOW transaction_isolation')).rows;
+    });
+    expect(result).toEqual([{ transaction_isolation: 'serializable' }]);
+    await expectInBoth(topic, [5]);
+  });
+
+  test('keeps the message of work that commits and then fails', async () => {
+    const topic = await newTopic();
+    const work = (tx: PostgresClient): Promise<unknown> => tx.query(`BEGIN; INSERT INTO orders VALUES ('${topic}', 5); COMMIT; SELECT 1/0`);
+    const sent = client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, work);
+    await expect(sent).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN', cause: { code: '22012' } });
+    await expectInBoth(topic, [5]);
   });
 
   test.each(['ROLLBACK', 'SELECT 1/0', 'SELECT pg_terminate_backend(pg_backend_pid())'])(
@@ -111,6 +152,64 @@ describe('the outcomes', () => {
     const topic = await newTopic();
     await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '' }, () => {});
     await expect.poll(async () => (await pool.query("SELECT FROM ledgermq_outcomes WHERE msg_id LIKE 'aged%'")).rowCount).toBe(7);
+  });
+});
+
+describe('a role that cannot create tables', () => {
+  let app: pg.Pool;
+  beforeAll(async () => {
+    await pool.query('CREATE ROLE app LOGIN');
+    await pool.query('CREATE DATABASE migrated');
+    const owner = new pg.Pool({ host: postgres.host, user: 'postgres', database: 'migrated' });
+    const guide = readFileSync(join(import.meta.dirname, '../../docs/guide/transactions.md'), 'utf8');
+    await owner.query(`REVOKE CREATE ON SCHEMA public FROM PUBLIC; ${/```sql([^`]*)```/.exec(guide)?.[1]}`);
+    await owner.end();
+    app = new pg.Pool({ host: postgres.host, user: 'app', database: 'migrated' });
+  });
+  afterAll(() => app.end());
+
+  test.each(['', 'public.'])('uses the tables and grants of the guide, named with "%s"', async (schema) => {
+    const outcomes = new PostgresOutcomes(app, { table: `${schema}ledgermq_outcomes` });
+    const marks = new PostgresMarks(app, { table: `${schema}ledgermq_done` });
+    await Promise.all([outcomes.createTable(), marks.createTable()]);
+    expect([await outcomes.commit('a', () => {}), await outcomes.decide('b'), await outcomes.prune(0, 9)]).toEqual([true, 'rollback', 2]);
+    expect([await marks.once('g', 'a', async () => {}), await marks.prune(0)]).toEqual([true, 1]);
+  });
+
+  test('is given the statements for a missing table', async () => {
+    await expect(new PostgresMarks(app, { table: 'missing' }).createTable()).rejects.toThrow(
+      /NO_PERMISSION.*CREATE TABLE.*"missing".*GRANT/,
+    );
+  });
+});
+
+describe('the marks', () => {
+  test('may be in a table that is named like a keyword', async () => {
+    const marks = new PostgresMarks(pool, { table: 'order' });
+    await marks.createTable();
+    expect([await marks.once('g', 'a', async () => {}), await marks.has('g', 'a')]).toEqual([true, true]);
+  });
+
+  test('fail work that has rolled their transaction back', async () => {
+    const work = async (tx: PostgresClient): Promise<void> => void (await tx.query('ROLLBACK'));
+    await expect(new PostgresMarks(pool).once('g', 'undone', work)).rejects.toThrow('has rolled back');
+  });
+
+  test('keep a retry from waiting behind an attempt that hangs in its own transaction', async () => {
+    const topic = await newTopic();
+    const hung = await pool.connect();
+    const errors: string[] = [];
+    const work = vi.fn((_message: unknown, mark: () => string) =>
+      hung.query(`BEGIN; ${mark()}`).then(() => Promise.reject(new Error('hung'))),
+    );
+    const handler = idempotentInOwnTransaction({ store: new PostgresMarks(pool) }, work);
+    await client.producer().send({ topic, body: '' });
+    const onError = (error: unknown): number => errors.push(String(error));
+    await using consumer = client.popConsumer({ group: topic, topic, handler, onError, retryBackoffBaseMs: 1, maxAttempts: 2 });
+    await consumer.start();
+    await expect.poll(() => errors).toEqual(['Error: hung', expect.stringContaining('IN_PROGRESS')]);
+    hung.release(true);
+    expect(work).toHaveBeenCalledOnce();
   });
 });
 

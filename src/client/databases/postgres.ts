@@ -31,8 +31,12 @@ export interface PostgresOptions {
 export const POSTGRES_OPTIONS = new Shape<PostgresOptions>('options of a PostgreSQL store', { table: textOrNone }, { known: TABLE_WORDS });
 
 const INSUFFICIENT_PRIVILEGE = '42501';
+const LOCK_NOT_AVAILABLE = '55P03';
 /** read_only_sql_transaction: the server became a replica. A new connection may reach the new primary. */
 const READ_ONLY = '25006';
+
+/** Bounds the time for which a hanging transaction occupies a second connection of the pool. */
+const KEY_WAIT_MS = 5_000;
 
 /** Listener for lost connections. The statement that uses the connection fails and is handled there; without a listener, Node.js exits. */
 const ignore = (): void => undefined;
@@ -78,6 +82,23 @@ export class PostgresTransactions<C extends PostgresClient> {
     }
   }
 
+  /**
+   * Like run(), for a body that inserts a key. The insert waits for a transaction that has inserted the same key, whose process may be
+   * frozen. Later statements see that transaction's row.
+   * @param key in words, for the error @throws LedgerError IN_PROGRESS after KEY_WAIT_MS
+   */
+  async runAfterOthers(key: string, body: (client: C) => Promise<boolean>): Promise<void> {
+    try {
+      await this.run(async (client) => {
+        await client.query(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = ${KEY_WAIT_MS}`);
+        return body(client);
+      });
+    } catch (error) {
+      if (sqlStateOf(error) !== LOCK_NOT_AVAILABLE) throw error;
+      throw new LedgerError('IN_PROGRESS', `the database transaction of ${key} has not ended within ${KEY_WAIT_MS} ms`);
+    }
+  }
+
   /** Runs one statement. @returns the number of its rows */
   async change(text: string, values: unknown[]): Promise<number> {
     let rows = 0;
@@ -86,6 +107,20 @@ export class PostgresTransactions<C extends PostgresClient> {
       return true;
     });
     return rows;
+  }
+
+  /** Runs a SELECT without BEGIN and COMMIT. @returns whether it has a row */
+  async finds(select: string, values: unknown[]): Promise<boolean> {
+    const client = await this.#connect();
+    client.on?.('error', ignore);
+    let broken = true;
+    try {
+      const { rowCount } = await client.query(select, values);
+      broken = false;
+      return rowCount === 1;
+    } finally {
+      release(client, broken);
+    }
   }
 
   /**
@@ -110,16 +145,32 @@ export class PostgresTransactions<C extends PostgresClient> {
       if (broken) broken = (await failed(query('ROLLBACK'))) || sqlStateOf(error) === READ_ONLY;
       throw error;
     } finally {
-      // Close a connection in an unknown state: the next user would continue its transaction.
-      client.release(broken);
-      // Remove the listener only after the release: from then on the pool has its own.
-      client.removeListener?.('error', ignore);
+      release(client, broken);
     }
   }
 }
 
-function sqlStateOf(error: unknown): unknown {
+/**
+ * Fails if the work has run ROLLBACK, which has removed the store's row. A COMMIT would succeed all the same.
+ * @param select finds that row
+ */
+export async function assertNotRolledBack(client: PostgresClient, select: string, values: unknown[]): Promise<void> {
+  if ((await client.query(select, values)).rowCount === 1) return;
+  throw new LedgerError(
+    'BAD_REQUEST',
+    'the work has rolled back the transaction that it was given, so its later statements were committed on their own: do not end that transaction, or use sendInOwnTransaction() or idempotentInOwnTransaction()',
+  );
+}
+
+export function sqlStateOf(error: unknown): unknown {
   return (error as { code?: unknown } | null)?.code;
+}
+
+/** @param broken closes a connection in an unknown state: the next user would continue its transaction */
+function release(client: PostgresClient, broken: boolean): void {
+  client.release(broken);
+  // Remove the listener only after the release: from then on the pool has its own.
+  client.removeListener?.('error', ignore);
 }
 
 function failed(query: Promise<unknown>): Promise<boolean> {

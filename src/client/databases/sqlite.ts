@@ -4,14 +4,14 @@ import { nodeIo } from '../../io/node/io.ts';
 import { sleep } from '../../io/waits.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { isPromiseLike } from '../consuming/handler-result.ts';
-import { amount, asGiven, textOrNone, withMethods } from '../options/field.ts';
+import { amount, asGiven, refused, textOrNone, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of an SQLite connection. `DatabaseSync` of node:sqlite and `Database` of better-sqlite3 have them. */
 export interface SqliteDatabase {
   exec(sql: string): unknown;
-  prepare(sql: string): { run(...values: (string | number)[]): { readonly changes: number | bigint }; get?(): unknown };
+  prepare(sql: string): { run(...values: (string | number)[]): { readonly changes: number | bigint }; get?(...values: string[]): unknown };
 }
 
 export interface SqliteOptions {
@@ -96,6 +96,21 @@ export class SqliteTransactions<D extends SqliteDatabase> {
       return true;
     });
     return rows;
+  }
+
+  /**
+   * Runs a SELECT in a transaction. That fails while the application has one open on this connection, whose rows may yet be rolled back.
+   * @returns whether it has a row
+   */
+  async finds(select: string, ...values: string[]): Promise<boolean> {
+    let isFound = false;
+    await this.run((database) => {
+      const statement = database.prepare(select);
+      if (statement.get === undefined) throw refused('database', 'an SQLite connection whose statements have get()', database);
+      isFound = Boolean(statement.get(...values));
+      return false;
+    });
+    return isFound;
   }
 
   /** Commits when `body` returns true, otherwise rolls back. @param signal ends the wait for other processes */

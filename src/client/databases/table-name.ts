@@ -1,4 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { thrownText } from '../thrown.ts';
 
 /** Names that other libraries have for the option `table`. */
 export const TABLE_WORDS: Readonly<Record<string, string>> = { tableName: 'table', schema: "table: 'schema.name'" };
@@ -13,4 +14,9 @@ export function quotedTableName(table: string): string {
     'BAD_NAME',
     `table ${JSON.stringify(table)} is not allowed: use lower-case letters, digits and _, with or without a schema`,
   );
+}
+
+/** Each library has its own classes of errors. But their texts quote the failed statement or the violated key, and both name the table. */
+export function mentionsTable(error: unknown, quotedTable: string): boolean {
+  return new RegExp(`\\b${quotedTable.split('"').at(-2)}(_pkey)?\\b`).test(thrownText(error));
 }

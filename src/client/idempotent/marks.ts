@@ -43,6 +43,20 @@ export interface TransactionalMarkStore<Tx, Done> {
   once(group: string, key: string, work: (tx: Tx) => Done, signal?: AbortSignal): Promise<boolean>;
 }
 
+/** Marks that the application writes itself, with a statement in its own transaction. */
+export interface StatementMarkStore {
+  /** One SQL statement without parameters that inserts the mark, or fails if it exists. */
+  statement(group: string, key: string): string;
+  /** Whether this is the error of that statement, as a database library reports it. */
+  isErrorOfStatement(error: unknown): boolean;
+  /** Whether the mark is committed. */
+  has(group: string, key: string): Promise<boolean>;
+  /** Like has(), but waits for a transaction that has inserted the mark. @throws LedgerError IN_PROGRESS if that takes too long */
+  hasAfterOthers(group: string, key: string): Promise<boolean>;
+}
+
+export const MARKS_TABLE = 'ledgermq_done';
+
 export const byMessageId: IdempotenceKey = (message) => message.msgId;
 
 /** @throws LedgerError BAD_REQUEST: all messages without a key would count as duplicates of each other */

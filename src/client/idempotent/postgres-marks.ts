@@ -1,7 +1,15 @@
-import { POSTGRES_OPTIONS, type PostgresClient, type PostgresOptions, type PostgresPool, PostgresTransactions } from '../databases/postgres.ts';
-import { quotedTableName } from '../databases/table-name.ts';
+import { postgresText } from '../databases/literals.ts';
+import {
+  assertNotRolledBack,
+  POSTGRES_OPTIONS,
+  type PostgresClient,
+  type PostgresOptions,
+  type PostgresPool,
+  PostgresTransactions,
+} from '../databases/postgres.ts';
+import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
 import { amount } from '../options/field.ts';
-import type { TransactionalMarkStore } from './marks.ts';
+import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';
 
 /** Names a transaction at the server. The process id alone is not enough, because a connection pooler gives the process to others. */
 interface Backend {
@@ -18,9 +26,10 @@ const TERMINATE = 'SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE 
  *     const marks = new PostgresMarks(pool);
  *     await marks.createTable();
  */
-export class PostgresMarks<C extends PostgresClient> implements TransactionalMarkStore<C, Promise<void>> {
+export class PostgresMarks<C extends PostgresClient> implements TransactionalMarkStore<C, Promise<void>>, StatementMarkStore {
   readonly #transactions: PostgresTransactions<C>;
   readonly #table: string;
+  readonly #select: string;
 
   /**
    * @param pool a pool, or a function that takes a client from one. With a function, add your own `error` listener to the pool: without
@@ -28,7 +37,8 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
    */
   constructor(pool: PostgresPool<C> | (() => Promise<C>), options: PostgresOptions = {}) {
     this.#transactions = new PostgresTransactions(pool);
-    this.#table = quotedTableName(POSTGRES_OPTIONS.read(options).table ?? 'ledgermq_done');
+    this.#table = quotedTableName(POSTGRES_OPTIONS.read(options).table ?? MARKS_TABLE);
+    this.#select = `SELECT FROM ${this.#table} WHERE consumer_group = $1 AND message_key = $2`;
   }
 
   /** Creates the table if it does not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
@@ -51,6 +61,8 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
         backend = inserted.rows?.[0];
         signal?.throwIfAborted();
         await work(client);
+        signal?.throwIfAborted();
+        await assertNotRolledBack(client, this.#select, [group, key]);
         return true;
       }, signal);
     } catch (error) {
@@ -58,6 +70,27 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
       if (signal?.aborted && backend !== undefined) await this.#transactions.change(TERMINATE, [backend.pid, backend.began]).catch(() => 0);
       throw error;
     }
+  }
+
+  statement(group: string, key: string): string {
+    return `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES (${postgresText(group)}, ${postgresText(key)})`;
+  }
+
+  isErrorOfStatement(error: unknown): boolean {
+    return mentionsTable(error, this.#table);
+  }
+
+  has(group: string, key: string): Promise<boolean> {
+    return this.#transactions.finds(this.#select, [group, key]);
+  }
+
+  async hasAfterOthers(group: string, key: string): Promise<boolean> {
+    let exists = false;
+    await this.#transactions.runAfterOthers(`the key ${JSON.stringify(key)}`, async (client) => {
+      exists = (await client.query(`${this.statement(group, key)} ON CONFLICT DO NOTHING`)).rowCount === 0;
+      return false;
+    });
+    return exists;
   }
 
   /** Deletes old marks. They must outlive any duplicate: the topic's retention and all retries. @returns the number of deleted marks */

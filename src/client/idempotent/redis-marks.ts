@@ -12,7 +12,11 @@ export interface RedisScripts {
   eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
 }
 
-const OPTIONS = new Shape<{ readonly prefix?: string }>('options of RedisMarks', { prefix: textOrNone }, { known: { keyPrefix: 'prefix' } });
+const OPTIONS = new Shape<{ readonly prefix?: string }>(
+  'options of RedisMarks',
+  { prefix: textOrNone },
+  { known: { keyPrefix: 'prefix' } },
+);
 
 const DONE = 'done';
 const CLAIM = 'claim:';

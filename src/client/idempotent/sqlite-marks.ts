@@ -1,7 +1,8 @@
+import { sqliteText } from '../databases/literals.ts';
 import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
-import { quotedTableName } from '../databases/table-name.ts';
+import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
 import { amount } from '../options/field.ts';
-import type { TransactionalMarkStore } from './marks.ts';
+import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';
 
 export type SqliteMarksOptions = SqliteOptions;
 
@@ -10,7 +11,7 @@ export type SqliteMarksOptions = SqliteOptions;
  * one transaction at a time, so anything that ran during an await would become part of it. Use `PRAGMA synchronous = FULL` (the default
  * without WAL): with less, a power loss may undo the mark and the work of a message that is already acknowledged.
  */
-export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkStore<D, undefined> {
+export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkStore<D, undefined>, StatementMarkStore {
   readonly isSynchronous = true;
   readonly #transactions: SqliteTransactions<D>;
   readonly #table: string;
@@ -18,7 +19,7 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   /** Creates the table if it does not exist. */
   constructor(database: D, options: SqliteMarksOptions = {}) {
     this.#transactions = new SqliteTransactions(database, options);
-    this.#table = quotedTableName(options.table ?? 'ledgermq_done');
+    this.#table = quotedTableName(options.table ?? MARKS_TABLE);
     this.#transactions.changeNow(
       `CREATE TABLE IF NOT EXISTS ${this.#table} (
         consumer_group TEXT NOT NULL,
@@ -36,6 +37,23 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
       runSynchronously(work, database);
       return true;
     }, signal);
+  }
+
+  statement(group: string, key: string): string {
+    return `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES (${sqliteText(group)}, ${sqliteText(key)})`;
+  }
+
+  isErrorOfStatement(error: unknown): boolean {
+    return mentionsTable(error, this.#table);
+  }
+
+  has(group: string, key: string): Promise<boolean> {
+    return this.#transactions.finds(`SELECT 1 FROM ${this.#table} WHERE consumer_group = ? AND message_key = ?`, group, key);
+  }
+
+  /** The same as has(): every transaction waits for the others. */
+  hasAfterOthers(group: string, key: string): Promise<boolean> {
+    return this.has(group, key);
   }
 
   /** Deletes old marks. They must outlive any duplicate: the topic's retention and all retries. @returns the number of deleted marks */

@@ -1,4 +1,5 @@
 import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
+import { TRANSACTION_WAIT_MS, type TransactionOutcome } from '../../protocol/operations/transactions.ts';
 import type { ClientCore } from '../client-core.ts';
 import { isPromiseLike } from '../consuming/handler-result.ts';
 import { type NoPromise, refuseAsync } from '../databases/sqlite.ts';
@@ -20,7 +21,7 @@ import {
 
 /** Options of a database producer. All members of its group must use the same table. */
 export interface DatabaseProducerOptions<Tx, IsSynchronous extends boolean = boolean>
-  extends Omit<TransactionProducerOptions, 'checkLocalTransaction'> {
+  extends Omit<TransactionProducerOptions, 'checkLocalTransaction' | 'waitForOutcome'> {
   /** The database that the work changes: PostgresOutcomes, SqliteOutcomes or a store of your own. */
   readonly store: OutcomeStore<Tx> & { readonly isSynchronous: IsSynchronous };
 }
@@ -32,7 +33,23 @@ export interface DatabaseSendResult<R> extends SendResult {
   readonly result: R;
 }
 
-const { checkLocalTransaction: _check, ...COMMON_FIELDS } = TRANSACTION_PRODUCER_OPTIONS.fields;
+/** Stores a message invisibly. @returns the SQL statement that commits it, to be run once in the application's transaction */
+export type PrepareMessage = <T extends TypedTopic = never>(message: AnyMessage<T>, options?: TransactionOptions) => Promise<string>;
+
+/** Committed work of the application's own transaction. */
+export interface OwnTransactionResult<R> {
+  /** The value that the work returned. */
+  readonly result: R;
+  /** Its messages, in the order in which they were prepared. `offset` is as in DatabaseSendResult. */
+  readonly messages: readonly TransactionalMessage[];
+}
+
+type TransactionalMessage = Omit<DatabaseSendResult<unknown>, 'result'>;
+type StatementStore = Required<Pick<OutcomeStore<unknown>, 'statement' | 'has'>>;
+
+const STATEMENT_STORE = withMethods<StatementStore>('PostgresOutcomes, SqliteOutcomes or another store with SQL', 'statement', 'has');
+
+const { checkLocalTransaction: _check, waitForOutcome: _wait, ...COMMON_FIELDS } = TRANSACTION_PRODUCER_OPTIONS.fields;
 export const DATABASE_PRODUCER_OPTIONS = new Shape<DatabaseProducerOptions<unknown>>(
   'database producer options',
   {
@@ -43,8 +60,8 @@ export const DATABASE_PRODUCER_OPTIONS = new Shape<DatabaseProducerOptions<unkno
 );
 
 const DAY_MS = 24 * 3_600_000;
-/** Well above the longest time before a first check, 72 h. */
-const RETAIN_MS = 7 * DAY_MS;
+/** As long as brokers wait for an outcome. */
+const RETAIN_MS = TRANSACTION_WAIT_MS;
 /** The outcome of an older message may have been pruned. The margin allows for clocks that differ. */
 const SURELY_RETAINED_MS = RETAIN_MS - DAY_MS;
 const PRUNE_INTERVAL_MS = 60_000;
@@ -53,8 +70,8 @@ const PRUNED_AT_ONCE = 1_000;
 const DISCARDED = new Set(['TRANSACTION_CONFLICT', 'TRANSACTION_NOT_FOUND', 'TOPIC_NOT_FOUND']);
 
 /**
- * Sends messages that become visible if, and only if, a transaction of your database is committed. It runs that transaction, records the
- * message's id in it, and answers the brokers' checks from these records.
+ * Sends messages that become visible if, and only if, a transaction of your database is committed. That transaction records the message's
+ * id. The records answer the brokers' checks, and decide whenever a transaction was not seen to commit: an error proves no rollback.
  */
 export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
   readonly #core: ClientCore;
@@ -70,30 +87,66 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
     this.#core = core;
     this.#store = store;
     this.#onError = guarded(core.io.clock, options.onError ?? core.warnings.of(`transactions of ${options.group}`));
-    this.#producer = open({ ...options, checkLocalTransaction: (message: ReceivedMessage) => this.#check(message) });
+    this.#producer = open({ ...options, waitForOutcome: true, checkLocalTransaction: (message: ReceivedMessage) => this.#check(message) });
   }
 
   /**
    * Stores the message invisibly, and runs `work` in a database transaction. If the work returns, both are committed. If it throws, both
-   * are rolled back. It must finish before the first check (6 s, or checkImmunityTimeInSeconds), and must not end the transaction itself.
+   * are rolled back. It must run its first statement before the first check (6 s, or checkImmunityTimeInSeconds), and must not end the
+   * transaction itself: for a library that does, use sendInOwnTransaction().
    * @throws the error of the work or of the database; LedgerError of TransactionProducer.begin(); DEADLINE_EXCEEDED: a check has rolled both
    * back; OUTCOME_UNKNOWN: both or neither are committed; of Transaction.commit() if the broker has discarded the message of committed work
    */
-  async sendInTransaction<R extends IsSynchronous extends true ? NoPromise : unknown, T extends TypedTopic = never>(
+  sendInTransaction<R extends IsSynchronous extends true ? NoPromise : unknown, T extends TypedTopic = never>(
     message: AnyMessage<T>,
     work: (tx: Tx) => R,
     options?: TransactionOptions,
   ): Promise<DatabaseSendResult<Awaited<R>>> {
-    callable().read(work, 'work');
-    if (this.#store.isSynchronous) refuseAsync(work);
-    const transaction = await this.#producer.begin(message, options);
-    void this.#pruneIfDue();
-    const result = (await this.#commitWork(transaction, work)) as Awaited<R>;
-    const { transactionId, msgId, topic, brokerName, queueId } = transaction;
-    return { transactionId, msgId, topic, brokerName, queueId, offset: await this.#commitMessage(transaction), result };
+    return this.#producer.beforeClose(async (): Promise<DatabaseSendResult<Awaited<R>>> => {
+      callable().read(work, 'work');
+      if (this.#store.isSynchronous) refuseAsync(work);
+      const transaction = await this.#begin(message, options);
+      const result = (await this.#commitWork(transaction, work)) as Awaited<R>;
+      return { ...(await this.#commitMessage(transaction)), result };
+    });
   }
 
-  /** Other members answer the checks from now on. Close the database afterwards. */
+  /**
+   * Sends messages with a transaction that `work` opens and commits itself, with any library. For each message, it calls `prepare()` and
+   * runs the returned SQL statement in that transaction, before the first check. When the work has ended, the database says which messages
+   * are committed.
+   *
+   *     await producer.sendInOwnTransaction((prepare) =>
+   *       db.transaction(async (tx) => { …; await tx.execute(await prepare({ topic, body })); }));
+   * @throws as sendInTransaction(); LedgerError BAD_REQUEST if the work returns, but has not committed the statement of a message
+   */
+  sendInOwnTransaction<R>(work: (prepare: PrepareMessage) => R): Promise<OwnTransactionResult<Awaited<R>>> {
+    return this.#producer.beforeClose(async (): Promise<OwnTransactionResult<Awaited<R>>> => {
+      callable().read(work, 'work');
+      const store = STATEMENT_STORE.read(this.#store, 'store');
+      const prepared: Transaction[] = [];
+      let hasEnded = false;
+      const prepare: PrepareMessage = async (message, options) => {
+        const transaction = await this.#begin(message, options);
+        if (hasEnded) {
+          await transaction.rollback().catch(this.#onError);
+          throw new LedgerError(
+            'BAD_REQUEST',
+            'the work of sendInOwnTransaction() has ended before prepare(): await the transaction in it',
+          );
+        }
+        prepared.push(transaction);
+        return store.statement(transaction.msgId);
+      };
+      const [worked] = await Promise.allSettled([(async () => work(prepare))()]);
+      hasEnded = true;
+      const messages = await this.#endAll(store, prepared, worked);
+      if (worked.status === 'rejected') throw worked.reason;
+      return { result: worked.value, messages };
+    });
+  }
+
+  /** Waits for running sends, for deliveryTimeoutMs at most. Other members answer the checks from now on. Close the database afterwards. */
   close(): Promise<void> {
     return this.#producer.close();
   }
@@ -102,58 +155,104 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
     return this.close();
   }
 
+  async #begin<T extends TypedTopic>(message: AnyMessage<T>, options: TransactionOptions | undefined): Promise<Transaction> {
+    const transaction = await this.#producer.begin(message, options);
+    void this.#pruneIfDue();
+    return transaction;
+  }
+
   /** @returns the result of the work, once the database has committed it */
   async #commitWork(transaction: Transaction, work: (tx: Tx) => unknown): Promise<unknown> {
     const { msgId } = transaction;
-    const done = { hasReturned: false, result: undefined as unknown };
+    const done = { hasBegun: false, hasReturned: false, result: undefined as unknown };
     const keep = (result: unknown): void => void Object.assign(done, { hasReturned: true, result });
     let failure: unknown;
     try {
       const isCommitted = await this.#store.commit(msgId, (tx) => {
+        done.hasBegun = true;
         const returned = work(tx);
         return isPromiseLike(returned) ? returned.then(keep) : keep(returned);
       });
       if (isCommitted) return done.result;
-      const remedy = 'shorten the work, or raise checkImmunityTimeInSeconds';
-      failure = new LedgerError(
-        'DEADLINE_EXCEEDED',
-        `the work for message ${msgId} was rolled back, because a check came first: ${remedy}`,
-      );
+      failure = checkCameFirst(msgId);
     } catch (error) {
-      // The COMMIT may have succeeded, although its answer was lost.
-      if (done.hasReturned && (await this.#decideAfter(error, msgId)) === 'commit') return done.result;
+      // The answer to the COMMIT may have been lost, or the work may have committed before it failed.
+      if (done.hasBegun && (await this.#decide(msgId, error)) === 'commit') {
+        if (done.hasReturned) return done.result;
+        await this.#commitMessage(transaction);
+        throw failedAfterCommit(msgId, error);
+      }
       failure = error;
     }
     await transaction.rollback().catch(this.#onError);
     throw failure;
   }
 
-  async #decideAfter(error: unknown, msgId: string): Promise<'commit' | 'rollback'> {
+  /**
+   * Gives each message the outcome that the database has.
+   * @returns the messages if all are committed, or none if the work has failed and none is; otherwise it throws
+   */
+  async #endAll(
+    store: StatementStore,
+    prepared: readonly Transaction[],
+    worked: PromiseSettledResult<unknown>,
+  ): Promise<TransactionalMessage[]> {
+    const cause: unknown = worked.status === 'rejected' ? worked.reason : undefined;
+    const committed: Transaction[] = [];
+    let refusal: LedgerError | undefined;
+    for (const transaction of prepared) {
+      const { msgId } = transaction;
+      // Reading is enough in the usual case, and decide() writes.
+      const isFound = (outcome: 'commit' | 'rollback'): Promise<boolean> => store.has(msgId, outcome).catch(() => false);
+      const wasChecked = worked.status === 'rejected' && (await isFound('rollback'));
+      const isCommitted = (worked.status === 'fulfilled' && (await isFound('commit'))) || (await this.#decide(msgId, cause)) === 'commit';
+      if (isCommitted) {
+        committed.push(transaction);
+        continue;
+      }
+      await transaction.rollback().catch(this.#onError);
+      // The work then failed with a duplicate key, which the application must not take for one of its own.
+      if (wasChecked) refusal ??= causedBy(checkCameFirst(msgId), cause);
+      else if (worked.status === 'fulfilled') refusal ??= notCommitted(msgId);
+    }
+    const messages = await Promise.all(committed.map((transaction) => this.#commitMessage(transaction)));
+    if (worked.status === 'rejected' && messages[0] !== undefined) throw failedAfterCommit(messages[0].msgId, cause);
+    if (refusal !== undefined) throw refusal;
+    return messages;
+  }
+
+  /** @param failure of the work, if it had one @throws LedgerError OUTCOME_UNKNOWN; a check decides later */
+  async #decide(msgId: string, failure: unknown): Promise<'commit' | 'rollback'> {
     try {
       return await this.#store.decide(msgId);
-    } catch {
-      const text = `the database did not confirm the work (${thrownText(error)}); message ${msgId} is delivered only if it was committed`;
-      throw new LedgerError('OUTCOME_UNKNOWN', text);
+    } catch (error) {
+      const cause = failure ?? error;
+      const text = `the database did not confirm the work (${thrownText(cause)}); message ${msgId} is delivered only if it was committed`;
+      throw causedBy(new LedgerError('OUTCOME_UNKNOWN', text), cause);
     }
   }
 
-  /** The work is committed, so a broker that does not answer is no failure: the caller would repeat the work. @returns the offset */
-  async #commitMessage(transaction: Transaction): Promise<number | null> {
+  /** The work is committed, so a broker that does not answer is no failure: the caller would repeat the work. */
+  async #commitMessage(transaction: Transaction): Promise<TransactionalMessage> {
+    const { transactionId, msgId, topic, brokerName, queueId } = transaction;
+    let offset = -1;
     try {
-      const offset = await transaction.commit();
-      return offset === -1 ? null : offset;
+      offset = await transaction.commit();
     } catch (error) {
       const { code, detail } = asLedgerError(error);
-      if (DISCARDED.has(code))
-        throw new LedgerError(code, `the work is committed, but message ${transaction.msgId} must be sent again: ${detail}`);
+      if (DISCARDED.has(code)) throw new LedgerError(code, `the work is committed, but message ${msgId} must be sent again: ${detail}`);
       this.#onError(error);
-      return null;
     }
+    return { transactionId, msgId, topic, brokerName, queueId, offset: offset === -1 ? null : offset };
   }
 
-  async #check({ msgId, storeTimeMs }: ReceivedMessage): Promise<'commit' | 'rollback'> {
-    const outcome = await this.#store.decide(msgId);
-    if (outcome === 'commit' || this.#core.io.clock.wallMs() - storeTimeMs < SURELY_RETAINED_MS) return outcome;
+  async #check({ msgId, storeTimeMs }: ReceivedMessage): Promise<TransactionOutcome> {
+    const outcome = await this.#store.decide(msgId).catch((error: unknown): TransactionOutcome => {
+      // Slow work is no fault. Its sender reports the outcome, or a later check finds it.
+      if (error instanceof LedgerError && error.code === 'IN_PROGRESS') return 'unknown';
+      throw error;
+    });
+    if (outcome !== 'rollback' || this.#core.io.clock.wallMs() - storeTimeMs < SURELY_RETAINED_MS) return outcome;
     throw new LedgerError(
       'OUTCOME_UNKNOWN',
       `the outcome of message ${msgId} may have been pruned: decide it with \`ledgermq transaction\``,
@@ -172,4 +271,26 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
     }
     this.#pruneAtMs = clock.monotonicMs() + PRUNE_INTERVAL_MS;
   }
+}
+
+function causedBy(error: LedgerError, cause: unknown): LedgerError {
+  return Object.assign(error, { cause });
+}
+
+function checkCameFirst(msgId: string): LedgerError {
+  const remedy = 'shorten the work, or raise checkImmunityTimeInSeconds';
+  return new LedgerError('DEADLINE_EXCEEDED', `the work for message ${msgId} was rolled back, because a check came first: ${remedy}`);
+}
+
+/** The code keeps the caller from taking the failure for a rollback. Only the caller knows which part of the work is missing. */
+function failedAfterCommit(msgId: string, cause: unknown): LedgerError {
+  const text = `the work has committed its transaction, so message ${msgId} is delivered; afterwards it failed: ${thrownText(cause)}`;
+  return causedBy(new LedgerError('OUTCOME_UNKNOWN', text), cause);
+}
+
+function notCommitted(msgId: string): LedgerError {
+  return new LedgerError(
+    'BAD_REQUEST',
+    `the work has returned without committing the statement of message ${msgId}, which is discarded. Whatever it has committed stays. Run the statement inside the transaction, in the store's database, and await the commit`,
+  );
 }

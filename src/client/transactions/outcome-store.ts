@@ -7,15 +7,22 @@ export interface OutcomeStore<Tx> {
   /** true: a transaction cannot span an `await`. */
   readonly isSynchronous: boolean;
   /**
-   * Runs the work, records the message as committed, and commits.
+   * Records the message as committed, runs the work, and commits. In this order, work that commits early commits the record, too.
    * @returns false, after a rollback, if the message already has an outcome
-   * @throws any error of the work, after a rollback. After another error, the transaction may have been committed
+   * @throws any error of the work or of the database, after which the transaction may have been committed
    */
   commit(msgId: string, work: (tx: Tx) => unknown): Promise<boolean>;
-  /** Records the message as rolled back, unless it has an outcome. @returns its outcome, which is final */
+  /**
+   * Records the message as rolled back, unless it has an outcome.
+   * @returns its outcome, which is final @throws LedgerError IN_PROGRESS while its transaction runs
+   */
   decide(msgId: string): Promise<'commit' | 'rollback'>;
   /** Deletes up to `limit` old outcomes. @returns their number */
   prune(olderThanMs: number, limit: number): Promise<number>;
+  /** For sendInOwnTransaction(): one SQL statement without parameters that records the message as committed, or fails if it has an outcome. */
+  statement?(msgId: string): string;
+  /** For sendInOwnTransaction(): whether this outcome is recorded. */
+  has?(msgId: string, outcome: 'commit' | 'rollback'): Promise<boolean>;
 }
 
 export const OUTCOMES_TABLE = 'ledgermq_outcomes';

@@ -1,4 +1,13 @@
-import { POSTGRES_OPTIONS, type PostgresClient, type PostgresOptions, type PostgresPool, PostgresTransactions } from '../databases/postgres.ts';
+import { insertBeforeWork } from '../databases/insert-before-work.ts';
+import { postgresText } from '../databases/literals.ts';
+import {
+  assertNotRolledBack,
+  POSTGRES_OPTIONS,
+  type PostgresClient,
+  type PostgresOptions,
+  type PostgresPool,
+  PostgresTransactions,
+} from '../databases/postgres.ts';
 import { quotedTableName } from '../databases/table-name.ts';
 import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
@@ -12,11 +21,13 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
   readonly isSynchronous = false;
   readonly #transactions: PostgresTransactions<C>;
   readonly #table: string;
+  readonly #select: string;
 
   /** @param pool as for PostgresMarks */
   constructor(pool: PostgresPool<C> | (() => Promise<C>), options: PostgresOptions = {}) {
     this.#transactions = new PostgresTransactions(pool);
     this.#table = quotedTableName(POSTGRES_OPTIONS.read(options).table ?? OUTCOMES_TABLE);
+    this.#select = `SELECT FROM ${this.#table} WHERE msg_id = $1 AND outcome = $2`;
   }
 
   /** Creates the table if it does not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
@@ -32,25 +43,28 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
 
   commit(msgId: string, work: (client: C) => unknown): Promise<boolean> {
     return this.#transactions.run(async (client) => {
-      await work(client);
-      // The insert takes this lock anyway. The statement fails if the work has run ROLLBACK, after which the insert would commit alone.
-      await client.query(`LOCK TABLE ${this.#table} IN ROW EXCLUSIVE MODE`);
-      // After the work, so that no check occupies a connection while it waits for work that hangs.
-      const insert = `INSERT INTO ${this.#table} (msg_id, outcome) VALUES ($1, 'commit') ON CONFLICT DO NOTHING`;
-      return (await client.query(insert, [msgId])).rowCount === 1;
+      const isRecorded = await insertBeforeWork(client, this.statement(msgId), () => work(client));
+      if (isRecorded) await assertNotRolledBack(client, this.#select, [msgId, 'commit']);
+      return isRecorded;
     });
   }
 
   async decide(msgId: string): Promise<'commit' | 'rollback'> {
     let isCommitted = false;
-    await this.#transactions.run(async (client) => {
-      // The insert waits for a transaction that is about to commit, whose process may be frozen. The select must then see its row.
-      await client.query("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '5s'");
+    await this.#transactions.runAfterOthers(`message ${msgId}`, async (client) => {
       await client.query(`INSERT INTO ${this.#table} (msg_id, outcome) VALUES ($1, 'rollback') ON CONFLICT DO NOTHING`, [msgId]);
-      isCommitted = (await client.query(`SELECT FROM ${this.#table} WHERE msg_id = $1 AND outcome = 'commit'`, [msgId])).rowCount === 1;
+      isCommitted = (await client.query(this.#select, [msgId, 'commit'])).rowCount === 1;
       return true;
     });
     return isCommitted ? 'commit' : 'rollback';
+  }
+
+  statement(msgId: string): string {
+    return `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (${postgresText(msgId)}, 'commit')`;
+  }
+
+  has(msgId: string, outcome: 'commit' | 'rollback'): Promise<boolean> {
+    return this.#transactions.finds(this.#select, [msgId, outcome]);
   }
 
   prune(olderThanMs: number, limit: number): Promise<number> {

@@ -1,5 +1,5 @@
 import type { Timer } from '../../io/clock.ts';
-import { Op } from '../../protocol/operations.ts';
+import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { Link } from '../link.ts';
 
@@ -14,6 +14,7 @@ const RETRY_MS = 250;
 export class ProducerHeartbeats {
   readonly #core: ClientCore;
   readonly #group: string;
+  readonly #heartbeat: RequestBody<'producerHeartbeat'>;
   readonly #forget: () => void;
   /** By brokerName: the connection on which the leader was notified, and whether it has confirmed. */
   readonly #notified = new Map<string, { readonly link: Link; readonly generation: number; heard: boolean }>();
@@ -23,9 +24,10 @@ export class ProducerHeartbeats {
   #retry: Timer | null = null;
   #closed = false;
 
-  constructor(core: ClientCore, group: string) {
+  constructor(core: ClientCore, group: string, waitForOutcome = false) {
     this.#core = core;
     this.#group = group;
+    this.#heartbeat = waitForOutcome ? { group, waitForOutcome } : { group };
     this.#forget = core.router.onChange(() => this.#look());
     this.#timer = this.#arm();
     this.#look();
@@ -77,7 +79,7 @@ export class ProducerHeartbeats {
   #notify(brokerName: string, link: Link, heard: boolean): void {
     const notified = { link, generation: link.generation, heard };
     this.#notified.set(brokerName, notified);
-    link.request(Op.producerHeartbeat, { group: this.#group }, this.#core.requestTimeoutMs, (error, answer) => {
+    link.request(Op.producerHeartbeat, this.#heartbeat, this.#core.requestTimeoutMs, (error, answer) => {
       notified.heard = error === null;
       if (answer?.acceptsLists === true) this.#acceptingLists.add(brokerName);
       else if (answer !== null) this.#acceptingLists.delete(brokerName);

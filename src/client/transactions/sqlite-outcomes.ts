@@ -1,3 +1,4 @@
+import { sqliteText } from '../databases/literals.ts';
 import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
 import { quotedTableName } from '../databases/table-name.ts';
 import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
@@ -38,6 +39,14 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
     const upsert = `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (?, 'rollback')
       ON CONFLICT (msg_id) DO UPDATE SET outcome = 'rollback' WHERE outcome = 'rollback'`;
     return (await this.#transactions.change(upsert, msgId)) === 1 ? 'rollback' : 'commit';
+  }
+
+  statement(msgId: string): string {
+    return `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (${sqliteText(msgId)}, 'commit')`;
+  }
+
+  has(msgId: string, outcome: 'commit' | 'rollback'): Promise<boolean> {
+    return this.#transactions.finds(`SELECT 1 FROM ${this.#table} WHERE msg_id = ? AND outcome = ?`, msgId, outcome);
   }
 
   prune(olderThanMs: number, limit: number): Promise<number> {

@@ -7,7 +7,8 @@ import { Property } from '../../protocol/properties.ts';
 import { formatTransactionId, type TransactionName } from '../../protocol/transaction-id.ts';
 import { closingFor, waitedFor } from '../callbacks.ts';
 import type { ClientCore } from '../client-core.ts';
-import { callable, milliseconds, text, whole } from '../options/field.ts';
+import { guarded } from '../notify.ts';
+import { callable, flag, milliseconds, text, whole } from '../options/field.ts';
 import { PRODUCER_FIELDS } from '../options/producer-fields.ts';
 import { Shape } from '../options/shape.ts';
 import { PRODUCER_DEFAULTS, type ProducerOptions } from '../options.ts';
@@ -32,6 +33,11 @@ export interface TransactionProducerOptions extends ProducerOptions {
    * still counts, and the broker asks again in the meantime.
    */
   readonly checkTimeoutMs?: number;
+  /**
+   * true: brokers keep asking for an outcome for 7 days, and only then count the checks after which they roll back. Set it if your check
+   * answers `rollback` for work that was not committed. Default: checks count whenever a member is connected.
+   */
+  readonly waitForOutcome?: boolean;
   /** Called with background errors: a check that threw, or an outcome that could not be sent. Default: they are logged. */
   readonly onError?: (error: unknown) => void;
 }
@@ -47,6 +53,7 @@ export const TRANSACTION_PRODUCER_OPTIONS = new Shape<TransactionProducerOptions
     checkLocalTransaction: callable(),
     checkConcurrency: whole(1, 10_000, 'checks'),
     checkTimeoutMs: milliseconds(1),
+    waitForOutcome: flag,
     onError: callable(),
   },
   {
@@ -124,18 +131,22 @@ export class TransactionProducer {
   readonly #outcomes: OutcomeSender;
   /** Shared by all half messages without options. */
   readonly #plainHalf: SendDetails;
+  readonly #onError: (error: unknown) => void;
+  /** Calls of sendInTransaction() that have not settled. */
+  readonly #sends = new Set<Promise<unknown>>();
   #closing: Promise<void> | null = null;
 
   /** @internal @throws LedgerError BAD_NAME */
   constructor(core: ClientCore, given: TransactionProducerOptions) {
     const options = TRANSACTION_PRODUCER_OPTIONS.read(given);
-    const { group, checkLocalTransaction, checkConcurrency, checkTimeoutMs, onError, ...producing } = options;
+    const { group, checkLocalTransaction, checkConcurrency, checkTimeoutMs, waitForOutcome, onError, ...producing } = options;
     checkGroupName(group);
     this.#core = core;
     this.#options = options;
     this.#plainHalf = { properties: [[Property.producerGroup, group]], isHalf: true };
     this.#producer = new ProducerCore(core.io, core.router, producerSettings(producing), core.tracing);
-    this.#heartbeats = new ProducerHeartbeats(core, group);
+    this.#heartbeats = new ProducerHeartbeats(core, group, waitForOutcome);
+    this.#onError = guarded(core.io.clock, onError ?? core.warnings.of(`transactions of ${group}`));
     this.#outcomes = new OutcomeSender(core, group, this.#heartbeats, this.#endTimeoutMs);
     this.#checker = new TransactionChecker(core, {
       group,
@@ -143,7 +154,7 @@ export class TransactionProducer {
       concurrency: checkConcurrency ?? CHECK_CONCURRENCY,
       timeoutMs: checkTimeoutMs ?? CHECK_TIMEOUT_MS,
       endTimeoutMs: this.#endTimeoutMs,
-      onError: onError ?? core.warnings.of(`transactions of ${group}`),
+      onError: this.#onError,
     });
   }
 
@@ -187,10 +198,18 @@ export class TransactionProducer {
    *   this method rejects with the thrown error, or with BAD_REQUEST
    * @throws LedgerError of begin() and of Transaction.commit()
    */
-  async sendInTransaction<T extends TypedTopic = never>(
+  sendInTransaction<T extends TypedTopic = never>(
     message: AnyMessage<T>,
     executeLocalTransaction: ((transaction: Transaction) => Promise<TransactionOutcome>) | SynchronousOutcome<[Transaction]>,
     options?: TransactionOptions,
+  ): Promise<TransactionSendResult> {
+    return this.beforeClose(() => this.#send(message, executeLocalTransaction, options));
+  }
+
+  async #send<T extends TypedTopic>(
+    message: AnyMessage<T>,
+    executeLocalTransaction: (transaction: Transaction) => unknown,
+    options: TransactionOptions | undefined,
   ): Promise<TransactionSendResult> {
     // Must be checked before begin(): otherwise a half message would be stored without a transaction that could end it.
     executor.read(executeLocalTransaction, 'executeLocalTransaction');
@@ -203,7 +222,24 @@ export class TransactionProducer {
     return { transactionId, msgId, topic, brokerName, queueId, offset: offset === -1 ? null : offset, outcome };
   }
 
-  /** Other members are asked from now on; waits for checks and half messages under way. */
+  /** @internal Runs a send for which close() waits. @throws LedgerError CLOSED */
+  async beforeClose<R>(send: () => Promise<R>): Promise<R> {
+    if (this.closed) throw new LedgerError('CLOSED');
+    // Added before the send starts, since its first step may be close().
+    const { promise: ended, resolve } = Promise.withResolvers<void>();
+    this.#sends.add(ended);
+    try {
+      return await waitedFor(this.#core, this, send)();
+    } finally {
+      this.#sends.delete(ended);
+      resolve();
+    }
+  }
+
+  /**
+   * Other members are asked from now on. Waits for checks and half messages under way, and for running calls of sendInTransaction(), for
+   * deliveryTimeoutMs at most. If a local transaction calls it, it resolves immediately and continues after that send.
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return closingFor(this, this.#closing);
@@ -212,8 +248,17 @@ export class TransactionProducer {
   async #close(): Promise<void> {
     this.#outcomes.close();
     this.#heartbeats.close();
-    await Promise.all([this.#checker.close(), this.#producer.close()]);
+    await Promise.all([this.#checker.close(), this.#closeAfterSends()]);
     this.#core.onClosed(this);
+  }
+
+  async #closeAfterSends(): Promise<void> {
+    if (this.#sends.size > 0) await this.#core.within(Promise.all(this.#sends), this.#endTimeoutMs);
+    if (this.#sends.size > 0) {
+      const text = `close() has waited deliveryTimeoutMs ${this.#endTimeoutMs}, and transactions still run (${this.#sends.size}); brokers ask the next producer of ${this.group} for their outcomes`;
+      this.#onError(new LedgerError('DEADLINE_EXCEEDED', text));
+    }
+    await this.#producer.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -3,10 +3,12 @@ import { describe, expect, test } from 'vitest';
 import { quotaOf } from '../../../src/client/admin/quotas.ts';
 import {
   FileOffsetStore,
+  idempotentInOwnTransaction,
   idempotentInTransaction,
   LedgerClient,
   MemoryMarks,
   PostgresMarks,
+  PostgresOutcomes,
   RedisMarks,
   SqliteMarks,
 } from '../../../src/index.ts';
@@ -62,6 +64,26 @@ describe('arguments from plain JavaScript are refused with the field and the val
     // It would delete all marks.
     ['olderThanMs must be a number, 0 or more, not null', () => sqlite().prune(odd(null))],
     ['olderThanMs must be a number, 0 or more, not undefined', () => new PostgresMarks(odd(() => {})).prune(odd(undefined))],
+    [
+      'tableName: options of a PostgreSQL store have no such field; use table',
+      () =>
+        new PostgresMarks(
+          odd(() => {}),
+          odd({ tableName: 't' }),
+        ),
+    ],
+    [
+      'options of a PostgreSQL store must be an object, not string "t"',
+      () =>
+        new PostgresOutcomes(
+          odd(() => {}),
+          odd('t'),
+        ),
+    ],
+    ['tabel: options of an SQLite store have no such field', () => new SqliteMarks(new DatabaseSync(':memory:'), odd({ tabel: 't' }))],
+    ['keyPrefix: options of RedisMarks have no such field; use prefix', () => new RedisMarks(odd({ call() {} }), odd({ keyPrefix: 'p' }))],
+    ['max: options of MemoryMarks have no such field', () => new MemoryMarks(odd({ max: 5 }))],
+    ['store must be a store of marks in a database', () => idempotentInOwnTransaction(odd({ store: new MemoryMarks() }), () => undefined)],
     ['pool must be a connection pool', () => new PostgresMarks(odd('postgres://db'))],
     ['redis must be a Redis client', () => new RedisMarks(odd('redis://cache'))],
     ['directory must be a string, not undefined', () => new FileOffsetStore(odd(undefined))],

@@ -1,6 +1,6 @@
 /** With SQLite. test/stores has PostgreSQL, and processes that are killed. */
 import { DatabaseSync } from 'node:sqlite';
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { LedgerClient, SqliteOutcomes } from '../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
 
@@ -16,6 +16,8 @@ function open(): LedgerClient {
   onTestFinished(() => client.close());
   return client;
 }
+
+const save = (tx: DatabaseSync): void => tx.exec('INSERT INTO orders VALUES (1, 5)');
 
 async function shop() {
   const topic = `t${topics++}`;
@@ -74,10 +76,93 @@ test('if the database cannot be asked either, a check decides', async () => {
 });
 
 test('committed work succeeds although the broker cannot be told, and another member delivers its message', async () => {
-  const { client, order, afterCommit, expectInBoth } = await shop();
-  afterCommit(() => client.close());
-  expect(await order(5)).toMatchObject({ offset: null });
+  const { topic, store, expectInBoth } = await shop();
+  const client = open();
+  const errors: unknown[] = [];
+  const producer = client.databaseProducer({ group: topic, store, deliveryTimeoutMs: 2_000, onError: (error) => errors.push(error) });
+  const { promise: committed, resolve } = Promise.withResolvers<void>();
+  const closed = committed.then(() => client.close());
+  const commit = store.commit.bind(store);
+  store.commit = (msgId, work) => commit(msgId, work).finally(() => Promise.all([resolve(), closed]));
+  const sent = producer.sendInTransaction({ topic, body: '5' }, save, { checkImmunityTimeInSeconds: 1 });
+  expect(await sent).toMatchObject({ offset: null });
+  expect(String(errors[0])).toContain('close() has waited deliveryTimeoutMs 2000');
   await expectInBoth([5]);
+});
+
+test('close() waits for a running send, and refuses new ones', async () => {
+  const { client, order, expectInBoth } = await shop();
+  const sent = order(5);
+  const closed = client.close();
+  await expect(sent).resolves.toMatchObject({ offset: 0 });
+  await closed;
+  await expect(order(6)).rejects.toThrow('CLOSED');
+  await expectInBoth([5]);
+});
+
+test('close() also waits for a local transaction whose checks the application answers', async () => {
+  const { topic, client } = await shop();
+  const producer = client.transactionProducer({ group: 'own', checkLocalTransaction: () => 'unknown' });
+  const [sent] = await Promise.all([producer.sendInTransaction({ topic, body: '' }, () => 'commit'), client.close()]);
+  expect(sent).toMatchObject({ offset: 0 });
+});
+
+test('work that awaits close() does not wait for itself', async () => {
+  const { client, order, afterCommit } = await shop();
+  afterCommit(() => client.close());
+  expect(await order(5)).toMatchObject({ offset: 0 });
+});
+
+test('work that commits and then fails keeps its message, and the error says so', async () => {
+  const { order, expectInBoth } = await shop();
+  await expect(order(5, 'COMMIT; SELECT missing')).rejects.toThrow(/OUTCOME_UNKNOWN.*has committed.*missing/);
+  await expectInBoth([5]);
+});
+
+describe("the application's own transaction", () => {
+  test('commits several messages, in order', async () => {
+    const { topic, database, producer, expectInBoth } = await shop();
+    const sent = await producer.sendInOwnTransaction(async (prepare) => {
+      const statements = [await prepare({ topic, body: '5' }), await prepare({ topic, body: '6' })];
+      database.exec(`BEGIN; ${statements.join(';')}; INSERT INTO orders VALUES (1, 5), (2, 6); COMMIT`);
+      return 'saved';
+    });
+    expect(sent).toMatchObject({ result: 'saved', messages: [{ offset: 0 }, { offset: 1 }] });
+    await expectInBoth([5, 6]);
+  });
+
+  test('is an error if it returns without committing the statement, which then fails', async () => {
+    const { topic, database, producer, expectInBoth } = await shop();
+    let statement = '';
+    const sent = producer.sendInOwnTransaction(async (prepare) => {
+      statement = await prepare({ topic, body: '5' });
+    });
+    await expect(sent).rejects.toThrow('without committing the statement');
+    expect(() => database.exec(statement)).toThrow('UNIQUE');
+    await expectInBoth([]);
+  });
+
+  test('gets no statement if the work has not awaited it', async () => {
+    const { topic, producer, expectInBoth } = await shop();
+    const { result } = await producer.sendInOwnTransaction((prepare) => [prepare({ topic, body: '5' })]);
+    await expect(result[0]).rejects.toThrow('await the transaction');
+    await expectInBoth([]);
+  });
+
+  test('fails with DEADLINE_EXCEEDED, and not with a duplicate key, if a check came first', async () => {
+    const { topic, database, producer, expectInBoth } = await shop();
+    const sent = producer.sendInOwnTransaction(async (prepare) => {
+      const statement = await prepare({ topic, body: '5' }, { checkImmunityTimeInSeconds: 0 });
+      await expectInBoth([]);
+      database.exec(statement);
+    });
+    await expect(sent).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED', cause: { message: expect.stringContaining('UNIQUE') } });
+  });
+});
+
+test('a table may be named like a keyword', async () => {
+  const store = new SqliteOutcomes(new DatabaseSync(':memory:'), { table: 'order' });
+  expect([await store.commit('a', () => {}), await store.decide('a'), await store.prune(1_000, 1)]).toEqual([true, 'commit', 0]);
 });
 
 test('the caller learns if the message of committed work is gone', async () => {
