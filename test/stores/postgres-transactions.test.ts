@@ -93,13 +93,16 @@ describe.concurrent('a database producer', () => {
   test('commits work that outlasts a check, without a warning', async () => {
     const topic = await newTopic();
     const watched = new PostgresOutcomes(pool);
-    const decide = vi.spyOn(watched, 'decide');
+    const saved = Promise.withResolvers<unknown>();
+    const decide = vi.spyOn(watched, 'decide').mockImplementation((msgId) => saved.promise.then(() => store.decide(msgId)));
     const onError = vi.fn();
-    const slow = (tx: PostgresClient): Promise<unknown> =>
-      save(tx, topic, 5).then(() => until('a check has given up', () => decide.mock.settledResults[0]?.type === 'rejected'));
+    const slow = async (tx: PostgresClient): Promise<void> => {
+      saved.resolve(await save(tx, topic, 5));
+      await until('a check has given up', () => decide.mock.settledResults[0]?.type === 'rejected');
+    };
     await client
-      .databaseProducer({ group: topic, store: watched, onError })
-      .sendInTransaction({ topic, body: '5' }, slow, { checkImmunityTimeInSeconds: 3 });
+      .databaseProducer({ group: topic, store: watched, onError, checkTimeoutMs: 60_000 })
+      .sendInTransaction({ topic, body: '5' }, slow, { checkImmunityTimeInSeconds: 0 });
     await expectInBoth(topic, [5]);
     expect(onError).not.toHaveBeenCalled();
   });

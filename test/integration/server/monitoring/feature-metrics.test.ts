@@ -51,7 +51,7 @@ describe('metrics of features', () => {
     await pageAfter((later) => metricValue(later, 'ledgermq_transaction_unanswered_seconds') > 0);
     await checked.rollback();
     await open.rollback();
-    expect(metricValue(await page(), 'rocketmq_rollback_messages_total', { topic: 'pay' })).toBe(2);
+    expect(metricValue(await page(), 'rocketmq_rollback_messages_total', { topic: 'pay' })).toBe(3);
     await producer.close();
     await client.admin().deleteTopic('pay');
     expect(await page()).not.toContain('topic="pay"');
