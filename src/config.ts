@@ -310,7 +310,14 @@ export const SETTINGS = {
     'bytes/s',
     0,
     64 * GIB,
-    'Rate at which the stored log is verified and compared with the other replicas in the background; 0 = never.',
+    'Maximum rate at which the stored log is verified and compared with the other replicas in the background; 0 = never.',
+  ),
+  scrubHours: num(
+    24,
+    'hours',
+    0,
+    24,
+    'Time over which each verification of the whole log is spread; 0 = as fast as `scrubBytesPerSecond` allows. A full segment is also verified at once.',
   ),
 
   maxMessageBytes: num(4 * MIB, 'bytes', KIB, 4 * MIB, 'Maximum size of a message body.'),

@@ -313,6 +313,13 @@ groups:
         annotations:
           summary: 'Damage in the log of replica {{ $labels.replica_id }} of {{ $labels.node_id }} cannot be repaired: no running replica has a good copy'
           runbook_url: docs/operations/alerts.md#ledgermqdamagenotrepaired
+      # A pass takes a day. The first one after a start is partial, so two days are normal.
+      - alert: LedgerMQLogNotVerified
+        expr: ledgermq_log_scrub_pass_age_seconds > 3 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'Replica {{ $labels.replica_id }} of {{ $labels.node_id }} has not verified its whole log for three days'
+          runbook_url: docs/operations/alerts.md#ledgermqlognotverified
 
   - name: ledgermq-gossip
     rules:

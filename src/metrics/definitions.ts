@@ -313,6 +313,11 @@ export const METRICS = {
   ledgermq_log_repair_seconds_total: counter('seconds', [], 'Time between finding damaged ranges and repairing them.'),
   ledgermq_log_scrubbed_bytes_total: counter('bytes', [], 'Stored bytes verified in the background.'),
   ledgermq_log_scrub_passes_total: counter('passes', [], 'Completed background verifications of the whole log.'),
+  ledgermq_log_scrub_pass_age_seconds: gauge(
+    'seconds',
+    [],
+    'Time since the background verification of the whole log last ended, or since the start. Missing if `scrubBytesPerSecond` is 0.',
+  ),
   ledgermq_log_compared_slices_total: counter('slices', [], 'Slices of the log whose hash was compared with a peer.'),
   ledgermq_log_differences_total: counter('slices', [], 'Slices that are undamaged on both replicas but differ.'),
   ledgermq_log_snapshots_total: counter('snapshots', [], 'State snapshots written.'),

@@ -6,7 +6,7 @@ import { SETTINGS } from '../broker/settings/state.ts';
 import type { BrokerConfig } from '../config.ts';
 import type { Disk } from '../io/disk.ts';
 
-const MS_PER_HOUR = 3_600_000;
+export const MS_PER_HOUR = 3_600_000;
 
 /**
  * The broker's options from the configuration: the group's settings, which a new leader writes to the log if they differ, and those for

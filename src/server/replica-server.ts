@@ -29,7 +29,7 @@ import { type Recovered, recoverReplica } from '../replica/recovery/recover.ts';
 import { RepairService } from '../replica/repair/repair-service.ts';
 import { Replica } from '../replica/replica.ts';
 import type { ClusterGossip } from '../routing/gossip-port.ts';
-import { brokerSettings } from './broker-settings.ts';
+import { brokerSettings, MS_PER_HOUR } from './broker-settings.ts';
 import { AnnouncedAddresses } from './cluster/announced-addresses.ts';
 import { refuseBesideFormerGroup } from './cluster/former-group.ts';
 import { gossipedGroup, ServerGossip } from './cluster/gossip.ts';
@@ -330,12 +330,12 @@ export class Server implements ServerView {
   }
 
   #makeRepair(): RepairService {
-    const { catchUpBytesPerSecond, scrubBytesPerSecond } = this.#config;
+    const { catchUpBytesPerSecond, scrubBytesPerSecond, scrubHours } = this.#config;
     this.#repair = new RepairService({
       clock: this.#io.clock,
       others: () => this.#peers?.otherVoters() ?? [],
       bytesPerSecond: catchUpBytesPerSecond,
-      scrubBytesPerSecond,
+      scrub: { bytesPerSecond: scrubBytesPerSecond, passMs: scrubHours * MS_PER_HOUR },
       linkUp: () => this.#linkUp(),
       onEvent: this.#event,
       failed: (error) => this.#failed(error),

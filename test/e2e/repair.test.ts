@@ -17,6 +17,7 @@ beforeAll(async () => {
     hotTailBytes: 8 * MIB,
     snapshotIntervalBytes: 16 * MIB,
     scrubBytesPerSecond: 256 * MIB,
+    scrubHours: 0,
     catchUpBytesPerSecond: 1024 * MIB,
   });
   client = cluster.client();

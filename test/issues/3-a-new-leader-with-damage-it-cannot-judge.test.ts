@@ -39,7 +39,7 @@ async function replica(id: number, links: Map<number, { repair: RepairFrameHandl
     clock: world.clock,
     others: () => [...links.keys()].filter((peer) => peer !== id),
     bytesPerSecond: 1e12,
-    scrubBytesPerSecond: 1,
+    scrub: { bytesPerSecond: 1, passMs: 0 },
     linkUp: async () => own as PeerLinks,
     onEvent: (name) => events.push(name),
     failed: (error) => failures.push(error),

@@ -784,6 +784,26 @@ tests:
       - alertname: LedgerMQDamageNotRepaired
         eval_time: 12m
         exp_alerts: []
+  - name: 'LedgerMQLogNotVerified fires'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_log_scrub_pass_age_seconds{cluster="c",node_id="a",replica_id="1"}', values: '259200+15x20' }
+    alert_rule_test:
+      - alertname: LedgerMQLogNotVerified
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, replica_id: '1', severity: warning }
+            exp_annotations:
+              summary: 'Replica 1 of a has not verified its whole log for three days'
+              runbook_url: docs/operations/alerts.md#ledgermqlognotverified
+  - name: 'LedgerMQLogNotVerified does not'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_log_scrub_pass_age_seconds{cluster="c",node_id="a",replica_id="1"}', values: '172800+15x20' }
+    alert_rule_test:
+      - alertname: LedgerMQLogNotVerified
+        eval_time: 2m
+        exp_alerts: []
   - name: 'LedgerMQBrokerDead fires'
     interval: 15s
     input_series:

@@ -26,6 +26,8 @@ function configOf(replicaId: number, ids: readonly number[], more: Partial<Broke
       dataDir: '/data',
       segmentBytes: 16 * MIB,
       hotTailBytes: 16 * MIB,
+      // Tests plant damage and wait for the scrub to find it.
+      scrubHours: 0,
       logLevel: 'silent',
     },
   });

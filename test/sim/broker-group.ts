@@ -380,7 +380,8 @@ export class BrokerGroup {
         logLevel: 'silent',
       },
     });
-    return { ...resolved, ...this.#sizes };
+    // A run is too short for a day's pass of the scrub.
+    return { ...resolved, scrubHours: 10 / 3_600, ...this.#sizes };
   }
 }
 

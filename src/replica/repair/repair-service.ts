@@ -16,7 +16,7 @@ import { type FloorHolder, reaches, VoteFloorQuestion } from '../recovery/vote-f
 import { answerGroups, LogRepair, RepairStopped, type RepairView } from './repair.ts';
 import { RepairKind, type RepairQuestion, RepairStatus } from './repair-frames.ts';
 import { type OwnAnswer, RepairPeers } from './repair-peers.ts';
-import { Scrub } from './scrub.ts';
+import { Scrub, type ScrubPace } from './scrub.ts';
 import { answerHash, SliceComparer } from './slice-comparer.ts';
 import { answerSnapshot, askForSnapshot, repairSnapshot } from './snapshot-repair.ts';
 
@@ -35,7 +35,7 @@ export interface RepairServicePorts {
   /** All other voters of the group. */
   others(): readonly ReplicaId[];
   readonly bytesPerSecond: number;
-  readonly scrubBytesPerSecond: number;
+  readonly scrub: ScrubPace;
   /** Opens the links to the peers, which are needed before the log is recovered. */
   linkUp(): Promise<PeerLinks>;
   readonly onEvent: ReportEvent;
@@ -181,11 +181,12 @@ export class RepairService {
     this.#scrub = new Scrub({
       clock: this.#ports.clock,
       log,
-      bytesPerSecond: this.#ports.scrubBytesPerSecond,
+      ...this.#ports.scrub,
       comparer: this.#compared,
       lastIndex,
       repair: (cursor) => this.#repairFrom(cursor),
       passed: () => this.#scrubSnapshots(),
+      idle: () => this.#askForDamagedSnapshots(),
       failed: (error) => this.#failed(error),
     });
     this.#scrub.start();
@@ -225,6 +226,7 @@ export class RepairService {
       ...this.#repair.counts,
       scrubbedBytes: this.#scrub?.bytes ?? 0,
       scrubPasses: this.#scrub?.passes ?? 0,
+      scrubPassAgeMs: this.#scrub?.passAgeMs ?? null,
       slicesCompared: this.#compared?.compared ?? 0,
       differences: this.#compared?.differences ?? 0,
       damagedNow: this.#damaged.size,
@@ -303,13 +305,18 @@ export class RepairService {
   }
 
   async #scrubSnapshots(): Promise<void> {
-    const { snapshots, log } = this.#running as RunningLog;
+    const { snapshots } = this.#running as RunningLog;
     for (const meta of snapshots.list()) {
       if (this.#stopped) return;
       if (await snapshots.isWhole(meta)) continue;
       this.#ports.onEvent('snapshot damaged', { index: meta.index, position: meta.position });
     }
-    // Includes those of earlier passes, for which no peer had a copy or answered.
+    await this.#askForDamagedSnapshots();
+  }
+
+  /** Includes those of earlier passes, for which no peer had a copy or answered. */
+  async #askForDamagedSnapshots(): Promise<void> {
+    const { snapshots, log } = this.#running as RunningLog;
     for (const name of snapshots.damaged()) {
       const position = snapshotPosition(name);
       if (position >= log.start.position) await askForSnapshot(this.#ports, this.#peers, snapshots, position);

@@ -1,51 +1,60 @@
-import { crc32 } from '../../base/crc.ts';
 import type { Clock } from '../../io/clock.ts';
-import type { Log, LogCursor } from '../../log/types.ts';
-import type { SliceComparer } from './slice-comparer.ts';
+import { baseOf } from '../../log/segments/segment.ts';
+import type { LogCursor } from '../../log/types.ts';
+import { ScrubWalk, type WalkPorts } from './scrub-walk.ts';
 
-/** Pause at the end of the log before the next pass from its start. */
-const PASS_PAUSE_MS = 5_000;
+/** Time between two looks for work, and the shortest time between two passes. */
+const IDLE_PAUSE_MS = 5_000;
 /** With more unwritten bytes than this, the disk is busy with work that cannot wait. */
 const BUSY_BYTES = 1024 * 1024;
 const BUSY_PAUSE_MS = 50;
-/** Bytes that are verified in one turn of the event loop, unless a single group is larger. */
-const STEP_BYTES = 1024 * 1024;
-/** Bytes that replicas compare with one hash. */
-const SLICE_BYTES = 16 * 1024 * 1024;
 
-export interface ScrubPorts {
-  readonly clock: Clock;
-  readonly log: Log;
+export interface ScrubPace {
   /** Maximum number of bytes read and verified per second. 0 = no scrub. */
   readonly bytesPerSecond: number;
-  readonly comparer: SliceComparer;
-  /** Last index that is committed and whole in the files. */
-  lastIndex(): number;
-  /** Repairs the damage that begins behind `cursor`. */
-  repair(cursor: LogCursor): Promise<LogCursor>;
+  /** Time over which a pass is spread. 0 = only `bytesPerSecond` slows it. */
+  readonly passMs: number;
+}
+
+export interface ScrubPorts extends WalkPorts, ScrubPace {
+  readonly clock: Clock;
   /** Called after each pass over the log. */
   passed(): Promise<void>;
+  /** Called before each idle pause. */
+  idle(): Promise<void>;
   failed(error: unknown): void;
 }
 
-/** Consecutive groups that are compared with a peer at once, about SLICE_BYTES in total. */
-interface Slice {
-  readonly from: LogCursor;
-  readonly crc: number;
+/** A pass ends at the entry that was the last one when it began, so it also ends while the log grows quickly. */
+interface Pass {
+  readonly walk: ScrubWalk;
+  readonly lastIndex: number;
+  /** Size of the log when the pass began. */
   readonly sizeBytes: number;
+  /** false: it began inside the log. */
+  readonly isWhole: boolean;
 }
 
 /**
- * Reads all committed bytes again and again at a bounded rate, verifies them, and compares them with the peers' by hash, so
- * that bit rot is found while there are good copies. No progress is saved: each pass finds again what the last one did not
- * repair.
+ * Verifies the committed log in the background, so that bit rot is found while there are good copies. Two walks share the rate:
+ *
+ * - Passes over the whole log follow each other, each spread over `passMs`. They go first.
+ * - Each segment is verified when it is sealed, which finds a write that the disk has lost.
+ *
+ * No progress is saved. The first pass begins at the share of the log that the wall clock has of `passMs`, so a replica that is restarted
+ * often still reaches all of its log.
  */
 export class Scrub {
   readonly #ports: ScrubPorts;
   /** Allocated on first use. */
   #buffer: Uint8Array | null = null;
-  #cursor: LogCursor;
-  #slice: Slice;
+  #pass: Pass | null = null;
+  #isFirstPass = true;
+  /** Monotonic time of the pass's next step. */
+  #passDueMs = 0;
+  #sealed: ScrubWalk | null = null;
+  /** Monotonic time at which the last whole pass ended, or the scrub started. */
+  #passedMs = 0;
   #stopped = false;
   #work: Promise<void> | null = null;
   /** Bytes verified by this process. */
@@ -54,12 +63,16 @@ export class Scrub {
 
   constructor(ports: ScrubPorts) {
     this.#ports = ports;
-    this.#cursor = ports.log.verifier.startCursor();
-    this.#slice = { from: this.#cursor, crc: 0, sizeBytes: 0 };
+  }
+
+  /** Time since the last whole pass ended, or since the start; null if the scrub is off. */
+  get passAgeMs(): number | null {
+    return this.#ports.bytesPerSecond > 0 ? this.#ports.clock.monotonicMs() - this.#passedMs : null;
   }
 
   start(): void {
-    if (this.#ports.bytesPerSecond > 0) this.#later(PASS_PAUSE_MS / 10);
+    this.#passedMs = this.#ports.clock.monotonicMs();
+    if (this.#ports.bytesPerSecond > 0) this.#later(IDLE_PAUSE_MS / 10);
   }
 
   async stop(): Promise<void> {
@@ -82,49 +95,69 @@ export class Scrub {
   async #step(): Promise<number> {
     const { log, clock, bytesPerSecond } = this.#ports;
     if (log.endPosition - log.durablePosition > BUSY_BYTES) return BUSY_PAUSE_MS;
-    const start = log.verifier.startCursor();
-    if (this.#cursor.index < start.index) this.#moveTo(start);
-    const lastIndex = this.#ports.lastIndex();
-    if (this.#cursor.index >= lastIndex) {
-      await this.#compare(true);
-      this.#moveTo(log.verifier.startCursor());
-      this.passes++;
-      await this.#ports.passed();
-      return PASS_PAUSE_MS;
-    }
     const startedMs = clock.monotonicMs();
-    this.#buffer ??= log.verifier.allocateRun();
-    let run = await log.verifier.readRun(this.#cursor, lastIndex, this.#buffer.subarray(0, STEP_BYTES));
-    // The next group is damaged, or larger than a step.
-    if (typeof run === 'string') run = await log.verifier.readRun(this.#cursor, lastIndex, this.#buffer);
-    if (this.#stopped) return 0;
-    if (typeof run === 'string') {
-      // Retention, or a snapshot from the leader, removed these groups during the read.
-      if (this.#cursor.index < log.start.index || this.#ports.lastIndex() < lastIndex) return 0;
-      const after = await this.#ports.repair(this.#cursor);
-      this.#moveTo(after);
-      return 0;
+    const bytes = startedMs >= this.#passDueMs ? await this.#stepPass(startedMs) : await this.#stepSealed();
+    if (bytes === null) {
+      await this.#ports.idle();
+      return Math.max(1, Math.min(IDLE_PAUSE_MS, this.#passDueMs - clock.monotonicMs()));
     }
-    this.bytes += run.bytes.length;
-    this.#cursor = run.end;
-    this.#slice = {
-      from: this.#slice.from,
-      crc: crc32(run.bytes, this.#slice.crc),
-      sizeBytes: this.#slice.sizeBytes + run.bytes.length,
-    };
-    await this.#compare(false);
-    return Math.max(0, (run.bytes.length * 1000) / bytesPerSecond - (clock.monotonicMs() - startedMs));
+    this.bytes += bytes;
+    return Math.max(0, (bytes * 1000) / bytesPerSecond - (clock.monotonicMs() - startedMs));
   }
 
-  #moveTo(cursor: LogCursor): void {
-    this.#cursor = cursor;
-    this.#slice = { from: cursor, crc: 0, sizeBytes: 0 };
+  /** @returns the number of verified bytes */
+  async #stepPass(nowMs: number): Promise<number> {
+    const { clock, passMs } = this.#ports;
+    this.#pass ??= await this.#beginPass();
+    const { walk, lastIndex, sizeBytes, isWhole } = this.#pass;
+    const hasRest = (): boolean => walk.cursor.index < Math.min(lastIndex, this.#ports.lastIndex());
+    const bytes = hasRest() ? await this.#verify(walk) : 0;
+    this.#passDueMs = nowMs + passMs * Math.min(1, bytes / Math.max(1, sizeBytes));
+    if (hasRest() || this.#stopped) return bytes;
+    await walk.compare();
+    await this.#ports.passed();
+    this.#pass = null;
+    this.#isFirstPass = false;
+    this.#passDueMs = Math.max(this.#passDueMs, clock.monotonicMs() + IDLE_PAUSE_MS);
+    if (isWhole) {
+      this.passes++;
+      this.#passedMs = clock.monotonicMs();
+    }
+    return bytes;
   }
 
-  async #compare(rest: boolean): Promise<void> {
-    const { from, crc, sizeBytes } = this.#slice;
-    if (sizeBytes === 0 || (!rest && sizeBytes < SLICE_BYTES)) return;
-    this.#slice = { from: this.#cursor, crc: 0, sizeBytes: 0 };
-    await this.#ports.comparer.compare(from, this.#cursor.index, crc, sizeBytes);
+  async #beginPass(): Promise<Pass> {
+    const { clock, log, passMs } = this.#ports;
+    const sizeBytes = log.durablePosition - log.start.position;
+    const share = this.#isFirstPass && passMs > 0 ? (clock.wallMs() % passMs) / passMs : 0;
+    const lastIndex = this.#ports.lastIndex();
+    const walk = (await this.#walkFrom(log.start.position + share * sizeBytes)) ?? this.#walk(log.verifier.startCursor());
+    return { walk, lastIndex, sizeBytes, isWhole: walk.cursor.index <= log.start.index };
+  }
+
+  /** @returns the number of verified bytes; null if no sealed segment waits */
+  async #stepSealed(): Promise<number | null> {
+    const { log } = this.#ports;
+    const openBase = baseOf(log.durablePosition, log.verifier.segmentBytes);
+    this.#sealed ??= await this.#walkFrom(openBase);
+    const walk = this.#sealed;
+    if (walk === null || walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex()) return null;
+    return this.#verify(walk);
+  }
+
+  /** @returns null if the log is not committed up to there: those groups may still be replaced */
+  async #walkFrom(position: number): Promise<ScrubWalk | null> {
+    const lastIndex = this.#ports.lastIndex();
+    const cursor = await this.#ports.log.verifier.cursorBefore(position);
+    return cursor.index <= lastIndex ? this.#walk(cursor) : null;
+  }
+
+  #walk(from: LogCursor): ScrubWalk {
+    return new ScrubWalk(this.#ports, from, () => this.#stopped);
+  }
+
+  #verify(walk: ScrubWalk): Promise<number> {
+    this.#buffer ??= this.#ports.log.verifier.allocateRun();
+    return walk.step(this.#buffer);
   }
 }

@@ -36,6 +36,10 @@ export function bindLog(registry: MetricsRegistry, gauge: BindGauge, view: Serve
   gauge('ledgermq_log_repair_seconds_total', () => (repairs()?.repairMs ?? 0) / 1000);
   gauge('ledgermq_log_scrubbed_bytes_total', () => repairs()?.scrubbedBytes);
   gauge('ledgermq_log_scrub_passes_total', () => repairs()?.scrubPasses);
+  gauge('ledgermq_log_scrub_pass_age_seconds', () => {
+    const ageMs = repairs()?.scrubPassAgeMs ?? null;
+    return ageMs === null ? null : ageMs / 1000;
+  });
   gauge('ledgermq_log_compared_slices_total', () => repairs()?.slicesCompared);
   gauge('ledgermq_log_differences_total', () => repairs()?.differences);
   gauge('ledgermq_log_recovery_seconds', () => sampled.recoverySeconds);

@@ -21,6 +21,8 @@ const SETTINGS = {
   // Enough for at least two minutes: messages that retention deletes before a returning consumer reads them prove nothing.
   'retention-bytes': 512 * MIB,
   'hot-tail-bytes': 16 * MIB,
+  // A run plants the damage of years, so the scrub cannot take a day.
+  'scrub-hours': 0,
 };
 /** All replicas share one directory as their archive. */
 export const archiveSettings = (directory: string) =>

@@ -24,7 +24,7 @@ const ENTRIES = 2;
 
 /** The repair service of replica 1 of three. */
 function serviceOf(clock: Clock, links: () => PeerLinks, more: Partial<RepairServicePorts>): RepairService {
-  const ports = { clock, others: () => [2, 3], bytesPerSecond: 1e12, scrubBytesPerSecond: 0, linkUp: async () => links() };
+  const ports = { clock, others: () => [2, 3], bytesPerSecond: 1e12, scrub: { bytesPerSecond: 0, passMs: 0 }, linkUp: async () => links() };
   return new RepairService({ ...ports, onEvent: () => undefined, failed: () => undefined, ...more });
 }
 

@@ -1,33 +1,34 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { sleep } from '../../../../src/io/waits.ts';
 import { answerGroups, LogRepair, type RepairView } from '../../../../src/replica/repair/repair.ts';
 import { RepairKind, RepairStatus } from '../../../../src/replica/repair/repair-frames.ts';
 import type { OwnAnswer } from '../../../../src/replica/repair/repair-peers.ts';
 import { Scrub } from '../../../../src/replica/repair/scrub.ts';
 import { answerHash, SliceComparer } from '../../../../src/replica/repair/slice-comparer.ts';
 import { appendDurable, DIRECTORY, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../../log/support.ts';
+import { MemoryDisk } from '../../../support/memory-disk.ts';
 
 const GROUPS = 20;
 const BODY_BYTES = 500_000;
 
 /** @param forkedFrom from this group on, the log is intact but differs from that of the others; 0 = no difference */
-async function replica(forkedFrom = 0, lastBodyBytes = BODY_BYTES) {
-  const world = newDisk(5);
+async function replica(forkedFrom = 0, lastBodyBytes = BODY_BYTES, world = newDisk(5)) {
   const opened = await openLog(world);
   for (let i = 1; i <= GROUPS; i++)
     await appendDurable(opened, forkedFrom > 0 && i >= forkedFrom ? 1000 + i : i, i === GROUPS ? lastBodyBytes : BODY_BYTES);
   const { log } = opened;
   const view: RepairView = {
     verifier: log.verifier,
-    committedIndex: () => GROUPS,
-    lastIndex: () => GROUPS,
-    givenIndex: () => GROUPS,
+    committedIndex: () => log.durableIndex,
+    lastIndex: () => log.durableIndex,
+    givenIndex: () => log.durableIndex,
     isNeeded: () => false,
   };
-  return { ...world, log, view };
+  return { ...world, opened, log, view };
 }
 type TestReplica = Awaited<ReturnType<typeof replica>>;
 
-function scrubOf(own: TestReplica, peer: TestReplica) {
+function scrubOf(own: TestReplica, peer: TestReplica, passMs = 0) {
   const events: [string, Record<string, string | number>][] = [];
   const onEvent = (name: string, fields: Record<string, string | number>): void => void events.push([name, fields]);
   const peers = {
@@ -49,14 +50,77 @@ function scrubOf(own: TestReplica, peer: TestReplica) {
     clock: own.clock,
     log: own.log,
     bytesPerSecond: 1024 * 1024,
+    passMs,
     comparer,
-    lastIndex: () => GROUPS,
+    lastIndex: () => own.log.durableIndex,
     repair: (cursor) => repair.repairRange(own.view, cursor, cursor.endPosition),
     passed: async () => passed(),
+    idle: async () => undefined,
     failed: (error) => failures.push(error),
   });
   return { scrub, comparer, repair, pass, events, failures };
 }
+
+/** Flips a bit in the file of a group. */
+function rot({ log, disk }: TestReplica, index: number): void {
+  const place = log.groupAt(index)?.position as number;
+  const path = `${DIRECTORY}/${String(place - (place % SMALL_SEGMENT_BYTES)).padStart(20, '0')}`;
+  const at = (place % SMALL_SEGMENT_BYTES) + 70_000;
+  disk.poke(path, at, Uint8Array.of((disk.peek(path, at, 1)[0] as number) ^ 1));
+}
+
+describe('the pace of the scrub', () => {
+  const PASS_MS = 3_600_000;
+
+  /** Starts the scrub when this share of a pass has gone by on the wall clock. */
+  async function startedAt(share: number) {
+    const own = await replica();
+    // One clock, or the scrub's time would pass while the peer reads its disk.
+    const peer = await replica(0, BODY_BYTES, { ...own, disk: new MemoryDisk(own) });
+    await sleep(own.clock, (1 + share) * PASS_MS - (own.clock.wallMs() % PASS_MS));
+    const parts = scrubOf(own, peer, PASS_MS);
+    parts.scrub.start();
+    onTestFinished(() => parts.scrub.stop());
+    return { ...parts, own, peer };
+  }
+
+  test('the log is read once in each period, evenly', async () => {
+    const { own, scrub } = await startedAt(0);
+    const sizeBytes = own.log.durablePosition;
+    await sleep(own.clock, PASS_MS / 2);
+    expect(scrub.bytes / sizeBytes).toBeGreaterThan(0.4);
+    expect(scrub.bytes / sizeBytes).toBeLessThan(0.8);
+    expect(scrub).toMatchObject({ passes: 0, passAgeMs: PASS_MS / 2 });
+    await sleep(own.clock, 3 * PASS_MS);
+    expect(scrub.passes).toBe(3);
+    expect(scrub.bytes / sizeBytes).toBeLessThan(4);
+    expect(scrub.passAgeMs).toBeLessThan(PASS_MS);
+  });
+
+  test('a start late in the period continues late in the log, and that pass does not count as whole', async () => {
+    const { own, scrub, repair } = await startedAt(0.75);
+    for (const index of [2, GROUPS]) rot(own, index);
+    await sleep(own.clock, 0.3 * PASS_MS);
+    expect(repair.found[0]).toMatchObject({ index: GROUPS });
+    expect(scrub.passes).toBe(0);
+    await sleep(own.clock, 1.2 * PASS_MS);
+    expect(repair.found).toMatchObject([{ index: GROUPS }, { index: 2 }]);
+    expect(scrub.passes).toBe(1);
+  });
+
+  test('a segment is verified as soon as it is sealed', async () => {
+    const { own, peer, repair } = await startedAt(0);
+    await sleep(own.clock, 10_000);
+    const more = Math.ceil(SMALL_SEGMENT_BYTES / BODY_BYTES) + 1;
+    for (let i = GROUPS + 1; i <= GROUPS + more; i++) {
+      for (const { opened } of [peer, own]) await appendDurable(opened, i, BODY_BYTES);
+      if (i === GROUPS + 1) rot(own, i);
+    }
+    await sleep(own.clock, 60_000);
+    expect(repair.found).toMatchObject([{ index: GROUPS + 1 }]);
+    expect(repair.counts.repairs).toBe(1);
+  });
+});
 
 describe('scrub', () => {
   test('bits that rot where nobody reads are found and repaired, at the rate that was set', async () => {

@@ -1,0 +1,80 @@
+import { crc32 } from '../../base/crc.ts';
+import type { Log, LogCursor } from '../../log/types.ts';
+import type { SliceComparer } from './slice-comparer.ts';
+
+/** Bytes that are verified in one turn of the event loop, unless a single group is larger. */
+const STEP_BYTES = 1024 * 1024;
+/** Bytes that replicas compare with one hash. */
+const SLICE_BYTES = 16 * 1024 * 1024;
+
+export interface WalkPorts {
+  readonly log: Log;
+  readonly comparer: SliceComparer;
+  /** Last index that is committed and whole in the files. */
+  lastIndex(): number;
+  /** Repairs the damage that begins behind `cursor`. */
+  repair(cursor: LogCursor): Promise<LogCursor>;
+}
+
+/** Consecutive groups that are compared with a peer at once, about SLICE_BYTES in total. */
+interface Slice {
+  readonly from: LogCursor;
+  readonly crc: number;
+  readonly sizeBytes: number;
+}
+
+/** Moves forward through the stored log. It verifies each group, has damage repaired, and compares the bytes with a peer's by hash. */
+export class ScrubWalk {
+  readonly #ports: WalkPorts;
+  readonly #isStopped: () => boolean;
+  #cursor: LogCursor;
+  #slice: Slice;
+
+  constructor(ports: WalkPorts, from: LogCursor, isStopped: () => boolean) {
+    this.#ports = ports;
+    this.#isStopped = isStopped;
+    this.#cursor = from;
+    this.#slice = { from, crc: 0, sizeBytes: 0 };
+  }
+
+  /** The end of the verified part. Retention moves it, too. */
+  get cursor(): LogCursor {
+    const start = this.#ports.log.verifier.startCursor();
+    if (this.#cursor.index < start.index) this.#moveTo(start);
+    return this.#cursor;
+  }
+
+  /** @returns the number of bytes that were verified */
+  async step(buffer: Uint8Array): Promise<number> {
+    const { log } = this.#ports;
+    const [cursor, lastIndex] = [this.cursor, this.#ports.lastIndex()];
+    let run = await log.verifier.readRun(cursor, lastIndex, buffer.subarray(0, STEP_BYTES));
+    // The next group is damaged, or larger than a step.
+    if (typeof run === 'string') run = await log.verifier.readRun(cursor, lastIndex, buffer);
+    if (this.#isStopped()) return 0;
+    if (typeof run === 'string') {
+      // Retention, or a snapshot from the leader, may have removed these groups during the read.
+      const isRemoved = cursor.index < log.start.index || this.#ports.lastIndex() < lastIndex;
+      if (!isRemoved) this.#moveTo(await this.#ports.repair(cursor));
+      return 0;
+    }
+    const { from, crc, sizeBytes } = this.#slice;
+    this.#cursor = run.end;
+    this.#slice = { from, crc: crc32(run.bytes, crc), sizeBytes: sizeBytes + run.bytes.length };
+    if (this.#slice.sizeBytes >= SLICE_BYTES) await this.compare();
+    return run.bytes.length;
+  }
+
+  /** Compares what was verified since the last comparison. */
+  async compare(): Promise<void> {
+    const { from, crc, sizeBytes } = this.#slice;
+    if (sizeBytes === 0) return;
+    this.#moveTo(this.#cursor);
+    await this.#ports.comparer.compare(from, this.#cursor.index, crc, sizeBytes);
+  }
+
+  #moveTo(cursor: LogCursor): void {
+    this.#cursor = cursor;
+    this.#slice = { from: cursor, crc: 0, sizeBytes: 0 };
+  }
+}
