@@ -459,8 +459,8 @@ export const CONFIG_KEYS = Object.keys(SETTINGS) as readonly ConfigKey[];
 export class ConfigError extends Error {
   override name = 'ConfigError';
   readonly problems: readonly string[];
-  constructor(problems: readonly string[]) {
-    super(problems.join('\n'));
+  constructor(problems: readonly string[], options?: ErrorOptions) {
+    super(problems.join('\n'), options);
     this.problems = problems;
   }
 }
@@ -482,6 +482,8 @@ export function environmentOf(key: ConfigKey): string {
 export interface ConfigSources {
   /** Values by key (camelCase). An unknown key is refused. */
   readonly flags?: Readonly<Record<string, unknown>>;
+  /** Like `flags`, from a program: messages name a value by its key. */
+  readonly options?: Readonly<Record<string, unknown>>;
   /** Environment variables. An unknown LEDGERMQ_ variable causes a warning; those that Kubernetes sets for services are ignored. */
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Values of the JSON file, by key. An unknown key is refused. */
@@ -549,7 +551,7 @@ interface RawValue {
 }
 
 /** Finds the value with the highest precedence for each key. */
-function gather({ file, place, env = {}, flags }: ConfigSources, problems: string[]): Map<ConfigKey, RawValue> {
+function gather({ file, place, env = {}, flags, options }: ConfigSources, problems: string[]): Map<ConfigKey, RawValue> {
   const raw = new Map<ConfigKey, RawValue>();
   const take = (values: unknown, from: (key: string) => string): void => {
     if (values === undefined) return;
@@ -572,6 +574,7 @@ function gather({ file, place, env = {}, flags }: ConfigSources, problems: strin
     if (isSet && !isServiceVariable(name, value)) raw.set(key, { value, from: name });
   }
   take(flags, (key) => (Object.hasOwn(SETTINGS, key) ? `--${flagOf(key as ConfigKey)}` : key));
+  take(options, (key) => key);
   return raw;
 }
 

@@ -44,52 +44,76 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
   };
   const metrics = new ServerMetrics(config, io, onEvent);
   reportDescriptors(io.descriptorLimit, config.maxConnections, onEvent);
-  const refused = (error: unknown): never => {
-    logEvent(logger, 'start refused', { error: String(error) });
-    throw error instanceof ReadFailed ? error : new ConfigError([(error as Error).message]);
-  };
-  const access = await BrokerAccess.open(config, io, onEvent).catch(refused);
-  for (const warning of await checkTrust(config, io.disk).catch(refused)) logEvent(logger, 'doubtful configuration', { warning });
-  const tls = await BrokerTls.open(config, io, onEvent).catch(refused);
-  const archiveStore = await openArchiveStore(config, io).catch(refused);
-  const history = new RecentHistory(io, metrics.broker.sendMs);
-  const server = new Server(
-    config,
-    { ...io, net: netWithTls(io.net, tls, await relayTrust(config, io.disk)) },
-    { metrics: metrics.broker, access: access.options, history, archiveStore, clientAddress: clientAddressOf(config), ...options, onEvent },
-  );
-  server.tls = tls;
-  server.access = access;
-  server.watches.push(metrics);
-  metrics.watch(server);
-  if (options.adminHttp ?? true) server.admin = await openAdmin(server, config, io, metrics, options.settings ?? {}, access, onEvent);
-  history.start(server);
-  access.watch(() => server.broker?.adminChanged());
+  let access: BrokerAccess | null = null;
+  let tls: BrokerTls | null = null;
+  let server: Server | null = null;
   try {
-    server.rocketmq = await RocketMqPort.prepare(
+    access = await BrokerAccess.open(config, io, onEvent).catch(asConfigError);
+    for (const warning of await checkTrust(config, io.disk).catch(asConfigError)) logEvent(logger, 'doubtful configuration', { warning });
+    tls = await BrokerTls.open(config, io, onEvent).catch(asConfigError);
+    const archiveStore = await openArchiveStore(config, io).catch(asConfigError);
+    const history = new RecentHistory(io, metrics.broker.sendMs);
+    server = new Server(
       config,
+      { ...io, net: netWithTls(io.net, tls, await relayTrust(config, io.disk)) },
       {
-        tls,
+        metrics: metrics.broker,
         access: access.options,
-        logins: () => server.broker?.logins ?? null,
-        hasGateways: () => server.gateway?.hasAgent(GATEWAY_AGENT) ?? false,
+        history,
+        archiveStore,
+        clientAddress: clientAddressOf(config),
+        ...options,
+        onEvent,
       },
-      io,
-      onEvent,
     );
-    await server.start();
-    void checkVolume(config, io.disk, onEvent);
-    server.watches.push(
-      new FormationWatch(config, io.clock, () => server.missing, onEvent),
-      new ReserveWatch(config, io.clock, () => server.recovered?.log.diskFull ?? false, onEvent),
-    );
-    await server.rocketmq?.open();
+    server.tls = tls;
+    server.access = access;
+    server.watches.push(metrics);
+    metrics.watch(server);
+    if (options.adminHttp ?? true) server.admin = await openAdmin(server, config, io, metrics, options.settings ?? {}, access, onEvent);
+    history.start(server);
+    await serve(server, config, io, { tls, access }, onEvent);
+    return server;
   } catch (error) {
-    logEvent(logger, 'start refused', { error: String(error) });
-    await server.stop();
+    logEvent(logger, 'start refused', { error: String(error instanceof ConfigError ? (error.cause ?? error) : error) });
+    if (server !== null) await server.stop();
+    else for (const opened of [metrics, access, tls]) opened?.close();
     throw error;
   }
-  return server;
+}
+
+/** A file that a setting names cannot be used. A read that has failed may succeed at the next start. */
+function asConfigError(error: unknown): never {
+  throw error instanceof ReadFailed ? error : new ConfigError([(error as Error).message], { cause: error });
+}
+
+/** Recovers the log, and opens the ports for peers and clients. */
+async function serve(
+  server: Server,
+  config: BrokerConfig,
+  io: Io,
+  { tls, access }: { readonly tls: BrokerTls; readonly access: BrokerAccess },
+  onEvent: ServerEvents,
+): Promise<void> {
+  access.watch(() => server.broker?.adminChanged());
+  server.rocketmq = await RocketMqPort.prepare(
+    config,
+    {
+      tls,
+      access: access.options,
+      logins: () => server.broker?.logins ?? null,
+      hasGateways: () => server.gateway?.hasAgent(GATEWAY_AGENT) ?? false,
+    },
+    io,
+    onEvent,
+  );
+  await server.start();
+  void checkVolume(config, io.disk, onEvent);
+  server.watches.push(
+    new FormationWatch(config, io.clock, () => server.missing, onEvent),
+    new ReserveWatch(config, io.clock, () => server.recovered?.log.diskFull ?? false, onEvent),
+  );
+  await server.rocketmq?.open();
 }
 
 function netWithTls(net: Net, tls: BrokerTls, trusted: readonly string[] | undefined): Net {
