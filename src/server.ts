@@ -1,4 +1,6 @@
 /** Entry `ledgermq/server` of the package: starts a replica from a program. */
+export { ConfigError } from './config.ts';
+export { type BrokerSettings, type RunningBroker, startBroker } from './server/process/start-broker.ts';
 export { Server } from './server/replica-server.ts';
 export type { ServerEvents, ServerOptions } from './server/server-options.ts';
 export { type ProcessOptions, startServer } from './server/start-server.ts';

@@ -40,6 +40,7 @@ const EDGES = [
   'src/dashboard/http.ts',
   'src/dashboard/thread/',
   'src/server/endpoints/dashboard.ts',
+  'src/server/process/',
   'src/dashboard/page/',
   'src/gateway/rocketmq/thread.ts',
   'src/gateway/rocketmq/worker.ts',

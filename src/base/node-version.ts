@@ -1,5 +1,7 @@
-/** Oldest major version of Node for the client. Brokers and the command line need a newer one: src/cli/main.ts. */
+/** Oldest major version of Node for the client. */
 const OLDEST_NODE = 22;
+/** The same for brokers. The command line checks it before it imports anything: src/cli/main.ts. */
+export const OLDEST_BROKER_NODE = 24;
 
 /** @returns an error message when the version of Node is too old, else null */
 export function refusalOf(version: string, oldest: number): string | null {

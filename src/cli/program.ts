@@ -113,7 +113,7 @@ async function warnOfVariables(context: Context): Promise<void> {
   if (!Object.keys(context.env).some((name) => /^LEDGERMQ_(?!(ENDPOINT|CONTEXT|CA_FILE)$)/i.test(name))) return;
   const { CONFIG_KEYS, environmentOf } = await import('../config.ts');
   const { unknownVariables } = await import('../config/variables.ts');
-  const { exposedSecret } = await import('./output/exposed-files.ts');
+  const { exposedSecret } = await import('../server/process/exposed-files.ts');
   const exposed = exposedSecret('LEDGERMQ_PASSWORD_FILE', context.env['LEDGERMQ_PASSWORD_FILE'] ?? '');
   for (const warning of [...unknownVariables(context.env, CONFIG_KEYS.map(environmentOf)), ...exposed])
     note(context, `warning: ${warning}`);

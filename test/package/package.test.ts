@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline';
 import { Producer } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { VERSION } from '../../src/base/version.ts';
+import { freeBasePort } from '../../src/cli/local/local-ports.ts';
 import { LedgerClient } from '../../src/index.ts';
 import { authority } from '../support/certificates.ts';
 import { IS_FULL } from '../tiers.ts';
@@ -173,6 +174,16 @@ describe('the installed package', () => {
     await checkTypes(['typed.mts', 'typed-required.cts'], { module: 'node16' });
     for (const node of nodes())
       expect(JSON.parse((await app.run(node, ['typed.mjs'])).stdout)).toEqual({ offset: 0, text: 'packed', server: 'function' });
+  });
+
+  test("the manual's broker inside an application keeps its messages from one run to the next, and needs Node 24", async () => {
+    const page = readFileSync(join(ROOT, 'docs', 'guide', 'integrations.md'), 'utf8');
+    const [, recipe] = /## A broker inside your application.*?```ts\n(.*?)```/s.exec(page) ?? [];
+    const count = "(await client.admin().topics(['mails']))[0].queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)";
+    app.write('inside.mjs', `${recipe}console.error('stored', ${count});\nprocess.kill(process.pid, 'SIGTERM');\n`);
+    const env = { LEDGERMQ_PORT: String(await freeBasePort('127.0.0.1', 1)) };
+    for (const stored of [1, 2]) expect((await app.run(process.execPath, ['inside.mjs'], env)).stderr).toBe(`stored ${stored}\n`);
+    await expect(app.run(nodes()[0] as string, ['inside.mjs'], env)).rejects.toThrow('needs Node 24');
   });
 });
 

@@ -1,10 +1,10 @@
 import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { spaceOf } from '../../io/node/disk-space.ts';
+import { makeDirectory } from '../../io/node/make-directory.ts';
 import { CommandError, Exit } from '../context.ts';
 import type { GivenSettings } from '../local/inherited-settings.ts';
 import { LocalCluster } from '../local/local-cluster.ts';
-import { makeDirectory } from '../process/make-directory.ts';
 import { onStopSignal } from '../process/signals.ts';
 
 /** Disk space for each group of three replicas: preallocated segments, and the reserve that each replica keeps free. */

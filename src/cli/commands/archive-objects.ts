@@ -143,7 +143,7 @@ function copy(context: Context, flags: CopyFlags): Promise<void> {
     const { copyHistory } = await import('../../archive/copy.ts');
     const { isoTime, planRestore } = await import('../../archive/restore/plan.ts');
     const { chooseHistory } = await import('../../archive/restore/source.ts');
-    const { makeDirectory } = await import('../process/make-directory.ts');
+    const { makeDirectory } = await import('../../io/node/make-directory.ts');
     const target = await openArchiveFor(context, flags.to, flags, '--to');
     using _ = { [Symbol.dispose]: (): void => target.close() };
     if (target.url === store.url) throw new StoreError('--to must be another archive than --from');

@@ -1,22 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { flushCompileCache } from 'node:module';
 import { type Command, Option } from 'commander';
-import { type ConfigFile, parseConfigFile } from '../../config/file.ts';
-import { dialsOwnCluster } from '../../config/security-settings.ts';
-import {
-  CONFIG_KEYS,
-  ConfigError,
-  type ConfigKey,
-  type Configuration,
-  defaultOf,
-  flagOf,
-  rangeOf,
-  readConfig,
-  settingOf,
-} from '../../config.ts';
+import { parseConfigFile } from '../../config/file.ts';
+import { CONFIG_KEYS, ConfigError, type Configuration, defaultOf, flagOf, rangeOf, settingOf } from '../../config.ts';
+import { localConfiguration, type NamedConfigFile } from '../../server/process/configuration.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
-import { exposedFiles, exposedSecret } from '../output/exposed-files.ts';
 import { note } from '../output/output.ts';
 
 interface BrokerFlags extends Record<string, unknown> {
@@ -46,14 +35,15 @@ export function register(program: Command, context: Context): void {
 
 async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const { config, settings, warnings } = configuration(context, flags);
+  const { FORMER_PROCESS_MS } = await import('../../io/node/directory-lock.ts');
   const { nodeIo } = await import('../../io/node/io.ts');
   const { endProcess } = await import('../../io/node/line-output.ts');
   const { startServer } = await import('../../server/start-server.ts');
   const { holdDirectory } = await import('../process/directory-hold.ts');
   const { stopSignal } = await import('../process/signals.ts');
-  const { explainStart } = await import('../output/start-failure.ts');
+  const { explainStart } = await import('../../server/process/start-failure.ts');
   const refused = (error: unknown): never => {
-    throw explainStart(error, config);
+    throw withExitCode(explainStart(error, config));
   };
   context.outlivesReader = true;
   context.neverWaits = true;
@@ -80,47 +70,27 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   endProcess(Exit.failed);
 }
 
-/** How long to wait for the directory's lock: after a supervisor was killed, its replicas still drain while new ones start. */
-const FORMER_PROCESS_MS = 5_000;
-
-/** Settings that are paths. */
-const PATHS = CONFIG_KEYS.filter((key) => {
-  const setting = settingOf(key);
-  return setting.kind === 'text' && setting.form === 'path';
-});
+/** A fault of the configuration gets the exit code for wrong usage, after which supervisors do not start the broker again. */
+export function withExitCode(error: unknown): unknown {
+  return error instanceof ConfigError ? new CommandError(Exit.usage, error.message, { cause: error }) : error;
+}
 
 /** Reads and checks options, environment and file. @throws CommandError (usage) with every problem */
 export function configuration(context: Context, flags: BrokerFlags): Configuration {
   const { config: path, stopWithStdin: _, json: __, ...given } = flags;
   const file = path === undefined ? null : readConfigFile(path);
   try {
-    const read = readConfig({ flags: given, env: context.env, ...(file && { file: file.values, place: file.place }) });
-    // LEDGERMQ_CA_FILE may be meant for other programs.
-    const used = PATHS.filter((key) => key !== 'caFile' || dialsOwnCluster(read.config));
-    const paths = Object.fromEntries(used.map((key) => [key, typedPath(String(read.config[key]))]));
-    const config = { ...read.config, ...paths };
-    const exposed = path !== undefined && hasSecret(file?.values) ? exposedSecret('--config', typedPath(path)) : [];
-    const shown = used.map((key) => [key, { ...read.settings[key], value: paths[key] }]);
-    return {
-      config,
-      settings: { ...read.settings, ...Object.fromEntries(shown) },
-      warnings: [...(file?.warnings ?? []), ...read.warnings, ...exposed, ...exposedFiles(config)],
-    };
+    return localConfiguration({ flags: given, env: context.env }, file);
   } catch (error) {
     if (error instanceof ConfigError) throw new CommandError(Exit.usage, `the configuration has errors:\n  ${error.problems.join('\n  ')}`);
     throw error;
   }
 }
 
-/** @param values of a file that readConfig() has accepted */
-function hasSecret(values: unknown): boolean {
-  return Object.entries(values ?? {}).some(([key, value]) => value !== '' && 'secret' in settingOf(key as ConfigKey));
-}
-
-function readConfigFile(given: string): ConfigFile {
+function readConfigFile(given: string): NamedConfigFile {
   try {
     const path = typedPath(given);
-    return parseConfigFile(path, readFileSync(path));
+    return { ...parseConfigFile(path, readFileSync(path)), path };
   } catch (error) {
     throw new CommandError(Exit.usage, `--config: ${(error as Error).message}`);
   }

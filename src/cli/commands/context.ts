@@ -1,11 +1,11 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { exposedSecret } from '../../server/process/exposed-files.ts';
 import { addressesIn } from '../connection/addresses.ts';
 import { contextNamed, optionsOf, PRECEDENCE } from '../connection/chosen-context.ts';
 import { checkContext, DEFAULT_CONTEXT, type NamedContext, readContexts, saveContexts } from '../connection/named-contexts.ts';
 import { type Context, programName, usageError } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
-import { exposedSecret } from '../output/exposed-files.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output/output.ts';
 
 interface SetFlags {

@@ -2,9 +2,9 @@ import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'n
 import { dirname, isAbsolute, join } from 'node:path';
 import { parseConfigFile } from '../../config/file.ts';
 import { NodeDisk } from '../../io/node/disk.ts';
+import { makeDirectory } from '../../io/node/make-directory.ts';
 import { platformOf } from '../../io/node/platform.ts';
 import { CommandError, type Context, Exit, usageError } from '../context.ts';
-import { makeDirectory } from '../process/make-directory.ts';
 import { addressesIn, DEFAULT_ENDPOINT } from './addresses.ts';
 
 /** How to reach a cluster, saved under a name. It has the path of a password's file, never the password. */

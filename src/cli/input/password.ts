@@ -1,8 +1,8 @@
 import { NodeDisk } from '../../io/node/disk.ts';
 import { NodeRandom } from '../../io/node/random.ts';
+import { exposedSecret } from '../../server/process/exposed-files.ts';
 import { readSecret } from '../../server/security/secret-file.ts';
 import { type Context, usageError } from '../context.ts';
-import { exposedSecret } from '../output/exposed-files.ts';
 import { note } from '../output/output.ts';
 import { readLines } from './lines.ts';
 import { typedPath } from './typed-path.ts';

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { dirname, extname, join } from 'node:path';
 import { hostPort } from '../../base/host-port.ts';
 import { FILE_MODE } from '../../io/node/file-modes.ts';
+import { makeDirectory } from '../../io/node/make-directory.ts';
 import { type Platform, platformOf } from '../../io/node/platform.ts';
 import { readSecretFile } from '../../io/node/secret-file.ts';
 import { Exit } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
-import { makeDirectory } from '../process/make-directory.ts';
 import { inheritedSetting } from './inherited-settings.ts';
 import { httpGet } from './local-ports.ts';
 

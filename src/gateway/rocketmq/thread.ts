@@ -1,6 +1,6 @@
 import { getCompileCacheDir } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
-import { Worker } from 'node:worker_threads';
+import { isMainThread, Worker } from 'node:worker_threads';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { TlsKeys } from '../../io/net.ts';
 import { type AcceptedSocket, transferListOf } from '../../io/node/socket-port.ts';
@@ -81,7 +81,8 @@ export class GatewayThread {
     // Threads use the process's cache of compiled code only if this variable names it.
     const cache = getCompileCacheDir();
     if (cache !== undefined) env['NODE_COMPILE_CACHE'] = cache;
-    setFlagsFromString(YOUNG_GENERATION_FLAG);
+    // A broker that is itself a thread runs in an application, whose flags are not ours to change.
+    if (isMainThread) setFlagsFromString(YOUNG_GENERATION_FLAG);
     this.#worker = new Worker(program, { workerData: data, name: 'rocketmq-gateway', env });
     this.#clock = clock;
     this.#events = events;

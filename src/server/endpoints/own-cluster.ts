@@ -21,7 +21,7 @@ function trustedFiles({ caFile, tlsCertFile }: BrokerConfig): string[] {
 }
 
 /** The address under which a broker reaches its own client port. With TLS, it is one for which the certificate is valid. */
-function ownEndpoint({ host, port, advertisedHost, clientTls }: BrokerConfig): string {
+export function ownEndpoint({ host, port, advertisedHost, clientTls }: BrokerConfig): string {
   if (clientTls !== 'off') return `wss://${hostPort(advertisedHost, port)}`;
   return `ws://${hostPort(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port)}`;
 }

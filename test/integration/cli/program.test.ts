@@ -8,9 +8,9 @@ import { type Context, exitOf } from '../../../src/cli/context.ts';
 import { cleanVariables } from '../../../src/cli/input/typed-variables.ts';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { describeFailure } from '../../../src/cli/output/advice.ts';
-import { explainListening } from '../../../src/cli/output/start-failure.ts';
 import { COMMANDS } from '../../../src/cli/program.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
+import { explainStart } from '../../../src/server/process/start-failure.ts';
 import { cli } from '../../cli/run.ts';
 
 describe('command line', () => {
@@ -164,7 +164,7 @@ describe('command line', () => {
     ['ENOTFOUND', 'getaddrinfo', 'the setting host (public)'],
   ])('a port that cannot be opened names the setting: %s of %s', (code, syscall, advice) => {
     const explained = (call: string): string =>
-      String(explainListening(Object.assign(new Error(code), { code, syscall: call }), { host: 'public', port: 80 }));
+      String(explainStart(Object.assign(new Error(code), { code, syscall: call }), { host: 'public', port: 80, dataDir: '/data' }));
     expect(explained(syscall)).toContain(`${code}; `);
     expect(explained(syscall)).toContain(advice);
     if (code === 'EACCES') expect(explained('open')).toBe('Error: EACCES');

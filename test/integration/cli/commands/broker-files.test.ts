@@ -4,14 +4,14 @@ import { chmodSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { configuration } from '../../../../src/cli/commands/broker.ts';
-import { Exit } from '../../../../src/cli/context.ts';
+import { configuration, withExitCode } from '../../../../src/cli/commands/broker.ts';
+import { Exit, exitOf } from '../../../../src/cli/context.ts';
 import { freeBasePort } from '../../../../src/cli/local/local-ports.ts';
-import { explainStart } from '../../../../src/cli/output/start-failure.ts';
 import { LedgerClient } from '../../../../src/client/ledger-client.ts';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
 import { createMeta } from '../../../../src/log/metadata/meta.ts';
+import { explainStart } from '../../../../src/server/process/start-failure.ts';
 import { cli } from '../../../cli/run.ts';
 import { authority } from '../../../support/certificates.ts';
 import { tempDisk } from '../../../support/temp-disk.ts';
@@ -161,11 +161,11 @@ describe('exit code 2, after which systemd does not start the broker again', () 
   }, 30_000);
 
   test('missing rights have this code, and faults that may pass do not', () => {
-    const exitFor = (error: Error): unknown => (explainStart(error, { host: 'h', port: 80, dataDir: '/data' }) as { exit?: number }).exit;
+    const exitFor = (error: Error): unknown => exitOf(withExitCode(explainStart(error, { host: 'h', port: 80, dataDir: '/data' })));
     const onDisk = (code: string): unknown => exitFor(new DiskError(code, 'open', '/data/meta.json'));
     const onPort = (code: string): unknown => exitFor(Object.assign(new Error(code), { code, syscall: 'listen' }));
     expect([onDisk('EACCES'), onDisk('EROFS'), onPort('EACCES')]).toEqual([Exit.usage, Exit.usage, Exit.usage]);
-    expect([onDisk('EIO'), onDisk('ENOSPC')]).toEqual([undefined, undefined]);
+    expect([onDisk('EIO'), onDisk('ENOSPC')]).toEqual([Exit.failed, Exit.failed]);
     expect([onPort('EADDRINUSE'), onPort('EADDRNOTAVAIL')]).toEqual([Exit.failed, Exit.failed]);
   });
 });

@@ -1,7 +1,7 @@
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { DIRECTORY_MODE } from '../../io/node/file-modes.ts';
-import { platformOf } from '../../io/node/platform.ts';
+import { DIRECTORY_MODE } from './file-modes.ts';
+import { platformOf } from './platform.ts';
 
 /**
  * Creates a directory and its missing parents, and syncs them so that they survive a power loss. Does not use the `recursive` option of

@@ -1,6 +1,5 @@
 import { type BrokerConfig, ConfigError } from '../../config.ts';
 import { LogForeign } from '../../log/errors.ts';
-import { CommandError, Exit } from '../context.ts';
 
 const FORBIDDEN = 'the user of this process must be able to read and write all of it; change its owner or permissions';
 const NOT_A_DIRECTORY = 'it is not a directory; correct the path';
@@ -16,26 +15,26 @@ const DIRECTORY_FAULTS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Gives a fault of the configuration the exit code for wrong usage, after which supervisors do not start the broker again. Faults that may
- * pass by themselves keep their code: a port or directory that is in use, an address that the machine does not have yet, a full disk.
+ * Adds cause and remedy to the error of a start. A fault that stays until somebody acts becomes a ConfigError. Others may pass by
+ * themselves: a port or directory that is in use, an address that the machine does not have yet, a full disk.
  */
 export function explainStart(error: unknown, config: Pick<BrokerConfig, 'host' | 'port' | 'dataDir'>): unknown {
-  if (error instanceof ConfigError || error instanceof LogForeign) return new CommandError(Exit.usage, error.message, { cause: error });
+  if (error instanceof LogForeign) return new ConfigError([error.message], { cause: error });
   if (!(error instanceof Error)) return error;
   const { code = '', path, syscall } = error as NodeJS.ErrnoException;
   if (path === undefined) return explainListening(error, config);
   const remedy = code === 'ENOENT' && syscall === 'mkdir' ? 'it cannot be created there; correct the path' : DIRECTORY_FAULTS[code];
   if (remedy === undefined) return error;
-  return new CommandError(Exit.usage, `dataDir ${config.dataDir} cannot be used (${error.message}): ${remedy}`, { cause: error });
+  return new ConfigError([`dataDir ${config.dataDir} cannot be used (${error.message}): ${remedy}`], { cause: error });
 }
 
 /** Adds the setting to change to an error of opening a port. Other errors are returned as they are. */
-export function explainListening(error: unknown, { host, port }: Pick<BrokerConfig, 'host' | 'port'>): unknown {
-  if (!(error instanceof Error)) return error;
+function explainListening(error: NodeJS.ErrnoException, { host, port }: Pick<BrokerConfig, 'host' | 'port'>): Error {
   const advice = adviceFor(error, host, port);
+  if (advice === null) return error;
+  const message = `${error.message}; ${advice}`;
   // A port may become free, and an address may be assigned later in the boot. A missing right stays.
-  const exit = (error as NodeJS.ErrnoException).code === 'EACCES' ? Exit.usage : Exit.failed;
-  return advice === null ? error : new CommandError(exit, `${error.message}; ${advice}`, { cause: error });
+  return error.code === 'EACCES' ? new ConfigError([message], { cause: error }) : new Error(message, { cause: error });
 }
 
 function adviceFor({ code, syscall }: NodeJS.ErrnoException, host: string, port: number): string | null {
