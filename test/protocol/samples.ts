@@ -265,7 +265,6 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
     transactions: [{ topic: 't', producerGroup: 'p', open: 2, unanswered: 1, discarded: 0, hasProducer: true }],
     throttled: [{ topic: 't', refused: 4, forMs: 5_000, cause: 'quota' }],
     unacknowledged: [{ group: 'g', consumer: 'c', isManual: true, expired: 2, acknowledged: 0 }],
-    partlyRead: [{ group: 'g', topic: 't', members: 2, subscribers: 1, subscriber: 'a', other: 'b' }],
     expiring: { ageMs: 9, limit: 'size' },
     extended: [{ topic: 't', ageMs: 10 }],
   },
