@@ -88,7 +88,10 @@ export class PullService implements Lifecycle {
     }
     const found = this.#atFollower(request) ? this.#findApplied(waiter) : this.#find(request);
     if (typeof found === 'string') {
-      refuse(this.#context, session, waiter.requestId, found, request);
+      // A member that closes leaves its waiting pulls behind, which is no fault. One that has expired learns of it from its next pull.
+      const left = found === 'UNKNOWN_MEMBER' && waiter.key >= 0 ? this.#context.state.topics.named(request.topic) : undefined;
+      if (left !== undefined) this.#answer(waiter, left.queues[request.queueId] as QueueState, null);
+      else refuse(this.#context, session, waiter.requestId, found, request);
       return;
     }
     const offset = waiter.offset;

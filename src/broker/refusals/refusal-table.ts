@@ -105,6 +105,8 @@ export class RefusalTable {
     const isTraffic = request !== null && (TRAFFIC.has(request.op) || operationOf(request.op)?.movesMessages === true);
     // Look-ups go to all broker groups, and internal topics exist from their first message on. There, "not found" is an ordinary answer.
     if (code.endsWith('_NOT_FOUND') && (!isTraffic || isReservedTopic(topic))) return;
+    // A classic consumer that one broker group has accepted may ask the others for locks before its first heartbeat reaches them.
+    if (code === 'GROUP_NOT_FOUND' && request?.op === Op.groupLock) return;
     const last: Last = {
       code,
       topic,

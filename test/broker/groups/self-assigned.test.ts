@@ -79,6 +79,16 @@ describe('a group whose members share out the queues themselves', () => {
     expect(broker.ask(broker.gateway, Op.groupHeartbeat, { group: 'g', member: 'a', epoch, retries: true })).toEqual({ assignment: null });
   });
 
+  test('ends the waiting pull of a member that has left without a refusal, and refuses its next one', () => {
+    const broker = new Broker();
+    broker.enter('a');
+    const waiting = broker.pull(broker.gateway, { group: 'g', member: 'a', offset: 5, waitMs: 5_000 });
+    broker.ask(broker.gateway, Op.groupLeave, { group: 'g', member: 'a' });
+    broker.sent(broker.gateway, 'T', 0, makeBatch({ idLow: 9 }));
+    broker.pass(5);
+    expect([broker.gateway.answers.get(waiting), broker.pulled('a')]).toMatchObject([{ nextOffset: 5, batches: [] }, 'UNKNOWN_MEMBER']);
+  });
+
   test('has a lag in the queues that no member reads', () => {
     const broker = new Broker();
     const lag = (): unknown => broker.ask(broker.gateway, Op.groupDescribe, { group: 'g' }).queues.find(({ topic }) => topic === 'T')?.lag;

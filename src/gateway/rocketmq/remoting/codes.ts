@@ -126,3 +126,13 @@ export function refusalOf(error: unknown): { readonly code: ResponseCode; readon
   const { code, message } = asLedgerError(error);
   return { code: CODES[code] ?? ResponseCode.SYSTEM_ERROR, remark: message };
 }
+
+/** @returns null if the work fails with this code */
+export async function unless<T>(code: ErrorCode, work: Promise<T>): Promise<T | null> {
+  try {
+    return await work;
+  } catch (error) {
+    if (error instanceof LedgerError && error.code === code) return null;
+    throw error;
+  }
+}

@@ -127,8 +127,13 @@ export class Consuming implements RemotingPart {
   async #listMembers(request: RemotingRequest): Promise<Answer> {
     const { cluster, brokerName, fields } = request;
     const group = fields.text('consumerGroup');
-    await this.#members.of(request, group)?.join(brokerName);
-    const { members } = (await cluster.core.askLeader(brokerName, Op.groupMembers, { group }, REQUEST_TIMEOUT_MS)).body;
+    const ask = async (): Promise<readonly string[]> => {
+      await this.#members.of(request, group)?.join(brokerName);
+      return (await cluster.core.askLeader(brokerName, Op.groupMembers, { group }, REQUEST_TIMEOUT_MS)).body.members;
+    };
+    let members = await ask();
+    // A client asks as soon as one broker group has accepted it, while its first heartbeat to the others is still on its way.
+    if (members.length === 0 && (await this.#members.hears(request, group))) members = await ask();
     // With an empty list, a client would drop its queues.
     if (members.length === 0) throw new RemotingError(ResponseCode.SYSTEM_ERROR, `no consumer for this group, ${group}`);
     return { body: JSON.stringify({ consumerIdList: members }) };

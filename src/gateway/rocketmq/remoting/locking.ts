@@ -1,4 +1,5 @@
 import { Op, type RequestBody } from '../../../protocol/operations.ts';
+import { unless } from './codes.ts';
 import type { Answer, RemotingConnection } from './connection.ts';
 import { Fields } from './fields.ts';
 import type { OffsetCommits } from './offset-commits.ts';
@@ -22,7 +23,10 @@ export class Locking {
   async lock(request: RemotingRequest): Promise<Answer> {
     const { cluster, connection } = request;
     const { brokerName, ...locks } = locksOf(request);
-    const { index, errors } = (await cluster.core.askLeader(brokerName, Op.groupLock, locks, REQUEST_TIMEOUT_MS)).body;
+    const reply = await unless('GROUP_NOT_FOUND', cluster.core.askLeader(brokerName, Op.groupLock, locks, REQUEST_TIMEOUT_MS));
+    // The client's first heartbeat is still on its way. Its join makes it ask again.
+    if (reply === null) return { body: JSON.stringify({ lockOKMQSet: [] }) };
+    const { index, errors } = reply.body;
     this.#answered.set(connection, (this.#answered.get(connection) ?? new Map<string, number>()).set(brokerName, index));
     const locked = locks.queues.filter((_, at) => errors[at] === 0);
     return { body: JSON.stringify({ lockOKMQSet: locked.map((queue) => ({ brokerName, ...queue })) }) };

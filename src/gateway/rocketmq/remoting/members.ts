@@ -12,6 +12,8 @@ import { type WantedStart, wantedStartOf } from './start-offsets.ts';
 const SESSION = { heartbeatIntervalMs: 2_000, sessionTimeoutMs: 10_000 } as const;
 /** As in RocketMQ. Clients send a heartbeat every 30 s. */
 const SILENCE_MS = 120_000;
+/** Clients give up a request after 3 s. */
+const AWAIT_HEARTBEAT = { forMs: 2_000, everyMs: 50 } as const;
 
 export interface Subscription {
   readonly expression: string;
@@ -143,6 +145,14 @@ export class Members {
   of({ connection, cluster }: RemotingRequest, group: string): Consumer | undefined {
     const consumer = this.#byConnection.get(connection)?.get(group);
     return consumer?.cluster === cluster ? consumer : undefined;
+  }
+
+  /** Waits briefly until of() knows the consumer. @returns whether it does */
+  async hears(request: RemotingRequest, group: string): Promise<boolean> {
+    const { forMs, everyMs } = AWAIT_HEARTBEAT;
+    for (let waitedMs = 0; waitedMs < forMs && this.of(request, group) === undefined; waitedMs += everyMs)
+      await request.cluster.core.sleep(everyMs);
+    return this.of(request, group) !== undefined;
   }
 
   async heard(request: RemotingRequest, all: readonly Declaration[]): Promise<void> {

@@ -4,7 +4,6 @@
  */
 import { type GroupOutcome, type GroupPort, groupsOf } from '../../../../client/admin/every-group.ts';
 import type { MessageQueue } from '../../../../client/message-queue.ts';
-import { type ErrorCode, LedgerError } from '../../../../protocol/errors.ts';
 import { RemotingError, ResponseCode } from '../codes.ts';
 import type { Answer } from '../connection.ts';
 import type { RemotingRequest } from '../request.ts';
@@ -24,16 +23,6 @@ export function ownGroupOf({ cluster, brokerName }: RemotingRequest): GroupPort 
 export function complete<T extends Pick<GroupOutcome, 'failed'>>(outcome: T): T {
   if (outcome.failed[0] !== undefined) throw outcome.failed[0].error;
   return outcome;
-}
-
-/** @returns null if the work fails with this code */
-export async function unless<T>(code: ErrorCode, work: Promise<T>): Promise<T | null> {
-  try {
-    return await work;
-  } catch (error) {
-    if (error instanceof LedgerError && error.code === code) return null;
-    throw error;
-  }
 }
 
 export const invalid = (text: string): RemotingError => new RemotingError(ResponseCode.INVALID_PARAMETER, text);

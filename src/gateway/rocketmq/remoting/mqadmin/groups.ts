@@ -4,11 +4,11 @@ import { GroupControlAdmin } from '../../../../client/admin/group-controls.ts';
 import { inspectGroup, listGroups } from '../../../../client/admin/partial-lists.ts';
 import { type GroupSettings, MAX_GROUP_RETRY_DELAYS } from '../../../../protocol/operations/group-controls.ts';
 import { Op } from '../../../../protocol/operations.ts';
-import { RemotingError, ResponseCode } from '../codes.ts';
+import { RemotingError, ResponseCode, unless } from '../codes.ts';
 import type { Answer } from '../connection.ts';
 import { Fields } from '../fields.ts';
 import type { RemotingPart, RemotingRequest } from '../request.ts';
-import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf, unless } from './common.ts';
+import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf } from './common.ts';
 
 /** `updateSubGroup`, `deleteSubGroup`, `consumerProgress`, `consumerConnection` and `resetOffsetByTime`, and the list of RocketMQ's dashboard. */
 export const GROUP_COMMANDS: RemotingPart = {

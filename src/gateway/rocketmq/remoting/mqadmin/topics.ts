@@ -16,10 +16,11 @@ import { ReplicationMode } from '../../../../protocol/operations/send.ts';
 import type { TopicDescription } from '../../../../protocol/operations/topics.ts';
 import { Op } from '../../../../protocol/operations.ts';
 import { Perm } from '../../../../protocol/perm.ts';
+import { unless } from '../codes.ts';
 import { MAX_QUEUES } from '../commit-log-offset.ts';
 import type { Answer } from '../connection.ts';
 import type { RemotingPart, RemotingRequest } from '../request.ts';
-import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf, unless } from './common.ts';
+import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf } from './common.ts';
 
 /** `topicList`, `topicStatus`, `updateTopic`, `updateTopicPerm` and `deleteTopic`, and the lists of RocketMQ's dashboard. */
 export const TOPIC_COMMANDS: RemotingPart = {

@@ -307,6 +307,16 @@ test('a message that is sent back after its commit is retried, also as a copy', 
   expect((await consumer.first('%RETRY%afterwards', 1)).body).toBe('2');
 });
 
+test('a consumer that asks for members and locks before its first heartbeat is not refused', async () => {
+  await using consumer = new Consumer('hasty');
+  const members = consumer.members();
+  expect(await consumer.lock()).toEqual([]);
+  await consumer.ask('heartbeat', {}, { clientID: consumer.id, consumerDataSet: [{ groupName: consumer.group }] });
+  expect(await members).toEqual([consumer.id]);
+  const { refusals = [] } = (await cluster.core.askLeader('a', Op.diagnose, {})).body;
+  expect(refusals.filter(({ group }) => group === consumer.group)).toEqual([]);
+});
+
 test('SQL that a pull calls a list of tags, as those of the client for Go do, is still SQL', async () => {
   await using consumer = await Consumer.start('posted', 'c1', { subString: 'n = 1', expressionType: 'SQL92' });
   const { body } = await consumer.pull(0, { sysFlag: 4, subscription: 'n = 1', expressionType: 'TAG' });
