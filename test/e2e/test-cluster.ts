@@ -89,6 +89,18 @@ export class TestCluster {
     );
   }
 
+  /** Freezes all other replicas during `work`, so that no broker group has a majority. @param running replica ids by broker group */
+  async whileAlone(running: ReadonlyMap<string, number>, work: () => Promise<unknown>): Promise<void> {
+    const others = this.local.replicas.filter(({ brokerName, replicaId }) => running.get(brokerName) !== replicaId);
+    const pids = others.flatMap(({ pid }) => pid ?? []);
+    for (const pid of pids) process.kill(pid, 'SIGSTOP');
+    try {
+      await work();
+    } finally {
+      for (const pid of pids) process.kill(pid, 'SIGCONT');
+    }
+  }
+
   /** @returns the value of a metric that has a single series; null when the replica does not export it */
   async metric(replicaId: number, name: string, brokerName = 'a'): Promise<number | null> {
     const page = await httpGet(`${this.local.replica(replicaId, brokerName).adminUrl}/metrics`, 5_000);
