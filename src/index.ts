@@ -80,8 +80,17 @@ export { MemoryMarks } from './client/idempotent/memory-marks.ts';
 export { PostgresMarks } from './client/idempotent/postgres-marks.ts';
 export { type RedisCommands, RedisMarks, type RedisScripts } from './client/idempotent/redis-marks.ts';
 export { SqliteMarks, type SqliteMarksOptions } from './client/idempotent/sqlite-marks.ts';
-export type { AddOptions, JobBody, JobQueueOptions, NewJob, WorkOptions } from './client/jobs/job-options.ts';
+export type {
+  AddOptions,
+  BatchWorkOptions,
+  JobBody,
+  JobQueueOptions,
+  JobSchedule,
+  NewJob,
+  WorkOptions,
+} from './client/jobs/job-options.ts';
 export { JobQueue } from './client/jobs/job-queue.ts';
+export { PartlyAddedError } from './client/jobs/partly-added-error.ts';
 export { type ConnectOptions, LedgerClient } from './client/ledger-client.ts';
 export type { ReceivedMessage } from './client/message.ts';
 export type { MessageQueue } from './client/message-queue.ts';
@@ -99,7 +108,13 @@ export {
   type ProducerOptions,
 } from './client/options.ts';
 export { PopConsumer } from './client/pop/pop-consumer.ts';
-export { POP_CONSUMER_DEFAULTS, type PopConsumerOptions } from './client/pop/pop-settings.ts';
+export {
+  type JobBatchHandler,
+  type JobHandler,
+  type JobHandlers,
+  POP_CONSUMER_DEFAULTS,
+  type PopConsumerOptions,
+} from './client/pop/pop-settings.ts';
 export { PoppedMessage } from './client/pop/popped-message.ts';
 export { Producer } from './client/producing/producer.ts';
 export { selectByOrderingKeyHash } from './client/producing/selector.ts';
@@ -149,6 +164,7 @@ export type {
   HandlerOption,
   HandlerResult,
   HandlerStatistics,
+  JobContext,
   JsonMessage,
   Listener,
   ListenerResult,

@@ -69,6 +69,8 @@ function messageHandlers(services: Services, context: BrokerContext): Pick<Handl
         if (isRemoved) metrics.event('job remove', { topic, group, msgId, requestId: id, ...requester(session) });
         session.respond(Op.jobRemove, id, { isRemoved });
       }),
+    jobQueueRegister: (session, id, body) =>
+      answer(session, id, jobs.registration.register(session, body), (done) => session.respond(Op.jobQueueRegister, id, done)),
     delayCancel: (session, id, body, key) =>
       answer(session, id, delays.cancel(body, key), () => {
         metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, requestId: id, ...requester(session) });
@@ -131,6 +133,7 @@ function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation>
     deadLetterMarks: (session, id, body) => sendBacks.marks(session, id, body),
     pop: (session, id, body, key) => {
       backlogs.reportDrops(session, body);
+      services.jobs.registration.popping(session, body);
       pops.pop(session, id, body, key);
     },
     popAck: (session, id, body, key) => pops.receipts.ack(session, id, body, key),

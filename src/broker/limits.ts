@@ -77,6 +77,8 @@ export const StateLimits = {
   maxCancelledMessagesSinceV10: 1_250_000,
   /** Removed jobs that the cursors of their groups have not passed. */
   maxRemovedJobs: 10_000,
+  /** Pairs of group and queue in which the group began behind stored messages; beyond, the skipped jobs show as finished. */
+  maxGroupBeginnings: 20_000,
   /**
    * Copied batches that references in queues point at, and moved timers whose old units are not trimmed yet, ≈ 50 bytes each; beyond,
    * nothing more is copied, and the log is not trimmed.

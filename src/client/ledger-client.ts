@@ -11,6 +11,7 @@ import { Consumer } from './consuming/consumer.ts';
 import { PullConsumer } from './consuming/pull-consumer.ts';
 import type { JobBody, JobQueueOptions } from './jobs/job-options.ts';
 import { JobQueue, type JobQueuePorts } from './jobs/job-queue.ts';
+import { Registration } from './jobs/registration.ts';
 import type { Link } from './link.ts';
 import { type MemberPush, openCore } from './open-core.ts';
 import { milliseconds } from './options/field.ts';
@@ -44,7 +45,7 @@ const CONNECT_OPTIONS = new Shape<ConnectOptions>('options of connect()', { time
  * of producers and consumers. The constructor does not wait for a connection; the first operation does.
  */
 export class LedgerClient {
-  /** Name of this client: the option `clientId`, or a random name. */
+  /** Name of this client: the option `clientId`, or the name of the host with a random part. */
   readonly clientId: string;
   readonly #core: ClientCore;
   readonly #router: Router;
@@ -54,6 +55,7 @@ export class LedgerClient {
   readonly #transactionProducers = new Set<TransactionProducer>();
   readonly #consumers = new Set<Consumer | PopConsumer>();
   readonly #jobPorts: JobQueuePorts;
+  readonly #registrations = new Map<string, Registration>();
   #nextConsumer = 1;
   /** Number of unfinished connect() calls. Their callers get an error if no broker answers, so there is no warning. */
   #connecting = 0;
@@ -85,6 +87,12 @@ export class LedgerClient {
       core: this.#core,
       admin: this.admin(),
       producer: (given) => (given === undefined ? jobProducer : this.producer(given)),
+      registration: (names) => {
+        const key = `${names.topic} ${names.group} ${names.consumeFromWhere}`;
+        const registration = this.#registrations.get(key) ?? new Registration(this.#core, names);
+        this.#registrations.set(key, registration);
+        return registration;
+      },
       worker: (given) => this.popConsumer(given),
     };
   }
@@ -191,6 +199,9 @@ export class LedgerClient {
     this.#state = this.#consumers.size > 0 ? 'draining' : 'closed';
     await Promise.all([...this.#consumers].map((consumer) => consumer.close()));
     this.#state = 'closed';
+    // Jobs that wait for their registration count as sends that have begun.
+    const held = [...this.#registrations.values()].flatMap(({ releasing }) => releasing ?? []);
+    if (held.length > 0) await Promise.all(held);
     this.#requests.close();
     await Promise.all([this.#producers, ...this.#transactionProducers].map((producer) => producer.close()));
     this.#core.close();

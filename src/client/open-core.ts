@@ -1,4 +1,5 @@
 import { DialTls } from '../io/node/dial-tls.ts';
+import { shortHostName } from '../io/node/host-name.ts';
 import { nodeIo } from '../io/node/io.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import type { GroupWarning } from '../protocol/operations/backlogs.ts';
@@ -43,7 +44,8 @@ export function openCore(given: ClientOptions, agent: string, events: CoreEvents
   const seeds = parseEndpoints(options.endpoints);
   const usesTls = seeds.some((endpoint) => /^wss:/i.test(endpoint));
   const io = options.io ?? nodeIo({ tls: tlsOf(options.tls, usesTls) });
-  const clientId = options.clientId ?? `client-${io.random.u32().toString(36)}${io.random.u32().toString(36)}`;
+  const host = options.io === undefined ? `${shortHostName()}-` : '';
+  const clientId = options.clientId ?? `client-${host}${io.random.u32().toString(36)}${io.random.u32().toString(36)}`;
   const { namespace, zone, requestTimeoutMs, keepAliveMs, maxFrameBytes } = settings;
   const hello = { clientId, namespace, zone, agent };
   const reconnect = {

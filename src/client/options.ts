@@ -74,7 +74,7 @@ export interface ClientOptions {
    * LEDGERMQ_RELAY, or `auto`.
    */
   readonly relay?: 'auto' | 'always' | 'never';
-  /** Name of this client in logs, quotas and consumer groups. Default: a random name. */
+  /** Name of this client in logs, quotas and consumer groups. Default: `client-`, the name of the host, and a random part. */
   readonly clientId?: string;
   /** Not supported: rejected. Write the namespace in front of topic names instead, like `shop%orders`. */
   readonly namespace?: string;

@@ -142,10 +142,13 @@ export interface ConsumeContext {
   /** Number of this attempt, from 1. In a batch: that of the first message. */
   readonly attempt: number;
   /**
-   * Aborted when close() begins (it waits for the handler for releaseTimeoutMs), after consumeTimeoutMs, and when the consumer has lost the
-   * message or its queue. After that, another consumer may process the same message. A failure during close() never makes a dead letter.
+   * Aborted after consumeTimeoutMs, and when the consumer has lost the message or its queue. After that, another consumer may process the
+   * same message. close() aborts it, too: with work() when releaseTimeoutMs has ended, otherwise at once (`abortsAtClose`). A failure during
+   * close() never makes a dead letter.
    */
   readonly signal: AbortSignal;
+  /** Only for jobs. Aborted when close() begins, so that a long job can save its progress and throw. That counts as no attempt. */
+  readonly closing?: AbortSignal;
   /** Set it before you throw: the delay before the next attempt, up to 12 h. null (the initial value): the usual delay. */
   retryDelayMs: number | null;
   /**
@@ -168,6 +171,11 @@ export interface ConsumeContext {
   delayLevelWhenNextConsume: number;
   /** RocketMQ's form of retryDelayMs with `ordered`, 10…30,000 ms; null = the setting of the consumer. */
   suspendCurrentQueueTimeMillis: number | null;
+}
+
+/** Context of one call of a worker's handler. */
+export interface JobContext extends ConsumeContext {
+  readonly closing: AbortSignal;
 }
 
 /** An attempt that has failed. Logs and JSON show the ids and places of its messages, but not their content. */

@@ -23,7 +23,7 @@ const counted = (count: number, noun: string): string => `${count.toLocaleString
 export function jobDetails(job: JobState, timeText: (ms: number) => string): string {
   const { state, attempts, consumer, dueAtMs, before, reason, letter } = job;
   if (state === 'finished') return 'acknowledged, filtered or skipped';
-  if (state === 'unknown') return 'its retry or dead letter may have been dropped, or its batch has too many retries to follow';
+  if (state === 'unknown') return reason ?? 'its retry or dead letter may have been dropped, or its batch has too many retries to follow';
   const parts = [
     attempts !== undefined && (state === 'inProgress' ? `attempt ${attempts}` : `after ${counted(attempts, 'attempt')}`),
     consumer !== undefined && `at ${consumer}`,

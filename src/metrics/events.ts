@@ -151,6 +151,7 @@ export const EVENTS = {
   'dead letter remove': 'info',
   'delayed message cancel': 'info',
   'job remove': 'info',
+  'job queue register': 'info',
   'group delete': 'info',
   'consumer group settings': 'info',
   'consumer group pause': 'info',

@@ -43,7 +43,7 @@ import {
   groupUnlock,
 } from './operations/groups.ts';
 import { history } from './operations/history.ts';
-import { jobRemove, jobState } from './operations/jobs.ts';
+import { jobQueueRegister, jobRemove, jobState } from './operations/jobs.ts';
 import { messageGet, messageQuery } from './operations/messages.ts';
 import { offsetCommit, offsetFetch, queueRange } from './operations/offsets.ts';
 import { type BodyCodec, codecOf, type Operation } from './operations/operation.ts';
@@ -101,6 +101,7 @@ export const OPERATIONS = {
   sendRetries,
   jobState,
   jobRemove,
+  jobQueueRegister,
   pull,
   offsetCommit,
   offsetFetch,

@@ -205,6 +205,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.dedupKeyGet]: { topic: 't', key: 'order-4711/paid' },
   [Op.jobState]: { id: 'AB'.repeat(16), topic: 't', group: '' },
   [Op.jobRemove]: { id: 'AB'.repeat(16), topic: 't', group: 'g' },
+  [Op.jobQueueRegister]: { topic: 't', group: 'g', begin: 'alone', isTrial: false },
   [Op.delayCancel]: { id: 'AB'.repeat(16), topic: 't' },
   [Op.delayList]: { maxBuckets: 10 },
   [Op.transactionEnd]: { ...transaction, producerGroup: 'p', outcome: 'commit', source: 'producer' },
@@ -356,6 +357,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.dedupKeyGet]: { stored: { msgId: 'AB'.repeat(16), untilMs: 1_700_000_000_000 } },
   [Op.jobState]: { groups: [{ group: 'g', state: 'retrying', attempts: 2, dueAtMs: 1_700_000_000_000 }], hasMore: false },
   [Op.jobRemove]: { isRemoved: true },
+  [Op.jobQueueRegister]: { isKnown: false, isRegistered: true },
   [Op.delayCancel]: {},
   [Op.delayList]: {
     logTimeMs: 1,

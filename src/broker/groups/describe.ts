@@ -124,7 +124,7 @@ export function groupQueue(group: GroupState, key: number, state: BrokerStateMac
 /** The group may change between the steps, so the queues of a large one can be newer than its epoch and members. */
 export function* groupDescription(group: GroupState, context: Sources, registry: ConsumerRegistry, budget: Budget): Task<GroupDescription> {
   const { state } = context;
-  const isPopped = group.members.size === 0 && (state.pop.queuesOf(group.name) !== undefined || registry.of(group.name).length > 0);
+  const isPopped = group.members.size === 0 && (state.workerGroups.has(group.name) || registry.of(group.name).length > 0);
   const pops = isPopped ? new PopSummary(context, registry, group.name) : null;
   const members = [...group.members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   const queues: GroupQueue[] = [];

@@ -4,6 +4,8 @@ import { ERRORS } from '../../protocol/errors.ts';
 import { dlqTopicOf, retryTopicOf } from '../../protocol/names.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { GroupControls } from '../controls/state.ts';
+import type { GroupBeginnings } from '../jobs/beginnings.ts';
+import type { WorkerGroups } from '../jobs/worker-groups.ts';
 import { StateLimits } from '../limits.ts';
 import type { PopTable } from '../pop/state.ts';
 import { type Backlogs, BROADCAST_PREFIX } from '../retention/backlog/backlogs.ts';
@@ -25,6 +27,8 @@ export interface GroupCommandPorts {
   readonly groups: Groups;
   readonly locks: QueueLocks;
   readonly pop: PopTable;
+  readonly workerGroups: WorkerGroups;
+  readonly beginnings: GroupBeginnings;
   readonly controls: GroupControls;
   readonly retries: Retries;
   readonly backlogs: Backlogs;
@@ -55,7 +59,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   }
 
   handle(command: CommandsIn<typeof GROUP_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
-    const { groups, pop, groupChanged } = this.#ports;
+    const { beginnings, featureLevel, groups, pop, groupChanged } = this.#ports;
     const changed = (group: string, isChanged: boolean): CommandResult => {
       if (isChanged) groupChanged(group);
       return resultOf(null);
@@ -74,7 +78,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         return changed(command.group, groups.leave(command.group, command.member, index));
       case 'groupExpire': {
         const { group, member, joinIndex } = command;
-        const isCounted = this.#ports.featureLevel() >= groups.deathCounts.level;
+        const isCounted = featureLevel() >= groups.deathCounts.level;
         return changed(
           group,
           isCounted ? groups.expire(group, member, joinIndex, index, false) : groups.remove(group, member, joinIndex, index),
@@ -92,6 +96,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         const error = groups.resetOffset(group, topicId, queueId, offset, index);
         if (error === null) {
           pop.reset(group, topicId, queueId, offset);
+          if (featureLevel() >= beginnings.level) beginnings.reset(group, [topicId, queueId, offset], previous < 0);
           groupChanged(group);
         }
         return resultOf(error, [previous]);
@@ -171,6 +176,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     const own = backlogs.of(group).filter(({ queue }) => queue.topic === topic);
     const messages = own.reduce((sum, backlog) => sum + backlogs.countBefore(backlog, backlog.queue.nextOffset), 0);
     pop.forgetTopic(name, topic);
+    this.#ports.beginnings.dropGroup(name, topicId);
     return resultOf(null, [groups.forgetTopic(group, topic), messages]);
   }
 
@@ -225,6 +231,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   #end(name: string, deadLetters: boolean): number {
     const { groups, groupChanged, pop, retries, topics, dropTopic } = this.#ports;
     pop.dropGroup(name);
+    this.#ports.workerGroups.dropGroup(name);
+    this.#ports.beginnings.dropGroup(name);
     this.#ports.locks.dropGroup(name);
     groups.delete(name);
     const retry = topics.named(retryTopicOf(name));

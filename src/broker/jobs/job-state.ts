@@ -10,6 +10,7 @@ import type { Sighting, Trace } from './trace.ts';
 type State = Omit<JobState, 'group'>;
 
 const FINISHED: State = { state: 'finished' };
+const BEFORE_BEGINNING: State = { state: 'unknown', reason: 'the group began behind this job, and never got it' };
 
 /** Derives the state of a message in one consumer group from its places, and from the group's offsets and checkpoints. */
 export class JobStates {
@@ -55,7 +56,7 @@ export class JobStates {
   }
 
   #inQueue(group: string, { queue }: Sighting, offset: number): State {
-    const { groups, pop, retries } = this.#context.state;
+    const { beginnings, groups, pop, retries } = this.#context.state;
     const key = queueKey(queue.topic.id, queue.queueId);
     if (pop.removed.of(placeOf(group, queue))?.has(offset) === true) return { state: 'removed' };
     const popped = pop.queuesOf(group)?.get(key);
@@ -63,7 +64,8 @@ export class JobStates {
     if (offset >= reached) return retries.isSentBack(group, key, offset) ? FINISHED : { state: 'waiting', before: offset - reached };
     if (popped?.waiting.has(offset) === true) return { state: 'waiting' };
     const checkpoint = popped?.checkpointWith(offset);
-    return checkpoint === undefined ? FINISHED : this.#popped(checkpoint);
+    if (checkpoint !== undefined) return this.#popped(checkpoint);
+    return offset < beginnings.of(group, queue) ? BEFORE_BEGINNING : FINISHED;
   }
 
   #popped(checkpoint: Checkpoint): State {

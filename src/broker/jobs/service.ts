@@ -15,6 +15,7 @@ import { BROADCAST_PREFIX } from '../retention/backlog/backlogs.ts';
 import type { Session } from '../session.ts';
 import { type QueueState, queueKey, type TopicState, topicIdOf } from '../topics/state.ts';
 import { JobStates, sightingsFor } from './job-state.ts';
+import { WorkerRegistration } from './registration.ts';
 import { Tracer, type TracerParts } from './trace.ts';
 
 /** Requests that read the log at a time. Clients repeat the others. */
@@ -44,9 +45,11 @@ export class JobService {
   readonly #tracer: Tracer;
   readonly #states: JobStates;
   #running = 0;
+  readonly registration: WorkerRegistration;
 
   constructor(parts: Parts) {
     this.#parts = parts;
+    this.registration = new WorkerRegistration(parts.context, parts.commands);
     this.#tracer = new Tracer(parts);
     this.#states = new JobStates(parts.context, parts.pops.registry);
   }
@@ -111,7 +114,7 @@ export class JobService {
     const { commands, context, pops } = this.#parts;
     const { group } = job;
     // Members would get the job nevertheless, and a group without any may just be restarting them.
-    const isPopped = context.state.pop.queuesOf(group) !== undefined || pops.registry.of(group).length > 0;
+    const isPopped = context.state.workerGroups.has(group) || pops.registry.of(group).length > 0;
     if (!isPopped && !context.state.controls.isLimited(group)) throw this.#refusal('GROUP_MODE_CONFLICT', job);
     const error = await new Promise<ErrorCode | null>((done) =>
       commands.propose({ type: 'popRemove', ...placeOf(group, queue), offset }, done),
@@ -126,7 +129,7 @@ export class JobService {
     const { context } = this.#parts;
     const { brokerName } = context.state;
     const causes: Partial<Record<ErrorCode, string>> = {
-      GROUP_MODE_CONFLICT: `a job can be removed only for a group of workers, and no worker of consumer group ${group} has run at broker group ${brokerName}: check the name, or start a popConsumer() once. To keep it from running jobs, pause the group first`,
+      GROUP_MODE_CONFLICT: `a job can be removed only for a group of workers, and consumer group ${group} is none at broker group ${brokerName}: check the name, or register it with \`ledgermq topic create ${topic} --workers ${group}\``,
       TOO_MANY: `broker group ${brokerName} keeps at most ${StateLimits.maxRemovedJobs} removed jobs that their groups have not passed, and ${topic} has used up its share: let the workers catch up, or skip the backlog with \`ledgermq group reset-offset\``,
     };
     return code in causes ? new LedgerError(code, causes[code]) : refusalError(context, code, { topic, group, messageId: id });

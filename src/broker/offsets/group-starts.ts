@@ -8,6 +8,7 @@ import type { BrokerContext } from '../context.ts';
 import type { GatheredCommit, QueueOffset } from '../groups/commands.ts';
 import type { OwnedQueue } from '../groups/group-rebalance.ts';
 import type { GroupState } from '../groups/state.ts';
+import { proposeBeginnings } from '../jobs/beginnings.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { QueueState } from '../topics/state.ts';
@@ -156,6 +157,7 @@ export class GroupStarts {
         if (error === null) resolve(results.filter((result) => result !== 0).map(errorCodeOf));
         else reject(refusalError(this.#context, error, { group: groupName }));
       });
+      proposeBeginnings(this.#context, this.#commands, groupName, [...byOwner.values()].flat());
     });
   }
 

@@ -4,6 +4,7 @@ import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
 import type { QueueOffset } from '../groups/commands.ts';
 import type { GroupState } from '../groups/state.ts';
+import { proposeBeginnings } from '../jobs/beginnings.ts';
 import { beginOffset, KEEP_PRESET } from '../offsets/group-starts.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
@@ -115,10 +116,19 @@ export class PopStarts {
         if (error === null && refused === undefined) this.#continue(start);
         else done(error ?? errorCodeOf(refused as number));
       });
+      proposeBeginnings(this.#context, this.#commands, group, places);
+      this.#proposeWorkers(group);
     };
     const offsets = this.#offsets(start, queues);
     if (offsets.every((offset) => typeof offset === 'number')) propose(offsets);
     else Promise.all(offsets).then(propose, (error: unknown) => done(error instanceof LedgerError ? error.code : 'INTERNAL'));
+  }
+
+  /** Offsets alone do not show that a group pops, and its workers may stay idle. */
+  #proposeWorkers(group: string): void {
+    const { featureLevel, workerGroups } = this.#context.state;
+    if (featureLevel >= workerGroups.level && !workerGroups.has(group))
+      this.#commands.propose({ type: 'workersSeen', group }, () => undefined);
   }
 
   #nextQueues(start: Start): QueueState[] {

@@ -50,6 +50,7 @@ type ExplainedInPlace =
   | 'GROUP_IN_USE'
   | 'IN_PROGRESS'
   | 'INVALID_BODY'
+  | 'UNKNOWN_TAG'
   | 'MESSAGE_TOO_LARGE'
   | 'NO_ROUTE'
   | 'QUOTA_EXCEEDED'
@@ -151,6 +152,8 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     subject.messageId === undefined
       ? rangeText(context, subject)
       : `broker group ${context.state.brokerName} has no message ${subject.messageId}: the id is wrong, or retention has removed it (setting retentionHours)`,
+  SECOND_GROUP: (_context, { group, topic }) =>
+    `topic ${topic} already has a group of workers: check the name ${group}, or say where the new group begins`,
   JOB_RUNNING: (_context, { group, messageId }) =>
     `a consumer of group ${group} has message ${messageId}; try again when the attempt has ended, which \`ledgermq message status ${messageId}\` shows`,
   ALREADY_DELIVERED: (_context, { messageId }) =>

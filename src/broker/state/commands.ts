@@ -9,6 +9,7 @@ import { CONTROL_COMMANDS } from '../controls/commands.ts';
 import { DEDUP_COMMANDS } from '../dedup/commands.ts';
 import { DELAY_COMMANDS } from '../delay/commands.ts';
 import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/commands.ts';
+import { BEGINNING_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import {
@@ -52,6 +53,8 @@ const COMMANDS = {
   ...DEDUP_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...POP_COMMANDS,
+  ...WORKER_COMMANDS,
+  ...BEGINNING_COMMANDS,
   ...RETRY_COMMANDS,
   ...TRANSACTION_COMMANDS,
   ...USER_COMMANDS,

@@ -22,6 +22,9 @@ import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/comman
 import { GroupCommands } from '../groups/group-commands.ts';
 import { QueueLocks } from '../groups/queue-locks.ts';
 import { Groups, isClaimed } from '../groups/state.ts';
+import { GroupBeginnings } from '../jobs/beginnings.ts';
+import { BEGINNING_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { WorkerGroups } from '../jobs/worker-groups.ts';
 import { offsetCommands } from '../offsets/offset-commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
 import { PopTable } from '../pop/state.ts';
@@ -128,6 +131,8 @@ export class BrokerStateMachine implements StateMachine {
   readonly retries: Retries;
   readonly deadLetterReasons = new DeadLetterReasons();
   readonly pop: PopTable;
+  readonly beginnings: GroupBeginnings = new GroupBeginnings(this);
+  readonly workerGroups: WorkerGroups = new WorkerGroups(this);
   readonly quotas = new Quotas();
   readonly schedules = new Schedules((topicId) => this.topics.withId(topicId) !== undefined);
   readonly users = new Users();
@@ -311,7 +316,11 @@ export class BrokerStateMachine implements StateMachine {
     this.#handle(OFFSET_COMMANDS, offsetCommands(groups, groupChanged));
     this.#add(controls, CONTROL_COMMANDS, controls);
     this.#add(this.locks, LOCK_COMMANDS, this.locks);
+    this.#add(this.workerGroups, WORKER_COMMANDS, this.workerGroups);
+    this.#add(this.beginnings, BEGINNING_COMMANDS, this.beginnings);
     const commands = new GroupCommands({
+      workerGroups: this.workerGroups,
+      beginnings: this.beginnings,
       locks: this.locks,
       backlogs: this.backlogs,
       drops: this.drops,

@@ -8,9 +8,12 @@ export function apiReference(): string {
   const blocks = [
     '# API of the client',
     'Generated from the comments in the source by `npm run reference`; do not edit. Your editor shows the types. [Options](client-options.md) have a page of their own.',
+    '## Job queue',
+    'The result of `client.jobs(topic, options?)`.',
+    table('client/jobs/job-queue.ts', 'JobQueue'),
     '## Received message',
     table('client/message.ts', 'ReceivedMessage'),
-    'A job, which comes from `popConsumer()`, also has these members:',
+    'A job, which comes from `work()` or `popConsumer()`, also has these members:',
     table('client/pop/popped-message.ts', 'PoppedMessage'),
     '## Handler context',
     'The second argument of a handler.',
@@ -37,6 +40,8 @@ function table(file: string, type: string): string {
   const rows = ['| name | meaning |', '| --- | --- |'];
   for (const [, comment = '', modifiers = '', name, rest = ''] of body.matchAll(MEMBER)) {
     if (comment.includes('@internal') || /set|static|private|protected/.test(modifiers)) continue;
+    // Overloads share the comment of the first one.
+    if (comment === '' && rows.at(-1)?.startsWith(`| \`${name}(`) === true) continue;
     rows.push(`| \`${name}${modifiers.includes('get') ? '' : parameters(rest)}\` | ${prose(comment)} |`);
   }
   return rows.join('\n');

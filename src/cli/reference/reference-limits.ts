@@ -36,6 +36,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxJobKeyGroups: ['consumer groups with such jobs in one topic', REFUSED],
   maxCancelledMessages: ['cancelled delayed messages that are not yet due, below feature level 10', REFUSED],
   maxCancelledMessagesSinceV10: ['the same from level 10 on; one topic may have four fifths', REFUSED],
+  maxGroupBeginnings: ['pairs of group and queue in which the group began behind stored messages', 'the skipped jobs show as finished'],
   maxRemovedJobs: ['removed jobs that their groups have not passed yet', REFUSED],
   maxProducerStates: ['pairs of producer and queue', 'the longest idle is dropped'],
   producerExpiryMs: ['idle time of such a pair', 'it is dropped'],

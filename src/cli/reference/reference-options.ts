@@ -1,7 +1,8 @@
 import { SCHEDULE, SCHEDULED_MESSAGE } from '../../client/admin/schedule-definition.ts';
+import { JOB_QUEUE_OPTIONS, WORK_DEFAULTS } from '../../client/jobs/job-options.ts';
 import { CLIENT_OPTIONS } from '../../client/options/client-fields.ts';
 import { CONSUMER_OPTIONS } from '../../client/options/consumer-fields.ts';
-import type { Field } from '../../client/options/field.ts';
+import { asGiven, type Field } from '../../client/options/field.ts';
 import { PRODUCER_OPTIONS } from '../../client/options/producer-fields.ts';
 import { CLIENT_DEFAULTS, CONSUMER_DEFAULTS, PRODUCER_DEFAULTS } from '../../client/options.ts';
 import { POP_CONSUMER_DEFAULTS, POP_CONSUMER_OPTIONS } from '../../client/pop/pop-settings.ts';
@@ -13,14 +14,23 @@ import { MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
 
 interface Section {
   readonly title: string;
+  readonly text?: string;
   readonly fields: Readonly<Record<string, Field>>;
   readonly defaults: Readonly<Record<string, unknown>>;
   /** Follows a default that depends on other options. */
   readonly notes?: Readonly<Record<string, string>>;
 }
 
+const WORK_NOTES = Object.fromEntries(Object.entries(WORK_DEFAULTS).map(([name, value]) => [name, `; \`${value}\` for \`work()\``]));
+
 const SECTIONS: readonly Section[] = [
   { title: 'new LedgerClient(options)', fields: CLIENT_OPTIONS.fields, defaults: CLIENT_DEFAULTS },
+  {
+    title: 'client.jobs(topic, options)',
+    fields: { ...JOB_QUEUE_OPTIONS.fields, producer: asGiven('options of `client.producer()`') },
+    defaults: {},
+    notes: { group: "the topic's name", consumeFromWhere: '`first`; required for a second group of workers' },
+  },
   { title: 'client.producer(options)', fields: PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
   { title: 'producer.send(message)', fields: MESSAGE.fields, defaults: {} },
   { title: 'producer.request(message, options)', fields: REQUEST_OPTIONS.fields, defaults: REQUEST_DEFAULTS },
@@ -37,9 +47,10 @@ const SECTIONS: readonly Section[] = [
   },
   {
     title: 'client.popConsumer(options)',
+    text: '`work()` of a job queue takes the same options, except for group, topics, `consumeFromWhere` and its handler. The last column names its other defaults.',
     fields: POP_CONSUMER_OPTIONS.fields,
     defaults: POP_CONSUMER_DEFAULTS,
-    notes: { maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler, unless \`ordered\` is true` },
+    notes: { maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler, unless \`ordered\` is true`, ...WORK_NOTES },
   },
   { title: 'admin.setSchedule(name, definition)', fields: SCHEDULE.fields, defaults: { timeZone: 'UTC', missed: 'once' } },
   { title: 'The message of a schedule', fields: SCHEDULED_MESSAGE.fields, defaults: {} },
@@ -55,12 +66,20 @@ export function optionsReference(): string {
     'Any other field or value is rejected with `BAD_REQUEST`. The error names the field, the value and the allowed values.',
     '',
   ];
-  for (const { title, fields, defaults, notes } of SECTIONS) {
+  for (const { title, text, fields, defaults, notes } of SECTIONS) {
     const rows = Object.entries(fields).map(([name, { allowed }]) => {
       const value = defaults[name];
       return `| \`${name}\` | ${allowed.replaceAll('|', '\\|')} | ${value === undefined || value === '' ? '' : `\`${String(value)}\``}${notes?.[name] ?? ''} |`;
     });
-    lines.push(`## ${title}`, '', '| field | allowed | default |', '| --- | --- | --- |', ...rows, '');
+    lines.push(
+      `## ${title}`,
+      '',
+      ...(text === undefined ? [] : [text, '']),
+      '| field | allowed | default |',
+      '| --- | --- | --- |',
+      ...rows,
+      '',
+    );
   }
   return lines.join('\n');
 }

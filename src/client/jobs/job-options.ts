@@ -1,9 +1,11 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import type { CronTimes, IntervalTimes, ScheduledMessage, ScheduleOptions } from '../admin/schedule-types.ts';
 import { FIRST_OR_LAST } from '../options/consumer-fields.ts';
-import { text } from '../options/field.ts';
+import { type Field, list, refused, text } from '../options/field.ts';
 import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
 import { Shape } from '../options/shape.ts';
-import type { ProducerOptions } from '../options.ts';
-import type { PopConsumerOptions } from '../pop/pop-settings.ts';
+import { type ProducerOptions, withDefaults } from '../options.ts';
+import type { JobBatchHandler, PopConsumerOptions } from '../pop/pop-settings.ts';
 import type { ErrorListener, ErrorReporter, Message } from '../types.ts';
 
 /** Options of client.jobs(). */
@@ -36,11 +38,52 @@ export interface NewJob<Body = JobBody> extends AddOptions {
   readonly body: Body;
 }
 
-/** The options of a pop consumer that its queue decides. */
-export const QUEUE_FIELDS = ['group', 'topic', 'topics', 'subscriptions', 'consumeFromWhere'] as const;
+const NEW_JOB: Field<NewJob> = {
+  allowed: 'an object with a body, like { body, delayMs }',
+  read(value, name) {
+    if (!isObject(value) || !('body' in value)) throw refused(name, NEW_JOB.allowed, value);
+    return value as NewJob;
+  },
+};
+export const NEW_JOBS: Field<readonly NewJob[]> = list(NEW_JOB, 'jobs like { body }');
+
+/** The options of a pop consumer that its queue and the first argument of work() decide. */
+const DECIDED = ['group', 'topic', 'topics', 'subscriptions', 'consumeFromWhere', 'handler', 'handlers'] as const;
 
 /** Options of work(): those of a pop consumer. */
-export interface WorkOptions<Data = unknown> extends Omit<PopConsumerOptions, (typeof QUEUE_FIELDS)[number] | 'handler' | 'onError'> {
+export interface WorkOptions<Data = unknown> extends Omit<PopConsumerOptions, (typeof DECIDED)[number] | 'batchHandler' | 'onError'> {
   /** Called with errors after which the worker continues. If an attempt has failed, the second argument describes it. Default: logs them. */
   readonly onError?: ErrorListener<Data> | ErrorReporter;
 }
+
+/** The only argument of work() for a worker that takes several jobs at once. */
+export interface BatchWorkOptions<Data = unknown, Reply = unknown> extends WorkOptions<Data> {
+  readonly batchHandler: JobBatchHandler<Data, Reply>;
+}
+
+/** The defaults of work() that differ from POP_CONSUMER_DEFAULTS. */
+export const WORK_DEFAULTS = { abortsAtClose: false, waitsForBrokers: true } as const;
+
+/** Converts the arguments of work() to options of a pop consumer, which checks their values. @throws LedgerError BAD_REQUEST */
+export function workerOptions(work: unknown, options: unknown): object {
+  if (typeof work !== 'function' && !isObject(work))
+    throw refused('the handler', 'a function, functions by tag, or { batchHandler }', work);
+  if (!isObject(options)) throw refused('options of work()', 'an object', options);
+  const isOptions = isObject(work) && ('batchHandler' in work || 'handler' in work);
+  const given: Readonly<Record<string, unknown>> = isOptions ? { ...work, ...options } : { ...options };
+  const decided = DECIDED.find((name) => given[name] !== undefined);
+  if (decided !== undefined) {
+    const place = decided.startsWith('handler') ? 'the first argument of work()' : 'the arguments of client.jobs()';
+    throw new LedgerError('BAD_REQUEST', `${decided}: options of work() have no such field; use ${place}`);
+  }
+  return { ...withDefaults(WORK_DEFAULTS, given), ...(!isOptions && { [typeof work === 'function' ? 'handler' : 'handlers']: work }) };
+}
+
+const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
+
+/** When to add which job. */
+export type JobSchedule<Body = JobBody> = (CronTimes | IntervalTimes) &
+  Omit<ScheduleOptions, 'message'> & {
+    /** The job of each occurrence. */
+    readonly job: Omit<ScheduledMessage, 'topic' | 'body'> & { readonly body: Body };
+  };

@@ -1,15 +1,34 @@
 import { checkTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import type { JobState } from '../../protocol/operations/jobs.ts';
 import type { Admin } from '../admin/admin.ts';
+import type { GroupLimit, PauseOptions } from '../admin/group-controls-types.ts';
 import type { JobId } from '../admin/jobs.ts';
+import type { Schedule, ScheduleDefinition } from '../admin/schedule-types.ts';
 import type { ClientCore } from '../client-core.ts';
+import { refused } from '../options/field.ts';
+import { PRODUCER_DEFAULTS } from '../options.ts';
 import type { PopConsumer } from '../pop/pop-consumer.ts';
-import type { PopConsumerOptions } from '../pop/pop-settings.ts';
-import type { PoppedMessage } from '../pop/popped-message.ts';
+import type { JobHandler, JobHandlers, PopConsumerOptions } from '../pop/pop-settings.ts';
 import type { Producer } from '../producing/producer.ts';
 import { nameOf, TOPIC, type TypedTopic } from '../typed/typed-topic.ts';
-import type { AnyMessage, Handler, SendResult } from '../types.ts';
-import { type AddOptions, JOB_QUEUE_OPTIONS, type JobBody, type JobQueueOptions, type NewJob, type WorkOptions } from './job-options.ts';
+import type { AnyMessage, SendResult } from '../types.ts';
+import {
+  type AddOptions,
+  type BatchWorkOptions,
+  JOB_QUEUE_OPTIONS,
+  type JobBody,
+  type JobQueueOptions,
+  type JobSchedule,
+  NEW_JOBS,
+  type NewJob,
+  type WorkOptions,
+  workerOptions,
+} from './job-options.ts';
+import { PartlyAddedError } from './partly-added-error.ts';
+import type { QueueNames } from './register-workers.ts';
+import type { Registration } from './registration.ts';
+
+const NO_OPTIONS = {};
 
 /** What the job queues of a client use of it. */
 export interface JobQueuePorts {
@@ -17,11 +36,14 @@ export interface JobQueuePorts {
   readonly admin: Admin;
   /** Without options, all queues share one producer, and so their batches. */
   producer(options: JobQueueOptions['producer']): Producer;
+  /** The same for all handles of a queue. */
+  registration(names: QueueNames): Registration;
   worker(options: PopConsumerOptions<TypedTopic>): PopConsumer;
 }
 
 /**
- * A queue of jobs: a topic, and the consumer group of its workers. It needs no closing. `Body` is what add() takes, and `Data` what a
+ * A queue of jobs: a topic, and the consumer group of its workers. It exists from the first add() or work() on, and needs no
+ * closing. `Body` is what add() takes, and `Data` what a
  * handler gets as `job.data`.
  */
 export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
@@ -32,34 +54,78 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   readonly #ports: JobQueuePorts;
   readonly #topic: string | TypedTopic;
   readonly #producer: Producer;
+  readonly #registration: Registration;
+  /** For broker groups at which the registration has failed. */
+  readonly #from: 'first' | 'last';
+  /** How long a call waits for a broker to register the queue. */
+  readonly #timeoutMs: number;
 
   /** @internal @throws LedgerError BAD_NAME, BAD_REQUEST */
   constructor(ports: JobQueuePorts, topic: string | TypedTopic, options: JobQueueOptions) {
     this.#topic = TOPIC.read(topic, 'topic');
     this.name = nameOf(topic);
-    const { group = this.name, producer } = JOB_QUEUE_OPTIONS.read(options);
+    const { group = this.name, consumeFromWhere, producer } = JOB_QUEUE_OPTIONS.read(options);
     checkTopicName(this.name);
     checkUserGroupName(group);
     this.group = group;
     this.#ports = ports;
     this.#producer = ports.producer(producer);
+    this.#registration = ports.registration({ topic: this.name, group, consumeFromWhere });
+    this.#from = consumeFromWhere ?? 'first';
+    this.#timeoutMs = producer?.deliveryTimeoutMs ?? PRODUCER_DEFAULTS.deliveryTimeoutMs;
   }
 
-  /** Adds a job, and resolves when it is stored. @param options the fields of a message @throws LedgerError as producer.send() */
-  add(body: Body, options: AddOptions = {}): Promise<SendResult> {
-    return this.#producer.send({ ...options, topic: this.#topic, body } as AnyMessage);
+  /**
+   * Adds a job, and resolves when it is stored. Jobs are stored in the order of the calls.
+   * @param options the fields of a message, such as `tag` and `delayMs` @throws LedgerError SECOND_GROUP, and as producer.send()
+   */
+  add(body: Body, options: AddOptions = NO_OPTIONS): Promise<SendResult> {
+    if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
+    return this.#send({ ...options, topic: this.#topic, body } as AnyMessage);
   }
 
-  /** Adds jobs like add(), each by itself. @returns their results, in the same order */
-  addMany(jobs: Iterable<NewJob<Body>>): Promise<SendResult[]> {
-    return Promise.all([...jobs].map(({ body, ...options }) => this.add(body, options)));
+  /**
+   * Adds jobs like add(), each by itself, and waits for all of them.
+   * @param jobs each with its `body` and its options @returns their results, in the same order @throws PartlyAddedError
+   */
+  async addMany(jobs: Iterable<NewJob<Body>>): Promise<SendResult[]> {
+    const added = NEW_JOBS.read(jobs, 'jobs').map(({ body, ...options }) => this.add(body as Body, options));
+    const results = await Promise.allSettled(added);
+    if (results.some(({ status }) => status === 'rejected')) throw new PartlyAddedError(results);
+    return Promise.all(added);
   }
 
-  /** Starts a worker. @returns the started worker */
-  async work(handler: Handler<PoppedMessage<Data, Reply>>, options: WorkOptions<Data> = {}): Promise<PopConsumer<Data, Reply>> {
-    const worker = this.#ports.worker({ ...options, group: this.group, topic: this.#topic, handler } as PopConsumerOptions<TypedTopic>);
-    await worker.start();
-    return worker as PopConsumer<Data, Reply>;
+  /**
+   * Starts a worker. It waits until a broker answers.
+   * @param handler a function, an object with a function for each tag, or options with a `batchHandler`
+   * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, AUTHENTICATION_FAILED
+   */
+  work(handler: JobHandler<Data, Reply>, options?: WorkOptions<Data>): Promise<PopConsumer<Data, Reply>>;
+  work(options: BatchWorkOptions<Data, Reply>): Promise<PopConsumer<Data, Reply>>;
+  work(
+    handlers: JobHandlers<Data, Reply> & { readonly batchHandler?: never },
+    options?: WorkOptions<Data>,
+  ): Promise<PopConsumer<Data, Reply>>;
+  async work(handler: unknown, options: unknown = NO_OPTIONS): Promise<PopConsumer> {
+    const place = { group: this.group, topic: this.#topic, consumeFromWhere: this.#from };
+    const worker = this.#ports.worker({ ...workerOptions(handler, options), ...place } as PopConsumerOptions<TypedTopic>);
+    try {
+      await worker.startAfter(() => this.#registration.ensure());
+    } catch (error) {
+      await worker.close();
+      throw error;
+    }
+    return worker;
+  }
+
+  /**
+   * Makes sure that the queue exists, as the first add() or work() does. Call it if other producers send the jobs, such as a
+   * databaseProducer(). Safe to repeat.
+   * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, FEATURE_LEVEL, or the error of a broker group that does not answer
+   */
+  async register(): Promise<void> {
+    const [failed] = await this.#registration.attempt();
+    if (failed !== undefined) throw failed.error;
   }
 
   /** Tells what has become of a job. @param job its `msgId`, or `{ dedupKey }` @returns null if there is no such job, or no longer */
@@ -73,5 +139,49 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
    */
   remove(job: JobId): Promise<boolean> {
     return this.#ports.admin.removeJob(this.group, this.name, job);
+  }
+
+  /** Stops all workers of the group from getting jobs. Running handlers finish. @param options `forMs`; default: until resume() */
+  pause(options: PauseOptions = {}): Promise<void> {
+    return this.#ports.admin.pauseGroup(this.group, options);
+  }
+
+  /** Ends a pause, also one from backOff(). */
+  resume(): Promise<void> {
+    return this.#ports.admin.resumeGroup(this.group);
+  }
+
+  /** Limits all workers together, and replaces an earlier limit. @param limit `{ messages, perMs, concurrency }`; null removes it */
+  limit(limit: GroupLimit | null): Promise<void> {
+    const { admin } = this.#ports;
+    if (limit === null) return admin.removeGroupLimit(this.group, this.name);
+    return this.#registration.after(this.#timeoutMs, () => admin.limitGroup(this.group, this.name, limit));
+  }
+
+  /**
+   * Makes the brokers add a job at the times of a cron pattern or an interval, exactly once for each. An equal schedule changes nothing,
+   * so every process may call this at its start. @throws as admin.setSchedule()
+   */
+  async setSchedule(name: string, schedule: JobSchedule<Body>): Promise<Schedule> {
+    if (typeof schedule?.job !== 'object') throw refused('job', 'an object with the body of the job', schedule?.job);
+    const { job, ...times } = schedule;
+    const definition = { ...times, message: { ...job, topic: this.#topic } } as ScheduleDefinition;
+    return this.#registration.after(this.#timeoutMs, () => this.#ports.admin.setSchedule(name, definition));
+  }
+
+  /** Lists the schedules of the queue. @throws LedgerError if a broker group does not answer */
+  async schedules(): Promise<readonly Schedule[]> {
+    const { schedules, failed } = await this.#ports.admin.listSchedules(this.name);
+    if (failed[0] !== undefined) throw failed[0].error;
+    return schedules;
+  }
+
+  /** Once this resolves, the schedule adds nothing more. Its jobs stay. @returns whether it existed */
+  removeSchedule(name: string): Promise<boolean> {
+    return this.#ports.admin.removeSchedule(this.name, name);
+  }
+
+  #send(message: AnyMessage): Promise<SendResult> {
+    return this.#registration.after(this.#timeoutMs, () => this.#producer.send(message));
   }
 }

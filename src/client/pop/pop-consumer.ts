@@ -11,13 +11,16 @@ import { Pauses, type Topics } from '../consuming/pauses.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { guarded } from '../notify.ts';
 import { bodyErrorOf, guardedOnError, Recipient } from '../recipient.ts';
-import type { ErrorListener, Handler, HandlerStatistics } from '../types.ts';
+import type { ErrorListener, Handler, HandlerStatistics, JobContext } from '../types.ts';
+import { JobBatches } from './job-batches.ts';
 import { PopFetcher } from './pop-fetcher.ts';
 import { PopHandlers } from './pop-handlers.ts';
-import { POP_CONSUMER_OPTIONS, type PopConsumerOptions, type PopSettings, popSettings } from './pop-settings.ts';
+import { type JobHandler, POP_CONSUMER_OPTIONS, type PopConsumerOptions, type PopSettings, popSettings } from './pop-settings.ts';
 import { PopSource } from './pop-source.ts';
 import { PopTurns } from './pop-turns.ts';
 import type { PoppedMessage } from './popped-message.ts';
+import { byTag } from './tag-handlers.ts';
+import { untilReached } from './waiting-start.ts';
 
 /**
  * Time for brokers to answer the pops that close() has ended. A broker of an older release continues to hold them; their messages are
@@ -37,6 +40,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   /** Unanswered pops. */
   readonly #asked = new Set<Promise<unknown>>();
   readonly #handlers: PopHandlers;
+  /** null without a batchHandler. */
+  readonly #batches: JobBatches | null;
+  readonly #hasHandler: boolean;
   readonly #fetcher: PopFetcher;
   readonly #turns: PopTurns;
   readonly #pauses: Pauses;
@@ -61,9 +67,13 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       onSlowHandler: guarded(clock, settings.onSlowHandler),
     };
     this.#pauses = new Pauses(settings.filters.keys());
-    const { group } = settings;
-    const handler = settings.typedTopics === null ? settings.handler : settings.handler && validating(settings.handler);
-    const plain: Handler<readonly ReceivedMessage[]> = (messages, context) => handler?.(messages[0] as PoppedMessage, context);
+    const { group, batchHandler } = settings;
+    const setCapacity = (jobs: number): void => this.#handlers.setConcurrency(jobs);
+    this.#batches = batchHandler === undefined ? null : new JobBatches(clock, settings, waitedFor(core, this, batchHandler), setCapacity);
+    const handler = this.#jobHandler();
+    this.#hasHandler = handler !== undefined;
+    const plain: Handler<readonly ReceivedMessage[]> = (messages, context) =>
+      handler?.(messages[0] as PoppedMessage, context as JobContext);
     this.#expiry = new Expiry(core, group, settings.onExpired);
     const traced = core.tracing?.traced(plain, group) ?? plain;
     this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, traced), this.#expiry);
@@ -79,16 +89,27 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       isClosed: () => this.#closed,
       onError: this.#onError,
     });
+    this.#batches?.setConcurrency(settings.concurrency);
+  }
+
+  /** The tag comes before the schema: a job of a later release may have a body that this one does not know. */
+  #jobHandler(): JobHandler | undefined {
+    const { handler, handlers, typedTopics } = this.#settings;
+    const checked = (each: JobHandler): JobHandler => (typedTopics === null ? each : validating(each));
+    const batches = this.#batches;
+    if (batches !== null) return checked((job, context) => batches.add(job, context));
+    if (handlers === undefined) return handler && checked(handler);
+    return byTag(new Map(Object.entries(handlers).map(([tag, each]) => [tag, checked(each)])), this.#core.router.logTimes, this.#onError);
   }
 
   /** Maximum number of handlers that run at the same time. */
   get concurrency(): number {
-    return this.#handlers.concurrency;
+    return (this.#batches ?? this.#handlers).concurrency;
   }
   /** Changes the concurrency of a running consumer. Running handlers are not interrupted. @throws LedgerError BAD_REQUEST */
   setConcurrency(concurrency: number): void {
     POP_CONSUMER_OPTIONS.fields.concurrency.read(concurrency, 'concurrency');
-    this.#handlers.setConcurrency(concurrency);
+    (this.#batches ?? this.#handlers).setConcurrency(concurrency);
   }
 
   /** Number and duration of handler calls, by topic. */
@@ -97,9 +118,19 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   }
 
   /** Starts to receive messages and to call the handler. @throws LedgerError TOPIC_NOT_FOUND, CLOSED, BAD_REQUEST without a handler */
-  async start(): Promise<void> {
-    if (this.#settings.handler === undefined) throw new LedgerError('BAD_REQUEST', 'start() needs a handler: set the option handler');
-    await this.#find();
+  start(): Promise<void> {
+    return this.startAfter(async () => {});
+  }
+
+  /** @internal @param prepare repeated together with the search for the topics, while no broker answers */
+  async startAfter(prepare: () => Promise<void>): Promise<void> {
+    if (!this.#hasHandler) throw new LedgerError('BAD_REQUEST', 'start() needs a handler: set the option handler');
+    const attempt = async (): Promise<void> => {
+      if (this.#closed) throw new LedgerError('CLOSED');
+      await prepare();
+      await this.#find();
+    };
+    await (this.#settings.waitsForBrokers ? untilReached(this.#core, attempt, this.#onError) : attempt());
     if (this.#closed) throw new LedgerError('CLOSED');
     this.#endRouteListener ??= this.#core.router.onChange(() => this.#fetcher.follow(this.#known()));
     this.#fetcher.follow(this.#known());
@@ -144,7 +175,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   }
 
   /**
-   * Stops receiving, aborts context.signal, waits for running handlers (up to releaseTimeoutMs) and sends their acknowledgements. All other
+   * Stops receiving, aborts context.closing, waits for running handlers (up to releaseTimeoutMs) and sends their acknowledgements. All other
    * messages go to other consumers at once, and no attempt is counted. Safe to repeat. If a handler of this consumer calls it, it resolves
    * immediately and continues after the handler has returned.
    */
@@ -158,6 +189,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#fetcher.follow([]);
     this.#endRouteListener?.();
     this.#handlers.close();
+    this.#batches?.giveBack();
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
     await this.#endPops();
     await this.#core.within(this.#handlers.idle(), this.#settings.releaseTimeoutMs);
@@ -254,7 +286,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
 }
 
 /** A message that does not match its schema fails its last attempt, without a call of the handler. */
-function validating(handler: Handler<PoppedMessage>): Handler<PoppedMessage> {
+function validating(handler: JobHandler): JobHandler {
   return (popped, context) => {
     const error = bodyErrorOf(popped);
     if (error === null) return handler(popped, context);

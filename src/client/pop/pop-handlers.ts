@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../io/clock.ts';
-import { CallSignals, HandlerContext } from '../consuming/call-signals.ts';
+import { CallSignals } from '../consuming/call-signals.ts';
 import { ConsumeTimeouts, timedOut, type WatchedCall } from '../consuming/consume-timeouts.ts';
 import type { Expiry } from '../consuming/expiry.ts';
 import { failureOf, isPromiseLike } from '../consuming/handler-result.ts';
@@ -12,6 +12,7 @@ import { AHEAD_MS, FetchAhead } from './fetch-ahead.ts';
 import { type CallResult, PopOutcomes } from './pop-outcomes.ts';
 import type { PopSettings } from './pop-settings.ts';
 import type { PoppedMessage } from './popped-message.ts';
+import { WorkerContext } from './worker-context.ts';
 
 /** The invisible time is renewed each time this fraction of it has passed and the handler still runs. */
 const RENEW_AT = 0.5;
@@ -47,7 +48,7 @@ interface Delivery {
 interface Call extends HandlerCall, WatchedCall {
   readonly delivery: Delivery;
   readonly popped: PoppedMessage;
-  readonly context: HandlerContext;
+  readonly context: WorkerContext;
 }
 
 /**
@@ -64,6 +65,7 @@ export class PopHandlers {
   readonly #expiry: Expiry;
   readonly #outcomes: PopOutcomes;
   readonly #signals = new CallSignals();
+  readonly #closings = new CallSignals();
   readonly #timings: HandlerTimings;
   readonly #timeouts: ConsumeTimeouts<Call>;
   /** null: no rate limit. */
@@ -207,12 +209,13 @@ export class PopHandlers {
     this.#start();
   }
 
-  /** Starts no more handlers, returns the waiting messages, and aborts the signals of running handlers. */
+  /** Starts no more handlers, returns the waiting messages, and tells the running handlers. */
   close(): void {
     this.#closed = true;
     this.#rate?.close();
     this.giveBackWaiting(() => true);
-    this.#signals.abort();
+    this.#closings.abort();
+    if (this.#settings.abortsAtClose) this.#signals.abort();
   }
 
   /** Resolves when no handler runs and all requests about messages are answered. */
@@ -232,6 +235,7 @@ export class PopHandlers {
       delivery.running.clear();
       this.#end(delivery);
     }
+    this.#signals.abort();
     this.#running = 0;
     this.#notifyIdle();
   }
@@ -302,7 +306,7 @@ export class PopHandlers {
   }
 
   #handle(delivery: Delivery, popped: PoppedMessage): void {
-    const context = new HandlerContext(this.#settings.group, popped.queue, this.#signals);
+    const context = new WorkerContext(this.#settings.group, popped.queue, this.#signals, this.#closings);
     context.begin(popped.attempts, delivery.fencingToken);
     const call: Call = { delivery, popped, context, queue: popped, messages: [popped], startedMs: 0, notified: false, watchedMs: 0 };
     this.#running++;

@@ -37,7 +37,7 @@ export class PopOutcomes {
 
   /**
    * Ends the delivery of a message by the result of its handler.
-   * @param isClosing the consumer has aborted the handler, so a failure says nothing about the message and is no attempt
+   * @param isClosing the consumer has told the handler to stop, so a failure says nothing about the message and is no attempt
    * @returns null if the message is done; otherwise the time for which the messages behind it in order must wait
    */
   settle(popped: PoppedMessage, context: HandlerContext, { failed, error }: CallResult, isClosing: boolean): number | null {

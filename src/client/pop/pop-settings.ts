@@ -1,3 +1,4 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
 import { MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
 import type { BackoffOptions } from '../backoff.ts';
@@ -6,16 +7,32 @@ import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../consuming/retry-backo
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES, FIRST_OR_LAST } from '../options/consumer-fields.ts';
-import { callable, type Field, flag, milliseconds, refused, whole } from '../options/field.ts';
+import { callable, type Field, flag, milliseconds, recordOf, refused, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { COMMON_CONSUMER_DEFAULTS, type CommonConsumerOptions, withDefaults } from '../options.ts';
 import type { TypedTopics } from '../recipient.ts';
 import type { DataOf, ReplyBodyOf, TypedTopic } from '../typed/typed-topic.ts';
-import type { ErrorListener, Handler, SlowHandler } from '../types.ts';
+import type { ErrorListener, Handler, HandlerResult, JobContext, SlowHandler } from '../types.ts';
 import type { PoppedMessage } from './popped-message.ts';
 
 /** The upper limit of the brokers, so that a crash cannot hide a message forever. */
 const MAX_INVISIBLE_MS = 12 * 3_600_000;
+
+/** A gathered job counts as in progress, and keeps its place under a limit. */
+const MAX_BATCH_WAIT_MS = 60_000;
+
+/** Handles one job. The attempt fails if it throws or rejects. */
+export type JobHandler<Data = unknown, Reply = unknown> = (job: PoppedMessage<Data, Reply>, context: JobContext) => HandlerResult;
+/** A handler for each tag. */
+export type JobHandlers<Data = unknown, Reply = unknown> = Readonly<Record<string, JobHandler<Data, Reply>>>;
+/**
+ * Handles several jobs. All succeed if it returns, and all fail if it throws. For single results, return `Promise.allSettled()` with one
+ * promise for each job. The context is that of the first job.
+ */
+export type JobBatchHandler<Data = unknown, Reply = unknown> = (
+  jobs: readonly PoppedMessage<Data, Reply>[],
+  context: JobContext,
+) => HandlerResult;
 
 /** Options of a pop consumer. Fields that end in `Ms` are in milliseconds, fields that end in `Bytes` in bytes. */
 export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<CommonConsumerOptions<T>, 'ordered'> {
@@ -26,6 +43,18 @@ export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<C
   readonly ordered?: boolean | 'key';
   /** Called with each message, which is acknowledged if the handler returns and retried if it throws. Without a handler, use pop(). */
   readonly handler?: Handler<PoppedMessage<DataOf<T>, ReplyBodyOf<T>>>;
+  /** Instead of `handler`: one for each tag. A job with another tag is postponed without an attempt and reported; after an hour it fails. */
+  readonly handlers?: JobHandlers<DataOf<T>, ReplyBodyOf<T>>;
+  /** Instead of `handler`: called with up to `batchSize` jobs. `concurrency` then counts batches. */
+  readonly batchHandler?: JobBatchHandler<DataOf<T>, ReplyBodyOf<T>>;
+  /** Maximum number of jobs in one call of batchHandler, 1…1024. Default 100. With `ordered: true`, a batch has one job of each queue. */
+  readonly batchSize?: number;
+  /** How long the first job of a batch waits for more, up to 1 min. Default 100 ms. */
+  readonly batchWaitMs?: number;
+  /** true: close() aborts `context.signal` at once. false: only when releaseTimeoutMs has ended. Default: false for work(), otherwise true. */
+  readonly abortsAtClose?: boolean;
+  /** true: the start waits until a broker answers, and reports to onError meanwhile. Default: true for work(), otherwise false. */
+  readonly waitsForBrokers?: boolean;
   /** Maximum number of messages in one pop, 1…1024. Default 32, as in RocketMQ; 1024 with a handler, unless `ordered` is true. */
   readonly maxMessages?: number;
   /** Number of bytes requested by one pop. Default 4 MiB. While as many bytes wait for a handler, the consumer fetches none ahead. */
@@ -49,6 +78,10 @@ export const POP_CONSUMER_DEFAULTS = {
   maxBytes: 4 * 1024 * 1024,
   invisibleMs: 60_000,
   waitMs: 15_000,
+  batchSize: 100,
+  batchWaitMs: 100,
+  abortsAtClose: true,
+  waitsForBrokers: false,
 } as const;
 
 const ordered: Field<boolean | 'key'> = {
@@ -70,6 +103,12 @@ export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
     maxAttempts: whole(1, 0xffff, 'attempts'),
     ordered,
     handler: callable(),
+    handlers: recordOf(callable(), 'functions by tag'),
+    batchHandler: callable(),
+    batchSize: whole(1, MAX_POP_MESSAGES, 'jobs'),
+    batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
+    abortsAtClose: flag,
+    waitsForBrokers: flag,
     maxMessages: whole(1, MAX_POP_MESSAGES, 'messages'),
     maxBytes: whole(1, 0xffff_ffff, 'bytes'),
     invisibleMs: milliseconds(10, MAX_INVISIBLE_MS),
@@ -80,7 +119,7 @@ export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
     required: ['group'],
     known: {
       ...COMMON_CONSUMER_NAMES,
-      batchHandler: 'pop(), which returns several messages',
+      consumeMessageBatchMaxSize: 'batchSize',
       invisibleDuration: 'invisibleMs',
       awaitDuration: 'waitMs',
       maxReconsumeTimes: 'maxAttempts',
@@ -101,6 +140,8 @@ export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typ
   readonly filters: ReadonlyMap<string, MessageFilter | null>;
   readonly typedTopics: TypedTopics;
   readonly handler?: Handler<PoppedMessage>;
+  readonly handlers?: JobHandlers;
+  readonly batchHandler?: JobBatchHandler;
   readonly consumeFromWhere?: 'first' | 'last';
   /** Maximum number of messages that one pop requests for the handlers. */
   readonly maxMessagesForHandlers: number;
@@ -114,6 +155,7 @@ export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typ
 export function popSettings(options: PopConsumerOptions, warn: ErrorListener): PopSettings {
   const { ordered: order, ...given } = POP_CONSUMER_OPTIONS.read(options);
   checkUserGroupName(given.group);
+  checkHandlers(given);
   const settings = withDefaults(POP_CONSUMER_DEFAULTS, { ...given, ordered: order === true });
   const { onError = warn, onSlowHandler = () => {} } = given;
   return {
@@ -126,4 +168,17 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
     onSlowHandler,
     onError,
   };
+}
+
+function checkHandlers(given: PopConsumerOptions): void {
+  const kinds = (['handler', 'handlers', 'batchHandler'] as const).filter((name) => given[name] !== undefined);
+  if (kinds.length > 1) throw new LedgerError('BAD_REQUEST', `${kinds.join(' and ')} cannot be combined: give one of them`);
+  if (given.handlers !== undefined && Object.keys(given.handlers).length === 0)
+    throw new LedgerError('BAD_REQUEST', 'handlers has no tag: give a plain object like { welcome: async (job) => … }');
+  const batchOption = (['batchSize', 'batchWaitMs'] as const).find((name) => given[name] !== undefined);
+  if (given.batchHandler === undefined && batchOption !== undefined)
+    throw new LedgerError('BAD_REQUEST', `${batchOption} needs a batchHandler`);
+  const { batchWaitMs = POP_CONSUMER_DEFAULTS.batchWaitMs, consumeTimeoutMs = 0 } = given;
+  if (given.batchHandler !== undefined && consumeTimeoutMs > 0 && batchWaitMs >= consumeTimeoutMs)
+    throw refused('batchWaitMs', `less than consumeTimeoutMs (${consumeTimeoutMs}), which includes it`, batchWaitMs);
 }

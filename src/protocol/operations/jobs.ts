@@ -18,7 +18,7 @@ const stateInGroup = map({
   consumer: optional(text),
   /** waiting: the messages before it in its queue that the group has not reached. */
   before: optional(u53),
-  /** deadLetter: the error of the last attempt, if it is known. */
+  /** deadLetter: the error of the last attempt, if it is known. unknown: set if the job lies before its group's beginning. */
   reason: optional(text),
   /** deadLetter: its place, and how often it was replayed. Missing once it has been deleted. */
   letter: optional(map({ brokerName: name, offset: u53, replays: u53 })),
@@ -50,4 +50,27 @@ export const jobRemove = operation(164, {
   isCreation: true,
   request: job,
   response: map({ isRemoved: bool }),
+});
+
+const queueBegin = oneOf('first', 'last', 'alone');
+/** Where a new group of workers begins. `alone`: at the first message, but only if the topic has no other group of workers. */
+export type QueueBegin = Value<typeof queueBegin>;
+
+/** Safe to repeat: it never moves an offset. Unless the group is registered already, it also needs Sub or Create on the group. */
+export const jobQueueRegister = operation(172, {
+  needs: { topic: ['Pub', 'Sub', 'Create'] },
+  answeredBy: 'currentLeader',
+  isCreation: true,
+  request: map({
+    topic: name,
+    group: name,
+    begin: queueBegin,
+    /** Only answers or refuses, and changes nothing. */
+    isTrial: bool,
+  }),
+  response: map({
+    /** The group had an offset in the topic before. */
+    isKnown: bool,
+    isRegistered: bool,
+  }),
 });

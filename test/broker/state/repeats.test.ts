@@ -95,6 +95,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.deadLetterRemove]: 'repeatable',
   [Op.jobState]: 'reads',
   [Op.jobRemove]: 'repeatable',
+  [Op.jobQueueRegister]: 'repeatable',
   [Op.pull]: 'reads',
   [Op.offsetFetch]: 'reads',
   // A member that joins again stays the same member and gets its current assignment.

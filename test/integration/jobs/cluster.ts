@@ -12,7 +12,7 @@ import { sleep } from '../../sim/workloads/workload.ts';
 const PORT = 7460;
 const SIZE_BYTES = 16 * 1024 * 1024;
 const FORMING_MS = 3_000;
-const LONGEST_US = 3_600e6;
+const LONGEST_US = 2 * 3_600e6;
 
 /** What an application sees of a simulated cluster. */
 export interface Cluster {

@@ -29,6 +29,11 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   sendRetries: [['Pub Topic:t']],
   jobState: [['Pub Topic:t'], ['Sub Topic:t']],
   jobRemove: [['Pub Topic:t', 'Sub Group:g']],
+  jobQueueRegister: [
+    ['Pub Topic:t', 'Sub Group:g'],
+    ['Sub Topic:t', 'Sub Group:g'],
+    ['Create Topic:t', 'Create Group:g'],
+  ],
   pull: SUB_BOTH,
   offsetCommit: [['Sub Group:g']],
   offsetFetch: [['Sub Group:g']],

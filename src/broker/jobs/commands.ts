@@ -1,0 +1,17 @@
+import type { QueueBegin } from '../../protocol/operations/jobs.ts';
+import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { command, field, number, text } from '../state/command.ts';
+
+export type Beginning = readonly [topicId: number, queueId: number, offset: number];
+
+export const WORKER_COMMANDS = {
+  /** Makes a group one of workers, and gives it an offset in each queue of the topic in which it has none. */
+  workersRegister: command(172, FEATURE_LEVELS.v10, { group: text, topicId: number, begin: field<QueueBegin>() }),
+  /** Makes an existing group one of workers: it has popped, but has not got a message yet. */
+  workersSeen: command(173, FEATURE_LEVELS.v10, { group: text }),
+};
+
+export const BEGINNING_COMMANDS = {
+  /** Follows the commit of a group's start offsets. It counts for the queues in which the group has exactly that offset. */
+  groupBegan: command(174, FEATURE_LEVELS.v10, { group: text, beginnings: field<readonly Beginning[]>() }),
+};

@@ -1,0 +1,87 @@
+import { bitsOf } from '../../protocol/access/actions.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
+import type { PopRequest } from '../../protocol/operations/pops.ts';
+import { PushKind, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
+import type { BrokerContext } from '../context.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { refusalError } from '../refusals/causes.ts';
+import { requester, type Session } from '../session.ts';
+import type { TopicState } from '../topics/state.ts';
+import { readsTopic } from './worker-groups.ts';
+
+const MAX_NAMED = 3;
+
+/**
+ * Makes consumer groups known as groups of workers, before they have got a job. From then on retention keeps their backlog, their jobs can
+ * be looked up and removed, and a further group in their topic is noticed.
+ */
+export class WorkerRegistration {
+  readonly #context: BrokerContext;
+  readonly #commands: PendingCommands;
+  /** Groups whose `workersSeen` is not applied yet. */
+  readonly #proposed = new Set<string>();
+
+  constructor(context: BrokerContext, commands: PendingCommands) {
+    this.#context = context;
+    this.#commands = commands;
+  }
+
+  /** @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, BAD_NAME, NO_PERMISSION, GROUP_MODE_CONFLICT, TOO_MANY, FEATURE_LEVEL */
+  async register(session: Session, request: RequestBody<'jobQueueRegister'>): Promise<ResponseBody<'jobQueueRegister'>> {
+    const { access, metrics, state } = this.#context;
+    const { group, begin, isTrial } = request;
+    checkUserGroupName(group);
+    const topic = state.topics.named(request.topic);
+    if (topic === undefined) throw topicNotFound(request.topic);
+    // Before the permission: a user who may only send needs no warning then.
+    if (state.workerGroups.isRegistered(group, topic)) return { isKnown: true, isRegistered: true };
+    const denial = access.refusalOf(session, 'jobQueueRegister', [{ kind: 'Group', name: group, actions: bitsOf(['Sub', 'Create']) }]);
+    if (denial !== null) throw new LedgerError('NO_PERMISSION', denial);
+    const isKnown = readsTopic(state.groups.named(group), topic);
+    if (begin === 'alone' && state.workerGroups.isSecond(group, topic)) throw this.#secondGroup(session, group, topic);
+    if (isTrial) return { isKnown, isRegistered: false };
+    const error = await new Promise<ErrorCode | null>((done) =>
+      this.#commands.propose({ type: 'workersRegister', group, topicId: topic.id, begin }, done),
+    );
+    if (error !== null)
+      throw error === 'SECOND_GROUP' ? this.#secondGroup(session, group, topic) : refusalError(this.#context, error, request);
+    metrics.event('job queue register', { topic: topic.name, group, begin, ...requester(session) });
+    return { isKnown, isRegistered: true };
+  }
+
+  /** Called before each pop. Warns a worker of this project's client that begins a second group without saying where. */
+  popping(session: Session, { group, topic: name, young, consumer }: PopRequest): void {
+    const { leadership, state } = this.#context;
+    this.#seen(group);
+    if (young !== true || consumer?.kind !== 'handler' || consumer.id !== undefined || !leadership.ready) return;
+    const topic = state.topics.named(name);
+    if (topic === undefined || !state.workerGroups.isSecond(group, topic)) return;
+    const text = `${this.#othersText(session, topic)}. The new group ${group} gets each job, too, also those that are finished. Check its name, or set consumeFromWhere`;
+    session.push(PushKind.groupWarning, { group, topic: name, text });
+  }
+
+  /** For a group that began in an earlier release, or as a stream. A new one is noted with its start offsets. */
+  #seen(group: string): void {
+    const { leadership, state } = this.#context;
+    if (state.workerGroups.has(group) || state.featureLevel < state.workerGroups.level || !leadership.ready) return;
+    if (state.groups.named(group)?.members.size !== 0 || this.#proposed.has(group)) return;
+    this.#proposed.add(group);
+    this.#commands.propose({ type: 'workersSeen', group }, () => this.#proposed.delete(group));
+  }
+
+  #secondGroup(session: Session, group: string, topic: TopicState): LedgerError {
+    const remedy = `Name the existing group with the option group. For a second group, say where it begins: consumeFromWhere 'first' or 'last'`;
+    return new LedgerError(
+      'SECOND_GROUP',
+      `${this.#othersText(session, topic)}, and the new group ${group} would run the same jobs again. ${remedy}`,
+    );
+  }
+
+  #othersText(session: Session, topic: TopicState): string {
+    const { access, state } = this.#context;
+    const names = state.workerGroups.of(topic).filter((name) => access.seesGroup(session, name));
+    const shown = `${names.slice(0, MAX_NAMED).join(', ')}${names.length > MAX_NAMED ? ', …' : ''}`;
+    return `topic ${topic.name} already has a group of workers${shown === '' ? '' : ` (${shown})`}`;
+  }
+}

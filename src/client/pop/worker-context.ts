@@ -1,0 +1,37 @@
+import { type CallSignals, HandlerContext } from '../consuming/call-signals.ts';
+import type { MessageQueue } from '../message-queue.ts';
+import type { JobContext } from '../types.ts';
+
+/** Enumerable like the other fields, because wrappers of handlers may spread the context. */
+const CLOSING: PropertyDescriptor = {
+  enumerable: true,
+  get(this: WorkerContext): AbortSignal {
+    return this.closingSignal();
+  },
+};
+
+/** The context of one call of a worker's handler. Like `signal`, `closing` is made when the handler reads it. */
+export class WorkerContext extends HandlerContext implements JobContext {
+  declare readonly closing: AbortSignal;
+  readonly #closings: CallSignals;
+  #controller: AbortController | null = null;
+  #hasEnded = false;
+
+  constructor(group: string, queue: MessageQueue, signals: CallSignals, closings: CallSignals) {
+    super(group, queue, signals);
+    this.#closings = closings;
+    Object.defineProperty(this, 'closing', CLOSING);
+  }
+
+  override end(): void {
+    super.end();
+    this.#hasEnded = true;
+    if (this.#controller !== null) this.#closings.close(this.#controller);
+  }
+
+  closingSignal(): AbortSignal {
+    if (this.#hasEnded) return this.#closings.queue;
+    this.#controller ??= this.#closings.open();
+    return this.#controller.signal;
+  }
+}
