@@ -6,29 +6,23 @@ import { LedgerClient } from '../src/index.ts'; // in a project of yours: from '
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 await client.admin().createTopic('follow-ups');
-const producer = client.producer();
+const followUps = client.jobs('follow-ups');
 // Keys outlive this program, so each run has an order of its own.
 const order = `order-${Date.now()}`;
 
 for (const notice of [1, 2]) {
-  const { duplicate } = await producer.send({ topic: 'follow-ups', body: 'mail', dedupKey: `${order}/paid`, dedupWindowMs: 3_600_000 });
+  const { duplicate } = await followUps.add('mail', { dedupKey: `${order}/paid`, dedupWindowMs: 3_600_000 });
   console.log(`notice ${notice}: ${duplicate ? 'a duplicate' : 'stored'}`);
 }
 
 const BURST_MS = 1_000;
-const reindex = { topic: 'follow-ups', body: 'index', dedupKey: `${order}/index`, dedupWindowMs: BURST_MS, delayMs: BURST_MS };
-const edits = await Promise.all([1, 2, 3, 4, 5].map(() => producer.send(reindex)));
+const reindex = { dedupKey: `${order}/index`, dedupWindowMs: BURST_MS, delayMs: BURST_MS };
+const edits = await Promise.all([1, 2, 3, 4, 5].map(() => followUps.add('index', reindex)));
 console.log(`${edits.length} edits, ${edits.filter(({ duplicate }) => !duplicate).length} job`);
 
 const { promise: indexed, resolve } = Promise.withResolvers<void>();
-const worker = client.popConsumer({
-  group: 'follow-ups',
-  topic: 'follow-ups',
-  consumeFromWhere: 'first',
-  handler: (job) => {
-    console.log(`done: ${job.text()}`);
-    if (job.text() === 'index') resolve();
-  },
+await followUps.work((job) => {
+  console.log(`done: ${job.text()}`);
+  if (job.text() === 'index') resolve();
 });
-await worker.start();
 await indexed;

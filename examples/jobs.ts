@@ -3,10 +3,13 @@
  * long one is interrupted when its worker shuts down, and the other worker does it without a lost attempt.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Handler, LedgerClient, NonRetryableError, type PopConsumer } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
+import { type JobHandler, LedgerClient, NonRetryableError, type PopConsumer } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 await client.admin().createTopic('thumbnails', { queues: 1 });
+
+type Thumbnail = { file: string };
+const thumbnails = client.jobs<Thumbnail>('thumbnails');
 
 const FILES = ['film.mov', 'a.png', 'b.png', 'flaky.png', 'notes.txt', 'c.png'];
 const filmBegan = Promise.withResolvers<void>();
@@ -18,38 +21,33 @@ function ended(text: string): void {
   if (--left === 0) allEnded.resolve();
 }
 
-function worker(release: 'old' | 'new'): PopConsumer {
-  const handler: Handler = async (message, { attempt, signal }) => {
-    const { file } = message.json<{ file: string }>();
+function startWorker(release: 'old' | 'new'): Promise<PopConsumer> {
+  const handler: JobHandler<Thumbnail> = async ({ data: { file } }, { attempt, closing }) => {
     if (file.endsWith('.txt')) throw new NonRetryableError('not an image');
     if (file === 'flaky.png' && attempt === 1) throw new Error('the storage does not answer');
-    const isLong = file === 'film.mov' && release === 'old';
-    if (isLong) filmBegan.resolve();
-    // close() aborts the signal, which ends this wait with an error.
-    await sleep(isLong ? 600_000 : 20, undefined, { signal });
+    if (file === 'film.mov' && release === 'old') {
+      filmBegan.resolve();
+      // close() aborts this signal at once, which ends the wait with an error.
+      await sleep(600_000, undefined, { signal: closing });
+    }
     ended(`${file}: done in attempt ${attempt}`);
   };
-  return client.popConsumer({
-    group: 'thumbnailers',
-    topic: 'thumbnails',
-    consumeFromWhere: 'first',
+  return thumbnails.work(handler, {
     concurrency: 2,
     maxAttempts: 3,
     retryBackoffBaseMs: 100,
-    handler,
     onError: (error, failed) => {
       if (failed === undefined) console.error(error);
-      else if (failed.isLastAttempt) ended(`${failed.message.json<{ file: string }>().file}: given up, ${error}`);
+      else if (failed.isLastAttempt) ended(`${failed.message.data.file}: given up, ${error}`);
     },
   });
 }
 
-await client.producer().sendBatch(FILES.map((file) => ({ topic: 'thumbnails', body: { file } })));
+await thumbnails.addMany(FILES.map((file) => ({ body: { file } })));
 
 // In production, each worker is a process of its own, and calls client.close() on SIGTERM.
-const old = worker('old');
-await old.start();
+const old = await startWorker('old');
 await filmBegan.promise;
-await worker('new').start();
+await startWorker('new');
 await old.close();
 await allEnded.promise;

@@ -8,21 +8,13 @@ import { LedgerClient } from '../src/index.ts'; // in a project of yours: from '
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 await client.admin().createTopic('login-codes', { queues: 1 });
 
-const producer = client.producer();
-await producer.send({ topic: 'login-codes', body: { user: 'ada', code: '4711' }, ttlMs: 100 });
+const codes = client.jobs<{ user: string; code: string }>('login-codes');
+await codes.add({ user: 'ada', code: '4711' }, { ttlMs: 100 });
 await sleep(2_000); // no worker runs
-await producer.send({ topic: 'login-codes', body: { user: 'bob', code: '0815' }, ttlMs: 300_000 });
+await codes.add({ user: 'bob', code: '0815' }, { ttlMs: 300_000 });
 
-const { promise: done, resolve } = Promise.withResolvers<void>();
-const worker = client.popConsumer({
-  group: 'login-codes',
-  topic: 'login-codes',
-  consumeFromWhere: 'first',
-  handler: (message) => {
-    console.log(`${message.json<{ user: string }>().user}: code sent`);
-    resolve();
-  },
-  onExpired: (message) => console.log(`${message.json<{ user: string }>().user}: code expired`),
+const { promise: sent, resolve } = Promise.withResolvers<string>();
+await codes.work(({ data }) => resolve(data.user), {
+  onExpired: (job) => console.log(`${job.json<{ user: string }>().user}: code expired`),
 });
-await worker.start();
-await done;
+console.log(`${await sent}: code sent`);

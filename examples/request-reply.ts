@@ -8,17 +8,13 @@ await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOIN
 for (const topic of ['prices', 'prices-replies']) await client.admin().createTopic(topic, { queues: 1 });
 
 // In production, the service is a process of its own, or several.
-const service = client.popConsumer({
-  group: 'pricing',
-  topic: prices,
-  consumeFromWhere: 'first',
-  handler: ({ data, reply }) => {
+await client.jobs(prices).work(
+  ({ data, reply }) => {
     if (data.article !== 'tea') throw new NonRetryableError(`we sell no ${data.article}`);
     return reply({ total: 4 * data.count });
   },
-  onError: (error, failed) => failed ?? console.error(error),
-});
-await service.start();
+  { onError: (error, failed) => failed ?? console.error(error) },
+);
 
 const producer = client.producer();
 for (const article of ['tea', 'coffee']) {

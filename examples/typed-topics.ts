@@ -13,27 +13,19 @@ const bookings = defineTopic(
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 await client.admin().createTopic(bookings, { queues: 1 });
-const producer = client.producer();
+const queue = client.jobs(bookings);
 
 try {
-  await producer.send({ topic: bookings, body: { room: -1, from: 'tomorrow' } });
+  await queue.add({ room: -1, from: 'tomorrow' });
 } catch (error) {
   if (!(error instanceof InvalidBodyError)) throw error;
   console.log(`not sent: ${error.issues.map(({ path }) => path.join('.')).join(' and ')} are wrong`);
 }
-await producer.send({ topic: 'bookings', body: { room: '12' } });
-await producer.send({ topic: bookings, body: { room: 12, from: '2030-05-17' } });
+await client.jobs('bookings').add({ room: '12' });
+await queue.add({ room: 12, from: '2030-05-17' });
 
-const done = Promise.withResolvers<void>();
-const worker = client.popConsumer({
-  group: 'reception',
-  topic: bookings,
-  consumeFromWhere: 'first',
-  handler: ({ data }) => {
-    console.log(`room ${data.room} is booked in ${data.from.getUTCFullYear()}`);
-    done.resolve();
-  },
+const { promise: booked, resolve } = Promise.withResolvers<string>();
+await queue.work(({ data }) => resolve(`room ${data.room} is booked in ${data.from.getUTCFullYear()}`), {
   onError: (error, failed) => console.log(failed?.isLastAttempt ? `dead letter: ${failed.message.text()}` : error),
 });
-await worker.start();
-await done.promise;
+console.log(await booked);

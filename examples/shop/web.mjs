@@ -1,12 +1,12 @@
 import { createServer } from 'node:http';
-import { client, onShutdown } from './common.mjs';
+import { client, mails, onShutdown } from './common.mjs';
 
 const producer = client.producer();
 
 async function takeOrder({ id, email, total }) {
   if (!id || !email || !/^\d{1,9}$/.test(total)) return [400, 'an order needs id, email and a whole total'];
   await producer.send({ topic: 'orders', body: { id, total: Number(total) }, dedupKey: id });
-  await producer.send({ topic: 'mails', body: { id, email }, dedupKey: id });
+  await mails.add({ id, email }, { dedupKey: id });
   return [202, `accepted ${id}`];
 }
 

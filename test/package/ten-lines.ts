@@ -3,8 +3,8 @@ import { join, resolve } from 'node:path';
 
 export const ROOT = resolve(import.meta.dirname, '..', '..');
 
-/** The program of README.md, "Ten lines of a job". */
-const TEN_LINES = /## Ten lines of a job[\s\S]*?```js\n([\s\S]*?)```/.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))?.[1] as string;
+/** The program of README.md, "A first job". */
+const TEN_LINES = /## A first job[\s\S]*?```js\n([\s\S]*?)```/.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))?.[1] as string;
 const [IMPORT, ...REST] = TEN_LINES.split('\n') as [string, ...string[]];
 
 /** Each way in which a project may be written. `compiled`: the file that a compiler makes of it, for Node. */
