@@ -1,8 +1,5 @@
-import type { BrokerContext } from '../context.ts';
-import type { QueueOffset } from '../groups/commands.ts';
 import type { Groups } from '../groups/state.ts';
 import { StateLimits } from '../limits.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../state/state-table.ts';
@@ -15,20 +12,6 @@ type PackedRow = readonly [group: string, beginnings: Beginning[]];
 interface Tables {
   readonly topics: Topics;
   readonly groups: Groups;
-}
-
-/** Call it directly after proposing the start offsets of a group, so that no commit of a consumer comes between the two entries. */
-export function proposeBeginnings(
-  { state }: BrokerContext,
-  commands: PendingCommands,
-  group: string,
-  starts: readonly QueueOffset[],
-): void {
-  if (state.featureLevel < state.beginnings.level) return;
-  const beginnings = starts
-    .map(([topicId, queueId, offset]): Beginning => [topicId, queueId, offset])
-    .filter((each) => state.beginnings.skips(each));
-  if (beginnings.length > 0) commands.propose({ type: 'groupBegan', group, beginnings }, () => undefined);
 }
 
 /**

@@ -8,7 +8,7 @@ import type { BrokerContext } from '../context.ts';
 import type { GatheredCommit, QueueOffset } from '../groups/commands.ts';
 import type { OwnedQueue } from '../groups/group-rebalance.ts';
 import type { GroupState } from '../groups/state.ts';
-import { proposeBeginnings } from '../jobs/beginnings.ts';
+import { proposeBeginnings } from '../jobs/propose-beginnings.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { QueueState } from '../topics/state.ts';

@@ -4,7 +4,7 @@ import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
 import type { QueueOffset } from '../groups/commands.ts';
 import type { GroupState } from '../groups/state.ts';
-import { proposeBeginnings } from '../jobs/beginnings.ts';
+import { proposeBeginnings } from '../jobs/propose-beginnings.ts';
 import { beginOffset, KEEP_PRESET } from '../offsets/group-starts.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';

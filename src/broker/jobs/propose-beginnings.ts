@@ -1,0 +1,18 @@
+import type { BrokerContext } from '../context.ts';
+import type { QueueOffset } from '../groups/commands.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { Beginning } from './commands.ts';
+
+/** Call it directly after proposing the start offsets of a group, so that no commit of a consumer comes between the two entries. */
+export function proposeBeginnings(
+  { state }: BrokerContext,
+  commands: PendingCommands,
+  group: string,
+  starts: readonly QueueOffset[],
+): void {
+  if (state.featureLevel < state.beginnings.level) return;
+  const beginnings = starts
+    .map(([topicId, queueId, offset]): Beginning => [topicId, queueId, offset])
+    .filter((each) => state.beginnings.skips(each));
+  if (beginnings.length > 0) commands.propose({ type: 'groupBegan', group, beginnings }, () => undefined);
+}
