@@ -5,7 +5,7 @@ import type { RequestHandler } from '../broker/session.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import type { FrameConnection, FrameHandlers, Listener, Net, SocketRefusal } from '../io/net.ts';
 import type { Scheduler } from '../io/scheduler.ts';
-import { within } from '../io/waits.ts';
+import { untilBeat, within } from '../io/waits.ts';
 import { ERRORS, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { decodeRequest, encodePush, encodeRefusal, encodeResponse, type Request } from '../protocol/frame.ts';
 import { isSend, Op, operationOf, PROTOCOL_VERSION, PushKind, type RequestBody, type ResponseBody } from '../protocol/operations.ts';
@@ -528,7 +528,7 @@ export class NativeGateway {
   }
 
   #armBufferTimer(): void {
-    this.#bufferTimer = this.#options.clock.setTimer(BUFFERS_CHECKED_EVERY_MS, () => {
+    this.#bufferTimer = this.#options.clock.setTimer(untilBeat(this.#options.clock, BUFFERS_CHECKED_EVERY_MS), () => {
       this.#relieve();
       this.#options.relays?.relieve(this.#limits.maxBufferBytes);
       this.#armBufferTimer();

@@ -4,6 +4,18 @@ export function sleep(clock: Pick<Clock, 'setTimer'>, delayMs: number): Promise<
   return new Promise((resolve) => void clock.setTimer(delayMs, resolve));
 }
 
+/** A timer can fire this much before its time. */
+const EARLY_MS = 2;
+
+/**
+ * Time until the next multiple of `intervalMs` on the monotonic clock. Periodic work that waits for it shares its wake-ups, which are
+ * most of what an idle process costs.
+ */
+export function untilBeat(clock: Pick<Clock, 'monotonicMs'>, intervalMs: number): number {
+  const restMs = Math.ceil(intervalMs - (clock.monotonicMs() % intervalMs));
+  return restMs <= EARLY_MS ? restMs + intervalMs : restMs;
+}
+
 /** Settles like `work`, or resolves to undefined after `timeoutMs`. The work goes on, and its later failure is ignored. */
 export function within<T>(clock: Pick<Clock, 'setTimer' | 'clearTimer'>, timeoutMs: number, work: Promise<T>): Promise<T | undefined> {
   return new Promise((resolve, reject) => {

@@ -1,4 +1,5 @@
 import type { Clock, Timer } from '../io/clock.ts';
+import { untilBeat } from '../io/waits.ts';
 import type { MemberRow, MemberTable } from './member-table.ts';
 import type { OwnRecord } from './own-record.ts';
 import type { RecordTable } from './record-table.ts';
@@ -56,7 +57,7 @@ export class Retirement {
   start(): void {
     this.#wallMs = this.#clock.wallMs();
     this.#monotonicMs = this.#clock.monotonicMs();
-    this.#timer = this.#clock.setTimer(SWEEP_INTERVAL_MS, () => this.#sweep());
+    this.#timer = this.#clock.setTimer(untilBeat(this.#clock, SWEEP_INTERVAL_MS), () => this.#sweep());
   }
 
   stop(): void {
@@ -92,7 +93,7 @@ export class Retirement {
       if (row.state === 'dead' && nowMs - row.sinceMs > DEAD_RETENTION_MS) this.#retire(row, nowMs);
     }
     this.#forgetOrphans(nowMs);
-    this.#timer = this.#clock.setTimer(SWEEP_INTERVAL_MS, () => this.#sweep());
+    this.#timer = this.#clock.setTimer(untilBeat(this.#clock, SWEEP_INTERVAL_MS), () => this.#sweep());
   }
 
   /** A group with many topics takes several sweeps. If it gets a member meanwhile, anti-entropy brings the removed topics back. */

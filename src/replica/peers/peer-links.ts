@@ -2,6 +2,7 @@ import { hostPort } from '../../base/host-port.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { Listener, Net, StreamConnection } from '../../io/net.ts';
 import type { Random } from '../../io/random.ts';
+import { untilBeat } from '../../io/waits.ts';
 import type { GroupRun } from '../../log/types.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import type { PeerFrameType } from '../../protocol/peer-frame.ts';
@@ -171,7 +172,7 @@ export class PeerLinks {
     }
     this.#listener = listener;
     for (const peer of this.#peers.values()) this.#dial(peer);
-    this.#after(KEEPALIVE_INTERVAL_MS, () => this.#keepAlive());
+    this.#after(untilBeat(this.#options.clock, KEEPALIVE_INTERVAL_MS), () => this.#keepAlive());
   }
 
   async stop(): Promise<void> {
@@ -506,6 +507,6 @@ export class PeerLinks {
       else link.sendKeepAlive(health);
     }
     this.#watchStandby(nowMs, health);
-    this.#after(KEEPALIVE_INTERVAL_MS, () => this.#keepAlive());
+    this.#after(untilBeat(this.#options.clock, KEEPALIVE_INTERVAL_MS), () => this.#keepAlive());
   }
 }

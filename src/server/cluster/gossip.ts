@@ -6,6 +6,7 @@ import type { Timer } from '../../io/clock.ts';
 import type { Disk } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
 import type { DatagramSocket } from '../../io/net.ts';
+import { untilBeat } from '../../io/waits.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { RouteResponse } from '../../protocol/operations/routes.ts';
@@ -211,7 +212,7 @@ export class ServerGossip implements OwnRoutes {
   }
 
   #watch(): void {
-    this.#timer = this.#io.clock.setTimer(STATE_INTERVAL_MS, () => {
+    this.#timer = this.#io.clock.setTimer(untilBeat(this.#io.clock, STATE_INTERVAL_MS), () => {
       const raft = this.#ports.raft();
       this.#publishState();
       if (raft !== null && raft.role === 'leader') {

@@ -1,6 +1,7 @@
 import type { BrokerConfig } from '../../config.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { Io } from '../../io/io.ts';
+import { untilBeat } from '../../io/waits.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Member } from '../../routing/records.ts';
 
@@ -192,7 +193,7 @@ export class LeaderBalance {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.setTimer(CHECK_INTERVAL_MS, () => {
+    this.#timer = this.#options.clock.setTimer(untilBeat(this.#options.clock, CHECK_INTERVAL_MS), () => {
       this.check();
       if (!this.#stopped) this.start();
     });

@@ -9,6 +9,7 @@ import { GatewayThread, type GatewayThreadOptions } from '../../gateway/rocketmq
 import type { Timer } from '../../io/clock.ts';
 import type { Io } from '../../io/io.ts';
 import { type AcceptedSocket, canMoveSockets, SocketPort } from '../../io/node/socket-port.ts';
+import { untilBeat } from '../../io/waits.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import { descriptorShares } from '../descriptors.ts';
 import type { BrokerTls } from '../security/broker-tls.ts';
@@ -185,7 +186,7 @@ export class RocketMqPort {
 
   #watch(): void {
     const { clock } = this.#options;
-    this.#timer = clock.setTimer(LOOK_FOR_GATEWAYS_MS, () => {
+    this.#timer = clock.setTimer(untilBeat(clock, LOOK_FOR_GATEWAYS_MS), () => {
       if (clock.monotonicMs() - this.#startedMs >= START_AGAIN_MS && (!this.#movesSockets || this.#hasGateways())) this.#start();
       this.#watch();
     });

@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { Disk } from '../../io/disk.ts';
+import { untilBeat } from '../../io/waits.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import { listQuarantined, removeQuarantined } from '../../replica/recovery/quarantine.ts';
 
@@ -36,7 +37,7 @@ export class QuarantineWatch {
 
   start(): void {
     if (this.#stopped) return;
-    this.#timer = this.#ports.clock.setTimer(CHECK_MS, () => {
+    this.#timer = this.#ports.clock.setTimer(untilBeat(this.#ports.clock, CHECK_MS), () => {
       this.#work = this.#look().then(
         () => this.start(),
         (error: unknown) => {
