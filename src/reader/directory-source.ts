@@ -5,6 +5,7 @@ import { ofOtherRelease } from '../log/errors.ts';
 import { LARGEST_GROUP_BYTES, readGroupHeader, verifyGroup } from '../log/group-codec.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import {
+  announcedTrims,
   decodeSnapshotHeader,
   SNAPSHOT_HEADER_BYTES,
   SnapshotDamagedError,
@@ -75,7 +76,11 @@ export class DirectorySource implements LogSource {
       throw new SourceError(`${directory}/meta.json is missing or damaged; name the replica's broker group with --broker-group`);
     if (brokerName !== undefined && brokerName !== name)
       throw new SourceError(`${directory} belongs to broker group ${name}, not to ${brokerName}`);
-    const snapshots = (await disk.list(`${directory}/snapshot`))
+    const names = await disk.list(`${directory}/snapshot`);
+    // A crash interrupted a trim. The segments that it has left may have no snapshot to begin with.
+    const trimmedTo = Math.max(0, ...announcedTrims(names).filter((position) => paths.has(position - BLOCK_BYTES)));
+    for (const base of paths.keys()) if (base + BLOCK_BYTES < trimmedTo) paths.delete(base);
+    const snapshots = names
       .filter((file) => /^\d{20}-\d+$/.test(file))
       .map((file) => ({ position: snapshotPosition(file), index: snapshotIndex(file) }));
     const segmentBytes = await segmentBytesOf(disk, paths);

@@ -63,6 +63,8 @@ export interface StateMachine {
    * after applied().
    */
   startPosition(): number;
+  /** Bases of the segments after that start to which the log may still be trimmed. A base never returns to it. Default: all. */
+  trimPlaces?(): readonly number[];
   /** Serialised state at the current applied index (msgpack). Deterministic: equal states give equal bytes. */
   snapshot(): Uint8Array;
   /** The bytes that snapshot() would return now, made in short steps. Entries may be applied between the steps. */

@@ -16,6 +16,7 @@ import { EXPIRY_CANARIES } from './canaries/expiry.ts';
 import { EXTENDED_RETENTION_CANARIES } from './canaries/extended-retention.ts';
 import { LOCK_CANARIES } from './canaries/locks.ts';
 import { MEMBERSHIP_CANARIES } from './canaries/membership.ts';
+import { PLACE_CANARIES } from './canaries/places.ts';
 import { POISON_CANARIES } from './canaries/poison.ts';
 import { POP_CANARIES } from './canaries/pop.ts';
 import { PRIORITY_CANARIES } from './canaries/priorities.ts';
@@ -64,6 +65,7 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   USER_CANARIES,
   DELAY_CANARIES,
   RELOCATION_CANARIES,
+  PLACE_CANARIES,
   SELECTION_CANARIES,
   TOPIC_CANARIES,
   RESET_CANARIES,

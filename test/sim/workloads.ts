@@ -12,6 +12,7 @@ import { makeExtendedRetention } from './workloads/extended-retention.ts';
 import { makeLocks } from './workloads/locks.ts';
 import { makeLogins } from './workloads/logins.ts';
 import { makeOrderly } from './workloads/orderly.ts';
+import { makePlaces } from './workloads/places.ts';
 import { makePoison } from './workloads/poison.ts';
 import { makePop } from './workloads/pop.ts';
 import { makePriorities } from './workloads/priorities.ts';
@@ -50,6 +51,7 @@ export const WORKLOADS = {
   punctual: makePunctual,
   reuse: makeReuse,
   compression: makeCompression,
+  places: makePlaces,
   archive: makeArchive,
   relays: makeRelays,
   controls: makeControls,

@@ -16,6 +16,7 @@ import { type Death, SimProcess } from './process.ts';
 import { Referee } from './referee.ts';
 import type { Rot } from './rot.ts';
 import { EventKind, SimScheduler } from './scheduler.ts';
+import { withStateLimits } from './state-limits.ts';
 import type { TraceSink } from './trace.ts';
 import { Verdict } from './verdict.ts';
 import { WireClient } from './wire-client.ts';
@@ -156,7 +157,11 @@ export class World {
     });
   }
 
-  async run(): Promise<RunResult> {
+  run(): Promise<RunResult> {
+    return withStateLimits(Object.assign({}, ...this.#workloads.map(({ workload }) => workload.stateLimits)), () => this.#run());
+  }
+
+  async #run(): Promise<RunResult> {
     const sizes = this.#groups.map(({ replicas }) => replicas.length).join(' + ');
     this.#scheduler.say(
       'world',

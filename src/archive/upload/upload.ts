@@ -1,5 +1,6 @@
 import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
 import { BLOCK_BYTES } from '../../log/layout.ts';
+import { snapshotName } from '../../log/metadata/snapshot-format.ts';
 import type { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
 import type { Log, LogCursor } from '../../log/types.ts';
 import type { History } from '../history.ts';
@@ -135,7 +136,7 @@ export class Upload {
     return cursor;
   }
 
-  /** Chunks do not wait for these: a restore begins at an earlier head if one is missing. */
+  /** Chunks do not wait for these: a restore begins at an earlier head if one is missing. No restore needs that of a merged place. */
   async #storeSnapshots(): Promise<void> {
     for (const base of this.#withoutSnapshot) {
       if ((await this.#storeSnapshot(base)) || base + BLOCK_BYTES < this.#ports.log.start.position) this.#withoutSnapshot.delete(base);
@@ -146,7 +147,13 @@ export class Upload {
   async #storeSnapshot(base: number): Promise<boolean> {
     const { snapshots } = this.#ports;
     const meta = snapshots.list().find(({ position }) => position === base + BLOCK_BYTES);
-    if (meta !== undefined) await this.history.putSnapshot({ meta, state: await snapshots.load(meta) });
-    return meta !== undefined;
+    if (meta === undefined) return false;
+    const state = await snapshots.load(meta).catch((error: unknown) => {
+      // A merge or a trim may delete it during the read.
+      if (snapshots.list().includes(meta) || snapshots.damaged().includes(snapshotName(meta))) throw error;
+      return null;
+    });
+    if (state !== null) await this.history.putSnapshot({ meta, state });
+    return state !== null;
   }
 }

@@ -56,7 +56,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     return pinned.allows(position) && !pending.some((one) => one.referBefore(position)) && !retained.isAtWork;
   }
 
-  /** Must be called when the state is replaced. */
+  /** Must be called when the state is replaced, or changes between two entries. */
   clear(): void {
     this.#prepared = null;
   }
@@ -73,7 +73,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     const prepared = this.#prepared?.index === index ? this.#prepared.effect : null;
     this.#prepared = null;
     // The log before `position` was referred to after the proposal.
-    if (!this.#isAllowed(command)) return refused('NOT_READY');
+    if (!this.#isAllowed(command) || this.#hasLostPlace(command)) return refused('NOT_READY');
     // A second proposal of the same trim, or one of an earlier leader, finds nothing to do.
     if (!segments.isStart(position)) return DONE;
     const { losses, retained: rest } = prepared ?? atOnce(this.#effectOf(command, logTimeMs, NO_LIMIT));
@@ -91,6 +91,13 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
   #isAllowed(command: TrimCommand): boolean {
     return command.type === 'cut' ? this.mayTrim(command.position) : this.#ports.relocated.mayTrim(command.position, command.asOf);
+  }
+
+  /** Whether a place of the trim was merged after the leader's plan. Its copies are right for no other place. */
+  #hasLostPlace(command: TrimCommand): boolean {
+    const { segments } = this.#ports;
+    const isMerged = (position: number): boolean => segments.bases.includes(position) && !segments.isStart(position);
+    return isMerged(command.position) || isMerged(expiredOf(command));
   }
 
   *#prepare(command: TrimCommand, index: number, budget: Budget, logTimeMs: number): Task {

@@ -1,23 +1,33 @@
 import { assert } from '../../base/assert.ts';
+import { greatestUpTo } from '../../base/sorted.ts';
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../base/task.ts';
+import { StateLimits } from '../limits.ts';
+import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import { plainPackr } from '../state/commands.ts';
 import { packedList } from '../state/packed-list.ts';
 import type { PackedReader } from '../state/packed-reader.ts';
+import type { StateTable } from '../state/state-table.ts';
 import type { QueueState, TopicState, Topics } from '../topics/state.ts';
 import { queueIdOf, queueKey, topicIdOf } from '../topics/state.ts';
+import { mergedOffsets, smallestPair } from './merging.ts';
 
-/** The state of the queues at the start of a segment. */
+/** A log from before feature level 10 can have thousands of places. It loses them gradually, so that no turn gets long. */
+const MAX_MERGES_PER_SEGMENT = 2;
+
+/** A place at which the log can be trimmed: the start of a segment, with the state of the queues there. */
 export interface SegmentStart {
   readonly position: number;
   /** Log time of the last entry before it: the newest of all earlier segments. */
   readonly logTimeMs: number;
+  /** Size of the entries since the place before. Entries below feature level 10 are not counted. */
+  readonly entryBytes: number;
   /**
    * A PackedStart. Over days and many queues these are millions of numbers; kept packed, they need not be packed again for each snapshot.
    */
   readonly packed: Uint8Array;
 }
 
-/** `offsets`: pairs [queue key, next offset] of the queues that grew since the segment before; by key, ascending. */
+/** `offsets`: pairs [queue key, next offset] of the queues that grew since the place before; by key, ascending. */
 export type PackedStart = readonly [position: number, logTimeMs: number, offsets: readonly number[]];
 
 /** Offsets by queue id. */
@@ -31,47 +41,79 @@ export type SegmentBases = Pick<Segments, 'baseOf'>;
 /**
  * Records where the log may be trimmed, and each queue's minimum offset after that.
  *
- * Each segment start notes only the queues that grew since the previous one. Applying the notes in order up to a segment gives every
- * queue's next offset at its start, which is the first offset whose batch is in that segment or later. So the table's size depends on how
- * much was written, not on segments × queues.
+ * Each new segment is such a place, and notes the queues that grew since the previous one. Applying the notes in order up to a place gives
+ * every queue's next offset there, which is the first offset whose batch is in that segment or later.
+ *
+ * A replica keeps a snapshot for each place, and each snapshot has all notes. So from feature level 10 on the number of places is limited:
+ * beyond it, one is merged into the next (`merging.ts`). Places only vanish, and alike on all replicas.
  */
 export class Segments {
+  /** The part of the state that feature level 10 added: [entry bytes since the last place, those of each place, bases]. */
+  readonly spans: StateTable = {
+    name: 'spans',
+    level: FEATURE_LEVELS.v10,
+    clear: (): void => this.clear(),
+    pack: (): unknown => [this.#entryBytes, this.#starts.map(({ entryBytes }) => entryBytes), this.#bases],
+    unpack: (packed: unknown): void => {
+      const [sinceLast, ofPlaces, bases] = packed as [number, number[], number[]];
+      this.#entryBytes = sinceLast;
+      this.#starts = this.#starts.map((start, at) => ({ ...start, entryBytes: ofPlaces[at] as number }));
+      this.#bases = bases;
+    },
+  };
   readonly #topics: Topics;
+  readonly #featureLevel: () => number;
   #starts: SegmentStart[] = [];
+  #bases: number[] = [];
+  /** Size of the entries since the last place. */
+  #entryBytes = 0;
   /** Result of prepareTrim(). It is valid for any entry while the log's start and the last segment start that it read are the same. */
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
   /** The log's start. */
   startPosition = 0;
 
-  constructor(topics: Topics) {
+  constructor(topics: Topics, featureLevel: () => number) {
     this.#topics = topics;
+    this.#featureLevel = featureLevel;
   }
 
   clear(): void {
     this.#starts = [];
+    this.#bases = [];
+    this.#entryBytes = 0;
     this.#prepared = [];
     this.startPosition = 0;
   }
 
+  /** The places after the log's start, ascending. */
   get starts(): readonly SegmentStart[] {
     return this.#starts;
   }
 
-  /** Start of the segment that holds a retained position, as far as it is noted; for a new entry it always is. */
-  baseOf(position: number): number {
-    let [low, high] = [0, this.#starts.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#starts[middle] as SegmentStart).position <= position) low = middle + 1;
-      else high = middle;
-    }
-    return low === 0 ? this.startPosition : (this.#starts[low - 1] as SegmentStart).position;
+  /** The starts of all segments after the log's start, ascending, whether they are still places or not. */
+  get bases(): readonly number[] {
+    return this.#bases;
   }
 
-  /** Notes the start of a segment. Safe to repeat. */
-  note(position: number, logTimeMs: number): void {
+  /** Start of the segment that holds a retained position. Merges do not change it, so tables can count references by it. */
+  baseOf(position: number): number {
+    return greatestUpTo(this.#bases, position) ?? this.startPosition;
+  }
+
+  /** The last place at or before a retained position, or else the log's start. */
+  placeOf(position: number): number {
+    return this.#starts.findLast((start) => start.position <= position)?.position ?? this.startPosition;
+  }
+
+  /** Counts an entry that is being applied. */
+  grow(entryBytes: number): void {
+    if (this.#featureLevel() >= FEATURE_LEVELS.v10) this.#entryBytes += entryBytes;
+  }
+
+  /** Notes the start of a segment. Safe to repeat. @returns whether an earlier place has vanished for it */
+  note(position: number, logTimeMs: number): boolean {
     const last = this.#starts.at(-1);
-    if (position <= this.startPosition || position === last?.position) return;
+    if (position <= this.startPosition || position === last?.position) return false;
     assert(last === undefined || position > last.position, 'segments start in the order of the log');
     const offsets: number[] = [];
     for (const topic of this.#topics.all()) {
@@ -81,15 +123,29 @@ export class Segments {
         offsets.push(queueKey(topic.id, queue.queueId), queue.nextOffset);
       }
     }
-    this.#starts.push(startOf([position, logTimeMs, offsets]));
+    this.#starts.push(startOf([position, logTimeMs, offsets], this.#entryBytes));
+    this.#bases.push(position);
+    this.#entryBytes = 0;
+    const surplus = this.#featureLevel() < FEATURE_LEVELS.v10 ? 0 : this.#starts.length - StateLimits.maxTrimPlaces;
+    for (let left = Math.min(surplus, MAX_MERGES_PER_SEGMENT); left > 0; left--) this.#merge();
+    return surplus > 0;
   }
 
-  /** Whether the log may be trimmed to this position: it must be the start of a segment that is not removed yet. */
+  #merge(): void {
+    const starts = this.#starts;
+    const logBytesOf = (at: number): number => (starts[at] as SegmentStart).position - (starts[at - 1]?.position ?? this.startPosition);
+    const at = smallestPair(starts.map(({ entryBytes }, each) => ({ entryBytes, logBytes: logBytesOf(each) })));
+    const [dropped, next] = starts.slice(at, at + 2) as [SegmentStart, SegmentStart];
+    const offsets = mergedOffsets(offsetsOf(dropped), offsetsOf(next));
+    this.#starts = starts.toSpliced(at, 2, startOf([next.position, next.logTimeMs, offsets], dropped.entryBytes + next.entryBytes));
+  }
+
+  /** Whether the log may be trimmed to this position: it must be a place that is neither removed nor merged. */
   isStart(position: number): boolean {
     return this.#starts.some((start) => start.position === position);
   }
 
-  /** Does the long work of trim() and trimRelocated(): a trim can remove hundreds of segments with 100,000 notes each. */
+  /** Does the long work of trim() and trimRelocated(): a trim can remove many places with 100,000 queues each. */
   *prepareTrim(position: number, expired: number, budget: Budget): Task {
     const prepared = [];
     for (const end of new Set([Math.min(position, expired), expired])) {
@@ -172,6 +228,7 @@ export class Segments {
 
   #begin(position: number): void {
     this.#starts = this.#starts.filter((start) => start.position > position);
+    this.#bases = this.#bases.filter((base) => base > position);
     this.startPosition = position;
     this.#prepared = [];
   }
@@ -184,17 +241,19 @@ export class Segments {
   restore(from: PackedReader): void {
     const length = from.list();
     this.startPosition = from.value<number>();
-    from.rows<PackedStart>((starts) => this.#starts.push(...starts.map(startOf)), length - 1);
+    from.rows<PackedStart>((starts) => this.#starts.push(...starts.map((start) => startOf(start, 0))), length - 1);
+    // Without `spans`, the state is of a level at which every segment is a place.
+    this.#bases = this.#starts.map(({ position }) => position);
   }
 }
 
-function startOf(start: PackedStart): SegmentStart {
+function startOf(start: PackedStart, entryBytes: number): SegmentStart {
   const [position, logTimeMs] = start;
   // Copied, because the packer returns a view of its own working memory.
-  return { position, logTimeMs, packed: new Uint8Array(plainPackr.pack(start)) };
+  return { position, logTimeMs, entryBytes, packed: new Uint8Array(plainPackr.pack(start)) };
 }
 
-/** Pairs [queue key, next offset] of the queues that grew in the segment before this start. */
+/** Pairs [queue key, next offset] of the queues that grew between the place before and this one. */
 export function offsetsOf({ packed }: SegmentStart): readonly number[] {
   return (plainPackr.unpack(packed) as PackedStart)[2];
 }

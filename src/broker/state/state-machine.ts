@@ -187,12 +187,12 @@ export class BrokerStateMachine implements StateMachine {
     this.#added.push(this.groups.hangCounts, this.groups.deathCounts);
     this.archive = new ArchiveState(this.groups, (group) => this.#listener?.onGroupChanged(group));
     this.#add(this.archive, ARCHIVE_COMMANDS, this.archive);
-    this.segments = new Segments(this.topics);
+    this.segments = new Segments(this.topics, () => this.#featureLevel);
     const { segments } = this;
     this.relocated = new RelocatedBatches({ segments, featureLevel: () => this.#featureLevel, appliedIndex: () => this.#appliedIndex });
     this.#add(this.relocated, RELOCATE_COMMANDS, this.relocated);
     this.pinned = new PinnedSegments(this.relocated);
-    this.#added.push(this.pinned);
+    this.#added.push(this.pinned, segments.spans);
     this.retained = new RetainedMessages({
       topics: this.topics,
       retentions: this.retentions,
@@ -393,6 +393,10 @@ export class BrokerStateMachine implements StateMachine {
     return this.segments.startPosition;
   }
 
+  trimPlaces(): readonly number[] {
+    return this.segments.starts.map(({ position }) => position);
+  }
+
   digest(): number {
     return this.#digest.value;
   }
@@ -407,7 +411,9 @@ export class BrokerStateMachine implements StateMachine {
     // The note is not in the digest. A snapshot at a segment's start already has the note, but a replica that replayed the log to the
     // same index does not have it yet, and both states are equal. If notes differ, the trim that uses them has another result,
     // which is in the digest.
-    this.segments.note(basePosition, this.#logTimeMs);
+    const hasMerged = this.segments.note(basePosition, this.#logTimeMs);
+    // The next entry may be a trim that was prepared with the former places.
+    if (hasMerged) this.#trims.clear();
   }
 
   prepare(entry: AppliedEntry): Task | null {
@@ -422,6 +428,7 @@ export class BrokerStateMachine implements StateMachine {
     this.#appliedIndex = entry.index;
     this.#logTimeMs = entry.logTimeMs;
     this.#endPosition = entry.position + ENTRY_HEADER_BYTES + entry.body.length;
+    this.segments.grow(ENTRY_HEADER_BYTES + entry.body.length);
     this.#digest.mix(entry.index);
     // Replicas that applied different log times may differ only a day later, when something expires. The digest shows it at once.
     this.#digest.mix(entry.logTimeMs);

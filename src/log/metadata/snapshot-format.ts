@@ -89,3 +89,12 @@ export const snapshotIndex = (name: string): number => Number(name.slice(name.in
 
 export const snapshotName = (place: Pick<SnapshotMeta, 'position' | 'index'>): string =>
   `${String(place.position).padStart(20, '0')}-${place.index}`;
+
+const TRIM_NOTE = 'trimming-';
+
+/** Name of the empty file that says that the log is being trimmed to the snapshot at `position`. */
+export const trimNoteName = (position: number): string => `${TRIM_NOTE}${position}`;
+
+/** @param names of the files beside the snapshots @returns the positions that their notes of trims name */
+export const announcedTrims = (names: readonly string[]): number[] =>
+  names.filter((name) => name.startsWith(TRIM_NOTE)).map((name) => Number(name.slice(TRIM_NOTE.length)));

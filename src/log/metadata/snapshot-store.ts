@@ -1,6 +1,7 @@
 import { crc32 } from '../../base/crc.ts';
 import { type Disk, DiskError, type DiskFile, isOutOfSpace, isUnreadable } from '../../io/disk.ts';
 import {
+  announcedTrims,
   decodeSnapshotHeader,
   encodeSnapshotHeader,
   SNAPSHOT_HEADER_BYTES,
@@ -10,6 +11,7 @@ import {
   snapshotIndex,
   snapshotName,
   snapshotPosition,
+  trimNoteName,
 } from './snapshot-format.ts';
 
 const NAME = /^\d{20}-\d+$/;
@@ -24,7 +26,7 @@ const MAX_STATE_BYTES = 2 ** 31;
 
 /**
  * State snapshots, DIR/snapshot/<20-digit position>-<index>: header and state with checksums. Each is written to a temporary file, synced
- * and renamed, and then the directory is synced. There are few: one at each retained segment's head, and the newest.
+ * and renamed, and then the directory is synced. There are few: one at each place at which the log may begin, and the newest.
  */
 export class SnapshotStore {
   /** Number of snapshots that save() wrote since the store was opened. */
@@ -34,6 +36,8 @@ export class SnapshotStore {
   /** Oldest first. */
   #snapshots: SnapshotMeta[] = [];
   #damaged: string[] = [];
+  /** Positions in the notes of announceTrim(). */
+  #announced: number[] = [];
   /** Tail of the queue of saves, installations and removals, which run one after the other. */
   #work: Promise<unknown> = Promise.resolve();
 
@@ -48,7 +52,9 @@ export class SnapshotStore {
     await disk.mkdir(directory);
     // The log is trimmed before a listed snapshot, so a power loss must not remove its name. A killed process may not have synced it.
     await disk.syncDirectory(directory);
-    for (const name of await disk.list(directory)) {
+    const names = await disk.list(directory);
+    store.#announced = announcedTrims(names);
+    for (const name of names) {
       if (NAME.test(name)) await store.#readHeader(name);
       else if (name === SAVING || name === RECEIVING || name === REPAIRING) await disk.remove(`${directory}/${name}`);
     }
@@ -175,6 +181,32 @@ export class SnapshotStore {
    */
   removeBefore(position: number, keeps: (position: number) => boolean = () => false): Promise<void> {
     return this.#remove((name, newest) => snapshotPosition(name) < position && !keeps(snapshotPosition(name)) && name !== newest);
+  }
+
+  /**
+   * Notes durably that the segments from the snapshot at `fromPosition` up to the one at `position` are about to be deleted. Rejects with a
+   * DiskError; after a full disk it may be retried.
+   */
+  async announceTrim(fromPosition: number, position: number): Promise<void> {
+    // Frees space for the note.
+    await this.removeBefore(position, (one) => one <= fromPosition);
+    await this.#run(async () => {
+      await this.#withFile(trimNoteName(position), true, (file) => file.sync());
+      await this.#disk.syncDirectory(this.#directory);
+      this.#announced.push(position);
+    });
+  }
+
+  /** The snapshot at which the log begins, if a crash interrupted an announced trim and left the segment at `oldestBase`. */
+  interruptedTrim(oldestBase: number): SnapshotMeta | undefined {
+    return this.#snapshots.find(({ position }) => position > oldestBase && this.#announced.includes(position));
+  }
+
+  /** Removes the notes of trims. One that a crash brings back names no position after the log's start, and so does no harm. */
+  endTrim(): Promise<void> {
+    return this.#run(async () => {
+      for (const position of this.#announced.splice(0)) await this.#disk.remove(`${this.#directory}/${trimNoteName(position)}`);
+    });
   }
 
   /**

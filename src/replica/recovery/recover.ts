@@ -306,9 +306,9 @@ async function restoreState(
 }
 
 /**
- * Finds the log's start: its oldest segment. The files decide and not the state, which may be older than the last trim. A
- * segment is deleted only when the snapshot at the head of the next one is safe, so that snapshot exists. If the oldest files were lost
- * and a peer has them, the log starts with those, and recovery repairs them.
+ * Finds the log's start: its oldest segment. The files decide and not the state, which may be older than the last trim. Segments
+ * are deleted only up to a snapshot that is safe. So the oldest one has a snapshot, or an interrupted trim has announced a later start. If
+ * the oldest files were lost and a peer has them, the log starts with those, and recovery repairs them.
  */
 async function startOf(
   disk: Disk,
@@ -324,7 +324,8 @@ async function startOf(
   const earlier = lost.length > 0 && repair !== undefined ? await repair.lostStart(lost) : null;
   if (earlier !== null) return earlier.index === 0 ? null : earlier;
   // No segments: the log is new, or was replaced by a peer's snapshot.
-  const head = oldest === null ? heads.at(-1) : heads.find((meta) => meta.position === oldest + BLOCK_BYTES);
+  const head =
+    oldest === null ? heads.at(-1) : (heads.find((meta) => meta.position === oldest + BLOCK_BYTES) ?? snapshots.interruptedTrim(oldest));
   if (head === undefined && oldest !== null && (await repair?.recoverSnapshot(snapshots, oldest + BLOCK_BYTES)) === true) {
     return startOf(disk, directory, snapshots, segmentBytes, undefined);
   }

@@ -47,13 +47,25 @@ export interface SnapshotsPorts {
   failed(error: unknown): void;
 }
 
+/** A state that waits to be saved. */
+interface Taken {
+  readonly index: number;
+  readonly logTimeMs: number;
+  /** null: it is not for the head of a segment. */
+  readonly headPosition: number | null;
+  readonly state: Uint8Array;
+  readonly stateDigest: number;
+  /** Whether this state or a later one may begin the log at a segment's base. */
+  mayBeginAt(base: number): boolean;
+}
+
 /**
  * State snapshots of one replica, and the work that depends on them: derived files are flushed behind the log, and segments are
  * deleted when the replicated start has moved and the state at the new start is safe.
  *
- * There is a snapshot at the head of each segment, for replicas behind the log's start. The newest snapshot bounds recovery. A
- * snapshot is saved only when the log is durable and the derived files are synced up to it: after a crash it never claims more
- * than what is on disk.
+ * A snapshot is taken at the head of each segment, because the log may begin there one day, and a replica behind that start needs it.
+ * It is deleted when a saved state rules that out. The newest snapshot bounds recovery. A snapshot is saved only when the log is
+ * durable and the derived files are synced up to it: after a crash it never claims more than what is on disk.
  */
 export class Snapshots {
   readonly #ports: SnapshotsPorts;
@@ -158,18 +170,22 @@ export class Snapshots {
     return this.#ports.applyMs() - this.#last.applyMs >= Math.max(allowedMs, MIN_GAIN * this.#last.tookMs);
   }
 
-  #take(index: number, logTimeMs: number, position: number | null): void {
+  #take(index: number, logTimeMs: number, headPosition: number | null): void {
     const { stateMachine, clock, scheduler } = this.#ports;
     const applyMs = this.#ports.applyMs();
     const packing = stateMachine.snapshotInSteps?.() ?? stateMachine.snapshot();
     const stateDigest = stateMachine.digest();
     const start = stateMachine.startPosition();
+    const places = stateMachine.trimPlaces?.();
+    // The files may not be trimmed to `start` yet, nor to an earlier start.
+    const mayBeginAt = (base: number): boolean => base <= start || (places?.includes(base) ?? true);
     this.#pending++;
     this.#run(async () => {
       const beganMs = clock.monotonicMs();
       const state = packing instanceof Uint8Array ? packing : await scheduler.run(packing, { priority: 'background' });
+      const taken = { index, logTimeMs, headPosition, state, stateDigest, mayBeginAt };
       try {
-        if (!(await this.#save(index, logTimeMs, position, state, stateDigest))) return;
+        if (!(await this.#save(taken))) return;
         this.#savedStart = Math.max(this.#savedStart, start);
         this.#last = { applyMs, tookMs: clock.monotonicMs() - beganMs };
       } catch (error) {
@@ -177,7 +193,7 @@ export class Snapshots {
         // without blocking others.
         if (!isOutOfSpace(error)) throw error;
         this.#notBeforeMs = this.#ports.clock.monotonicMs() + NO_SPACE_RETRY_MS;
-        if (position !== null) this.#saveLater(index, logTimeMs, position, state, stateDigest);
+        if (headPosition !== null) this.#saveLater(taken);
         throw error;
       } finally {
         this.#pending--;
@@ -186,21 +202,21 @@ export class Snapshots {
   }
 
   /** Only a few can wait: there is one per segment, and a full disk gets no new segments. */
-  #saveLater(index: number, logTimeMs: number, position: number, state: Uint8Array, stateDigest: number): void {
+  #saveLater(taken: Taken): void {
     this.#ports.clock.setTimer(NO_SPACE_RETRY_MS, () => {
       this.#run(async () => {
         try {
-          await this.#save(index, logTimeMs, position, state, stateDigest);
+          await this.#save(taken);
         } catch (error) {
-          if (isOutOfSpace(error)) this.#saveLater(index, logTimeMs, position, state, stateDigest);
+          if (isOutOfSpace(error)) this.#saveLater(taken);
           throw error;
         }
       });
     });
   }
 
-  async #save(index: number, logTimeMs: number, headPosition: number | null, state: Uint8Array, stateDigest: number): Promise<boolean> {
-    const { log, store, derived, segmentBytes } = this.#ports;
+  async #save({ index, logTimeMs, headPosition, state, stateDigest, mayBeginAt }: Taken): Promise<boolean> {
+    const { log, store, derived } = this.#ports;
     // Committed entries may be ahead of the own disk, when a majority without this replica has stored them.
     while (log.durableIndex < index) {
       if (this.#stopped || this.#givesWay || log.poisoned !== null) return false;
@@ -218,15 +234,20 @@ export class Snapshots {
     if (boundary === null || boundary.index !== index) return false;
     // The group at the next segment's head may still be truncated, and its successor may begin earlier. Only segmentStarts()
     // saves a state there.
-    if (headPosition === null && boundary.position % segmentBytes === BLOCK_BYTES) return false;
+    if (headPosition === null && this.#isHead(boundary.position)) return false;
     const position = headPosition ?? boundary.position;
     await derived.flush(position);
     await derived.sync();
     await store.save({ index, term: boundary.term, position, logTimeMs, previousChecksum: boundary.previousChecksum, stateDigest }, state);
     this.#lastPosition = Math.max(this.#lastPosition, position);
     if (headPosition !== null) await log.summarizeSegments(headPosition);
-    await store.removeBefore(position, (one) => one % segmentBytes === BLOCK_BYTES);
+    // The files can begin behind the state's start, and at a place that is merged later.
+    await store.removeBefore(position, (one) => this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES)));
     return true;
+  }
+
+  #isHead(position: number): boolean {
+    return position % this.#ports.segmentBytes === BLOCK_BYTES;
   }
 
   /**
@@ -243,22 +264,27 @@ export class Snapshots {
    * Its state then refers to deleted segments, as after an installed snapshot. It cannot serve as a leader before it has applied that trim.
    */
   async #makeRoom(): Promise<void> {
-    const { log, store, segmentBytes } = this.#ports;
+    const { log, store } = this.#ports;
     if (!log.diskFull && !this.#noSpace && !this.#cannotReceive) return;
     const limit = Math.min(this.#leaderStart + BLOCK_BYTES, log.syncedPosition);
-    const head = store.list().findLast(({ position }) => position % segmentBytes === BLOCK_BYTES && position <= limit);
+    const head = store.list().findLast(({ position }) => this.#isHead(position) && position <= limit);
     if (head !== undefined && head.position > log.start.position) await this.#deleteBefore(head);
   }
 
   async #deleteBefore(head: SnapshotMeta): Promise<void> {
-    const { log, store, derived } = this.#ports;
-    this.#trimmingFrom = log.start.position;
+    const { log, store, derived, segmentBytes } = this.#ports;
+    const from = log.start.position;
+    const between = store.list().filter(({ position }) => this.#isHead(position) && position > from && position < head.position);
+    this.#trimmingFrom = from;
     try {
+      // Segments are deleted one by one, so a crash could leave an oldest one without a snapshot.
+      if (between.length < (head.position - from) / segmentBytes - 1) await store.announceTrim(from, head.position);
       const start = await log.trimTo(head.position - BLOCK_BYTES, head);
       this.#ports.startTrimmed(start);
       this.#cannotReceive = false;
       await derived.trimBefore(start.position);
       await store.removeBefore(start.position);
+      await store.endTrim();
     } finally {
       this.#trimmingFrom = null;
     }

@@ -70,7 +70,7 @@ test('a trim whose snapshot found the disk full is made when there is space, alt
     clock,
     applyMs: () => 0,
     log,
-    store: { newest: () => undefined, list: () => [{ position: START + 4096 }], save, removeBefore: nothing },
+    store: { newest: () => undefined, list: () => [{ position: START + 4096 }], save, removeBefore: nothing, endTrim: nothing },
     stateMachine: { startPosition: () => stateStart, snapshot: () => new Uint8Array(1), digest: () => 1 },
     derived: { flush: nothing, sync: nothing, trimBefore: nothing },
     segmentBytes: START,
@@ -133,7 +133,12 @@ test.each(['segments', 'indexes', 'snapshots'])('the files of a trim count as pr
   const snapshots = new Snapshots({
     clock,
     log,
-    store: { newest: () => undefined, list: () => [{ position: START + 4096 }], removeBefore: () => deleting('snapshots') },
+    store: {
+      newest: () => undefined,
+      list: () => [{ position: START + 4096 }],
+      removeBefore: () => deleting('snapshots'),
+      endTrim: nothing,
+    },
     stateMachine: { startPosition: () => START },
     derived: { flush: nothing, trimBefore: () => deleting('indexes') },
     appliedPosition: () => START + 8192,

@@ -12,6 +12,7 @@ import type { ServerOptions } from '../../../src/server.ts';
 import type { Stage } from '../actors.ts';
 import { type FinalLog, Violation } from '../checkers/violation.ts';
 import type { Prng } from '../prng.ts';
+import type { LowerLimits } from '../state-limits.ts';
 
 /**
  * Tests one feature under faults, with its own clients and topics, and checks the feature's invariants. Each run draws one or two
@@ -26,6 +27,8 @@ export interface Workload {
   readonly topics?: readonly string[];
   /** Broker settings in runs with this workload. */
   readonly config?: Partial<BrokerConfig>;
+  /** Limits of the replicated state in runs with this workload. */
+  readonly stateLimits?: LowerLimits;
   /** How much longer than other work its work may take after healing. */
   readonly graceMs?: number;
   /** Called at each start of a replica. */

@@ -114,7 +114,7 @@ export class CopyCosts {
     return { reaches, shares };
   }
 
-  /** @returns by the base of a segment, then by queue: the bytes of earlier copies that are still needed */
+  /** @returns by the place at which their span begins, then by queue: the bytes of earlier copies that are still needed */
   async #copiesBySegment(
     kept: KeptOffsets,
     count: (queue: QueueState, units: number) => void,
@@ -126,7 +126,7 @@ export class CopyCosts {
       const units = queue.retained?.unitsFrom(from) ?? [];
       if (units.length > 0) count(queue, units.length);
       for (const [at, { position, sizeBytes }] of units.entries()) {
-        const base = state.segments.baseOf(position);
+        const base = state.segments.placeOf(position);
         const queues = bySegment.get(base) ?? new Map<QueueState, number>();
         const bytes = REFERENCE_BYTES + (units[at - 1]?.position === position ? 0 : sizeBytes);
         bySegment.set(base, queues.set(queue, (queues.get(queue) ?? 0) + bytes));

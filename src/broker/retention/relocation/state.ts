@@ -206,8 +206,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   *#trimAt(position: number, budget: Budget): Task<Trim> {
     const places = new SortedRows(COLUMNS);
     if (this.size === 0) return { places, goneBases: this.#goneBases };
-    const { startPosition, starts } = this.#ports.segments;
-    const bases = [...this.#goneBases, startPosition, ...starts.map((start) => start.position).filter((start) => start < position)];
+    const { segments } = this.#ports;
+    const bases = [...this.#goneBases, segments.startPosition, ...segments.bases.filter((base) => base < position)];
     const used = new Set<number>();
     for (const row of this.#places.between(-Infinity, Infinity)) {
       if (budget.shouldYield(1)) yield;
