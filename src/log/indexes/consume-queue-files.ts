@@ -109,7 +109,7 @@ export interface LoadedFiles {
   readonly last: Uint8Array | null;
 }
 
-/** The unit files of one queue: units [first, end), in files of `unitsPerFile`. */
+/** The unit files of one queue: units [first, end), in files of at most `unitsPerFile`. */
 export class QueueFiles {
   readonly #disk: Disk;
   readonly #files: OpenFiles;
@@ -124,6 +124,8 @@ export class QueueFiles {
   #directoryMade: boolean;
   #namesUnsynced: boolean;
   #hasSurplus = false;
+  /** First unit of a file that takes no more units; see sealNewest(). */
+  #sealed = -1;
   end: number;
 
   constructor(disk: Disk, files: OpenFiles, directory: string, unitsPerFile: number, topicId: number, queueId: number, end = 0) {
@@ -150,6 +152,11 @@ export class QueueFiles {
   /** First unit of the file after the oldest one. */
   get secondFileStart(): number | undefined {
     return this.#starts[1];
+  }
+
+  /** First unit of the newest file; `end` when there is none. */
+  get newestFileStart(): number {
+    return this.#starts.at(-1) ?? this.end;
   }
 
   /** Whether the newest file may have units behind `end`. trim() removes them. */
@@ -214,7 +221,7 @@ export class QueueFiles {
     this.#directoryMade = true;
     for (let done = 0; done < units.length; ) {
       const last = this.#starts.at(-1);
-      const isNew = last === undefined || this.end - last >= this.#unitsPerFile;
+      const isNew = last === undefined || last === this.#sealed || this.end - last >= this.#unitsPerFile;
       const start = isNew ? this.end : last;
       const capacity = (this.#unitsPerFile - (this.end - start)) * UNIT;
       const part = units.subarray(done, Math.min(units.length, done + capacity));
@@ -268,6 +275,7 @@ export class QueueFiles {
   async truncate(end: number): Promise<void> {
     assert(end <= this.end, 'truncating forwards');
     this.end = Math.max(end, this.first);
+    this.#sealed = -1;
     while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end) await this.#removeFile(this.#starts.pop() as number);
     this.#hasSurplus = true;
     await this.trim();
@@ -281,8 +289,13 @@ export class QueueFiles {
     if (this.#directoryMade) await markDamaged(this.#disk, this.#directory);
   }
 
+  /** The next write begins a new file, so that this one can be removed some day. It must have units. */
+  sealNewest(): void {
+    this.#sealed = this.newestFileStart;
+  }
+
   async removeOldestFile(): Promise<void> {
-    assert(this.#starts.length > 1, 'the newest file stays');
+    assert(this.#starts.length > 0, 'there is a file to remove');
     await this.#removeFile(this.#starts.shift() as number);
   }
 

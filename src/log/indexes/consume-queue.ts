@@ -9,6 +9,8 @@ import { type ConsumeQueue, QueueUnit, CONSUME_QUEUE_UNIT_BYTES as UNIT, type Un
 const SCAN_UNITS = 100;
 /** Number of concurrent readers of old units whose next position is cached, so that they need no new search for each block. */
 const MAX_CURSORS = 8;
+/** A newest file with at most this many units is neither sealed nor removed: it takes one block, and a new one would, too. */
+const SMALL_FILE_UNITS = 100;
 
 /** Callbacks and settings from the ConsumeQueues that owns the queue. */
 export interface QueueOwner {
@@ -33,6 +35,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
   #lastPosition = -1;
   /** First offset that the units cover. Only restore() uses it. */
   #firstOffset = 0;
+  /** Position of a unit in the first half of the newest file. While the log begins before it, a trim need not read that file. */
+  #halfPosition = -1;
   /** For readers of old units: the offset that they read next → its unit. Made at the first need: most queues have no such reader. */
   #cursors: Map<number, number> | null = null;
 
@@ -70,6 +74,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
     this.files = files;
     this.#tail = new UnitTail(this.#owner.hotUnits, files.end);
     this.#lastPosition = -1;
+    this.#halfPosition = -1;
     this.#cursors = null;
   }
 
@@ -161,7 +166,16 @@ export class StoredConsumeQueue implements ConsumeQueue {
     await this.#readEnds();
   }
 
-  /** Removes files whose units are all before `position`. */
+  /** Whether trimBefore() may have work. */
+  mayTrim(position: number): boolean {
+    const { end, newestFileStart, secondFileStart } = this.files;
+    return secondFileStart !== undefined || (end - newestFileStart > SMALL_FILE_UNITS && this.#halfPosition < position);
+  }
+
+  /**
+   * Removes files whose units are all before `position`. A slow queue would take months to fill its newest file, and each start reads that
+   * file. So it is sealed when most of its units are before `position`.
+   */
   async trimBefore(position: number): Promise<void> {
     for (let second = this.files.secondFileStart; second !== undefined; second = this.files.secondFileStart) {
       if ((await this.#fieldAt(second, QueueUnit.position)) > position) return;
@@ -169,6 +183,14 @@ export class StoredConsumeQueue implements ConsumeQueue {
       this.#firstOffset = await this.#fieldAt(second, QueueUnit.baseOffset);
       this.#cursors = null;
     }
+    const { files } = this;
+    if (!this.mayTrim(position)) return;
+    if (this.#lastPosition < position && this.unflushedUnits === 0) {
+      this.clear(files);
+      return await files.removeOldestFile();
+    }
+    this.#halfPosition = await this.#fieldAt(Math.floor((files.first + files.end) / 2), QueueUnit.position);
+    if (this.#halfPosition < position) files.sealNewest();
   }
 
   /** Finds the offsets that the queue covers from its first and last unit. Reads those that are not given. */
@@ -217,6 +239,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   async #readCold(fromOffset: number, maxUnits: number, into: UnitBatch): Promise<number> {
     return this.#guard(async () => {
+      // Before a repetition, a trim may have removed all files.
+      if (this.files.first >= this.#tail.first) return await this.readUnits(fromOffset, maxUnits, into);
       const cursor = this.#cursors?.get(fromOffset);
       const unit =
         cursor !== undefined && cursor >= this.files.first

@@ -224,7 +224,7 @@ export class ConsumeQueues {
   trimBefore(position: number): Promise<void> {
     return this.#work.run(() =>
       inParallel(
-        this.#queuesWhere(({ files }) => files.secondFileStart !== undefined),
+        this.#queuesWhere((queue) => queue.mayTrim(position)),
         async (queue) => {
           try {
             await queue.trimBefore(position);

@@ -404,6 +404,36 @@ describe('ConsumeQueue', () => {
     expect(() => queue.append(3, 100, 1, 50, 1, 0)).toThrow('follow the log');
   });
 
+  test('a queue that never fills a file keeps about its retained units on disk, and none when all are deleted', async () => {
+    const { open, root } = setup();
+    const directory = join(root, TOPIC, '0');
+    const unitsOnDisk = (): number =>
+      readdirSync(directory).reduce((sum, name) => sum + readFileSync(join(directory, name)).length / UNIT, 0);
+    const [step, retained] = [50, 200];
+    const whole = makeLog(2_010);
+    const log = whole.slice(0, 2_000);
+    const store = await open({ unitsPerFile: 65_536 });
+    for (let end = step; end <= log.length; end += step) {
+      apply(store, log.slice(end - step, end));
+      await store.flush(endOf(log));
+      await store.trimBefore((log[Math.max(0, end - retained)] as Entry).position);
+      expect(unitsOnDisk()).toBeLessThan(3.5 * retained);
+    }
+    const minOffset = (log.at(-retained) as Entry).baseOffset;
+    const nextOffset = (whole[log.length] as Entry).baseOffset;
+    const restarted = (await open()).queue(TOPIC, 1, 0);
+    expect(restarted.restore(minOffset, nextOffset)).toBe(true);
+    expect(await readAll(restarted, minOffset)).toEqual(log.slice(-retained));
+
+    const overtaken = readAll(store.queue(TOPIC, 1, 0), minOffset);
+    await store.trimBefore(endOf(log));
+    await overtaken;
+    expect(unitsOnDisk()).toBe(0);
+    apply(store, whole.slice(log.length));
+    await store.flush(endOf(whole));
+    for (const each of [store, await open()]) expect(await readAll(each.queue(TOPIC, 1, 0), nextOffset)).toEqual(whole.slice(log.length));
+  });
+
   test('whole files before the log start go; the rest is served', async () => {
     const { open, root } = setup();
     const log = makeLog(300);
