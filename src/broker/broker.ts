@@ -32,6 +32,7 @@ import { maxCodec } from './produce/service.ts';
 import { QuotaMeters } from './quotas/quota-meters.ts';
 import { ANY_REQUEST } from './refusals/causes.ts';
 import type { RefusalTable } from './refusals/refusal-table.ts';
+import type { WaitReason } from './retention/plan.ts';
 import type { ScheduleSummary } from './schedules/service.ts';
 import { createServices, lifecycleOrder, type ServiceOptions, type Services } from './services.ts';
 import type { BrokerHello, Request, RequestHandler, Session } from './session.ts';
@@ -68,6 +69,8 @@ export interface BrokerGauges {
   readonly nextDueMs: number;
   /** Log bytes that retention should remove, but that pending data still refers to. */
   readonly pinnedBytes: number;
+  /** Why the last check of retention did not trim the log. */
+  readonly retentionWait: WaitReason | null;
   readonly oldBacklogs: readonly OldBacklog[];
   /** Bytes of entries that were appended to the log again since the process started, so that a trim could remove the originals. */
   readonly relocatedBytes: number;
@@ -199,6 +202,7 @@ export class Broker implements RequestHandler, ApplyListener {
       nearTimerBytes: timers.near.bytes,
       nextDueMs: timers.nextDueMs,
       pinnedBytes: retention.pinnedBytes,
+      retentionWait: this.#context.observations.retentionWait?.reason ?? null,
       oldBacklogs: this.#context.observations.oldBacklogs,
       relocatedBytes: relocation.relocatedBytes,
       pendingCommands: commands.size,

@@ -12,6 +12,7 @@ import { ControlService } from './controls/service.ts';
 import { UniqueSends } from './dedup/unique-sends.ts';
 import { DelayService } from './delay/service.ts';
 import { TimerDelivery } from './delay/timer-delivery.ts';
+import { WaitingReferences } from './delay/waiting-references.ts';
 import { DelayedCounts } from './diagnosis/delayed-counts.ts';
 import { DiagnosisService } from './diagnosis/service.ts';
 import { GroupAdminService } from './groups/group-admin.ts';
@@ -28,14 +29,17 @@ import type { AdminHooks, MessageIdIndex, OwnRoutes } from './ports.ts';
 import { ProduceService } from './produce/service.ts';
 import { GatheredCommands } from './proposals/gathered-commands.ts';
 import { PendingCommands } from './proposals/pending-commands.ts';
+import type { Reader } from './pull/reader.ts';
 import { PullService } from './pull/service.ts';
 import { QuotaService } from './quotas/service.ts';
+import { CopyCosts } from './retention/backlog/copy-costs.ts';
 import { BacklogService } from './retention/backlog/service.ts';
 import { BacklogWatch } from './retention/backlog/watch.ts';
 import { DiskGuard, type DiskWatermark } from './retention/disk-guard.ts';
 import { ExtendedRetentionService } from './retention/extended/service.ts';
 import { RelocationService } from './retention/relocation/service.ts';
-import { RetentionService } from './retention/service.ts';
+import { type RetentionParts, RetentionService } from './retention/service.ts';
+import { TrimCosts } from './retention/trim-costs.ts';
 import { RetryService } from './retries/service.ts';
 import { Outlook } from './schedules/outlook.ts';
 import { ScheduleRunner } from './schedules/runner.ts';
@@ -131,8 +135,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const pulls = new PullService(context);
   const { reader } = pulls;
   const pops = new PopService(context, commands, gathered, reader);
-  const relocation = new RelocationService(context, commands, reader, disks);
-  const retention = new RetentionService(context, commands, relocation, disks, options.archive ?? null);
+  const { relocation, retention, backlogWatch } = createRetention(context, commands, reader, disks, options.archive ?? null);
   const timers = new TimerDelivery(context, commands, reader);
   const entries = new StoredEntries(context, reader, ids);
   const delays = new DelayService(context, commands, entries, ids, timers);
@@ -181,7 +184,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     quotas: new QuotaService(context, commands),
     retentions: new ExtendedRetentionService(context, commands),
     backlogs: new BacklogService(context, commands, presentWorkers(context, pops.registry)),
-    backlogWatch: new BacklogWatch(context, disks, relocation.costs),
+    backlogWatch,
     users: new UserService(context, commands, accounts),
     messages: new MessageGet(context, reader, entries, ids, delays),
     searches: new MessageQuery(context, reader, entries, ids),
@@ -194,6 +197,20 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     lists,
     revocation: new Revocation(context, accounts, [pulls, pops]),
   };
+}
+
+function createRetention(
+  context: BrokerContext,
+  commands: PendingCommands,
+  reader: Reader,
+  disks: DiskGuard,
+  archive: RetentionParts['archive'],
+): Pick<Services, 'relocation' | 'retention' | 'backlogWatch'> {
+  const references = new WaitingReferences(context, reader);
+  const relocation = new RelocationService(context, commands, references);
+  const costs = { backlogCosts: new CopyCosts(context, references), trimCosts: new TrimCosts(context, references) };
+  const retention = new RetentionService(context, { commands, disks, ...costs, relocation, archive });
+  return { relocation, retention, backlogWatch: new BacklogWatch(context, disks, costs.backlogCosts) };
 }
 
 /** The services that have life-cycle methods, in the order in which they get each event. */

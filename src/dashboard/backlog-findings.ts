@@ -43,6 +43,24 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
   return [...old.filter(({ severity }) => severity === 'bad'), ...dropped, ...old.filter(({ severity }) => severity !== 'bad')];
 }
 
+/** Broker groups whose retention cannot free the disks. A backlog that is known by name has its own finding. */
+export function trimFindings({ retention }: Diagnosed): Finding[] {
+  return [...retention].flatMap(([object, { retentionWait, backlog }]): Finding[] => {
+    if (retentionWait === undefined || (retentionWait.reason === 'backlog' && backlog?.old.some(({ pinsDisk }) => pinsDisk))) return [];
+    const remedy = `Broker group ${object} cannot free its disks, and refuses sends when they are full: ${retentionWait.cause}. Larger disks help, too.`;
+    return [
+      {
+        kind: 'retentionWaits',
+        severity: 'bad',
+        title: 'Retention frees no space',
+        object,
+        link: { page: 'brokers', name: object },
+        remedy,
+      },
+    ];
+  });
+}
+
 /** A finding if some broker groups keep backlogs and others drop them. */
 export function policyFindings(diagnosis: Diagnosed): Finding[] {
   const { keep, drop } = Object.groupBy(statusesOf(diagnosis), (status) => policyOf(status, ALL_TOPICS));

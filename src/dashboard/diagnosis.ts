@@ -9,7 +9,7 @@ export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 
   readonly failed: readonly FailedGroup[];
   readonly partlyRead: readonly PartlyRead[];
   /** By broker group. */
-  readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog'>>;
+  readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait'>>;
 }
 
 /** Broker groups of a release without diagnoses are left out. */

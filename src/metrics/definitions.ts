@@ -420,6 +420,11 @@ export const METRICS = {
     [],
     'Log bytes that are old enough to delete but still needed, for example by a backlog, delayed messages or open transactions (leader).',
   ),
+  ledgermq_retention_waiting: gauge(
+    'boolean',
+    ['reason'],
+    'Why the last check of retention deleted nothing, such as withinLimits, backlog or delayedMessages. No series after a trim (leader).',
+  ),
   ledgermq_log_carried_bytes_total: counter(
     'bytes',
     [],

@@ -56,8 +56,8 @@ export class WaitingMessages {
 
   /** @returns null if the unit was delivered, or replaced by one at the head of the log */
   #dueMs({ topic, queueId, baseOffset, position, timeMs }: Unit): number | null {
-    const { timers, relocated } = this.#state;
-    if (topic === WHEEL_TOPIC) return timers.wheel.isPending(timeMs, position) && !relocated.isMoved(position) ? timeMs : null;
+    const { timers } = this.#state;
+    if (topic === WHEEL_TOPIC) return timers.isWaiting(timeMs, position) ? timeMs : null;
     const level = queueId + 1;
     return baseOffset >= timers.levels.delivered(level) ? timeMs + timers.levels.waitMs(level) : null;
   }

@@ -59,8 +59,8 @@ export const DELAY_COMMANDS = {
   timerHold: command(25, FEATURE_LEVELS.v8, {}),
   /** Cancels a message of the batch that waits at `position`. `level` 0: it waits for a time of its own, `dueMs`. */
   delayCancel: command(23, FEATURE_LEVELS.v3, cancelFields),
-  /** The same with the message's topic, which has a share of a higher limit. */
-  delayCancelIn: command(202, FEATURE_LEVELS.v10, { ...cancelFields, topicId: number }),
+  /** The same with the message's topic, which has a share of a higher limit. It is refused if the unit at `timerPosition` has moved. */
+  delayCancelIn: command(202, FEATURE_LEVELS.v10, { ...cancelFields, topicId: number, timerPosition: number }),
   /**
    * Moves the messages [from, to) of a level to the log's head, where they wait as references. `units` has for each reference: position of
    * the unit that waited, position of its batch, log time at which it is due.
@@ -75,4 +75,6 @@ export const DELAY_COMMANDS = {
   timersCarry: command(73, FEATURE_LEVELS.v4, {
     units: field<readonly number[]>(),
   }),
+  /** The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no rows. */
+  timersMove: command(141, FEATURE_LEVELS.v10, { units: field<readonly number[]>() }),
 };

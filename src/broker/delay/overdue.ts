@@ -31,8 +31,7 @@ async function overdueIn({ scheduler, state }: BrokerContext, queue: QueueState,
     if (length === 0) break;
     for (let i = 0; i < length; i++) {
       const [dueMs, position] = [units.logTimeMs[i] as number, units.position[i] as number];
-      if (dueMs <= nowMs && state.timers.wheel.isPending(dueMs, position) && !state.relocated.isMoved(position))
-        messages += units.count[i] as number;
+      if (dueMs <= nowMs && state.timers.isWaiting(dueMs, position)) messages += units.count[i] as number;
     }
     offset = (units.baseOffset[length - 1] as number) + (units.count[length - 1] as number);
   }

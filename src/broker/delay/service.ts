@@ -31,6 +31,8 @@ export interface WaitingPlace {
   readonly level: number;
   /** ms of log time. */
   readonly dueMs: number;
+  /** Position in its index unit: that of the batch, or of the reference that waits for it. */
+  readonly timerPosition: number;
 }
 
 /** One message of a delayed batch. */
@@ -72,8 +74,9 @@ export class DelayService {
       const dueMs = dueOf(flag, delay, logTimeMs);
       // A batch behind a `timerHold` has a timer for the next ms.
       const timerMs = Math.max(dueMs, logTimeMs + 1);
+      if (wheel.isMoved(timerMs, position)) return null;
       if (wheel.isPending(timerMs, position))
-        return (await holds(wheel.known(bucketOf(timerMs)), position)) ? { level: 0, dueMs: timerMs } : null;
+        return (await holds(wheel.known(bucketOf(timerMs)), position)) ? { level: 0, dueMs: timerMs, timerPosition: position } : null;
       // It may have been postponed.
       return flag === BatchFlag.deliverAt ? this.#referencePlaceOf(position) : null;
     }
@@ -82,9 +85,9 @@ export class DelayService {
     const others = Array.from({ length: levels.count }, (_, i) => i + 1).filter((level) => level !== likely);
     for (const level of [likely, ...others]) {
       if (!levels.isPending(level, position) || !(await holds(levels.known(level), position))) continue;
-      return { level, dueMs: logTimeMs + levels.waitMs(level) };
+      return { level, dueMs: logTimeMs + levels.waitMs(level), timerPosition: position };
     }
-    return this.#timerAt(position);
+    return this.#waitingTimerAt(position);
   }
 
   /**
@@ -94,9 +97,15 @@ export class DelayService {
     const { wheel } = this.#context.state.timers;
     for (const bucket of wheel.buckets()) {
       const dueMs = await timeOf(wheel.known(bucket) as QueueState, position);
-      if (dueMs !== null && wheel.isPending(dueMs, position)) return { level: 0, dueMs };
+      if (dueMs !== null && wheel.isPending(dueMs, position)) return { level: 0, dueMs, timerPosition: position };
     }
     return null;
+  }
+
+  /** The same, but null for a timer that has moved. */
+  async #waitingTimerAt(position: number): Promise<WaitingPlace | null> {
+    const place = await this.#timerAt(position);
+    return place !== null && this.#context.state.timers.isWaiting(place.dueMs, position) ? place : null;
   }
 
   /** @param position of the reference that a send-back has written @returns null if the retry does not wait any more */
@@ -114,7 +123,7 @@ export class DelayService {
   async #referencePlaceOf(position: number): Promise<WaitingPlace | null> {
     for (const { referencePosition, reference } of await this.#entries.referencesOf(position)) {
       if (reference.attempts > 0 || this.#context.state.relocated.isMoved(referencePosition)) continue;
-      const place = await this.#timerAt(referencePosition);
+      const place = await this.#waitingTimerAt(referencePosition);
       if (place !== null) return place;
     }
     return null;
@@ -155,12 +164,12 @@ export class DelayService {
     return new LedgerError('TOO_MANY', `${cause}, ${WHEN_DUE}`);
   }
 
-  #cancelAt({ stored, messageIndex, level, dueMs }: Waiting, topic: TopicState, asked: Asked): Promise<ErrorCode | null> {
+  #cancelAt({ stored, messageIndex, level, dueMs, timerPosition }: Waiting, topic: TopicState, asked: Asked): Promise<ErrorCode | null> {
     return new Promise((resolve) => {
       const fields = { position: stored, messageIndex, level, dueMs: level > 0 ? 0 : dueMs };
       const hasShares = this.#context.state.featureLevel >= FEATURE_LEVELS.v10;
       const command: PlainCommand = hasShares
-        ? { type: 'delayCancelIn', ...fields, topicId: topic.id }
+        ? { type: 'delayCancelIn', ...fields, topicId: topic.id, timerPosition }
         : { type: 'delayCancel', ...fields };
       this.#commands.propose(command, resolve, [], asked);
     });
@@ -168,12 +177,12 @@ export class DelayService {
 
   /**
    * Whether a cancellation missed its message because the batch was moved within the log. A move takes earlier cancellations along. A later
-   * one is recorded at the old position, where nothing waits any more.
+   * one is refused from feature level 10 on. Below that, it is recorded at the old position, where nothing waits any more.
    */
   #hasMissed([stored = 0, messageIndex = 0]: readonly number[], error: ErrorCode | null): boolean {
     const { relocated, timers } = this.#context.state;
     if (error !== null) return error === 'ALREADY_DELIVERED';
-    // A batch that waits as a reference already keeps the position under which its cancellations are recorded, wherever its bytes move.
+    // Below level 10, a batch that waits as a reference keeps the position under which its cancellations are recorded.
     return relocated.isMoved(stored) && relocated.placeOf(stored) === stored && timers.cancelled.has(stored, messageIndex);
   }
 

@@ -113,6 +113,11 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return name === SCHEDULE_TOPIC || name === WHEEL_TOPIC;
   }
 
+  /** Whether the timer whose index unit has this position is neither delivered nor moved. */
+  isWaiting(dueMs: number, position: number): boolean {
+    return this.wheel.isPending(dueMs, position) && !this.wheel.isMoved(dueMs, position) && !this.#ports.relocated.isMoved(position);
+  }
+
   listen(listener: TimersListener): void {
     this.#listener = listener;
   }
@@ -252,10 +257,13 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
       case 'delayLevelCarry':
         return this.#relocateLevel(command, entry, placed);
       case 'timersCarry':
+      case 'timersMove':
         return this.#relocateTimers(command, entry, placed);
       case 'delayCancel':
         return this.#cancel(command, NO_TOPIC);
       case 'delayCancelIn':
+        // The batch may have another name since the leader found it.
+        if (command.level === 0 && !this.isWaiting(command.dueMs, command.timerPosition)) return refused('ALREADY_DELIVERED');
         return this.#cancel(command, command.topicId);
     }
   }
@@ -330,12 +338,12 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
    * The same for timers. They keep their due times, so none may be due already: the cursor could have passed it, and it would never be
    * delivered.
    */
-  #relocateTimers({ units }: CommandOf<'timersCarry'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+  #relocateTimers({ type, units }: CommandOf<'timersCarry' | 'timersMove'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
     const { relocated } = this.#ports;
     const dropped = new Map<number, number>();
     for (let i = 0; i < units.length; i += RELOCATED_FIELDS) {
       const [position, , dueMs] = units.slice(i, i + RELOCATED_FIELDS) as [number, number, number];
-      if (dueMs <= entry.logTimeMs || !this.wheel.isPending(dueMs, position) || relocated.isMoved(position)) return refused('NOT_READY');
+      if (dueMs <= entry.logTimeMs || !this.isWaiting(dueMs, position)) return refused('NOT_READY');
       dropped.set(bucketOf(dueMs), (dropped.get(bucketOf(dueMs)) ?? 0) + 1);
     }
     const released = this.#releasedBy(units);
@@ -345,8 +353,12 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
       this.referenceCounts.canRelease(released) &&
       this.wheel.canPass(pairs);
     if (!isValid) return refused('BAD_REQUEST');
-    if (placed.references.length > relocated.capacity) return refused('TOO_MANY');
-    for (let i = 0; i < units.length; i += RELOCATED_FIELDS) relocated.moved(units[i] as number);
+    if (type === 'timersCarry' && placed.references.length > relocated.freeUnitRows) return refused('TOO_MANY');
+    for (let i = 0; i < units.length; i += RELOCATED_FIELDS) {
+      const [position, , dueMs] = units.slice(i, i + RELOCATED_FIELDS) as [number, number, number];
+      if (type === 'timersCarry') relocated.moved(position);
+      else this.wheel.markMoved(dueMs, position);
+    }
     this.referenceCounts.release(released);
     this.#waitAgain(placed, units, entry);
     this.wheel.drop(pairs);
@@ -370,12 +382,25 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.#ports.relocated.waitsAgain();
     placed.references.forEach((reference, i) => {
       const [, batch, dueMs] = units.slice(RELOCATED_FIELDS * i, RELOCATED_FIELDS * (i + 1)) as [number, number, number];
+      if (this.#ports.featureLevel() >= FEATURE_LEVELS.v10 && this.#ports.topics.withId(reference.topicId) === undefined) {
+        this.#drop(reference, batch, entry);
+        return;
+      }
       if (reference.attempts === 0) {
         this.cancelled.move(batch, reference.position);
         this.#ports.jobKeys.moved(batch, reference.position);
       }
       this.#waitAsReference(reference, placed.referencePosition(i), dueMs, entry);
     });
+  }
+
+  /** Ends a timer of a deleted topic. */
+  #drop(reference: DeliveryReference, batch: number, { index }: Stored): void {
+    if (reference.attempts === 0) this.cancelled.forget(batch);
+    this.droppedMessages += reference.count;
+    this.wheel.joinedRetries -= joinedIn(reference);
+    // As after a move, a delivery that the leader has gathered before this entry must be refused.
+    this.wheel.addedIndex = index;
   }
 
   #waitAsReference(reference: DeliveryReference, position: number, dueMs: number, entry: Stored): void {

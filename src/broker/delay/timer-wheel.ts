@@ -12,6 +12,8 @@ interface Bucket {
   readonly queueId: number;
   /** Units that are not delivered. */
   pending: number;
+  /** The units up to this position were moved to the log's head. Always 0 below feature level 10. */
+  movedPosition: number;
 }
 
 /** A place in the order of delivery: by due time, then by position in the log. */
@@ -27,7 +29,7 @@ export function isAfter(dueMs: number, position: number, key: TimerKey): boolean
 /**
  * Timers for any due time, in time buckets on disk. A bucket is a queue of an internal topic. Its units are in log order, and their time is
  * the due time. A later bucket reuses the queue of one that is over. So there are only as many queues as buckets at one time, and no files
- * are removed that an older state might still need. The state itself has only a cursor in the order of delivery, and two numbers for each
+ * are removed that an older state might still need. The state itself has only a cursor in the order of delivery, and three numbers for each
  * bucket.
  */
 export class TimerWheel {
@@ -55,7 +57,9 @@ export class TimerWheel {
   }
 
   pack(): unknown {
-    const buckets = [...this.#buckets].sort(([a], [b]) => a - b).map(([bucket, { queueId, pending }]) => [bucket, queueId, pending]);
+    const buckets = [...this.#buckets]
+      .sort(([a], [b]) => a - b)
+      .map(([bucket, { queueId, pending, movedPosition }]) => [bucket, queueId, pending, ...(movedPosition > 0 ? [movedPosition] : [])]);
     // Zeros at the end are left out, which gives the forms of the feature levels that lack these numbers.
     const later = [this.joinedRetries, this.heldIndex];
     while (later.at(-1) === 0) later.pop();
@@ -67,7 +71,7 @@ export class TimerWheel {
       number,
       number,
       number,
-      [number, number, number][],
+      [number, number, number, number?][],
       number?,
       number?,
     ];
@@ -75,7 +79,7 @@ export class TimerWheel {
     this.addedIndex = addedIndex;
     this.joinedRetries = joinedRetries;
     this.heldIndex = heldIndex;
-    for (const [bucket, queueId, pending] of buckets) this.#buckets.set(bucket, { queueId, pending });
+    for (const [bucket, queueId, pending, movedPosition = 0] of buckets) this.#buckets.set(bucket, { queueId, pending, movedPosition });
   }
 
   /** Numbers of the existing buckets, ascending. */
@@ -104,6 +108,17 @@ export class TimerWheel {
     return isAfter(dueMs, position, this.cursor) && this.#buckets.has(bucketOf(dueMs));
   }
 
+  isMoved(dueMs: number, position: number): boolean {
+    const movedPosition = this.#buckets.get(bucketOf(dueMs))?.movedPosition ?? 0;
+    return movedPosition > 0 && position <= movedPosition;
+  }
+
+  /** Marks a pending unit as moved, and all earlier units of its bucket. */
+  markMoved(dueMs: number, position: number): void {
+    const bucket = this.#buckets.get(bucketOf(dueMs)) as Bucket;
+    bucket.movedPosition = Math.max(bucket.movedPosition, position);
+  }
+
   add(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number, index: number): void {
     const bucket = this.#bucket(bucketOf(dueMs));
     const queue = this.#topics.internal(WHEEL_TOPIC, bucket.queueId + 1).queues[bucket.queueId] as QueueState;
@@ -120,7 +135,7 @@ export class TimerWheel {
     const taken = new Set([...this.#buckets.values()].map(({ queueId }) => queueId));
     let queueId = 0;
     while (taken.has(queueId)) queueId++;
-    const bucket = { queueId, pending: 0 };
+    const bucket = { queueId, pending: 0, movedPosition: 0 };
     this.#buckets.set(number, bucket);
     return bucket;
   }

@@ -17,6 +17,9 @@ export interface WaitingUnit {
   readonly tagBloom: number;
 }
 
+/** A batch by the position at which it was stored first, with the size of its entry. */
+export type StoredBatch = Pick<DeliveryReference, 'position' | 'sizeBytes'>;
+
 /** Bytes of the log that are wanted for the i-th item of a list. */
 interface Range {
   readonly i: number;
@@ -31,7 +34,7 @@ const SPAN_BYTES = 1024 * 1024;
 /** Size of the bytes that say what a unit delivers: a reference, or an entry's header. */
 const headBytes = (unit: WaitingUnit): number => (unit.sizeBytes === REFERENCE_BYTES ? REFERENCE_BYTES : ENTRY_HEADER_BYTES);
 
-/** Reads what the units of a waiting queue deliver, and to which queue, at the leader. Bodies are not read. */
+/** Reads what the units of a waiting queue deliver, and to which queue, at the leader. Only entriesOf() reads bodies. */
 export class WaitingReferences {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
@@ -89,6 +92,18 @@ export class WaitingReferences {
       times[i] = timeOfDayOf(start);
     });
     return times;
+  }
+
+  /** Like Reader.stored() for each batch, but reads neighbours together. Rejects with LedgerError REPAIRING or OFFSET_OUT_OF_RANGE. */
+  async entriesOf(batches: readonly StoredBatch[]): Promise<Uint8Array[]> {
+    const { relocated } = this.#context.state;
+    const ranges = batches.map(({ position: name, sizeBytes }, i) => ({ i, position: relocated.placeOf(name), sizeBytes }));
+    const entries: Uint8Array[] = new Array(batches.length);
+    await this.#readAll(ranges, (i, bytes) => {
+      const { position } = ranges[i] as Range;
+      entries[i] = this.#reader.asStored(this.#reader.verified(new Uint8Array(bytes), position), position);
+    });
+    return entries;
   }
 
   #batchAt(name: number): number {

@@ -277,11 +277,11 @@ export class WheelDelivery implements ProposalSource {
     const limitMs = Math.min(proposableLogTimeMs(this.#context), this.#context.replica.logTimeMs() - waitMs);
     const slots: number[] = [];
     for (let top = this.#heap.top(); top >= 0 && slots.length < REFERENCES_PER_ENTRY; top = this.#heap.top()) {
-      if (this.#context.state.relocated.isMoved(this.#heap.position(top))) {
+      const dueMs = this.#heap.dueMs(top);
+      if (!this.#context.state.timers.isWaiting(dueMs, this.#heap.position(top))) {
         this.#heap.free(this.#heap.pop());
         continue;
       }
-      const dueMs = this.#heap.dueMs(top);
       if (dueMs > limitMs) {
         if (slots.length === 0) this.loop.sleepUntil(dueMs + waitMs);
         break;

@@ -60,12 +60,12 @@ export class DelayedCounts {
   }
 
   async *#waiting(): AsyncGenerator<WaitingUnit[]> {
-    const { timers, relocated } = this.#context.state;
+    const { timers } = this.#context.state;
     const { levels, wheel } = timers;
     for (let level = 1; level <= levels.count; level++) yield* this.#unitsIn(levels.known(level), levels.delivered(level), () => true);
     for (const bucket of wheel.buckets()) {
       if (wheel.pendingIn(bucket) === 0) continue;
-      yield* this.#unitsIn(wheel.known(bucket), 0, (dueMs, position) => wheel.isPending(dueMs, position) && !relocated.isMoved(position));
+      yield* this.#unitsIn(wheel.known(bucket), 0, (dueMs, position) => timers.isWaiting(dueMs, position));
     }
   }
 

@@ -5,6 +5,7 @@ import type { GroupState } from '../groups/state.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { SkippedStarts } from '../offsets/skipped-starts.ts';
 import { RefusalTable } from '../refusals/refusal-table.ts';
+import type { Wait } from '../retention/plan.ts';
 import { Episodes } from './episodes.ts';
 import { FilterWatch } from './filter-watch.ts';
 
@@ -26,6 +27,8 @@ export class Observations implements Lifecycle {
   readonly skipped = new SkippedStarts();
   /** The last result of BacklogWatch. */
   oldBacklogs: readonly OldBacklog[] = [];
+  /** Why the last check of retention did not trim the log; null: it did, or there was none. */
+  retentionWait: Wait | null = null;
   /** Expired messages that consumers have skipped. */
   expired = new WeakMap<GroupState, number>();
   /** Messages that a group's tags or expression have skipped. */
@@ -46,6 +49,7 @@ export class Observations implements Lifecycle {
   leadershipLost(): void {
     for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.skipped]) each.clear();
     this.oldBacklogs = [];
+    this.retentionWait = null;
     this.expired = new WeakMap();
     this.filtered = new WeakMap();
   }

@@ -16,6 +16,7 @@ import { partlyReadTopics } from '../groups/subscribers.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { dropsSeenBy } from '../retention/backlog/service.ts';
 import { NEAR_LIMIT, type RetentionService } from '../retention/service.ts';
+import { waitText } from '../retention/wait-texts.ts';
 import type { Session } from '../session.ts';
 import type { TransactionService } from '../transactions/service.ts';
 
@@ -36,7 +37,7 @@ interface Tally {
 
 export interface DiagnosisSources {
   readonly transactions: Pick<TransactionService, 'hasProducer'>;
-  readonly retention: Pick<RetentionService, 'expiring'>;
+  readonly retention: Pick<RetentionService, 'expiring' | 'obstacle'>;
   readonly popConsumers: Pick<ConsumerRegistry, 'groups' | 'of'>;
 }
 
@@ -82,9 +83,18 @@ export class DiagnosisService {
       unacknowledged: this.#unacknowledged(session),
       partlyRead,
       ...(expiring !== null && { expiring }),
+      ...this.#retentionWait(session),
       ...(state.featureLevel >= state.drops.level && { backlog: this.#backlog(session) }),
       extended: extended.filter(sees).slice(0, MAX_DIAGNOSED),
     };
+  }
+
+  #retentionWait(session: Session): Pick<Diagnosis, 'retentionWait'> {
+    const wait = this.#sources.retention.obstacle;
+    if (wait === null) return {};
+    const { reason, topic = '' } = wait;
+    const isSeen = topic !== '' && this.#context.access.seesTopic(session, topic);
+    return { retentionWait: { reason, cause: waitText({ reason, topic: isSeen ? topic : '' }) } };
   }
 
   #refusals(session: Session): Refused[] {

@@ -19,6 +19,7 @@ import { Perm } from '../../protocol/perm.ts';
 import type { BrokerContext } from '../context.ts';
 import { MAX_MEMBER_NAME_CHARACTERS, StateLimits } from '../limits.ts';
 import { DISK_THRESHOLDS } from '../retention/disk-thresholds.ts';
+import { waitText } from '../retention/wait-texts.ts';
 import type { Session } from '../session.ts';
 import { queueKey, type TopicState } from '../topics/state.ts';
 import { groupLimitCause } from './group-limits.ts';
@@ -116,6 +117,9 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     const [backlog] = context.observations.oldBacklogs;
     if (backlog?.pinsDisk === true)
       return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog)}. Larger disks help, too`;
+    const wait = context.observations.retentionWait;
+    if (wait !== null && wait.reason !== 'withinLimits')
+      return `the disks of broker group ${context.state.brokerName} are full, and ${waitText(wait)}. Larger disks help, too`;
     return context.replica.diskFull?.() === true
       ? `the free space on the disk of ${here(context)} is below its reserve: enlarge the disk, or lower retentionHours or retentionBytes`
       : `most disks of broker group ${context.state.brokerName} are at least ${DISK_THRESHOLDS.refusing} % full: enlarge them, lower retentionHours or retentionBytes, or remove other files; \`ledgermq cluster check\` says more`;

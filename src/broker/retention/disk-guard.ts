@@ -30,8 +30,10 @@ export interface DiskPressure {
   readonly dueBytes: number;
   /** An operator has set the threshold for `dueBytes`, so it also deletes a kept backlog. */
   readonly isLimit: boolean;
+  /** The files of the last trim still exist, so the need for space is not known. */
+  readonly isFreeing: boolean;
 }
-export const NO_PRESSURE: DiskPressure = { consumedBytes: 0, dueBytes: 0, isLimit: false };
+export const NO_PRESSURE: DiskPressure = { consumedBytes: 0, dueBytes: 0, isLimit: false, isFreeing: false };
 
 /** Time between measurements while sends are refused. */
 const FULL_CHECK_MS = 1_000;
@@ -57,14 +59,12 @@ export class DiskGuard implements Deadline, Lifecycle {
   #measureAt = Number.POSITIVE_INFINITY;
   /** The log's start at the last check, if space had to be freed then. */
   #pressedAt: number | null = null;
+  #copies: { readonly leftBytes: number } = { leftBytes: 0 };
+  #trimAwaitsDelivery = false;
   /** Of the usable space, on the fullest disk that a commit needs. */
   usedPercent = 0;
   /** The disks are nearly full, and trims of the log have not freed enough space yet. */
   refusesSends = false;
-  /** Copies that the running relocation has yet to write. Sends must leave room for them. */
-  promisedBytes = 0;
-  /** Delayed messages that are due cannot be relocated, so a trim waits for their delivery. Lasts until the next check of retention. */
-  trimAwaitsDelivery = false;
   /** Called when `refusesSends` has changed, or `usedPercent` has passed the threshold for reports. */
   onChange: (() => void) | null = null;
   dueMs = 0;
@@ -93,11 +93,26 @@ export class DiskGuard implements Deadline, Lifecycle {
     return this.#freeBytes / 2;
   }
 
+  /** Space for the copies of the shortest trim. It leaves a quarter of the reserve, for the trim and its snapshot. */
+  get stepRoomBytes(): number {
+    return Math.max(this.roomBytes, this.#freeBytes - (this.#watermark?.reserveBytes ?? 0) / 4);
+  }
+
+  /** Refuses sends that would take the space of these copies. */
+  leaveRoomFor(copies: { readonly leftBytes: number }): void {
+    this.#copies = copies;
+  }
+
+  /** Delayed messages that are due cannot be relocated, so a trim waits for their delivery. Lasts until the next check of retention. */
+  admitDeliveries(): void {
+    this.#trimAwaitsDelivery = true;
+  }
+
   admits(command: PlainCommand): boolean {
     const reserveBytes = this.#watermark?.reserveBytes ?? 0;
     if (this.#freeBytes >= reserveBytes / 2 || !this.#context.state.backlogPolicies.keepsAny) return true;
     const { work } = traitsOf(command);
-    if (work === 'due') return this.trimAwaitsDelivery;
+    if (work === 'due') return this.#trimAwaitsDelivery;
     return work === undefined || (work === 'running' && this.#freeBytes >= reserveBytes / 8);
   }
 
@@ -125,7 +140,7 @@ export class DiskGuard implements Deadline, Lifecycle {
 
   /** Measures the disks for a check of retention. */
   async check(): Promise<DiskPressure> {
-    this.trimAwaitsDelivery = false;
+    this.#trimAwaitsDelivery = false;
     const startPosition = this.#context.state.startPosition();
     const pressure = await this.#measure(startPosition === this.#pressedAt);
     this.#pressedAt = pressure.dueBytes > 0 ? startPosition : null;
@@ -148,19 +163,20 @@ export class DiskGuard implements Deadline, Lifecycle {
     this.#freeBytes = Math.min(majorityFreeBytes(volumes), own?.freeBytes ?? Number.POSITIVE_INFINITY);
     this.#measureAt = state.endPosition + this.#freeBytes * MEASURED_SHARE;
 
-    const { rules, refusesSends: refusesNow, promisedBytes } = this;
+    const { rules, refusesSends: refusesNow } = this;
     const byThresholds = percent === null && (rules.guardsReserve || state.setting('diskThresholds') === 1);
     const canTrim = byThresholds && state.segments.starts.length > 1;
-    this.#refuse(rules.refusesSends(volumes, { refusesNow, canTrim, isStuck, isFreeing, promisedBytes }));
+    this.#refuse(rules.refusesSends(volumes, { refusesNow, canTrim, isStuck, isFreeing, promisedBytes: this.#copies.leftBytes }));
     if (rules.guardsReserve && (this.refusesSends || this.#freeBytes < reserveBytes)) deadlines.set(this, FULL_CHECK_MS);
     if (this.#stage !== stage) this.onChange?.();
-    if (isFreeing) return NO_PRESSURE;
+    if (isFreeing) return { ...NO_PRESSURE, isFreeing };
 
     const { cleaning, forced } = byThresholds ? DISK_THRESHOLDS : { cleaning: percent ?? 0, forced: percent ?? 0 };
     return {
       consumedBytes: rules.excessOfAny(volumes, cleaning),
       dueBytes: rules.excessOfDeciding(volumes, forced),
       isLimit: percent !== null,
+      isFreeing,
     };
   }
 

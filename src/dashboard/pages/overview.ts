@@ -2,7 +2,7 @@ import type { GroupAnswer } from '../../client/admin/every-group.ts';
 import type { HistoryResponse } from '../../protocol/operations/history.ts';
 import type { BrokerGroupSummary, GroupRow, GroupToWatch, OverviewPage, ReplicaRow, Sends, Trend } from '../api.ts';
 import { archiveProblems, withArchiveLag } from '../archive.ts';
-import { backlogFindings, policyAdvice, policyFindings } from '../backlog-findings.ts';
+import { backlogFindings, policyAdvice, policyFindings, trimFindings } from '../backlog-findings.ts';
 import type { ClusterDiagnosis } from '../diagnosis.ts';
 import { evidenceAbout, refusalProblems } from '../evidence.ts';
 import { ackFindings, filterFindings, retentionFindings, subscriptionFindings, topicFindings, withFindings } from '../findings.ts';
@@ -64,6 +64,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     ...refusalProblems(diagnosis).slice(0, MAX_LISTED),
     ...sendProblems(sends),
     ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
+    ...trimFindings(diagnosis),
     ...policyFindings(diagnosis),
     ...topicFindings(diagnosis).slice(0, MAX_LISTED),
     ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),

@@ -84,6 +84,8 @@ const diagnosis = map({
   partlyRead: optional(list(partlyRead, MAX_DIAGNOSED)),
   /** Missing: the log is near none of its limits. */
   expiring: optional(expiring),
+  /** Why retention cannot free disks that are short of space. `cause` is a text with the remedy. */
+  retentionWait: optional(map({ reason: text, cause: text })),
   /** From feature level 9 on. */
   backlog: optional(backlogStatus),
   /** Topics with an extended retention, and the age from which their messages are deleted soon. */

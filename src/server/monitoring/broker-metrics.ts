@@ -140,6 +140,10 @@ function bindBacklogs(registry: MetricsRegistry, view: ServerView): void {
     const nowMs = view.replica?.logTimeMs() ?? 0;
     for (const { group, topic, cause, logTimeMs } of drops()?.all() ?? []) yield emit((nowMs - logTimeMs) / 1_000, group, topic, cause);
   });
+  registry.source('ledgermq_retention_waiting', function* (emit) {
+    const reason = view.broker?.gauges.retentionWait ?? null;
+    if (reason !== null) yield emit(1, reason);
+  });
   registry.source('ledgermq_backlog_old_seconds', function* (emit) {
     for (const { group, topic, ageMs } of view.broker?.gauges.oldBacklogs ?? []) yield emit(ageMs / 1_000, group, topic);
   });

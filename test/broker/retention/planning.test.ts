@@ -54,7 +54,7 @@ test('the search for half messages pauses, and skips those that were copied or s
   const before = 4_096 * 50_000;
   (state.transactions.halfMessages.get(4_096) as HalfMessage).position = before;
   const { clock, context } = contextOf(state);
-  expect(await new RelocationScan(context, NO_REFERENCES, before, before).waitingBytes()).toBe(100 * 49_999);
+  expect((await new RelocationScan(context, NO_REFERENCES, before, before).cost()).waitingBytes).toBe(100 * 49_999);
   expect(clock.pauses).toBeGreaterThan(3);
 });
 

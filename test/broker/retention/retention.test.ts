@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
 import type { DiskWatermark } from '../../../src/broker/retention/disk-guard.ts';
-import { trimPosition } from '../../../src/broker/retention/service.ts';
+import { placeBeyond } from '../../../src/broker/retention/plan.ts';
 import { FEATURE_LEVELS } from '../../../src/broker/settings/feature-level.ts';
 import { type Command, encodeCommand } from '../../../src/broker/state/commands.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -32,6 +32,14 @@ function filled(diskWatermark?: DiskWatermark): BrokerHarness {
 describe('retention', () => {
   test('where to trim: whole segments by age and by size, never the one being written', () => {
     const starts = [1, 2, 3].map((n) => ({ position: 100 * n, logTimeMs: 10 * n }));
+    const trimPosition = (
+      startPosition: number,
+      places: typeof starts,
+      endPosition: number,
+      timeMs: number,
+      ageMs: number,
+      bytes: number,
+    ) => placeBeyond({ startPosition, places, endPosition, timeMs }, ageMs, bytes);
     expect(trimPosition(0, starts, 350, 100, 0, 0)).toBeNull();
     expect(trimPosition(0, starts, 350, 61, 50, 0)).toBe(100);
     expect(trimPosition(0, starts, 350, 1_000, 50, 0)).toBe(300);

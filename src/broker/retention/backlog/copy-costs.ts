@@ -4,16 +4,10 @@ import type { WaitingReferences, WaitingUnit } from '../../delay/waiting-referen
 import { StateLimits } from '../../limits.ts';
 import { REFERENCE_BYTES } from '../../references/delivery.ts';
 import { type QueueState, queueIdOf, type TopicState, topicIdOf } from '../../topics/state.ts';
+import { MAX_COPIED_SHARE, type Reach } from '../plan.ts';
 import { offsetsOf } from '../state.ts';
 import type { KeptOffsets } from './backlogs.ts';
 
-/**
- * Maximum share of the removed part that may still be needed. With more, the trim would free little, since the copies take the same space
- * again.
- */
-export const MAX_NEEDED_SHARE = 0.5;
-/** A trim that frees this share of the wanted space is enough: a few copied jobs must not cost a further segment. */
-const ENOUGH_SHARE = 0.9;
 /** As many as are copied together: references among them that point at one batch share its copy. */
 const UNITS_PER_READ = 1_024;
 const MAX_REMEMBERED_RANGES = 100_000;
@@ -23,14 +17,6 @@ interface Cost {
   bytes: number;
   /** Stored in the state. */
   units: number;
-}
-
-/** A possible start of the log, and the size of the backlogs that have to be copied for it. */
-export interface Reach {
-  readonly position: number;
-  readonly copyBytes: number;
-  /** Retained units of backlogs after the trim. */
-  readonly units: number;
 }
 
 export interface Survey {
@@ -54,34 +40,15 @@ export class CopyCosts {
     this.#references = references;
   }
 
-  /**
-   * Chooses the trim up to `wanted` that gains the most. So a small backlog is copied, and the trim stops before a large one.
-   * @param limit for full disks: a trim may go up to here, to free the space that `wanted` would free without backlogs
-   * @param roomBytes space for copies on the disks
-   */
-  async best(kept: KeptOffsets, wanted: number, limit: number, roomBytes: number): Promise<Reach | null> {
-    const { scheduler } = this.#context;
-    const wantedBytes = this.#bytesBefore(wanted);
-    let best: Reach | null = null;
-    let bestGain = 0;
-    for (const reach of (await this.survey(kept, limit, roomBytes)).reaches) {
-      if (scheduler.shouldYield()) await scheduler.pause('background');
-      const removedBytes = this.#bytesBefore(reach.position);
-      const gain = MAX_NEEDED_SHARE * removedBytes - reach.copyBytes;
-      if (gain >= 0 && reach.position >= wanted && removedBytes - reach.copyBytes >= ENOUGH_SHARE * wantedBytes) return reach;
-      if (gain >= bestGain) [best, bestGain] = [reach, gain];
-    }
-    return best;
-  }
-
   #bytesBefore(position: number): number {
     const { replica, state } = this.#context;
     return replica.diskBytes(state.startPosition(), position);
   }
 
+  /** @param roomBytes space for copies on the disks */
   async survey(kept: KeptOffsets, upTo: number, roomBytes: number): Promise<Survey> {
     const { scheduler, state } = this.#context;
-    const maxBytes = Math.max(1, Math.min(roomBytes, MAX_NEEDED_SHARE * this.#bytesBefore(upTo)));
+    const maxBytes = Math.max(1, Math.min(roomBytes, MAX_COPIED_SHARE * this.#bytesBefore(upTo)));
     const [reaches, shares, total] = [[] as Reach[], new Map<TopicState, number>(), { bytes: 0, units: 0 }];
     /** @returns whether all copies so far fit */
     const add = ({ topic }: QueueState, { bytes, units }: Cost): boolean => {
@@ -109,7 +76,8 @@ export class CopyCosts {
         if (!add(queue, await this.#ofRange(queue, from, end))) return { reaches, shares };
       }
       base = start.position;
-      reaches.push({ position: base, copyBytes: total.bytes, units: total.units });
+      reaches.push({ position: base, freedBytes: this.#bytesBefore(base), copyBytes: total.bytes, units: total.units });
+      if (scheduler.shouldYield()) await scheduler.pause('background');
     }
     return { reaches, shares };
   }

@@ -1,11 +1,14 @@
 import { UnitBatch } from '../../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../../context.ts';
-import { isAfter } from '../../delay/timer-wheel.ts';
+import { BUCKET_MS } from '../../delay/timer-wheel.ts';
 import type { WaitingReferences, WaitingUnit } from '../../delay/waiting-references.ts';
-import { type DeliveryReference, REFERENCE_BYTES } from '../../references/delivery.ts';
+import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/delivery.ts';
 import { firstOffsetFrom } from '../../search/stored-entries.ts';
+import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { HalfMessage } from '../../transactions/half-messages.ts';
+import type { Cost } from '../plan.ts';
+import { NeededBatches } from './needed-batches.ts';
 
 /** Decoding and noting the references of so many units takes about 3 ms. */
 const UNITS_PER_READ = 2_048;
@@ -19,15 +22,26 @@ export interface RelocatedUnit {
   readonly position: number;
   readonly dueMs: number;
   readonly reference: DeliveryReference;
+  /** The batch is copied with the unit, whose new reference names the copy. Otherwise the batch keeps its name. */
+  readonly takesBatch: boolean;
 }
 
 /** A level's first units. */
 export interface RelocatedLevel {
   readonly level: number;
-  /** Offsets in the level's queue. */
+  /** Offset in the level's queue. */
   readonly from: number;
-  readonly to: number;
   readonly units: readonly RelocatedUnit[];
+}
+
+type Visit = (name: number, sizeBytes: number) => void;
+type UnitTest = (units: UnitBatch, i: number) => boolean;
+
+/** A queue in which delayed messages wait. */
+interface WaitingQueue {
+  readonly queue: QueueState;
+  readonly from: number;
+  readonly isPending: UnitTest;
 }
 
 /** Units with their due times. */
@@ -45,6 +59,8 @@ export class RelocationScan {
   readonly #references: WaitingReferences;
   readonly #before: number;
   readonly #retainedFrom: number;
+  /** From feature level 10 on, timers need no rows in the table of relocated batches, and those of deleted topics are dropped. */
+  readonly #movesTimers: boolean;
   readonly #units = new UnitBatch(UNITS_PER_READ);
 
   /** @param before where the log is to begin @param retainedFrom where the retained messages of queues begin; both are bases of segments */
@@ -53,22 +69,39 @@ export class RelocationScan {
     this.#references = references;
     this.#before = before;
     this.#retainedFrom = retainedFrom;
+    this.#movesTimers = context.state.featureLevel >= FEATURE_LEVELS.v10;
   }
 
-  /** Size of the delayed messages and half messages in that part of the log. */
-  async waitingBytes(): Promise<number> {
-    let bytes = 0;
-    await this.halfMessages((half) => {
-      bytes += half.sizeBytes;
+  /** The copies that are needed, without those of backlogs and extended retentions. */
+  async cost(): Promise<Pick<Cost, 'waitingBytes' | 'waitingTopic' | 'deliveredBytes' | 'hasRows'>> {
+    const { relocated, topics } = this.#context.state;
+    const names = new NeededBatches();
+    const byTopic = new Map<number, number>();
+    let [waitingBytes, rows] = [0, 0];
+    const count = (topicId: number, bytes: number): void => {
+      waitingBytes += bytes;
+      byTopic.set(topicId, (byTopic.get(topicId) ?? 0) + bytes);
+    };
+    /** @returns the size of the batch's copy; 0 if it is counted already */
+    const named = (name: number, sizeBytes: number): number => {
+      const before = names.bytes;
+      names.add(name, sizeBytes);
+      if (names.bytes > before && relocated.placeOf(name) === name) rows++;
+      return names.bytes - before;
+    };
+    await this.halfMessages((half) => count(half.topicId, half.sizeBytes));
+    await this.#eachWaiting(true, (position, reference) => {
+      const { topicId, sizeBytes } = reference;
+      if (position < this.#before) count(topicId, REFERENCE_BYTES + (this.#takesBatch(position, reference) ? sizeBytes : 0));
+      if (position < this.#before && !this.#movesTimers) rows++;
+      if (this.#needsName(position, reference)) count(topicId, named(reference.position, sizeBytes));
     });
-    for (const queue of this.#waitingQueues()) {
-      await this.#visit(queue.queue, queue.from, (units, i) => {
-        if ((units.position[i] as number) >= this.#before) return false;
-        if (queue.isPending(units, i)) bytes += units.sizeBytes[i] as number;
-        return true;
-      });
-    }
-    return bytes;
+    let deliveredBytes = 0;
+    await this.#deliveredNames((name, sizeBytes) => {
+      deliveredBytes += named(name, sizeBytes);
+    });
+    const [largest] = [...byTopic].reduce((a, b) => (b[1] > a[1] ? b : a), [0, 0]);
+    return { waitingBytes, waitingTopic: topics.withId(largest)?.name ?? '', deliveredBytes, hasRows: rows <= relocated.freeBatchRows };
   }
 
   /** @param visit called for each half message in that part of the log */
@@ -93,101 +126,151 @@ export class RelocationScan {
     if (queue === undefined) return { relocated: null, soon: false };
     const delayMs = levels.waitMs(level);
     let soon = false;
-    let to = from;
     const found = await this.#gather(queue, from, (units, i) => {
       if ((units.position[i] as number) >= this.#before) return 'end';
       const dueMs = (units.logTimeMs[i] as number) + delayMs;
       soon ||= this.#isSoon(dueMs);
-      if (soon) return 'end';
-      to = (units.baseOffset[i] as number) + (units.count[i] as number);
-      return dueMs;
+      return soon ? 'end' : dueMs;
     });
-    return { relocated: found.units.length === 0 ? null : { level, from, to, units: await this.#withReferences(found) }, soon };
-  }
-
-  /** Timers in that part of the log, at most those of one round. Skips timers that are due soon, and then sets `soon`. */
-  async timers(): Promise<{ readonly relocated: readonly RelocatedUnit[]; readonly soon: boolean }> {
-    let soon = false;
-    for (const { queue, isPending } of this.#buckets()) {
-      const found = await this.#gather(queue, queue.minOffset, (units, i) => {
-        if ((units.position[i] as number) >= this.#before) return 'end';
-        if (!isPending(units, i)) return null;
-        const dueMs = units.logTimeMs[i] as number;
-        if (!this.#isSoon(dueMs)) return dueMs;
-        soon = true;
-        return null;
-      });
-      if (found.units.length > 0) return { relocated: await this.#withReferences(found), soon };
-    }
-    return { relocated: [], soon };
+    return { relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found) }, soon };
   }
 
   /**
-   * Batches in that part of the log that retained references point at, whether these are in queues or delayed.
+   * Hands over the timers in that part of the log, in rounds. A round of far buckets has each bucket's pending timers in order and without a
+   * gap, so one position can mark them as moved. Near buckets may have timers that are due soon, which are left out.
+   * @returns false if timers were left out
+   */
+  async timers(move: (timers: readonly RelocatedUnit[], isNear: boolean) => Promise<void>): Promise<boolean> {
+    const found: Found = { units: [], dueMs: [] };
+    let isNear = !this.#movesTimers;
+    let isComplete = true;
+    const flush = async (): Promise<true> => {
+      const round = { units: found.units.splice(0), dueMs: found.dueMs.splice(0) };
+      if (round.units.length > 0) await move(await this.#withReferences(round), isNear);
+      return true;
+    };
+    // The far ones go first: near ones need rows, and must not keep the others waiting if there are too few.
+    for (const { bucket, queue, from, isPending } of [...this.#buckets()].reverse()) {
+      if (!isNear && this.#isSoon(bucket * BUCKET_MS)) isNear = await flush();
+      await this.#visit(queue, from, (units, i) => {
+        if ((units.position[i] as number) >= this.#before) return false;
+        if (!isPending(units, i)) return true;
+        const dueMs = units.logTimeMs[i] as number;
+        if (isNear && this.#isSoon(dueMs)) isComplete = false;
+        else {
+          found.units.push(unitOf(units, i));
+          found.dueMs.push(dueMs);
+        }
+        return found.units.length < UNITS_PER_ROUND || flush();
+      });
+    }
+    await flush();
+    return isComplete;
+  }
+
+  /**
+   * Batches in that part of the log that keep their names, because references point at them that are retained or that wait.
    * @param visit called with the name and the size of each
    */
-  async names(visit: (name: number, sizeBytes: number) => void): Promise<void> {
-    const { state } = this.#context;
-    const see = async (queue: QueueState, from: number, isWanted: (units: UnitBatch, i: number) => boolean): Promise<void> => {
-      const found: WaitingUnit[] = [];
-      const flush = async (): Promise<void> => {
-        for (const { position, sizeBytes } of await this.#references.of(found.splice(0))) {
-          const place = state.relocated.placeOf(position);
-          // A batch that an earlier trim removed cannot be copied, and must not prevent further trims for ever.
-          if (place >= state.startPosition() && place < this.#before) visit(position, sizeBytes);
-        }
-      };
-      await this.#visit(queue, from, (units, i) => {
-        if ((units.position[i] as number) >= end) return false;
-        if (units.sizeBytes[i] === REFERENCE_BYTES && isWanted(units, i)) found.push(unitOf(units, i));
-        return found.length < UNITS_PER_READ ? true : flush().then(() => true);
-      });
-      await flush();
-    };
-    let end = Number.POSITIVE_INFINITY;
-    for (const { queue, from, isPending } of this.#waitingQueues()) await see(queue, from, isPending);
+  async names(visit: Visit): Promise<void> {
+    await this.#eachWaiting(false, (position, reference) => {
+      if (this.#needsName(position, reference)) visit(reference.position, reference.sizeBytes);
+    });
+    await this.#deliveredNames(visit);
+  }
+
+  async #deliveredNames(visit: Visit): Promise<void> {
+    const { scheduler, state } = this.#context;
     const newest = state.pinned.newestReferring(this.#before);
     if (newest < this.#retainedFrom) return;
-    end = state.segments.starts.find(({ position }) => position > newest)?.position ?? end;
-    const { scheduler } = this.#context;
+    const end = state.segments.starts.find(({ position }) => position > newest)?.position ?? Number.POSITIVE_INFINITY;
     for (const topic of state.topics.all()) {
       if (state.timers.waitIn(topic)) continue;
       for (const queue of topic.queues) {
-        await see(queue, await firstOffsetFrom(queue, this.#retainedFrom), () => true);
+        const references = { queue, from: await firstOffsetFrom(queue, this.#retainedFrom), isPending: isReference };
+        await this.#eachUnit(references, end, (_position, { position: name, sizeBytes }) => {
+          if (this.#liesBefore(name)) visit(name, sizeBytes);
+        });
         // A queue without retained units is not read, and so gives the event loop no turn.
         if (scheduler.shouldYield()) await scheduler.pause('background');
       }
     }
   }
 
+  /** Visits the waiting references in the whole log. @param withBatches also the delayed batches in the part before the trim */
+  async #eachWaiting(withBatches: boolean, visit: (position: number, reference: DeliveryReference) => void): Promise<void> {
+    if (!this.#context.state.timers.referenceCounts.referBefore(this.#before)) return;
+    for (const waiting of [...this.#levels(), ...this.#buckets()]) {
+      const isPending: UnitTest = (units, i) =>
+        (isReference(units, i) || (withBatches && (units.position[i] as number) < this.#before)) && waiting.isPending(units, i);
+      await this.#eachUnit({ ...waiting, isPending }, Number.POSITIVE_INFINITY, visit);
+    }
+  }
+
+  /** Visits the pending units before `end`, each with its position and the reference that delivers it. */
+  async #eachUnit(
+    { queue, from, isPending }: WaitingQueue,
+    end: number,
+    visit: (position: number, reference: DeliveryReference) => void,
+  ): Promise<void> {
+    const found: WaitingUnit[] = [];
+    const flush = async (): Promise<true> => {
+      const units = found.splice(0);
+      for (const [i, reference] of (await this.#references.of(units)).entries()) visit((units[i] as WaitingUnit).position, reference);
+      return true;
+    };
+    await this.#visit(queue, from, (units, i) => {
+      if ((units.position[i] as number) >= end) return false;
+      if (isPending(units, i)) found.push(unitOf(units, i));
+      return found.length < UNITS_PER_READ || flush();
+    });
+    await flush();
+  }
+
+  /** Apply drops such a unit when it is moved. */
+  #isOfDeletedTopic({ topicId }: DeliveryReference): boolean {
+    return this.#movesTimers && this.#context.state.topics.withId(topicId) === undefined;
+  }
+
+  /** A batch that was never delivered has no other reference, so it can change its name. Retries share their batch with other messages. */
+  #takesBatch(position: number, reference: DeliveryReference): boolean {
+    const isOnlyReference = this.#movesTimers && reference.attempts === 0 && reference.messageIndex === WHOLE_BATCH;
+    const isCopied = reference.position === position || (isOnlyReference && this.#liesBefore(reference.position));
+    return isCopied && !this.#isOfDeletedTopic(reference);
+  }
+
+  /** Whether the batch of a waiting unit has to be copied under its name. */
+  #needsName(position: number, reference: DeliveryReference): boolean {
+    const isSettledByMove = position < this.#before && (this.#takesBatch(position, reference) || this.#isOfDeletedTopic(reference));
+    return !isSettledByMove && this.#liesBefore(reference.position);
+  }
+
+  /** A batch that an earlier trim removed cannot be copied, and must not prevent further trims for ever. */
+  #liesBefore(name: number): boolean {
+    const { state } = this.#context;
+    const place = state.relocated.placeOf(name);
+    return place >= state.startPosition() && place < this.#before;
+  }
+
   #isSoon(dueMs: number): boolean {
     return dueMs <= this.#context.replica.logTimeMs() + DUE_SOON_MS;
   }
 
-  *#waitingQueues(): Generator<{
-    readonly queue: QueueState;
-    readonly from: number;
-    readonly isPending: (units: UnitBatch, i: number) => boolean;
-  }> {
+  *#levels(): Generator<WaitingQueue> {
     const { levels } = this.#context.state.timers;
     for (let level = 1; level <= levels.count; level++) {
       const queue = levels.known(level);
       if (queue !== undefined) yield { queue, from: levels.delivered(level), isPending: () => true };
     }
-    for (const { queue, isPending } of this.#buckets()) yield { queue, from: queue.minOffset, isPending };
   }
 
-  *#buckets(): Generator<{ readonly queue: QueueState; readonly isPending: (units: UnitBatch, i: number) => boolean }> {
-    const { timers, relocated } = this.#context.state;
-    const { wheel } = timers;
-    for (const bucket of wheel.buckets()) {
-      const queue = wheel.known(bucket);
-      if (queue === undefined || wheel.pendingIn(bucket) === 0) continue;
-      const isPending = (units: UnitBatch, i: number): boolean => {
-        const position = units.position[i] as number;
-        return isAfter(units.logTimeMs[i] as number, position, wheel.cursor) && !relocated.isMoved(position);
-      };
-      yield { queue, isPending };
+  /** Ascending. */
+  *#buckets(): Generator<WaitingQueue & { readonly bucket: number }> {
+    const { timers } = this.#context.state;
+    const isPending: UnitTest = (units, i) => timers.isWaiting(units.logTimeMs[i] as number, units.position[i] as number);
+    for (const bucket of timers.wheel.buckets()) {
+      const queue = timers.wheel.known(bucket);
+      if (queue !== undefined && timers.wheel.pendingIn(bucket) > 0) yield { bucket, queue, from: queue.minOffset, isPending };
     }
   }
 
@@ -212,10 +295,10 @@ export class RelocationScan {
     for (let from = 0; from < units.length; from += UNITS_PER_READ) {
       if (from > 0) await this.#context.scheduler.pause('background');
       const references = await this.#references.of(units.slice(from, from + UNITS_PER_READ));
-      references.forEach(
-        (reference, i) =>
-          void relocated.push({ position: (units[from + i] as WaitingUnit).position, dueMs: dueMs[from + i] as number, reference }),
-      );
+      references.forEach((reference, i) => {
+        const { position } = units[from + i] as WaitingUnit;
+        relocated.push({ position, dueMs: dueMs[from + i] as number, reference, takesBatch: this.#takesBatch(position, reference) });
+      });
     }
     return relocated;
   }
@@ -234,6 +317,8 @@ export class RelocationScan {
     }
   }
 }
+
+const isReference: UnitTest = (units, i) => units.sizeBytes[i] === REFERENCE_BYTES;
 
 const unitOf = (units: UnitBatch, i: number): WaitingUnit => ({
   position: units.position[i] as number,

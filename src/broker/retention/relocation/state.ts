@@ -44,8 +44,8 @@ const refused = (code: ErrorCode): CommandResult => ({ error: ERRORS[code].numbe
  *
  * References in queues cannot be changed. So the position in a reference is the name of a batch, and this table has the place of each batch
  * that was copied; all others are where their name says. Delayed messages wait again instead, as references at the log's head that refer to
- * the copies: their units must be in the retained log, or a queue that is rebuilt would lack them. This table marks their old units as
- * moved until the trim removes these.
+ * the copies: their units must be in the retained log, or a queue that is rebuilt would lack them. Their old units are marked as moved until
+ * the trim removes them: by a row here, or from feature level 10 on mostly by one position for each bucket of the wheel.
  */
 export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof RELOCATE_COMMANDS> {
   readonly name = 'carried';
@@ -75,9 +75,20 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     return this.#places.size;
   }
 
-  /** Number of places that are still free in the table. */
-  get capacity(): number {
-    return StateLimits.maxRelocatedBatches - this.size - this.#moved.size;
+  /**
+   * Rows that are free for batches, and for moved units. Only a trim frees rows. So from feature level 10 on, each kind has the whole
+   * limit: a table that moved units have filled must still take the batches that the same trim needs.
+   */
+  get freeBatchRows(): number {
+    return StateLimits.maxRelocatedBatches - this.size - (this.#sharesRows ? this.#moved.size : 0);
+  }
+
+  get freeUnitRows(): number {
+    return StateLimits.maxRelocatedBatches - this.#moved.size - (this.#sharesRows ? this.size : 0);
+  }
+
+  get #sharesRows(): boolean {
+    return this.#ports.featureLevel() < FEATURE_LEVELS.v10;
   }
 
   clear(): void {
@@ -133,7 +144,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     this.onRefer?.(name, place, sizeBytes);
   }
 
-  /** Whether the waiting unit at a position is void: its message waits elsewhere, or was delivered before the log was trimmed. */
+  /** Whether the waiting unit at a position is void, by its row or because the log was trimmed. Timers.isWaiting() knows all marks. */
   isMoved(position: number): boolean {
     return position < this.#ports.segments.startPosition || this.#moved.has(position);
   }
@@ -155,7 +166,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   #relocate({ batches }: CommandOf<'carry'>, entry: AppliedEntry): CommandResult {
     const { startPosition } = this.#ports.segments;
     if (batches.length % FIELDS !== 0) return refused('BAD_REQUEST');
-    if (batches.length / FIELDS > this.capacity) return refused('TOO_MANY');
+    if (batches.length / FIELDS > this.freeBatchRows) return refused('TOO_MANY');
     for (let at = 0; at < batches.length; at += FIELDS) {
       const [name, position, storedMs] = batches.slice(at, at + FIELDS) as [number, number, number];
       // Skips copies that a late leader made, if the log has been trimmed after them.

@@ -113,7 +113,7 @@ test('relocated batches: copies, moves, trims and restores give the lookups, dig
           dropped += before - pair.model.relocated.size;
         } else pair.exchange();
         return pair.compare(({ relocated }) => [
-          relocated.capacity,
+          relocated.freeBatchRows,
           Array.from(positions, (at) => [relocated.placeOf(at), relocated.nameAt(at), relocated.baseOf(at), relocated.isMoved(at)]),
         ]);
       });

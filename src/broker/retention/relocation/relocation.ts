@@ -1,0 +1,180 @@
+import { LedgerError } from '../../../protocol/errors.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { WaitingReferences } from '../../delay/waiting-references.ts';
+import { StateLimits } from '../../limits.ts';
+import type { DeliveryReference } from '../../references/delivery.ts';
+import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import type { HalfMessage } from '../../transactions/half-messages.ts';
+import type { KeptOffsets } from '../backlog/backlogs.ts';
+import { type RetentionPlan, RetentionPlanner } from '../extended/retention-planner.ts';
+import type { Copies, Trim } from '../plan.ts';
+import type { Copier, Copy } from './copier.ts';
+import { NeededBatches } from './needed-batches.ts';
+import { type RelocatedUnit, RelocationScan } from './relocation-scan.ts';
+
+/** Maximum number of items in one entry. */
+const ITEMS_PER_COMMAND = 1_024;
+const NOTHING_RETAINED: RetentionPlan = { bytes: 0, queues: [] };
+
+interface Order {
+  readonly trim: Trim;
+  readonly copies: Copies;
+  readonly kept: KeptOffsets;
+}
+
+/** The fields and references of a command that moves waiting units. */
+interface Moved {
+  readonly units: number[];
+  readonly references: DeliveryReference[];
+}
+
+/**
+ * Copies what is still needed before a trim to the log's head, and commits the references to the copies. It decides nothing. One that ends
+ * halfway leaves copies without references, which are removed with their segments.
+ */
+export class Relocation {
+  readonly #context: BrokerContext;
+  readonly #copier: Copier;
+  readonly #order: Order;
+  readonly #scan: RelocationScan;
+  readonly #planner: RetentionPlanner;
+  /** Batches that references point at: those that the scan finds, and those of references that are applied meanwhile. */
+  readonly #names = new NeededBatches();
+  #hasBegun = false;
+
+  constructor(context: BrokerContext, references: WaitingReferences, copier: Copier, order: Order) {
+    const { relocated, segments } = context.state;
+    const { position, queuesFrom } = order.trim;
+    this.#context = context;
+    this.#copier = copier;
+    this.#order = order;
+    this.#scan = new RelocationScan(context, references, position, queuesFrom);
+    this.#planner = new RetentionPlanner(context, references);
+    relocated.onRefer = (name, place, sizeBytes) => {
+      if (place >= segments.startPosition && place < position) this.#names.add(name, sizeBytes);
+    };
+  }
+
+  get copiedBytes(): number {
+    return this.#copier.copiedBytes;
+  }
+
+  /** The planned copies that are not written yet. */
+  get leftBytes(): number {
+    return this.#copier.isEnded ? 0 : Math.max(0, this.#order.copies.bytes - this.copiedBytes);
+  }
+
+  /** Safe to repeat. */
+  end(): void {
+    if (this.#copier.isEnded) return;
+    this.#copier.end();
+    this.#context.state.relocated.onRefer = null;
+  }
+
+  /**
+   * A further call copies what has been referred to since.
+   * @returns the index up to which no entry needs the removed part any more; 'dueMessages': the trim has to wait for their delivery
+   * @throws LedgerError
+   */
+  async copy(): Promise<{ readonly asOf: number } | 'dueMessages'> {
+    if (!this.#hasBegun) {
+      this.#hasBegun = true;
+      await this.#scan.names((name, sizeBytes) => this.#names.add(name, sizeBytes));
+      await this.#retain(await this.#retentionPlan());
+    }
+    await this.#moveHalfMessages();
+    if (!(await this.#moveDelayed())) return 'dueMessages';
+    while (this.#names.size > 0) await this.#moveNames();
+    return { asOf: this.#context.state.appliedIndex };
+  }
+
+  async #retentionPlan(): Promise<RetentionPlan> {
+    const { trim, copies, kept } = this.#order;
+    const { position, queuesFrom } = trim;
+    const freeUnits = StateLimits.maxRetainedUnits - copies.backlogUnits;
+    const plan = copies.abandonedBytes > 0 ? NOTHING_RETAINED : await this.#planner.plan(position, queuesFrom, freeUnits);
+    if (copies.backlogUnits === 0) return plan;
+    return this.#context.scheduler.run(this.#planner.withBacklogs(plan, kept, position, queuesFrom), { priority: 'background' });
+  }
+
+  async #retain(plan: RetentionPlan): Promise<void> {
+    const { cause, isForced } = this.#order.trim;
+    for await (const { queue, from, references, logTimesMs } of this.#planner.rounds(plan)) {
+      const copies = await this.#copier.copy(references);
+      const place = { topicId: queue.topic.id, queueId: queue.queueId };
+      const copied = references.map((reference) => ({
+        ...reference,
+        ...place,
+        position: (copies.get(reference.position) as Copy).position,
+      }));
+      const fields = { ...place, from, logTimesMs };
+      const isChecked = this.#context.state.featureLevel >= FEATURE_LEVELS.v9;
+      await this.#copier.commit(isChecked ? { type: 'retain', ...fields, cause, isForced } : { type: 'keep', ...fields }, copied);
+    }
+  }
+
+  async #moveHalfMessages(): Promise<void> {
+    const halfMessages: HalfMessage[] = [];
+    await this.#scan.halfMessages((half) => halfMessages.push(half));
+    for (const part of partsOf(halfMessages)) {
+      const some = part.map(({ transaction, position, sizeBytes }) => ({ transaction, position, sizeBytes }));
+      const copies = await this.#copier.copy(some);
+      const halves = some.flatMap(({ transaction, position }) => [transaction, position, (copies.get(position) as Copy).position]);
+      await this.#copier.commit({ type: 'halvesCarry', halves });
+    }
+  }
+
+  /** @returns false if some messages are due soon, and stay */
+  async #moveDelayed(): Promise<boolean> {
+    const { levels } = this.#context.state.timers;
+    try {
+      for (let level = 1; level <= levels.count; level++) if (!(await this.#moveLevel(level))) return false;
+      return await this.#scan.timers(async (found, isNear) => {
+        for (const part of partsOf(found)) {
+          const { units, references } = await this.#copyUnits(part);
+          await this.#copier.commit({ type: isNear ? 'timersCarry' : 'timersMove', units }, references);
+        }
+      });
+    } catch (error) {
+      // A message became due while it was copied.
+      if (error instanceof LedgerError && error.code === 'NOT_READY') return false;
+      throw error;
+    }
+  }
+
+  async #moveLevel(level: number): Promise<boolean> {
+    for (;;) {
+      const { relocated, soon } = await this.#scan.level(level);
+      if (soon || relocated === null) return !soon;
+      let { from } = relocated;
+      for (const part of partsOf(relocated.units)) {
+        const { units, references } = await this.#copyUnits(part);
+        const to = references.reduce((offset, { count }) => offset + count, from);
+        await this.#copier.commit({ type: 'delayLevelCarry', level, from, to, units }, references);
+        from = to;
+      }
+    }
+  }
+
+  async #copyUnits(waiting: readonly RelocatedUnit[]): Promise<Moved> {
+    const copies = await this.#copier.copy(waiting.filter(({ takesBatch }) => takesBatch).map(({ reference }) => reference));
+    return {
+      units: waiting.flatMap(({ position, dueMs, reference }) => [position, reference.position, dueMs]),
+      references: waiting.map(({ reference, takesBatch }) =>
+        takesBatch ? { ...reference, position: (copies.get(reference.position) as Copy).position } : reference,
+      ),
+    };
+  }
+
+  async #moveNames(): Promise<void> {
+    const copies = await this.#copier.copy(
+      [...this.#names.take(ITEMS_PER_COMMAND)].map(([position, sizeBytes]) => ({ position, sizeBytes })),
+    );
+    const batches = [...copies].flatMap(([name, { position, storedMs }]) => [name, position, storedMs]);
+    await this.#copier.commit({ type: 'carry', batches });
+  }
+}
+
+function* partsOf<T>(items: readonly T[]): Generator<T[]> {
+  for (let at = 0; at < items.length; at += ITEMS_PER_COMMAND) yield items.slice(at, at + ITEMS_PER_COMMAND);
+}

@@ -1,0 +1,56 @@
+import type { BrokerContext } from '../context.ts';
+import type { WaitingReferences } from '../delay/waiting-references.ts';
+import { StateLimits } from '../limits.ts';
+import { RetentionPlanner } from './extended/retention-planner.ts';
+import type { Cost, Extent } from './plan.ts';
+import { RelocationScan } from './relocation/relocation-scan.ts';
+
+/**
+ * A cost is measured again after this multiple of the time that it took. Millions of delayed messages can pin the log for weeks, and must
+ * not be read at every check. Full disks cannot wait as long.
+ */
+const REMEMBERED_FACTOR = { roomy: 200, short: 10 } as const;
+
+interface Measured {
+  readonly cost: Cost;
+  readonly endedMs: number;
+  readonly tookMs: number;
+}
+
+/** Measures, at the leader, the copies that a trim needs besides those of backlogs. It reads indexes and headers, and no bodies. */
+export class TrimCosts {
+  readonly #context: BrokerContext;
+  readonly #references: WaitingReferences;
+  readonly #planner: RetentionPlanner;
+  #measured: Measured[] = [];
+  /** The log's start at those measurements. */
+  #startPosition = 0;
+
+  constructor(context: BrokerContext, references: WaitingReferences) {
+    this.#context = context;
+    this.#references = references;
+    this.#planner = new RetentionPlanner(context, references);
+  }
+
+  /** The costs that need not be measured again yet. */
+  remembered(areDisksShort: boolean): Cost[] {
+    const { clock, state } = this.#context;
+    const factor = areDisksShort ? REMEMBERED_FACTOR.short : REMEMBERED_FACTOR.roomy;
+    if (this.#startPosition !== state.startPosition()) this.#measured = [];
+    this.#startPosition = state.startPosition();
+    this.#measured = this.#measured.filter(({ endedMs, tookMs }) => clock.monotonicMs() - endedMs < factor * tookMs);
+    return this.#measured.map(({ cost }) => cost);
+  }
+
+  /** @param backlogUnits retained units that backlogs take; extended retentions get the rest */
+  async measure({ position, queuesFrom }: Extent, backlogUnits: number): Promise<Cost> {
+    const { clock } = this.#context;
+    const beganMs = clock.monotonicMs();
+    const needed = await new RelocationScan(this.#context, this.#references, position, queuesFrom).cost();
+    const extended = await this.#planner.plan(position, queuesFrom, StateLimits.maxRetainedUnits - backlogUnits);
+    const cost = { position, queuesFrom, ...needed, extendedBytes: extended.bytes };
+    const endedMs = clock.monotonicMs();
+    this.#measured.push({ cost, endedMs, tookMs: endedMs - beganMs });
+    return cost;
+  }
+}

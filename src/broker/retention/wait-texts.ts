@@ -1,0 +1,28 @@
+import { StateLimits } from '../limits.ts';
+import type { Wait, WaitReason } from './plan.ts';
+
+const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
+  withinLimits: () => 'no message has reached a limit of the retention. Lower retentionHours or retentionBytes',
+  freeing: () => 'the files of deleted messages are still being removed. Wait a moment',
+  noSegment: () => 'the log has only the segment that is being written. Remove other files from the disks',
+  unconsumed: () => 'the oldest messages are within retentionHours, and not consumed. Consume them, or lower retentionHours',
+  archive: () => 'the archive does not have the oldest segments yet. `ledgermq cluster check` says why',
+  backlog: () =>
+    'the oldest segments hold a backlog that is too large to be copied. Consume or skip it; `ledgermq cluster check` names its group',
+  delayedMessages: (topic) =>
+    `the oldest segments hold too many delayed messages, retries or open transactions${topic && `, most of them for ${topic}`}. Wait until they are due, which \`ledgermq delay list\` shows, or delete their topic`,
+  recentDeliveries: () =>
+    'the oldest segments hold messages that were delivered late, and are retained from their delivery on. Consume them, or lower retentionHours',
+  extendedRetention: () =>
+    'the oldest segments hold too many messages with a longer retention. `ledgermq retention list` shows these retentions: lower their sizes',
+  relocationLimit: () =>
+    `more than ${StateLimits.maxRelocatedBatches} batches would be read from copies. Let the waiting retries end, and run \`ledgermq cluster upgrade\` if the feature level is below 10`,
+  featureLevel: () => 'the oldest segments are still needed, and the feature level is too low to copy them. Run `ledgermq cluster upgrade`',
+  dueMessages: () => 'delayed messages in the oldest segments are about to be delivered. Wait a moment',
+  outdated: () => 'groups or settings changed while a trim was prepared. Wait for the next one',
+  contended: () => 'new retries and deliveries keep referring to the oldest segments. Pause the groups that retry old messages',
+  failed: () => "messages that are still needed could not be copied. The leader's log has the error, as `log not carried on`",
+};
+
+/** Says why the log is not trimmed, and what ends that. Errors, the log and findings use the same words. */
+export const waitText = ({ reason, topic = '' }: Pick<Wait, 'reason' | 'topic'>): string => CAUSES[reason](topic);
