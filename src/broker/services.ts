@@ -33,6 +33,7 @@ import type { Reader } from './pull/reader.ts';
 import { PullService } from './pull/service.ts';
 import { QuotaService } from './quotas/service.ts';
 import { CopyCosts } from './retention/backlog/copy-costs.ts';
+import { BacklogExpiry } from './retention/backlog/expiry.ts';
 import { BacklogService } from './retention/backlog/service.ts';
 import { BacklogWatch } from './retention/backlog/watch.ts';
 import { DiskGuard, type DiskWatermark } from './retention/disk-guard.ts';
@@ -208,8 +209,9 @@ function createRetention(
 ): Pick<Services, 'relocation' | 'retention' | 'backlogWatch'> {
   const references = new WaitingReferences(context, reader);
   const relocation = new RelocationService(context, commands, references);
+  const expiry = new BacklogExpiry(context, commands, reader);
   const costs = { backlogCosts: new CopyCosts(context, references), trimCosts: new TrimCosts(context, references) };
-  const retention = new RetentionService(context, { commands, disks, ...costs, relocation, archive });
+  const retention = new RetentionService(context, { commands, disks, expiry, ...costs, relocation, archive });
   return { relocation, retention, backlogWatch: new BacklogWatch(context, disks, costs.backlogCosts) };
 }
 

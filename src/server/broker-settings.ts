@@ -16,11 +16,12 @@ export const MS_PER_HOUR = 3_600_000;
 export function brokerSettings(
   config: BrokerConfig,
   disk: Disk,
-  log: Required<Omit<DiskWatermark, 'percent' | 'space'>>,
+  log: Required<Omit<DiskWatermark, 'percent' | 'segmentBytes' | 'space'>>,
 ): Pick<BrokerOptions, 'settings' | 'delayLevelsMs' | 'diskWatermark'> {
   return {
     diskWatermark: {
       percent: config.retentionDiskPercent === -1 ? null : config.retentionDiskPercent,
+      segmentBytes: config.segmentBytes,
       space: () => disk.space(config.dataDir),
       ...log,
     },

@@ -47,9 +47,14 @@ function textOf(message: ReadMessage, name: string): string | null {
   return range && DECODER.decode(message.bytes.subarray(range.from, range.to));
 }
 
-function isExpired(message: ReadMessage, logTimeMs: number): boolean {
+/** The log time at which a message expires; Infinity: never. */
+export function expiryOf(message: ReadMessage): number {
   const text = textOf(message, Property.expiresAtMs) ?? '';
-  if (!TIME.test(text)) return false;
-  const lifeMs = Math.max(0, Number(text) - message.logTimeMs);
-  return Number(text) - logTimeMs <= Math.min(MARGIN.fraction * lifeMs, MARGIN.maxMs);
+  return TIME.test(text) ? Number(text) : Number.POSITIVE_INFINITY;
+}
+
+function isExpired(message: ReadMessage, logTimeMs: number): boolean {
+  const expiresAtMs = expiryOf(message);
+  const lifeMs = Math.max(0, expiresAtMs - message.logTimeMs);
+  return expiresAtMs - logTimeMs <= Math.min(MARGIN.fraction * lifeMs, MARGIN.maxMs);
 }

@@ -59,6 +59,14 @@ export const POLICY_COMMANDS = {
   backlogPolicySet: command(133, FEATURE_LEVELS.v9, { topic: text, policy: field<BacklogPolicy | 'default'>() }),
 };
 
+export const EXPIRY_COMMANDS = {
+  /**
+   * The messages [from, to) of a queue have expired. Moves a stopped group whose backlog begins among them to `to`. The result is the
+   * number of its unfinished messages there.
+   */
+  backlogExpire: command(140, FEATURE_LEVELS.v10, { group: text, topicId: number, queueId: number, from: number, to: number }),
+};
+
 export const DROP_COMMANDS = {
   /** Consumers of the group were notified of this many dropped messages in all. */
   dropsReported: command(134, FEATURE_LEVELS.v9, { group: text, topic: text, messages: number }),

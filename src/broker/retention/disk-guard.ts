@@ -12,6 +12,8 @@ export interface DiskWatermark {
   readonly percent: number | null;
   /** Free space below which a replica takes no messages. Default: 0. */
   readonly reserveBytes?: number;
+  /** Default: work does not go on to the end of the open segment. */
+  readonly segmentBytes?: number;
   /** Space on the leader's disk. If it rejects with a DiskError, nothing is trimmed because of that disk. */
   space(): Promise<DiskSpace>;
   /** Space on the disks of the other voters, as far as they reported it recently. */
@@ -49,12 +51,17 @@ const MEASURED_SHARE = 1 / 16;
  * | all of it                 | sends                                                                    |
  * | less than half            | commands of `new` work, and of `due` work unless a trim waits for it     |
  * | less than an eighth       | commands of `running` work; the rest is for operators' commands and trims |
+ *
+ * Workers write mostly padding, which is compressed away when their segment is sealed. So all work goes on to the end of the open segment
+ * if an eighth of the reserve is left then. Stopping earlier would keep the padding on the disks for ever.
  */
 export class DiskGuard implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #watermark: DiskWatermark | null;
   /** On the disks that a commit needs. */
   #freeBytes = Number.POSITIVE_INFINITY;
+  /** End of the open segment, if the disks have room to fill it; otherwise 0. */
+  #fillableEnd = 0;
   /** End of the log at which the next measurement is due. */
   #measureAt = Number.POSITIVE_INFINITY;
   /** The log's start at the last check, if space had to be freed then. */
@@ -110,7 +117,8 @@ export class DiskGuard implements Deadline, Lifecycle {
 
   admits(command: PlainCommand): boolean {
     const reserveBytes = this.#watermark?.reserveBytes ?? 0;
-    if (this.#freeBytes >= reserveBytes / 2 || !this.#context.state.backlogPolicies.keepsAny) return true;
+    const { backlogPolicies, endPosition } = this.#context.state;
+    if (this.#freeBytes >= reserveBytes / 2 || endPosition <= this.#fillableEnd || !backlogPolicies.keepsAny) return true;
     const { work } = traitsOf(command);
     if (work === 'due') return this.#trimAwaitsDelivery;
     return work === undefined || (work === 'running' && this.#freeBytes >= reserveBytes / 8);
@@ -151,7 +159,7 @@ export class DiskGuard implements Deadline, Lifecycle {
   async #measure(isStuck: boolean): Promise<DiskPressure> {
     const { deadlines, leadership, metrics, state } = this.#context;
     if (this.#watermark === null) return NO_PRESSURE;
-    const { percent, reserveBytes = 0, space, others, voters, filesBegin } = this.#watermark;
+    const { percent, reserveBytes = 0, segmentBytes, space, others, voters, filesBegin } = this.#watermark;
     // While the files of the last trim exist, further trims would remove more and more messages from a disk that stays full.
     const isFreeing = (filesBegin?.() ?? state.startPosition()) < state.startPosition();
     const own = await space().catch((error: unknown) => void metrics.event('disk space unknown', { error: String(error) }));
@@ -161,6 +169,8 @@ export class DiskGuard implements Deadline, Lifecycle {
     const stage = this.#stage;
     this.usedPercent = majorityUsedPercent(volumes);
     this.#freeBytes = Math.min(majorityFreeBytes(volumes), own?.freeBytes ?? Number.POSITIVE_INFINITY);
+    const segmentEnd = segmentBytes === undefined ? Number.POSITIVE_INFINITY : Math.ceil(state.endPosition / segmentBytes) * segmentBytes;
+    this.#fillableEnd = this.#freeBytes - (segmentEnd - state.endPosition) >= reserveBytes / 8 ? segmentEnd : 0;
     this.#measureAt = state.endPosition + this.#freeBytes * MEASURED_SHARE;
 
     const { rules, refusesSends: refusesNow } = this;

@@ -4,6 +4,7 @@
  *
  *  - measure: the disks (`disk-guard.ts`), the consumed segments (`disk-thresholds.ts`) and the kept backlogs (`backlog/`).
  *  - plan: `plan.ts` decides. It asks for the costs of copies when it needs them (`backlog/copy-costs.ts`, `trim-costs.ts`).
+ *    Before backlogs are weighed, those of stopped groups lose their expired messages (`backlog/expiry.ts`).
  *  - copy: `relocation/` appends the messages that are still needed to the log again.
  *  - propose: every replica makes the trim at apply (`log-trims.ts`). Apply refuses it if a backlog or a reference has appeared since the
  *    plan, so a pass may work from facts that are out of date.
@@ -24,6 +25,7 @@ import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import { type KeptOffsets, NOTHING_KEPT } from './backlog/backlogs.ts';
 import type { CopyCosts } from './backlog/copy-costs.ts';
+import type { BacklogExpiry } from './backlog/expiry.ts';
 import { type DiskGuard, type DiskPressure, NO_PRESSURE } from './disk-guard.ts';
 import { consumedUpTo, DISK_THRESHOLDS } from './disk-thresholds.ts';
 import {
@@ -51,6 +53,8 @@ import { waitText } from './wait-texts.ts';
  * bound.
  */
 const FIRST_CHECK_MS = 1_000;
+/** Delay before the next check while sends are refused and trims make progress. */
+const HURRIED_CHECK_MS = 1_000;
 /** Proposals of one trim. Apply refuses one if an entry, for example a delivery, has referred to the removed part meanwhile. */
 const MAX_TRIES = 16;
 /** Reasons that can last until the disks are full. `backlog/watch.ts` reports backlogs. */
@@ -62,6 +66,7 @@ export const NEAR_LIMIT = 0.8;
 export interface RetentionParts {
   readonly commands: PendingCommands;
   readonly disks: DiskGuard;
+  readonly expiry: BacklogExpiry;
   readonly backlogCosts: CopyCosts;
   readonly trimCosts: TrimCosts;
   readonly relocation: RelocationService;
@@ -157,13 +162,17 @@ export class RetentionService implements Deadline, Lifecycle {
   // ---- measure -------------------------------------------------------------------------------------------------------------
 
   *#measure(pass: Pass): Task {
-    const { replica, scheduler, state } = this.#context;
+    const { scheduler, state } = this.#context;
     const pressure = this.#pressure;
     const consumed = pressure.consumedBytes === 0 ? null : yield* consumedUpTo(state, this.#log().archivedPosition, scheduler);
-    if (goalsOf(this.#facts(pass, pressure, consumed)).length > 0)
-      pass.kept = yield* state.backlogs.keptOffsets({ logTimeMs: replica.logTimeMs(), upTo: state.endPosition }, scheduler);
+    if (goalsOf(this.#facts(pass, pressure, consumed)).length > 0) yield* this.#findBacklogs(pass);
     // The searches can take several turns, in which settings may have changed.
     this.#plan(pass, this.#facts(pass, pressure, consumed));
+  }
+
+  *#findBacklogs(pass: Pass): Task {
+    const { replica, scheduler, state } = this.#context;
+    pass.kept = yield* state.backlogs.keptOffsets({ logTimeMs: replica.logTimeMs(), upTo: state.endPosition }, scheduler);
   }
 
   #facts(pass: Pass, pressure: DiskPressure, consumedPosition: number | null): Facts {
@@ -228,17 +237,19 @@ export class RetentionService implements Deadline, Lifecycle {
         .then((reason) => this.#end(pass, reason === null ? next : waitFor(reason, next.wantedPosition), next.isOfConsumed));
     } else {
       const wanted = goalsOf(facts)[0]?.position ?? pass.startPosition;
-      this.#answer(pass, facts, next).then(
+      this.#answer(pass, facts, next, wanted).then(
         (answered) => this.#plan(pass, answered),
         (error: unknown) => this.#end(pass, waitFor(this.#reasonOf(pass, error, wanted), wanted)),
       );
     }
   }
 
-  async #answer({ kept }: Pass, facts: Facts, question: Question): Promise<Facts> {
-    const { backlogCosts, trimCosts } = this.#parts;
+  /** @param wanted the place of the first goal */
+  async #answer(pass: Pass, facts: Facts, question: Question, wanted: number): Promise<Facts> {
+    const { backlogCosts, expiry, trimCosts } = this.#parts;
     if (question.kind === 'cost') return { ...facts, costs: [...facts.costs, await trimCosts.measure(question, question.backlogUnits)] };
-    return { ...facts, reaches: (await backlogCosts.survey(kept, question.upTo, facts.disks.roomBytes)).reaches };
+    if (await expiry.skipBefore(wanted, pass.kept)) await this.#context.scheduler.run(this.#findBacklogs(pass), { priority: 'background' });
+    return { ...facts, reaches: (await backlogCosts.survey(pass.kept, question.upTo, facts.disks.roomBytes)).reaches };
   }
 
   // ---- copy and propose ----------------------------------------------------------------------------------------------------
@@ -314,7 +325,7 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   #end(pass: Pass, result: Trim | Wait, wasOfConsumed = false): void {
-    const { metrics, observations, state } = this.#context;
+    const { deadlines, limits, metrics, observations, state } = this.#context;
     if (pass !== this.#pass) return;
     this.#pass = null;
     const wait = result.kind === 'wait' ? result : null;
@@ -323,5 +334,7 @@ export class RetentionService implements Deadline, Lifecycle {
     if (wait !== null && wait.reason !== observations.retentionWait?.reason && wait.reason !== 'withinLimits' && wait.reason !== 'freeing')
       metrics.event('retention waits', { reason: wait.reason, cause: waitText(wait), pinnedBytes: this.pinnedBytes });
     observations.retentionWait = wait;
+    if (this.#parts.disks.isFull && (wait === null || wait.reason === 'freeing'))
+      deadlines.set(this, Math.min(HURRIED_CHECK_MS, limits.retentionCheckMs));
   }
 }

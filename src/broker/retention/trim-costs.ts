@@ -10,11 +10,14 @@ import { RelocationScan } from './relocation/relocation-scan.ts';
  * not be read at every check. Full disks cannot wait as long.
  */
 const REMEMBERED_FACTOR = { roomy: 200, short: 10 } as const;
+const MAX_REMEMBERED_MS = 3_600_000;
 
 interface Measured {
   readonly cost: Cost;
   readonly endedMs: number;
   readonly tookMs: number;
+  readonly startPosition: number;
+  readonly retentionChanges: number;
 }
 
 /** Measures, at the leader, the copies that a trim needs besides those of backlogs. It reads indexes and headers, and no bodies. */
@@ -23,8 +26,6 @@ export class TrimCosts {
   readonly #references: WaitingReferences;
   readonly #planner: RetentionPlanner;
   #measured: Measured[] = [];
-  /** The log's start at those measurements. */
-  #startPosition = 0;
 
   constructor(context: BrokerContext, references: WaitingReferences) {
     this.#context = context;
@@ -36,21 +37,27 @@ export class TrimCosts {
   remembered(areDisksShort: boolean): Cost[] {
     const { clock, state } = this.#context;
     const factor = areDisksShort ? REMEMBERED_FACTOR.short : REMEMBERED_FACTOR.roomy;
-    if (this.#startPosition !== state.startPosition()) this.#measured = [];
-    this.#startPosition = state.startPosition();
-    this.#measured = this.#measured.filter(({ endedMs, tookMs }) => clock.monotonicMs() - endedMs < factor * tookMs);
+    this.#measured = this.#measured.filter(
+      ({ cost, endedMs, tookMs, startPosition, retentionChanges }) =>
+        clock.monotonicMs() - endedMs < Math.min(factor * tookMs, MAX_REMEMBERED_MS) &&
+        startPosition === state.startPosition() &&
+        // An operator's way out takes effect at the next check.
+        retentionChanges === state.retentions.changes &&
+        (cost.waitingTopic === '' || state.topics.named(cost.waitingTopic) !== undefined),
+    );
     return this.#measured.map(({ cost }) => cost);
   }
 
   /** @param backlogUnits retained units that backlogs take; extended retentions get the rest */
   async measure({ position, queuesFrom }: Extent, backlogUnits: number): Promise<Cost> {
-    const { clock } = this.#context;
+    const { clock, state } = this.#context;
+    const validFor = { startPosition: state.startPosition(), retentionChanges: state.retentions.changes };
     const beganMs = clock.monotonicMs();
     const needed = await new RelocationScan(this.#context, this.#references, position, queuesFrom).cost();
     const extended = await this.#planner.plan(position, queuesFrom, StateLimits.maxRetainedUnits - backlogUnits);
     const cost = { position, queuesFrom, ...needed, extendedBytes: extended.bytes };
     const endedMs = clock.monotonicMs();
-    this.#measured.push({ cost, endedMs, tookMs: endedMs - beganMs });
+    this.#measured.push({ cost, endedMs, tookMs: endedMs - beganMs, ...validFor });
     return cost;
   }
 }

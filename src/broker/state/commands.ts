@@ -14,6 +14,7 @@ import { POP_COMMANDS } from '../pop/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import {
   DROP_COMMANDS,
+  EXPIRY_COMMANDS,
   POLICY_COMMANDS,
   RELOCATE_COMMANDS,
   RETAIN_COMMANDS,
@@ -47,6 +48,7 @@ const COMMANDS = {
   ...RETENTION_COMMANDS,
   ...POLICY_COMMANDS,
   ...DROP_COMMANDS,
+  ...EXPIRY_COMMANDS,
   ...SETTING_COMMANDS,
   ...QUOTA_COMMANDS,
   ...DELAY_COMMANDS,

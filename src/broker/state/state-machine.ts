@@ -38,8 +38,10 @@ import { Delivery } from '../references/delivery.ts';
 import { Backlogs } from '../retention/backlog/backlogs.ts';
 import { Drops } from '../retention/backlog/drops.ts';
 import { BacklogPolicies, POLICY_SETTINGS } from '../retention/backlog/policies.ts';
+import { StoppedBacklogs } from '../retention/backlog/stopped-backlogs.ts';
 import {
   DROP_COMMANDS,
+  EXPIRY_COMMANDS,
   POLICY_COMMANDS,
   RELOCATE_COMMANDS,
   RETAIN_COMMANDS,
@@ -139,6 +141,7 @@ export class BrokerStateMachine implements StateMachine {
   readonly retentions = new ExtendedRetentions();
   readonly backlogPolicies: BacklogPolicies = new BacklogPolicies(() => this.setting('backlogPolicy'));
   readonly backlogs: Backlogs = new Backlogs(this);
+  readonly stoppedBacklogs: StoppedBacklogs;
   readonly drops = new Drops();
   readonly #settings = new Map<string, number>();
   readonly #options: StateMachineOptions;
@@ -236,6 +239,7 @@ export class BrokerStateMachine implements StateMachine {
       listener,
     });
     this.#trims = this.#makeTrims();
+    this.stoppedBacklogs = this.#makeStoppedBacklogs();
     this.#handle(TOPIC_COMMANDS, this.#makeTopicCommands());
   }
 
@@ -272,6 +276,14 @@ export class BrokerStateMachine implements StateMachine {
   #addSchedules(): void {
     this.#add(this.schedules, SCHEDULE_COMMANDS, this.schedules);
     this.guards.add(new OccurrenceGuard(this.schedules));
+  }
+
+  #makeStoppedBacklogs(): StoppedBacklogs {
+    const { topics, groups, controls, pop, backlogs } = this;
+    const groupChanged = (group: string): void => this.#listener?.onGroupChanged(group);
+    const stopped = new StoppedBacklogs({ topics, groups, controls, pop, backlogs, groupChanged });
+    this.#handle(EXPIRY_COMMANDS, stopped);
+    return stopped;
   }
 
   #makeRetries(): Retries {

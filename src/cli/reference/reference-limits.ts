@@ -48,7 +48,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxAnsweredClients: ['clients with remembered answers', 'the longest idle is dropped'],
   answerMs: ['idle time of such a client', 'it is dropped'],
   maxAnswerNumbers: ['size of these answers, in numbers of 8 bytes', 'the largest client loses its oldest'],
-  maxRelocatedBatches: ['relocated batches', 'the log is not trimmed'],
+  maxRelocatedBatches: ['relocated batches of retries and late deliveries', 'the log is not trimmed'],
   maxTrimPlaces: ['places at which the log can be trimmed', 'the two smallest neighbouring spans are merged'],
   maxExtendedRetentions: ['extended retentions', REFUSED],
   maxExtendedRetentionMs: ['length of an extended retention', REFUSED],

@@ -15,6 +15,12 @@ async function traffic(disks: SmallDisks, segments: number): Promise<number> {
   return segments;
 }
 
+/** Fills segments with jobs that wait for a month. */
+function remind(disks: SmallDisks, segments: number): void {
+  const deferral = { flag: BatchFlag.delayMs, delay: 30 * DAY };
+  for (let i = 0; i < 4 * segments; i++) disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ bodyBytes: 14_000, deferral }));
+}
+
 test('a backlog that fills the oldest segments does not stop a busy neighbour', async () => {
   const disks = new SmallDisks();
   disks.place('g', 0);
@@ -50,7 +56,7 @@ test('one old job that pins the log is named', async () => {
   expect((await disks.ask(Op.diagnose, {})).backlog?.old).toMatchObject([{ messages: 1, oldJob: { queueId: 0, offset: 1 } }]);
 });
 
-test('the reserve takes no pops in its second half, and only the way out at its end', async () => {
+test('the reserve takes no pops in its second half if they cannot fill the open segment, and only the way out at its end', async () => {
   const disks = new SmallDisks();
   disks.sendJobs(3);
   disks.place('forgotten', 0, 2);
@@ -61,7 +67,7 @@ test('the reserve takes no pops in its second half, and only the way out at its 
   };
   await withForeign(10.5);
   expect([disks.fill(1), await disks.pop({ maxMessages: 1 })]).toMatchObject([false, { count: 1 }]);
-  await withForeign(11.5);
+  await withForeign(11.8);
   expect([await disks.pop(), disks.broker.join(disks.session, 'h', 'm', ['jobs'])]).toMatchObject(['DISK_FULL', { group: 'h' }]);
   await withForeign(11.95);
   expect(disks.broker.join(disks.session, 'i', 'm', ['jobs'])).toBe('DISK_FULL');
@@ -71,11 +77,40 @@ test('the reserve takes no pops in its second half, and only the way out at its 
   expect([disks.fill(1), await disks.pop(), disks.drops]).toMatchObject([true, { count: 2 }, []]);
 });
 
+test('pops go on to the end of the open segment, whose padding is then compressed away', async () => {
+  const disks = new SmallDisks();
+  disks.sendJobs(3);
+  disks.place('forgotten', 0, 2);
+  disks.fill(10);
+  disks.foreign = [11.5, 11.5, 11.5];
+  await disks.check();
+  expect([disks.fill(1), await disks.pop()]).toMatchObject([false, { count: 3 }]);
+});
+
+test('delayed messages that fill the oldest segments are copied in steps', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v10 });
+  remind(disks, 8);
+  disks.fill(12);
+  await disks.check();
+  expect(disks.fill(1)).toBe(false);
+  for (let checks = 0; checks < 12; checks++) await disks.check();
+  expect([disks.fill(1), disks.deletedSegments > 8, disks.state.timers.wheel.pending]).toEqual([true, true, 32]);
+});
+
+test('delayed messages that fill the disks are named', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v10 });
+  remind(disks, 19);
+  for (let checks = 0; checks < 2; checks++) await disks.check();
+  const cause = expect.stringMatching(/too many delayed messages.* for jobs\b/);
+  expect([disks.fill(1), (await disks.ask(Op.diagnose, {})).retentionWait]).toEqual([false, { reason: 'delayedMessages', cause }]);
+  expect(disks.broker.events.filter((name) => name === 'retention waits')).toHaveLength(1);
+});
+
 /** A forgotten group pins the log, and other files take the disks into the second half of their reserve. */
 async function exhaust(disks: SmallDisks): Promise<void> {
   disks.place('forgotten', 0, 2);
   disks.fill(10);
-  disks.foreign = [11.5, 11.5, 11.5];
+  disks.foreign = [11.8, 11.8, 11.8];
   await disks.check();
   expect(disks.fill(1)).toBe(false);
 }

@@ -26,11 +26,17 @@ export class SmallDisks {
 
   constructor({ formedAt = FEATURE_LEVELS.v9 as number, percent = null as number | null } = {}) {
     const space = (): Promise<DiskSpace> => Promise.resolve(this.#disk(0));
-    const diskWatermark = { percent, reserveBytes: 2 * SEGMENT, space, others: () => [this.#disk(1), this.#disk(2)] };
+    const diskWatermark = {
+      percent,
+      reserveBytes: 2 * SEGMENT,
+      segmentBytes: SEGMENT,
+      space,
+      others: () => [this.#disk(1), this.#disk(2)],
+    };
     this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });
     this.state = this.broker.machine;
     this.session = this.broker.session();
-    for (const level of [formedAt, FEATURE_LEVELS.v9]) this.run({ type: 'featureLevelRaise', level });
+    for (const level of [formedAt, Math.max(formedAt, FEATURE_LEVELS.v9)]) this.run({ type: 'featureLevelRaise', level });
   }
 
   #disk(replica: number): DiskSpace {

@@ -25,7 +25,7 @@ test('reminders take no rows, however often they are relocated, and each arrives
   const sentBytes = 6 * (ENTRY_HEADER_BYTES + makeBatch().length);
   await log.fill(11);
   expect([...used]).toEqual([0]);
-  expect(log.broker.broker.gauges.relocatedBytes).toBe(3 * sentBytes);
+  expect(log.broker.broker.gauges.relocatedBytes).toBe(2 * sentBytes);
   log.expectTheSameElsewhere();
   await log.fill(2);
   expect(await log.bodies()).toEqual([3, 6, 1, 4, 2, 5]);
