@@ -80,6 +80,7 @@ export { MemoryMarks } from './client/idempotent/memory-marks.ts';
 export { PostgresMarks } from './client/idempotent/postgres-marks.ts';
 export { type RedisCommands, RedisMarks, type RedisScripts } from './client/idempotent/redis-marks.ts';
 export { SqliteMarks, type SqliteMarksOptions } from './client/idempotent/sqlite-marks.ts';
+export type { RetriedJobs, RetryAllOptions } from './client/jobs/dead-jobs.ts';
 export type {
   AddOptions,
   BatchWorkOptions,
@@ -184,6 +185,7 @@ export type {
   WithListeners,
 } from './client/types.ts';
 export type { ClientLogger } from './client/warnings.ts';
+export type { DedupUntil } from './protocol/dedup.ts';
 export { type ErrorCode, LedgerError } from './protocol/errors.ts';
 export type { ScheduleOccurrence } from './protocol/occurrence.ts';
 export type { BacklogPolicy } from './protocol/operations/backlogs.ts';

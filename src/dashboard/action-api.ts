@@ -158,6 +158,11 @@ export interface Actions {
       readonly changes?: DeadLetterEdits;
       /** The other groups of the topics skip the messages. Default: false. */
       readonly ownGroupOnly?: boolean;
+      /**
+       * Retries the letters as `ledgermq dlq retry` does: once, for their own group, and with their keys. Not with `changes`. A broker group
+       * below feature level 10 replays them for their own group instead. Default: false.
+       */
+      readonly retry?: boolean;
     };
     readonly answer: ReplayResult;
   };

@@ -56,7 +56,7 @@ export const ACTION_SHAPES: { readonly [A in ActionName]: Shape<Actions[A]['requ
   ),
   replay: new Shape<Actions['replay']['request']>(
     'replays',
-    { group: text, letters, changes, ownGroupOnly: flag },
+    { group: text, letters, changes, ownGroupOnly: flag, retry: flag },
     { required: ['group', 'letters'] },
   ),
   setGroupSettings: new Shape<Actions['setGroupSettings']['request']>(

@@ -116,7 +116,7 @@ export class Lists {
     const states = groups.map((summary): [string, GroupState] => {
       const dead = internal.get(dlqTopicOf(summary.group));
       const retries = internal.get(retryTopicOf(summary.group));
-      const deadLetters = dead?.messages ?? 0;
+      const deadLetters = Math.max(0, (dead?.messages ?? 0) - (summary.settledLetters ?? 0));
       return [summary.group, { ...summary, deadLetters, internal: [dead, retries].filter((topic) => topic !== undefined) }];
     });
     return { groups: new Map(states), failed: [...failed, ...own.failed] };

@@ -42,6 +42,8 @@ export const ERRORS = {
   ALREADY_DELIVERED: define(18, 'no', 'The message cannot be cancelled: it is already in its queue, or it was never delayed.'),
   SECOND_GROUP: define(100, 'no', 'The topic already has a group of workers. A further one must say where it begins.'),
   UNKNOWN_TAG: define(101, 'no', 'The worker has no handler for the tag of a job. It postpones the job, which fails after an hour.'),
+
+  KEY_TAKEN: define(104, 'no', 'The dead letter was not retried, because another unfinished job has its deduplication key.'),
   JOB_RUNNING: define(137, 'no', 'The job cannot be removed while a consumer has it.'),
   QUEUES_CLOSED: define(17, 'elsewhere', 'The broker group is drained: its queues can be read, but not written. Nothing was stored.'),
   AUTHENTICATION_FAILED: define(

@@ -48,7 +48,8 @@ export class GroupAdminService {
         if (from !== undefined && cost > PART_LAGS && groups.length > 0) return { groups, next: group.name };
         const popConsumers = group.members.size > 0 ? 0 : registry.of(group.name).length;
         const summary = { group: group.name, epoch: group.epoch, members: group.members.size, ...(popConsumers > 0 && { popConsumers }) };
-        groups.push({ ...summary, lag: yield* groupLag(group, state, budget) });
+        const settledLetters = state.retries.countSettled(group.name);
+        groups.push({ ...summary, lag: yield* groupLag(group, state, budget), ...(settledLetters > 0 && { settledLetters }) });
       }
       return { groups };
     });

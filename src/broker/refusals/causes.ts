@@ -52,6 +52,7 @@ type ExplainedInPlace =
   | 'IN_PROGRESS'
   | 'INVALID_BODY'
   | 'UNKNOWN_TAG'
+  | 'KEY_TAKEN'
   | 'MESSAGE_TOO_LARGE'
   | 'NO_ROUTE'
   | 'QUOTA_EXCEEDED'

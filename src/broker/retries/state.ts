@@ -290,13 +290,12 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   /** Number of the letters for which isDead() holds; null if the group has never had one. */
   countDead(group: string): number | null {
     const queue = this.#lettersOf(group);
-    return queue === undefined ? null : queue.nextOffset - queue.minOffset - this.#marksFrom(group, queue.minOffset);
+    return queue === undefined ? null : queue.nextOffset - queue.minOffset - this.countSettled(group);
   }
 
   /** The marks of the group's deleted letters make room for a new one. */
   hasRoomForMark(group: string): boolean {
-    const minOffset = this.#lettersOf(group)?.minOffset ?? 0;
-    return this.#markCount < StateLimits.maxReplayMarks || this.#marksFrom(group, minOffset) < (this.#marks.get(group)?.size ?? 0);
+    return this.#markCount < StateLimits.maxReplayMarks || this.countSettled(group) < (this.#marks.get(group)?.size ?? 0);
   }
 
   /** @param offset of a letter that is dead, and for which there is room */
@@ -308,9 +307,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
   }
 
-  #marksFrom(group: string, offset: number): number {
+  /** Number of the group's stored letters that were retried, replayed or removed. */
+  countSettled(group: string): number {
     const marks = this.#marks.get(group);
-    return marks === undefined ? 0 : marks.size - marks.countBelow(offset);
+    return marks === undefined ? 0 : marks.size - marks.countBelow(this.#lettersOf(group)?.minOffset ?? 0);
   }
 
   /** Number of the dead letters from `from` to before `to` that were replayed or removed. */

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { purgeDeadLetters } from '../../client/admin/backlog-policies.ts';
 import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
 import type { DeadLetterChanges } from '../../client/admin/dead-letter-replay.ts';
+import type { RetryOutcome } from '../../client/admin/dead-letter-retry.ts';
 import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import { ANY_MESSAGE_ID } from '../../client/admin/message-search.ts';
 import type { LedgerClient } from '../../client/ledger-client.ts';
@@ -32,8 +33,10 @@ interface ListFlags extends FilterFlags {
   readonly limit: number;
   readonly from?: DeadLetterPlace;
 }
-interface ReplayFlags extends FilterFlags {
+interface ChoiceFlags extends FilterFlags {
   readonly all?: boolean;
+}
+interface ReplayFlags extends ChoiceFlags {
   readonly toTopic?: string;
   readonly ownGroupOnly?: boolean;
   readonly body?: string;
@@ -54,16 +57,23 @@ export function register(program: Command, context: Context): void {
     .argument('<group>')
     .argument('<letter>', 'message id, or brokerName:offset as printed by "dlq list"')
     .action((group: string, letter: string, flags: ClientFlags) => show(context, group, letter, flags));
+  const retry = dlq
+    .command('retry')
+    .description('Runs dead letters again, for this group alone and with their ids and keys. Safe to repeat: each is retried once.');
+  withChoice(context, retry).action((group: string, letters: string[], flags: ChoiceFlags) =>
+    retryDeadLetters(context, group, letters, flags),
+  );
+  const remove = dlq.command('remove').description('Deletes single dead letters that were not retried or replayed.');
+  withChoice(context, remove).action((group: string, letters: string[], flags: ChoiceFlags) =>
+    removeDeadLetters(context, group, letters, flags),
+  );
   withClientFlags(dlq.command('purge').description('Deletes all dead letters of a group, replayed or not.'))
     .argument('<group>')
     .action((group: string, flags: ClientFlags) => purge(context, group, flags));
   const replay = dlq
     .command('replay')
-    .description('Sends dead letters to their topic again, with the same message ids. The dead letters stay.');
-  withFilter(context, withClientFlags(replay, 'print one JSON document per line, one for each message'))
-    .argument('<group>')
-    .argument('[letters...]', 'message ids, or brokerName:offset as printed by "dlq list"')
-    .option('--all', 'all dead letters, or all that match the filters')
+    .description('Sends copies of dead letters to their topic, with the same message ids: also changed, or a second time.');
+  withChoice(context, replay)
     .option('--own-group-only', 'only this group gets the messages; the other groups of their topics skip them')
     .option('--to-topic <topic>', 'send to this topic instead of the original one')
     .option('--body <text>', 'send this body instead')
@@ -90,7 +100,14 @@ function withFilter(context: Context, command: Command): Command {
     .option('--reason <text>', 'only messages whose last error contains this text, in any letter case')
     .option('--since <time>', `only messages that became dead letters at or after this time: ${TIME_FORMS}`, timeOption(context, 'past'))
     .option('--until <time>', 'only messages that became dead letters before this time', timeOption(context))
-    .option('--not-replayed', 'only dead letters that were never replayed');
+    .option('--not-replayed', 'only dead letters that were never retried or replayed');
+}
+
+function withChoice(context: Context, command: Command): Command {
+  return withFilter(context, withClientFlags(command, 'print one JSON document per line, one for each message'))
+    .argument('<group>')
+    .argument('[letters...]', 'message ids, or brokerName:offset as printed by "dlq list"')
+    .option('--all', 'all dead letters, or all that match the filters');
 }
 
 const collect = (text: string, before: readonly string[] = []): string[] => [...before, text];
@@ -239,9 +256,59 @@ async function changesOf(flags: ReplayFlags): Promise<DeadLetterChanges> {
   };
 }
 
+function placesOf(named: readonly string[], flags: ChoiceFlags, verb: string): (string | DeadLetterPlace)[] {
+  if (named.length > 0 === (flags.all === true)) throw usageError(`give either the dead letters to ${verb}, or --all`);
+  return named.map(parseDeadLetter);
+}
+
+/** A letter that stays dead does not stop the others, but the command fails at its end. */
+async function retryDeadLetters(context: Context, group: string, named: readonly string[], flags: ChoiceFlags): Promise<void> {
+  const [places, filter] = [placesOf(named, flags, 'retry'), filterOf(flags)];
+  context.outlivesReader = true;
+  await withDeadLetters(context, group, flags, async (deadLetters) => {
+    async function* retryChosen(): AsyncGenerator<[DeadLetter, RetryOutcome]> {
+      for await (const letter of filtered(chosen(deadLetters, places), filter)) yield [letter, await deadLetters.retry(letter)];
+    }
+    const progress = new Progress(context);
+    const refusals: LedgerError[] = [];
+    let retried = 0;
+    for await (const [letter, outcome] of flags.all === true ? deadLetters.retryEach(filter) : retryChosen()) {
+      const refusal = outcome instanceof LedgerError ? outcome : null;
+      const isRetried = outcome !== null && refusal === null;
+      if (refusal !== null) refusals.push(refusal);
+      if (isRetried) retried++;
+      const error = refusal === null ? {} : { error: { code: refusal.code, message: refusal.detail } };
+      const said = isRetried ? 'retried' : (refusal?.message ?? 'was retried or replayed before');
+      if (flags.json) writeJson(context, { letter: placeText(letter), msgId: letter.msgId, retried: isRetried, ...error });
+      else write(context, `${placeText(letter)}  ${letter.msgId}  ${said}\n`);
+      progress.tick(() => `${grouped(retried)} retried`);
+    }
+    if (retried === 0) await warnOfNames(context, group, flags);
+    if (!flags.json && named.length !== 1) write(context, `${retried} retried\n`);
+    const [first] = refusals;
+    if (first !== undefined) throw new LedgerError(first.code, `${refusals.length} could not be retried. The first: ${first.detail}`);
+  });
+}
+
+async function removeDeadLetters(context: Context, group: string, named: readonly string[], flags: ChoiceFlags): Promise<void> {
+  const [places, filter] = [placesOf(named, flags, 'remove'), filterOf(flags)];
+  context.outlivesReader = true;
+  await withDeadLetters(context, group, flags, async (deadLetters) => {
+    const letters = flags.all === true ? filtered(deadLetters, ({ replays }) => replays === 0) : chosen(deadLetters, places);
+    let removed = 0;
+    for await (const letter of filtered(letters, filter)) {
+      const isRemoved = await deadLetters.remove(letter);
+      if (isRemoved) removed++;
+      if (flags.json) writeJson(context, { letter: placeText(letter), msgId: letter.msgId, removed: isRemoved });
+      else write(context, `${placeText(letter)}  ${letter.msgId}  ${isRemoved ? 'removed' : 'was retried or replayed before'}\n`);
+    }
+    if (removed === 0) await warnOfNames(context, group, flags);
+    if (!flags.json && named.length !== 1) write(context, `${removed} removed\n`);
+  });
+}
+
 async function replayDeadLetters(context: Context, group: string, named: readonly string[], flags: ReplayFlags): Promise<void> {
-  if (named.length > 0 === (flags.all === true)) throw usageError('give either the dead letters to replay, or --all');
-  const places = named.map(parseDeadLetter);
+  const places = placesOf(named, flags, 'replay');
   const changes = await changesOf(flags);
   context.outlivesReader = true;
   await withDeadLetters(context, group, flags, async (deadLetters) => {

@@ -1,25 +1,20 @@
-import { assert } from '../../base/assert.ts';
-import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
-import { parseMessageId } from '../../protocol/message-id.ts';
+import { LedgerError } from '../../protocol/errors.ts';
 import { checkSendTopicName, isDlqTopic, isRetryTopic, topicNotFound } from '../../protocol/names.ts';
-import { ReplicationMode } from '../../protocol/operations/send.ts';
+import type { SendResult } from '../../protocol/operations/send.ts';
 import { Op } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
-import { isReservedProperty, Property } from '../../protocol/properties.ts';
+import { isReservedProperty, Property, type PropertyList } from '../../protocol/properties.ts';
 import { DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
-import { checkMessage, encodeBatch } from '../../protocol/record-batch-encoder.ts';
+import { checkMessage } from '../../protocol/record-batch-encoder.ts';
 import type { ClientCore } from '../client-core.ts';
-import { isTransient } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { flag, refused } from '../options/field.ts';
 import { isPlain, suggestion } from '../options/shape.ts';
 import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';
 import type { JsonMessage } from '../types.ts';
+import { COPY_TIMEOUT_MS, type CopySender } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
-/** A replay waits through an election, as a send does. */
-const TIMEOUT_MS = 30_000;
-const RETRY_MS = 200;
 const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUEUE_NOT_FOUND']);
 
 /** Changes to a replayed message. Fields that are not given stay as they were. */
@@ -44,7 +39,7 @@ export interface ReplayedLetter extends MessageQueue {
   readonly offset: number;
 }
 
-interface ReplayMessage {
+export interface ReplayMessage {
   readonly body: Uint8Array;
   readonly bornTimeMs: number;
   readonly tag: string | undefined;
@@ -53,30 +48,20 @@ interface ReplayMessage {
   readonly properties: readonly (readonly [string, string])[];
 }
 
-/**
- * Sends dead letters again, one after the other. Each is a batch of its own with the id of its message. The batches have the sequences of
- * one producer, so that a retry after a lost answer does not store a second copy.
- */
+/** Sends dead letters again, one after the other, and marks each afterwards. */
 export class Replayer {
   readonly #core: ClientCore;
   readonly #group: string;
-  readonly #producerId: number;
-  /** Next sequence and epoch, by queue. */
-  readonly #sequences = new Map<string, { epoch: number; next: number }>();
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #copies: CopySender;
 
-  constructor(core: ClientCore, group: string) {
+  constructor(core: ClientCore, group: string, copies: CopySender) {
     this.#core = core;
     this.#group = group;
-    const { random } = core.io;
-    this.#producerId = 1 + random.u32() + (random.u32() % 2 ** 20) * 2 ** 32;
+    this.#copies = copies;
   }
 
-  /** Replays run one at a time, since sequences must not have gaps. */
   replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly = false): Promise<ReplayedLetter> {
-    const replayed = this.#last.then(() => this.#replay(letter, changes, ownGroupOnly));
-    this.#last = replayed.catch(() => undefined);
-    return replayed;
+    return this.#copies.inTurn(() => this.#replay(letter, changes, ownGroupOnly));
   }
 
   async #replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly: boolean): Promise<ReplayedLetter> {
@@ -89,7 +74,7 @@ export class Replayer {
     checkTarget(topic);
     const stored = await this.#send(letter, topic, message);
     const { brokerName, offset } = letter;
-    await this.#core.askLeader(brokerName, Op.deadLetterMark, { group: this.#group, offsets: [offset] }, TIMEOUT_MS);
+    await this.#core.askLeader(brokerName, Op.deadLetterMark, { group: this.#group, offsets: [offset] }, COPY_TIMEOUT_MS);
     return stored;
   }
 
@@ -106,7 +91,7 @@ export class Replayer {
    * queue, of the same priority.
    */
   async #send(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter> {
-    const { placement, perm, priorities } = (await this.#core.router.find(topic, TIMEOUT_MS)).route;
+    const { placement, perm, priorities } = (await this.#core.router.find(topic, COPY_TIMEOUT_MS)).route;
     const priority = topic === letter.origin.topic ? letter.origin.queueId : (letter.message.priority ?? 0);
     const queues = placement
       .filter((place) => ((place.perm ?? perm) & Perm.write) !== 0)
@@ -119,57 +104,15 @@ export class Replayer {
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(Math.max(first, 0) + i) % queues.length] as MessageQueue;
       try {
-        return await this.#sendTo(queue, letter.msgId, message);
+        const { msgId } = letter;
+        const [result] = await this.#copies.send(Op.send, queue, [{ msgId, message }]);
+        return { msgId, ...queue, offset: (result as SendResult).baseOffset };
       } catch (error) {
         if (!(error instanceof LedgerError) || !NAMED_QUEUE_REFUSALS.has(error.code)) throw error;
         failure = error;
       }
     }
     throw failure;
-  }
-
-  async #sendTo(queue: MessageQueue, msgId: string, message: ReplayMessage): Promise<ReplayedLetter> {
-    const { topic, brokerName, queueId } = queue;
-    const key = `${topic}/${brokerName}/${queueId}`;
-    const sequence = this.#sequences.get(key) ?? { epoch: 0, next: 0 };
-    this.#sequences.set(key, sequence);
-    const { high: idHigh, low: idLow } = parseMessageId(msgId);
-    const header = { producerId: this.#producerId, producerEpoch: sequence.epoch, firstSequence: sequence.next, idHigh, idLow };
-    const { bytes } = encodeBatch([message], header);
-    const request = { oneWay: false, replication: ReplicationMode.quorum, parts: [{ topic, queueId, sizeBytes: bytes.length }] };
-    const { clock } = this.#core.io;
-    const deadlineAt = clock.monotonicMs() + TIMEOUT_MS;
-    for (;;) {
-      const { body } = await this.#core
-        .askLeader(brokerName, Op.send, request, Math.max(1, deadlineAt - clock.monotonicMs()), { sent: bytes })
-        .catch((error: unknown) => {
-          this.#abandon(sequence);
-          throw error;
-        });
-      const [result] = body.results;
-      assert(result !== undefined, 'a send of one part has one result');
-      if (result.error === 0) {
-        sequence.next++;
-        return { msgId, topic, brokerName, queueId, offset: result.baseOffset };
-      }
-      const failure = new LedgerError(errorCodeOf(result.error), `${topic}: replay of ${msgId}`);
-      // The broker has forgotten this producer, because the last replay was at least a day ago. Nothing was stored.
-      if (failure.code === 'UNKNOWN_PRODUCER' && sequence.next > 0) {
-        this.#abandon(sequence);
-        return this.#sendTo(queue, msgId, message);
-      }
-      if (!isTransient(failure) || clock.monotonicMs() >= deadlineAt) {
-        this.#abandon(sequence);
-        throw failure;
-      }
-      await this.#core.sleep(RETRY_MS);
-    }
-  }
-
-  /** It is unknown what was stored under the current sequence, so the next replay starts a new epoch. */
-  #abandon(sequence: { epoch: number; next: number }): void {
-    sequence.epoch++;
-    sequence.next = 0;
   }
 }
 
@@ -180,8 +123,14 @@ function checkTarget(topic: string): void {
     throw new LedgerError('BAD_NAME', `${topic} is written by the brokers alone; replay to a topic that the consumer group reads`);
 }
 
-/** @throws LedgerError CORRUPT_BATCH, BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE */
-function replayMessage({ message, msgId }: DeadLetter, topic: string, changes: DeadLetterChanges, onlyGroup: string | null): ReplayMessage {
+/** @param reserved further reserved properties @throws LedgerError CORRUPT_BATCH, BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE */
+export function replayMessage(
+  { message, msgId }: DeadLetter,
+  topic: string,
+  changes: DeadLetterChanges,
+  onlyGroup: string | null,
+  reserved: PropertyList = [],
+): ReplayMessage {
   const unreadable = !message.hasSoundProperties;
   if (unreadable && changes.properties === undefined)
     throw new LedgerError('CORRUPT_BATCH', `cannot decode the properties of ${msgId}: replace them in the replay`);
@@ -207,6 +156,7 @@ function replayMessage({ message, msgId }: DeadLetter, topic: string, changes: D
       ...Object.entries(properties).filter(([name]) => !isReservedProperty(name)),
       ...(message.priority === undefined ? [] : [[Property.priority, String(message.priority)] as const]),
       ...(onlyGroup === null ? [] : [[Property.onlyGroup, onlyGroup] as const]),
+      ...reserved,
       [Property.originMessageId, msgId],
       [Property.dlqOriginTopic, message.topic],
       [Property.dlqOriginMessageId, msgId],

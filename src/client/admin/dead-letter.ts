@@ -8,7 +8,7 @@ export interface DeadLetterPlace {
   readonly offset: number;
 }
 
-/** A message that a consumer group could not process. It stays until retention deletes it, even if it is replayed. */
+/** A message that a consumer group could not process. It stays in the list until it is removed or retention deletes it. */
 export interface DeadLetter extends DeadLetterPlace {
   /** The original message; `topic` is the topic to which it was sent. `decodable` may be false. */
   readonly message: ReceivedMessage;
@@ -26,7 +26,7 @@ export interface DeadLetter extends DeadLetterPlace {
   readonly member: string | null;
   /** Time at which the message became a dead letter (log time), ms since 1970. */
   readonly deadTimeMs: number;
-  /** Number of times that the dead letter was replayed. */
+  /** Number of times that the dead letter was retried or replayed. It counts as dead while this is 0. */
   readonly replays: number;
   /** Time of the last replay (log time), ms since 1970; null if there was none. */
   readonly lastReplayMs: number | null;

@@ -1,4 +1,4 @@
-import { LedgerError } from '../../protocol/errors.ts';
+import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
@@ -7,8 +7,10 @@ import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
 import { callable, flag, list, orEndless, text, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { QUEUE_OFFSET, TIMEOUT } from './admin-fields.ts';
+import { CopySender } from './copy-sender.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { type DeadLetterChanges, type ReplayedLetter, Replayer } from './dead-letter-replay.ts';
+import { lacksRetries, type RetryOutcome, retryLetters } from './dead-letter-retry.ts';
 import { askAll, type FailedGroup, warnOfMissed } from './every-group.ts';
 
 /** Long enough for an election to complete. */
@@ -57,7 +59,7 @@ export interface NewestQuery {
 export interface NewestDeadLetters {
   /** Newest first. */
   readonly letters: readonly DeadLetter[];
-  /** Number of dead letters on all pages. */
+  /** Number of dead letters on all pages, and of removed ones that retention has not deleted yet. */
   readonly total: number;
   /** Start of the next, older page; null if this is the last one. */
   readonly next: readonly DeadLetterPlace[] | null;
@@ -104,13 +106,15 @@ const REPLAY_QUERY = new Shape<ReplayQuery>(
 export class DeadLetters {
   readonly group: string;
   readonly #core: ClientCore;
+  readonly #copies: CopySender;
   readonly #replayer: Replayer;
 
   /** @internal */
   constructor(core: ClientCore, group: string) {
     this.#core = core;
     this.group = group;
-    this.#replayer = new Replayer(core, group);
+    this.#copies = new CopySender(core);
+    this.#replayer = new Replayer(core, group, this.#copies);
   }
 
   /** Returns one page of dead letters, oldest first in each broker group. Pass `next` as `from` to get the next page. */
@@ -135,16 +139,25 @@ export class DeadLetters {
     const { answers, failed } = await askAll(brokerNames, async (brokerName) => {
       const { offset: first, end } = await this.#range(brokerName, timeoutMs);
       const until = Math.min(end, before.find((place) => place.brokerName === brokerName)?.offset ?? end);
-      const letters: DeadLetter[] = [];
-      for await (const letter of this.#walk(brokerName, Math.max(first, until - limit), until)) letters.push(letter);
-      return { first, until, total: end - first, letters };
+      let letters: DeadLetter[] = [];
+      // Removed letters leave gaps, so a page may need several ranges.
+      let from = until;
+      while (from > first && letters.length < limit) {
+        const to = from;
+        from = Math.max(first, to - limit);
+        const older: DeadLetter[] = [];
+        for await (const letter of this.#walk(brokerName, from, to)) older.push(letter);
+        letters = [...older, ...letters];
+      }
+      return { first, from, total: end - first, letters };
     });
     warnOfMissed(this.#core.warnings, `deadLetters(${this.group}).newest()`, failed);
     const letters = answers.flatMap(({ body }) => body.letters.toReversed()).sort((a, b) => b.deadTimeMs - a.deadTimeMs);
     const page = letters.slice(0, limit);
     const next = answers.map(({ brokerName, body }) => {
-      const shown = page.filter((letter) => letter.brokerName === brokerName).map(({ offset }) => offset);
-      return { brokerName, offset: Math.min(body.until, ...shown), first: body.first };
+      const shown = page.filter((letter) => letter.brokerName === brokerName).length;
+      const newestLeft = body.letters.at(-1 - shown);
+      return { brokerName, offset: newestLeft === undefined ? body.from : newestLeft.offset + 1, first: body.first };
     });
     const total = answers.reduce((sum, { body }) => sum + body.total, 0);
     const isLast = next.every(({ offset, first }) => offset <= first);
@@ -191,6 +204,36 @@ export class DeadLetters {
     return replayed;
   }
 
+  /** @internal Retries one letter. The public form is that of a job queue. */
+  async retry(letter: DeadLetter): Promise<RetryOutcome> {
+    return (await retryLetters(this.#copies, this.group, [letter])).get(letter) ?? null;
+  }
+
+  /** @internal Retries the letters that are dead at the start and pass the filter, a page at a time. */
+  async *retryEach(filter: (letter: DeadLetter) => boolean | Promise<boolean>): AsyncGenerator<[DeadLetter, RetryOutcome]> {
+    const page: DeadLetter[] = [];
+    let sizeBytes = 0;
+    for await (const letter of this) {
+      if (letter.replays > 0 || !(await filter(letter))) continue;
+      sizeBytes += letter.message.hasBody ? letter.message.body.length : 0;
+      if (page.push(letter) < PAGE_DEAD_LETTERS && sizeBytes < PULL_BYTES) continue;
+      yield* await retryLetters(this.#copies, this.group, page.splice(0));
+      sizeBytes = 0;
+    }
+    yield* await retryLetters(this.#copies, this.group, page);
+  }
+
+  /** @internal Safe to repeat. @returns false if the letter was retried, replayed or deleted before */
+  async remove({ brokerName, offset }: DeadLetterPlace): Promise<boolean> {
+    const { body } = await this.#core
+      .askLeader(brokerName, Op.deadLetterRemove, { group: this.group, offsets: [offset] }, TIMEOUT_MS)
+      .catch((error: unknown) => Promise.reject(lacksRetries(error, brokerName, 'remove')));
+    const [error = 0] = body.errors;
+    if (error === 0 || errorCodeOf(error) === 'MESSAGE_NOT_FOUND') return error === 0;
+    const remedy = `\`ledgermq dlq purge ${this.group}\` deletes dead letters with their marks`;
+    throw new LedgerError(errorCodeOf(error), `broker group ${brokerName} cannot mark more dead letters: ${remedy}`);
+  }
+
   /** Offsets of the current dead letters in each broker group, starting at `from`. */
   async #ranges(brokerNames: readonly string[], from?: DeadLetterPlace): Promise<{ brokerName: string; offset: number; end: number }[]> {
     const wanted = brokerNames.filter((brokerName) => from === undefined || brokerName >= from.brokerName);
@@ -221,7 +264,9 @@ export class DeadLetters {
       const { messages, nextOffset } = await this.#pull(brokerName, offset);
       const { marks, reasons } = await this.#marks(brokerName, messages);
       for (const message of messages) {
-        if (message.offset < end) yield deadLetterOf(message, marks.get(message.offset), reasons.get(message.offset));
+        const mark = marks.get(message.offset);
+        const isRemoved = mark?.replays === 0;
+        if (message.offset < end && !isRemoved) yield deadLetterOf(message, mark, reasons.get(message.offset));
       }
       // The pull made no progress: the log was truncated, or there is no such offset.
       if (nextOffset <= offset) return;

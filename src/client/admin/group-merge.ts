@@ -23,12 +23,14 @@ export function mergeGroups(lists: readonly (readonly GroupSummary[])[]): GroupS
     if (known === undefined) merged.set(each.group, each);
     else {
       const popConsumers = Math.max(known.popConsumers ?? 0, each.popConsumers ?? 0);
+      const settledLetters = (known.settledLetters ?? 0) + (each.settledLetters ?? 0);
       merged.set(each.group, {
         group: each.group,
         epoch: Math.max(known.epoch, each.epoch),
         members: Math.max(known.members, each.members),
         lag: known.lag + each.lag,
         ...(popConsumers > 0 && { popConsumers }),
+        ...(settledLetters > 0 && { settledLetters }),
       });
     }
   }

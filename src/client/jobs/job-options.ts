@@ -1,3 +1,4 @@
+import type { DedupUntil } from '../../protocol/dedup.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { CronTimes, IntervalTimes, ScheduledMessage, ScheduleOptions } from '../admin/schedule-types.ts';
 import { FIRST_OR_LAST } from '../options/consumer-fields.ts';
@@ -30,8 +31,15 @@ export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions>(
 /** The body of a job without a schema. An object or a list is sent as JSON. */
 export type JobBody = string | Uint8Array | object;
 
-/** Options of add(): the fields of a message. */
-export type AddOptions = Omit<Message, 'topic' | 'body'>;
+/** Options of add(): the fields of a message, and `dedupUntil`. */
+export interface AddOptions extends Omit<Message, 'topic' | 'body'> {
+  /**
+   * Makes the `dedupKey` follow its job, instead of having a window. The job is a duplicate while the last one with its key is delayed,
+   * waits or waits for a retry, and with `finished` also while that runs. The key is free 90 days after that job was due at the latest, or
+   * after its `dedupWindowMs`.
+   */
+  readonly dedupUntil?: DedupUntil;
+}
 
 /** A job for addMany(). */
 export interface NewJob<Body = JobBody> extends AddOptions {

@@ -12,6 +12,8 @@ import type { JobHandler, JobHandlers, PopConsumerOptions } from '../pop/pop-set
 import type { Producer } from '../producing/producer.ts';
 import { nameOf, TOPIC, type TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
+import { DeadJobs, type RetriedJobs, type RetryAllOptions } from './dead-jobs.ts';
+import { addWithKey } from './job-keys.ts';
 import {
   type AddOptions,
   type BatchWorkOptions,
@@ -54,6 +56,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   readonly #ports: JobQueuePorts;
   readonly #topic: string | TypedTopic;
   readonly #producer: Producer;
+  readonly #dead: DeadJobs;
   readonly #registration: Registration;
   /** For broker groups at which the registration has failed. */
   readonly #from: 'first' | 'last';
@@ -70,18 +73,22 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
     this.group = group;
     this.#ports = ports;
     this.#producer = ports.producer(producer);
+    this.#dead = new DeadJobs(ports.admin, this.name, group);
     this.#registration = ports.registration({ topic: this.name, group, consumeFromWhere });
     this.#from = consumeFromWhere ?? 'first';
     this.#timeoutMs = producer?.deliveryTimeoutMs ?? PRODUCER_DEFAULTS.deliveryTimeoutMs;
   }
 
   /**
-   * Adds a job, and resolves when it is stored. Jobs are stored in the order of the calls.
+   * Adds a job, and resolves when it is stored. Jobs are stored in the order of the calls. For a duplicate, `msgId` is that
+   * of the job that has the key.
    * @param options the fields of a message, such as `tag` and `delayMs` @throws LedgerError SECOND_GROUP, and as producer.send()
    */
   add(body: Body, options: AddOptions = NO_OPTIONS): Promise<SendResult> {
     if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
-    return this.#send({ ...options, topic: this.#topic, body } as AnyMessage);
+    const message = { ...options, topic: this.#topic, body } as AnyMessage & AddOptions;
+    if (message.dedupKey === undefined && !('dedupUntil' in message)) return this.#send(message);
+    return addWithKey(this.#ports.core, this.group, message, (keyed) => this.#send(keyed));
   }
 
   /**
@@ -134,11 +141,25 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   }
 
   /**
-   * Removes a job that is delayed, waits, or waits for its retry. Safe to repeat.
+   * Removes a job that is delayed, waits, waits for its retry, or is a dead letter. Safe to repeat.
    * @returns false if the job has ended in another way, or there is none @throws LedgerError JOB_RUNNING
    */
-  remove(job: JobId): Promise<boolean> {
-    return this.#ports.admin.removeJob(this.group, this.name, job);
+  async remove(job: JobId): Promise<boolean> {
+    return (await this.#ports.admin.removeJob(this.group, this.name, job)) || this.#dead.remove(job);
+  }
+
+  /**
+   * Runs a dead letter again, for this group alone. The job keeps its id, key and schedule, and gets all its attempts. Safe to repeat.
+   * @param job its `msgId`, or `{ dedupKey }` for the newest dead letter with that key
+   * @returns false if the job is no dead letter now @throws LedgerError KEY_TAKEN if a newer job has its key
+   */
+  retry(job: JobId): Promise<boolean> {
+    return this.#dead.retry(job);
+  }
+
+  /** Retries the jobs that are dead letters now, as retry() does. One that is refused does not stop the others. Safe to repeat. */
+  retryAll(options: RetryAllOptions = {}): Promise<RetriedJobs> {
+    return this.#dead.retryAll(options);
   }
 
   /** Stops all workers of the group from getting jobs. Running handlers finish. @param options `forMs`; default: until resume() */

@@ -1,4 +1,5 @@
 import type { DeadLetter } from '../../client/admin/dead-letter.ts';
+import type { ReplayedLetter } from '../../client/admin/dead-letter-replay.ts';
 import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import { isRetried } from '../../client/client-core.ts';
 import type { Clock } from '../../io/clock.ts';
@@ -74,20 +75,33 @@ function matching(dead: DeadLetters, filter: DeadLetterFilter | undefined, clock
  * others.
  */
 export async function replay({ cluster, lists }: Sources, request: Actions['replay']['request']): Promise<ReplayResult> {
-  const { group, letters, changes = {}, ownGroupOnly = false } = request;
+  const { group, letters, changes = {}, ownGroupOnly = false, retry = false } = request;
   assertFew(letters);
   if (Object.keys(changes).length > 0 && letters.length !== 1) throw badRequest('changes: only a single letter can be corrected');
+  if (Object.keys(changes).length > 0 && retry) throw badRequest('changes: a retry runs the letter as it is');
   const dead = cluster.admin.deadLetters(group);
   const replayed: (DeadLetterAddress & { readonly to: MessagePlace })[] = [];
   // The page lists the newest first.
   const oldestFirst = letters.toSorted((a, b) => a.offset - b.offset);
   const refused = await withEach(oldestFirst, async (choice) => {
     const { brokerName, offset } = choice;
-    const { topic, queueId, ...stored } = await dead.replay(await unchanged(dead, choice), { ...changes, ownGroupOnly });
+    const letter = await unchanged(dead, choice);
+    const { topic, queueId, ...stored } = await (retry ? retried(dead, letter) : dead.replay(letter, { ...changes, ownGroupOnly }));
     replayed.push({ brokerName, offset, to: { topic, brokerName: stored.brokerName, queueId, offset: stored.offset } });
   });
   lists.topics.forget();
   return { replayed, refused };
+}
+
+/** @throws Refusal CHANGED if the letter is not dead any more; LedgerError KEY_TAKEN */
+async function retried(dead: DeadLetters, letter: DeadLetter): Promise<ReplayedLetter> {
+  const outcome = await dead.retry(letter).catch((error: unknown) => {
+    if (error instanceof LedgerError && error.code === 'FEATURE_LEVEL') return dead.replay(letter, { ownGroupOnly: true });
+    throw error;
+  });
+  if (outcome instanceof LedgerError) throw outcome;
+  if (outcome === null) throw changed('It was retried or replayed before.');
+  return outcome;
 }
 
 /**

@@ -190,7 +190,7 @@ export const groupList = operation(34, {
     from: optional(name),
   }),
   response: map({
-    groups: list(map({ group: name, epoch: u53, members: u32, lag: u53, popConsumers: optional(u32) })),
+    groups: list(map({ group: name, epoch: u53, members: u32, lag: u53, popConsumers: optional(u32), settledLetters: optional(u53) })),
     /** Where the next part begins. Missing: this was the last one. */
     next: optional(name),
   }),

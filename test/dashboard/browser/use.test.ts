@@ -505,7 +505,7 @@ describe('actions', () => {
     await page.getByText('1 message replayed').waitFor();
     expect(host.actions).toEqual([
       { act: 'previewReplay', group: 'billing', filter: { text: 'price', notReplayed: true } },
-      { act: 'replay', group: 'billing', letters, ownGroupOnly: true },
+      { act: 'replay', group: 'billing', letters, ownGroupOnly: true, retry: true },
     ]);
     expect(host.queries.at(-1)?.query).toEqual({ group: 'billing', filter: 'price', notReplayed: 'true' });
   });

@@ -37,30 +37,40 @@ interface Correction {
   readonly onBack: (refused: RefusedDeadLetter | null) => void;
 }
 
-/** Names the consumer groups that will receive the messages: by default the one that failed, unless they go to another topic. */
+/**
+ * Names the consumer groups that will receive the messages. By default it retries: only the group that failed gets them, and only those
+ * that are still dead.
+ */
 export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone, correction }: ReplayProps): JSX.Element {
-  const chosen = isList(letters) ? letters.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays })) : null;
+  const [isRepeating, setIsRepeating] = useState(false);
   const [typed, setTyped] = useState('');
   const changes = correction?.changes;
   const [ownGroupOnly, setOwnGroupOnly] = useState(changes?.topic === undefined);
   const edited = Object.keys(changes ?? {});
+  const mayRetry = ownGroupOnly && edited.length === 0;
+  const retry = mayRetry && !isRepeating;
+  const chosen = isList(letters)
+    ? letters.flatMap(({ brokerName, offset, replays }) => (retry && replays > 0 ? [] : { brokerName, offset, replays }))
+    : null;
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
-  const { answer: plan, error: failure } = usePreview('previewReplay', {
-    group,
-    ...(chosen === null ? { filter: letters as DeadLetterFilter } : { letters: chosen }),
-    ...newTopic,
-  });
+  const choice =
+    chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } as DeadLetterFilter } : { letters: chosen };
+  const { answer: plan, error: failure } = usePreview('previewReplay', chosen?.length === 0 ? null : { group, ...choice, ...newTopic });
   const { isRunning, error, run } = useAction();
   const isSure = plan !== null && plan.count > 0 && (plan.count <= MANY || typed.replaceAll(/\D/g, '') === String(plan.count));
   const replay = (): void =>
-    run('replay', { group, letters: chosen ?? plan?.letters ?? [], ownGroupOnly, ...(changes && { changes }) }, (result) => {
-      const [refused] = result.refused;
-      if (correction !== undefined && refused !== undefined) return correction.onBack(refused);
-      notify(noticeOf(result));
-      onDone?.();
-      refresh();
-      onClose();
-    });
+    run(
+      'replay',
+      { group, letters: chosen ?? plan?.letters ?? [], ownGroupOnly, ...(retry && { retry }), ...(changes && { changes }) },
+      (result) => {
+        const [refused] = result.refused;
+        if (correction !== undefined && refused !== undefined) return correction.onBack(refused);
+        notify(noticeOf(result));
+        onDone?.();
+        refresh();
+        onClose();
+      },
+    );
   return h(
     Dialog,
     {
@@ -75,15 +85,11 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
     },
     plan === null
       ? failure === null
-        ? h('p', { class: 'secondary' }, 'Looking up who reads the topics …')
+        ? h('p', { class: 'secondary' }, chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …')
         : null
       : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
-    h(
-      'label',
-      { class: 'check' },
-      h('input', { type: 'checkbox', checked: ownGroupOnly, onChange: () => setOwnGroupOnly(!ownGroupOnly) }),
-      'Only for this group',
-    ),
+    check('Only for this group', ownGroupOnly, setOwnGroupOnly),
+    mayRetry ? check('Also if it was replayed before, or a newer job has its key', isRepeating, setIsRepeating) : null,
     edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
     plan !== null && plan.count > MANY
       ? h(
@@ -102,6 +108,10 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
   );
 }
 
+function check(label: string, checked: boolean, set: (checked: boolean) => void): JSX.Element {
+  return h('label', { class: 'check' }, h('input', { type: 'checkbox', checked, onChange: () => set(!checked) }), label);
+}
+
 function isList(letters: ReplayProps['letters']): letters is readonly DeadLetterChoice[] {
   return Array.isArray(letters);
 }
@@ -116,7 +126,7 @@ function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly
     { class: 'stack' },
     count + refused.length === 0
       ? h('p', null, 'No dead letter matches.')
-      : h('p', null, `The messages are sent to their topics again. ${others}. The dead letters stay.`),
+      : h('p', null, `The messages are sent to their topics again. ${others}. The dead letters stay in the list.`),
     again === 0
       ? null
       : h('p', { class: 'warning' }, `${formatNumberOf(again, 'message')} of these ${again === 1 ? 'was' : 'were'} replayed before.`),

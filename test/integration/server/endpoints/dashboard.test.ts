@@ -214,6 +214,22 @@ test('a replay into a forbidden topic names the missing permission', async () =>
   expect((await page.ask('messages?topic=orders', { headers: { cookie } })).json['message']).toContain('has no permission');
 }, 60_000);
 
+test('a retry runs a dead letter once, which then no longer counts as dead', async () => {
+  await using broker = await OneBroker.start(() => ({}));
+  await using client = new LedgerClient({ endpoints: broker.endpoint });
+  await client.admin().createTopic('orders', { queues: 1 });
+  await client.jobs('orders').addMany([{ body: 'a' }, { body: 'b' }]);
+  for (const popped of await client.popConsumer({ group: 'orders', topic: 'orders' }).pop(2, 30_000)) await popped.deadLetter();
+  const page = new Page(broker);
+  const retry = async (replays: number) =>
+    (await page.post('act', { act: 'replay', group: 'orders', letters: [{ brokerName: 'a', offset: 0, replays }], retry: true })).json;
+  expect(await retry(0)).toMatchObject({ replayed: [{ to: { topic: 'orders', offset: 2 } }], refused: [] });
+  expect(await retry(1)).toMatchObject({ replayed: [], refused: [{ code: 'CHANGED' }] });
+  await expect
+    .poll(async () => (await page.ask('deadLetters')).json['groups'], { timeout: 30_000 })
+    .toEqual([{ group: 'orders', deadLetters: 1 }]);
+}, 60_000);
+
 test('a setting switches the pages off', async () => {
   await using broker = await OneBroker.start(() => ({ dashboard: 'off' }));
   const page = new Page(broker);

@@ -1,0 +1,98 @@
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import { RetryDrop } from '../../protocol/letter-retry.ts';
+import { OCCURRENCE_PROPERTY } from '../../protocol/occurrence.ts';
+import { droppedOfOffset, type SendResult } from '../../protocol/operations/send.ts';
+import { Op } from '../../protocol/operations.ts';
+import { Property, type PropertyList } from '../../protocol/properties.ts';
+import type { MessageQueue } from '../message-queue.ts';
+import type { Copy, CopySender } from './copy-sender.ts';
+import type { DeadLetter } from './dead-letter.ts';
+import { type ReplayedLetter, replayMessage } from './dead-letter-replay.ts';
+
+/** The reserved properties that make a copy the same job. Its expiry is not among them: a job that is retried on purpose must run. */
+const KEPT_PROPERTIES = [Property.dedupKey, Property.dedupWindowMs, Property.dedupGroup, Property.dedupUntil, OCCURRENCE_PROPERTY];
+/** These refusals concern one letter or its queue, so the other letters are still tried. */
+const OF_ONE_LETTER: ReadonlySet<ErrorCode> = new Set(['MESSAGE_TOO_LARGE', 'QUEUES_CLOSED', 'QUEUE_NOT_FOUND', 'TOPIC_NOT_FOUND']);
+const REPLAY_INSTEAD = '`ledgermq dlq replay` can send it with changes, or to another queue';
+
+/** The place of the retried job; null if the letter is not dead any more; or why it stays dead. */
+export type RetryOutcome = ReplayedLetter | null | LedgerError;
+
+interface Retry extends Copy {
+  readonly letter: DeadLetter;
+}
+
+/** The error of a request that the release of a broker group does not know. */
+export function lacksRetries(error: unknown, brokerName: string, what: string): unknown {
+  if (!(error instanceof LedgerError) || error.code !== 'UNKNOWN_OPERATION') return error;
+  return new LedgerError('FEATURE_LEVEL', `the release of broker group ${brokerName} cannot ${what} a dead letter: upgrade its brokers`);
+}
+
+/**
+ * Retries dead letters of a group. Each goes back to its own queue, whose broker group has its mark and its key
+ * (src/broker/retries/retry-guard.ts), and keeps its order among those of that queue.
+ * @throws LedgerError that would refuse the other letters, too. Some may have been retried by then
+ */
+export async function retryLetters(
+  copies: CopySender,
+  group: string,
+  letters: readonly DeadLetter[],
+): Promise<Map<DeadLetter, RetryOutcome>> {
+  const outcomes = new Map<DeadLetter, RetryOutcome>(letters.map((letter) => [letter, null]));
+  const retries: Retry[] = [];
+  for (const letter of letters) {
+    const retry = letter.replays > 0 ? null : retryOf(letter, group);
+    if (retry instanceof LedgerError) outcomes.set(letter, retry);
+    else if (retry !== null) retries.push(retry);
+  }
+  const byQueue = Map.groupBy(retries, ({ letter: { origin } }) => `${origin.topic}/${origin.brokerName}/${origin.queueId}`);
+  const ends = await copies.inTurn(() => Promise.allSettled([...byQueue.values()].map((own) => retryInQueue(copies, own, outcomes))));
+  for (const end of ends) if (end.status === 'rejected') throw end.reason;
+  return outcomes;
+}
+
+function retryOf(letter: DeadLetter, group: string): Retry | LedgerError {
+  const { message, msgId, origin, offset } = letter;
+  if (origin.topic === '') return new LedgerError('TOPIC_NOT_FOUND', `the topic of ${msgId} was deleted. ${REPLAY_INSTEAD}`);
+  if (!message.hasSoundProperties || !message.hasBody)
+    return new LedgerError('CORRUPT_BATCH', `${msgId} cannot be decoded. ${REPLAY_INSTEAD}`);
+  const kept = KEPT_PROPERTIES.flatMap((name): PropertyList => {
+    const value = message.property(name);
+    return value === undefined ? [] : [[name, value]];
+  });
+  try {
+    return { letter, msgId, message: replayMessage(letter, origin.topic, {}, group, [...kept, [Property.retriedLetter, String(offset)]]) };
+  } catch (error) {
+    if (error instanceof LedgerError) return error;
+    throw error;
+  }
+}
+
+async function retryInQueue(copies: CopySender, left: Retry[], outcomes: Map<DeadLetter, RetryOutcome>): Promise<void> {
+  for (let first = left[0]; first !== undefined; first = left[0]) {
+    const { topic, brokerName, queueId } = first.letter.origin;
+    const queue = { topic, brokerName, queueId };
+    try {
+      for (const result of await copies.send(Op.sendRetries, queue, left)) {
+        const { letter } = left.shift() as Retry;
+        outcomes.set(letter, outcomeOf(letter, queue, result));
+      }
+    } catch (error) {
+      if (!(error instanceof LedgerError) || !OF_ONE_LETTER.has(error.code)) throw lacksRetries(error, brokerName, 'retry');
+      outcomes.set(first.letter, new LedgerError(error.code, `${first.msgId} was not retried: ${error.detail}. ${REPLAY_INSTEAD}`));
+      left.shift();
+    }
+  }
+}
+
+function outcomeOf({ msgId, message }: DeadLetter, queue: MessageQueue, { baseOffset, holders }: SendResult): RetryOutcome {
+  const drop = droppedOfOffset(baseOffset);
+  if (drop === 0) return { msgId, ...queue, offset: baseOffset };
+  if (drop === RetryDrop.notDead) return null;
+  const holder = holders?.[0] ? `job ${holders[0]}` : 'another job';
+  const remedy = 'retry it when that job has ended, or remove it';
+  return new LedgerError(
+    'KEY_TAKEN',
+    `${msgId} was not retried, because ${holder} has its key ${JSON.stringify(message.dedupKey)}: ${remedy}`,
+  );
+}

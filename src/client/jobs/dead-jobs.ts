@@ -1,0 +1,96 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import type { JobState } from '../../protocol/operations/jobs.ts';
+import type { Admin } from '../admin/admin.ts';
+import type { DeadLetter } from '../admin/dead-letter.ts';
+import type { DeadLetters } from '../admin/dead-letters.ts';
+import type { JobId } from '../admin/jobs.ts';
+import { callable } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
+
+/** Options of retryAll(). */
+export interface RetryAllOptions {
+  /** Selects dead letters; default: all. */
+  readonly filter?: (letter: DeadLetter) => boolean | Promise<boolean>;
+}
+
+/** The result of retryAll(). */
+export interface RetriedJobs {
+  /** Number of jobs that this call has retried. */
+  readonly retried: number;
+  /** The jobs that stay dead letters, and why: for example KEY_TAKEN. */
+  readonly refused: readonly { readonly msgId: string; readonly error: LedgerError }[];
+}
+
+/** Unknown fields are refused: a condition that was ignored would retry all dead letters. */
+const RETRY_ALL_OPTIONS = new Shape<RetryAllOptions>(
+  'options of retryAll()',
+  { filter: callable() },
+  { known: { since: 'filter: (letter) => letter.deadTimeMs >= …', tag: 'filter: (letter) => letter.message.tag === …' } },
+);
+
+/** The dead letters of one job queue. Its group may also have some of other topics. */
+export class DeadJobs {
+  readonly #admin: Admin;
+  readonly #topic: string;
+  readonly #letters: DeadLetters;
+
+  constructor(admin: Admin, topic: string, group: string) {
+    this.#admin = admin;
+    this.#topic = topic;
+    this.#letters = admin.deadLetters(group);
+  }
+
+  async retry(job: JobId): Promise<boolean> {
+    // It also checks the argument and the permissions, so it is asked for a key, too.
+    const state = await this.#state(job);
+    const letter = typeof job === 'string' ? await this.#letterOf(state) : await this.#newestWith(job.dedupKey);
+    if (letter === null) return false;
+    const outcome = await this.#letters.retry(letter);
+    if (outcome instanceof LedgerError) throw outcome;
+    return outcome !== null;
+  }
+
+  async retryAll(options: RetryAllOptions): Promise<RetriedJobs> {
+    const { filter = () => true } = RETRY_ALL_OPTIONS.read(options);
+    const refused: RetriedJobs['refused'][number][] = [];
+    let retried = 0;
+    const isWanted = (letter: DeadLetter): boolean | Promise<boolean> => letter.origin.topic === this.#topic && filter(letter);
+    for await (const [{ msgId }, outcome] of this.#letters.retryEach(isWanted)) {
+      if (outcome instanceof LedgerError) refused.push({ msgId, error: outcome });
+      else if (outcome !== null) retried++;
+    }
+    return { retried, refused };
+  }
+
+  /** @returns whether the job is a removed dead letter now */
+  async remove(job: JobId): Promise<boolean> {
+    const state = await this.#state(job).catch(nullIf('GROUP_NOT_FOUND'));
+    return state?.letter === undefined ? state?.state === 'removed' : this.#letters.remove(state.letter);
+  }
+
+  #state(job: JobId): Promise<JobState | null> {
+    return this.#admin.jobState(this.#letters.group, this.#topic, job);
+  }
+
+  async #letterOf(state: JobState | null): Promise<DeadLetter | null> {
+    return state?.letter === undefined ? null : this.#letters.get(state.letter).catch(nullIf('MESSAGE_NOT_FOUND'));
+  }
+
+  /** A dead letter does not keep its key, so all are read. A retried one counts, or a repeated call would go on to an older job. */
+  async #newestWith(key: string): Promise<DeadLetter | null> {
+    let newest: DeadLetter | null = null;
+    for await (const letter of this.#letters) {
+      const { origin, message, deadTimeMs } = letter;
+      const hasKey = origin.topic === this.#topic && message.hasSoundProperties && message.dedupKey === key;
+      if (hasKey && deadTimeMs >= (newest?.deadTimeMs ?? 0)) newest = letter;
+    }
+    return newest;
+  }
+}
+
+const nullIf =
+  (code: LedgerError['code']) =>
+  (error: unknown): null => {
+    if (error instanceof LedgerError && error.code === code) return null;
+    throw error;
+  };

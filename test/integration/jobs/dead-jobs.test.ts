@@ -1,0 +1,123 @@
+import { describe, expect, test } from 'vitest';
+import { NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
+import { type Cluster, simulate } from './cluster.ts';
+
+/** A queue whose service is down at first. Its jobs then become dead letters. */
+async function outage({ client, sleep }: Cluster, workMs = 0) {
+  const app = client();
+  await app.admin().createTopic('mails', { queues: 2 });
+  const [mails, service, ran] = [app.jobs('mails'), { isDown: true }, [] as PoppedMessage[]];
+  const handler = async (job: PoppedMessage): Promise<void> => {
+    if (service.isDown) throw new NonRetryableError('down');
+    ran.push(job);
+    await sleep(workMs);
+  };
+  await mails.work(handler, { onError: () => {} });
+  const recover = async (): Promise<void> => {
+    await sleep(1_000);
+    service.isDown = false;
+  };
+  const dead = async (): Promise<number> =>
+    (await app.admin().describeGroup('mails')).reduce((sum, { pop }) => sum + (pop?.deadLetters ?? 0), 0);
+  return { app, mails, service, ran, recover, dead, bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)) };
+}
+
+describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames) => {
+  test('a retried job keeps its id, key and schedule, runs once, and only in its own group', () =>
+    simulate(1, brokerNames, async (cluster) => {
+      const { app, mails, ran, recover, dead } = await outage(cluster);
+      let audited = 0;
+      await app.jobs('mails', { group: 'audit', consumeFromWhere: 'first' }).work(() => void audited++);
+      await mails.setSchedule('nightly', { cron: '0 5 1 1 *', job: { body: 'sales' } });
+      await app.admin().runSchedule('mails', 'nightly');
+      const { msgId } = await mails.add('x', { dedupKey: 'o-1', tag: 'receipt', ttlMs: 900 });
+      await recover();
+      expect(await dead()).toBe(2);
+      expect((await Promise.all([mails.retry(msgId), cluster.client().jobs('mails').retry(msgId)])).sort()).toEqual([false, true]);
+      await cluster.sleep(1_000);
+      expect(await mails.retryAll()).toEqual({ retried: 1, refused: [] });
+      await cluster.sleep(1_000);
+      expect(ran).toMatchObject([{ msgId, dedupKey: 'o-1', tag: 'receipt', attempts: 0 }, { schedule: { name: 'nightly' } }]);
+      expect([await mails.retry(msgId), (await mails.state(msgId))?.state, await dead(), audited]).toEqual([false, 'finished', 0, 2]);
+    }));
+
+  test('"retry all" after a second outage leaves out the jobs of the first', () =>
+    simulate(1, brokerNames, async (cluster) => {
+      const { mails, service, recover, bodies } = await outage(cluster);
+      for (const body of ['monday', 'friday']) {
+        service.isDown = true;
+        await mails.add(body);
+        await recover();
+        expect(await mails.retryAll()).toMatchObject({ retried: 1 });
+        await cluster.sleep(1_000);
+      }
+      expect(bodies()).toEqual(['friday', 'monday']);
+    }));
+
+  test.each([{ dedupUntil: 'finished' }, { dedupUntilFinishedBy: 'mails', dedupWindowMs: 3_600_000 }] as const)(
+    'with %j, a job is not retried beside its successor, and has its key again afterwards',
+    (kind) =>
+      simulate(1, brokerNames, async (cluster) => {
+        const { mails, recover, bodies } = await outage(cluster, 2_000);
+        const add = (body: string) => mails.add(body, { dedupKey: 'customer-7', ...kind });
+        const old = await add('old');
+        await recover();
+        const error = { code: 'KEY_TAKEN', message: expect.stringContaining((await add('new')).msgId) };
+        await expect(mails.retry(old.msgId)).rejects.toMatchObject(error);
+        expect(await mails.retryAll()).toMatchObject({ retried: 0, refused: [{ msgId: old.msgId, error }] });
+        await cluster.sleep(3_000);
+        expect(await mails.retry({ dedupKey: 'customer-7' })).toBe(true);
+        expect(await add('third')).toMatchObject({ duplicate: true, msgId: old.msgId });
+        await cluster.sleep(3_000);
+        expect([await mails.retry({ dedupKey: 'customer-7' }), bodies()]).toEqual([false, ['new', 'old']]);
+      }),
+  );
+
+  test('a removed letter is not counted, listed or retried', () =>
+    simulate(1, brokerNames, async (cluster) => {
+      const { app, mails, recover, dead, bodies } = await outage(cluster);
+      const ids: string[] = [];
+      for (const body of 'abcdefg') ids.push((await mails.add(body)).msgId);
+      await recover();
+      for (const id of [...ids.slice(1, 6), ids[1] as string]) expect(await mails.remove(id)).toBe(true);
+      expect([await mails.retry(ids[1] as string), (await mails.state(ids[1] as string))?.state, await dead()]).toEqual([
+        false,
+        'removed',
+        2,
+      ]);
+      const letters = app.admin().deadLetters('mails');
+      const first = await letters.newest({ limit: 1 });
+      const second = await letters.newest({ limit: 1, before: first.next ?? [] });
+      expect([...first.letters, ...second.letters].map(({ msgId }) => msgId)).toEqual([ids[6], ids[0]]);
+      expect(await mails.retryAll({ filter: ({ message }) => message.text() !== 'g' })).toMatchObject({ retried: 1 });
+      await cluster.sleep(1_000);
+      expect([bodies(), await mails.remove(ids[0] as string), await dead()]).toEqual([['a'], false, 1]);
+    }));
+
+  test.each([3, 9])('each of many letters is retried and counted once if a broker restarts after %i ms', (afterMs) =>
+    simulate(afterMs, brokerNames, async (cluster) => {
+      const { mails, ran, recover } = await outage(cluster);
+      await mails.addMany(Array.from({ length: 120 }, (_, i) => ({ body: i === 50 ? 'x'.repeat(100_000) : `${i}` })));
+      await recover();
+      const retried = mails.retryAll();
+      await cluster.sleep(afterMs);
+      cluster.kill('a');
+      cluster.start('a');
+      expect(await retried).toEqual({ retried: 120, refused: [] });
+      await cluster.sleep(60_000);
+      expect(new Set(ran.map(({ brokerName, queueId, offset }) => `${brokerName} ${queueId} ${offset}`)).size).toBe(120);
+    }),
+  );
+});
+
+test('retryAll() leaves the letters of other topics, and refuses a condition that it does not know', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { app, mails, recover, dead } = await outage(cluster);
+    await app.admin().createTopic('letters', { queues: 1 });
+    const letters = app.jobs('letters', { group: 'mails' });
+    await letters.work(() => Promise.reject(new NonRetryableError('no')), { onError: () => {} });
+    await Promise.all([letters.add('x'), mails.add('y')]);
+    await recover();
+    await expect(mails.retryAll({ since: 0 } as never)).rejects.toMatchObject({ code: 'BAD_REQUEST' });
+    expect([(await mails.retryAll()).retried, await dead()]).toEqual([1, 1]);
+  }));
