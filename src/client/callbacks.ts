@@ -5,16 +5,27 @@ interface Callback {
   readonly owner: object;
   readonly client: object;
   isRunning: boolean;
+  /** The callback that has called this one, and may be waiting for it. */
+  caller: Callback | null;
 }
 
 const current = new AsyncLocalStorage<Callback | null>();
 
-/** Wraps `callback`, so that closingFor() can detect a close() that is called inside it. */
-export function waitedFor<A extends unknown[], R>(client: object, owner: object, callback: (...given: A) => R): (...given: A) => R {
+/**
+ * Wraps `callback`, so that closingFor() can detect a close() that is called inside it.
+ * @param isNested the user starts it, perhaps inside another callback
+ */
+export function waitedFor<A extends unknown[], R>(
+  client: object,
+  owner: object,
+  callback: (...given: A) => R,
+  isNested = false,
+): (...given: A) => R {
   return (...given) => {
-    const call: Callback = { owner, client, isRunning: true };
+    const call: Callback = { owner, client, isRunning: true, caller: isNested ? (current.getStore() ?? null) : null };
     const end = (): void => {
       call.isRunning = false;
+      call.caller = null;
     };
     let result: R | undefined;
     // No catch: to throw an error again, V8 would look up the place in the source again.
@@ -39,7 +50,7 @@ export function outsideCallbacks<R>(work: () => R): R {
  * @param closed the client, consumer or producer that is closing
  */
 export function closingFor(closed: object, closing: Promise<void>): Promise<void> {
-  const call = current.getStore();
-  const waitsForItself = call?.isRunning === true && (call.owner === closed || call.client === closed);
-  return waitsForItself ? Promise.resolve() : closing;
+  for (let call = current.getStore(); call?.isRunning === true; call = call.caller)
+    if (call.owner === closed || call.client === closed) return Promise.resolve();
+  return closing;
 }

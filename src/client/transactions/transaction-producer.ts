@@ -229,7 +229,7 @@ export class TransactionProducer {
     const { promise: ended, resolve } = Promise.withResolvers<void>();
     this.#sends.add(ended);
     try {
-      return await waitedFor(this.#core, this, send)();
+      return await waitedFor(this.#core, this, send, true)();
     } finally {
       this.#sends.delete(ended);
       resolve();

@@ -113,6 +113,17 @@ test('work that awaits close() does not wait for itself', async () => {
   expect(await order(5)).toMatchObject({ offset: 0 });
 });
 
+test('work inside a handler may await close() of its consumer', async () => {
+  const { topic, client, order, afterCommit } = await shop();
+  await client.producer().send({ topic, body: '' });
+  const { promise: sent, resolve } = Promise.withResolvers<unknown>();
+  const handler = async (): Promise<void> => resolve(await order(5));
+  const consumer = client.popConsumer({ group: topic, topic, handler, releaseTimeoutMs: 600_000 });
+  afterCommit(() => consumer.close());
+  await consumer.start();
+  expect(await sent).toMatchObject({ offset: 1 });
+});
+
 test('work that commits and then fails keeps its message, and the error says so', async () => {
   const { order, expectInBoth } = await shop();
   await expect(order(5, 'COMMIT; SELECT missing')).rejects.toThrow(/OUTCOME_UNKNOWN.*has committed.*missing/);
