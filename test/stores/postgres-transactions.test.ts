@@ -90,23 +90,6 @@ describe.concurrent('a database producer', () => {
     await expectInBoth(topic, []);
   });
 
-  test('commits work that outlasts a check, without a warning', async () => {
-    const topic = await newTopic();
-    const watched = new PostgresOutcomes(pool);
-    const saved = Promise.withResolvers<unknown>();
-    const decide = vi.spyOn(watched, 'decide').mockImplementation((msgId) => saved.promise.then(() => store.decide(msgId)));
-    const onError = vi.fn();
-    const slow = async (tx: PostgresClient): Promise<void> => {
-      saved.resolve(await save(tx, topic, 5));
-      await until('a check has given up', () => decide.mock.settledResults[0]?.type === 'rejected');
-    };
-    await client
-      .databaseProducer({ group: topic, store: watched, onError, checkTimeoutMs: 60_000 })
-      .sendInTransaction({ topic, body: '5' }, slow, { checkImmunityTimeInSeconds: 0 });
-    await expectInBoth(topic, [5]);
-    expect(onError).not.toHaveBeenCalled();
-  });
-
   test('lets the work choose its isolation level', async () => {
     const topic = await newTopic();
     const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
@@ -146,6 +129,23 @@ describe('the outcomes', () => {
     await other.query('COMMIT');
     other.release();
     expect(await outcome).toBe('commit');
+  });
+
+  test('work that outlasts a check is committed, without a warning', async () => {
+    const topic = await newTopic();
+    const watched = new PostgresOutcomes(pool);
+    const saved = Promise.withResolvers<unknown>();
+    const decide = vi.spyOn(watched, 'decide').mockImplementation((msgId) => saved.promise.then(() => store.decide(msgId)));
+    const onError = vi.fn();
+    const slow = async (tx: PostgresClient): Promise<void> => {
+      saved.resolve(await save(tx, topic, 5));
+      await until('a check has given up', () => decide.mock.settledResults[0]?.type === 'rejected');
+    };
+    await client
+      .databaseProducer({ group: topic, store: watched, onError, checkTimeoutMs: 60_000 })
+      .sendInTransaction({ topic, body: '5' }, slow, { checkImmunityTimeInSeconds: 0 });
+    await expectInBoth(topic, [5]);
+    expect(onError).not.toHaveBeenCalled();
   });
 
   test('a send prunes the old ones', async () => {

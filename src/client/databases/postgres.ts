@@ -31,6 +31,7 @@ export interface PostgresOptions {
 export const POSTGRES_OPTIONS = new Shape<PostgresOptions>('options of a PostgreSQL store', { table: textOrNone }, { known: TABLE_WORDS });
 
 const INSUFFICIENT_PRIVILEGE = '42501';
+const IN_FAILED_TRANSACTION = '25P02';
 const LOCK_NOT_AVAILABLE = '55P03';
 /** read_only_sql_transaction: the server became a replica. A new connection may reach the new primary. */
 const READ_ONLY = '25006';
@@ -138,8 +139,7 @@ export class PostgresTransactions<C extends PostgresClient> {
       const { command } = await query(keep ? 'COMMIT' : 'ROLLBACK');
       broken = false;
       // If a statement failed and the handler ignored its error, the server answers COMMIT with ROLLBACK.
-      if (keep && command !== 'COMMIT')
-        throw new LedgerError('BAD_REQUEST', 'a statement of the handler failed, so the whole transaction was rolled back');
+      if (keep && command !== 'COMMIT') throw failedStatement();
       return keep;
     } catch (error) {
       if (broken) broken = (await failed(query('ROLLBACK'))) || sqlStateOf(error) === READ_ONLY;
@@ -155,11 +155,18 @@ export class PostgresTransactions<C extends PostgresClient> {
  * @param select finds that row
  */
 export async function assertNotRolledBack(client: PostgresClient, select: string, values: unknown[]): Promise<void> {
-  if ((await client.query(select, values)).rowCount === 1) return;
+  const { rowCount } = await client.query(select, values).catch((error: unknown) => {
+    throw sqlStateOf(error) === IN_FAILED_TRANSACTION ? failedStatement() : error;
+  });
+  if (rowCount === 1) return;
   throw new LedgerError(
     'BAD_REQUEST',
     'the work has rolled back the transaction that it was given, so its later statements were committed on their own: do not end that transaction, or use sendInOwnTransaction() or idempotentInOwnTransaction()',
   );
+}
+
+function failedStatement(): LedgerError {
+  return new LedgerError('BAD_REQUEST', 'a statement of the handler failed, so the whole transaction was rolled back');
 }
 
 export function sqlStateOf(error: unknown): unknown {
