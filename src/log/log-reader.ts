@@ -177,7 +177,8 @@ export class CommitLogReader {
     if (first === null) throw new RangeError(`index ${firstIndex} is not in the files of the log`);
     const buffer = await this.#takeBuffer();
     try {
-      const into = buffer.subarray(0, Math.min(buffer.length, Math.max(maxBytes, first.sizeBytes)));
+      const wantedBytes = Math.min(maxBytes, this.#endOf(lastIndex) - first.position);
+      const into = buffer.subarray(0, Math.min(buffer.length, Math.max(wantedBytes, first.sizeBytes)));
       const { store, counts } = this.#options;
       const got = await readWhatCan(store, into, first.position);
       counts.coldReads++;
@@ -194,6 +195,12 @@ export class CommitLogReader {
       this.#giveBuffer(buffer);
       throw error;
     }
+  }
+
+  /** Where the log continues after the entry `index`; Infinity unless a group is known to begin there. */
+  #endOf(index: number): number {
+    const next = this.#options.index.groupStartAtOrBelow(index + 1);
+    return next.index === index + 1 ? next.position : Number.POSITIVE_INFINITY;
   }
 
   visitHot(fromIndex: number, toIndex: number, visit: (entry: EntryView) => void): number {
