@@ -136,7 +136,8 @@ function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation>
       services.jobs.registration.popping(session, body);
       pops.pop(session, id, body, key);
     },
-    popAck: (session, id, body, key) => pops.receipts.ack(session, id, body, key),
+    popAck: (session, id, body, key) => pops.acks.single(session, id, body, key),
+    popAckRanges: (session, id, body, key) => pops.acks.ranges(session, id, body, key),
     popChange: (session, id, body, key) => pops.receipts.change(session, id, body, key),
     popDeadLetter: (session, id, body, key) => pops.receipts.deadLetter(session, id, body, key),
     popRenew: (session, id, body) => pops.receipts.renew(session, id, body),

@@ -146,7 +146,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const produce = new ProduceService(
     context,
     () => disks.refusesSends,
-    (queue) => pops.messageProposed(queue),
+    (queue, index, batch) => pops.batchProposed(queue, index, batch),
   );
   const jobs = new JobService({ context, commands, reader, entries, ids, delays, pops });
   return {

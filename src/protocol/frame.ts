@@ -65,6 +65,10 @@ export function sendHeadroomBytes(parts: number, topicBytes: number): number {
 export function pullHeadroomBytes(batches: number): number {
   return 64 + batches * 32;
 }
+/** The same for the batches of one queue in a pop's response, unless they have references. Its header names each field. */
+export function popHeadroomBytes(batches: number): number {
+  return 192 + batches * 80;
+}
 
 /**
  * @param raw `headroomBytes` free bytes, then the raw region. If the header fits into the free bytes, the frame is a view of `raw`:

@@ -47,7 +47,7 @@ import { jobQueueRegister, jobRemove, jobState } from './operations/jobs.ts';
 import { messageGet, messageQuery } from './operations/messages.ts';
 import { offsetCommit, offsetFetch, queueRange } from './operations/offsets.ts';
 import { type BodyCodec, codecOf, type Operation } from './operations/operation.ts';
-import { pop, popAck, popChange, popDeadLetter, popEnd, popHeartbeat, popRenew } from './operations/pops.ts';
+import { pop, popAck, popAckRanges, popChange, popDeadLetter, popEnd, popHeartbeat, popRenew } from './operations/pops.ts';
 import { pull } from './operations/pull.ts';
 import { quotaList, quotaRemove, quotaSet } from './operations/quotas.ts';
 import { featureLevelRaise, raftAdd, raftRemove, raftStatus, raftTransfer, verifyChain } from './operations/replicas.ts';
@@ -150,6 +150,7 @@ export const OPERATIONS = {
   deadLetterRemove,
   pop,
   popAck,
+  popAckRanges,
   popChange,
   popDeadLetter,
   popRenew,

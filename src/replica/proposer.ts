@@ -1,3 +1,4 @@
+import type { Clock, Timer } from '../io/clock.ts';
 import type { Scheduler } from '../io/scheduler.ts';
 import type { ClosedGroup, Log } from '../log/types.ts';
 import { encodeMembership, type GroupMembership, membershipChecksum } from './membership/membership.ts';
@@ -11,8 +12,11 @@ import { EntryType, type ProposeRefusal } from './types.ts';
 export const MAX_GROUPS_IN_FLIGHT = 3;
 /** An open group of this size is closed without waiting. */
 export const EAGER_CLOSE_BYTES = 256 * 1024;
+/** A group that has only entries which may wait stays open this long for an urgent one. */
+export const MAX_WAIT_MS = 20;
 
 export interface ProposerPorts {
+  readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly log: Log;
   /** Term in which this replica leads; 0 when it does not lead. */
@@ -29,12 +33,24 @@ export class Proposer {
   /** Last index of each group that is closed but not committed, oldest first. */
   #inFlight: number[] = [];
   #turnEndAwaited = false;
+  /** The open group has an entry that must not wait, or its entries have waited long enough. */
+  #isUrgent = false;
+  #waitTimer: Timer | null = null;
+  #beforeClose: (() => void)[] = [];
 
   constructor(ports: ProposerPorts) {
     this.#ports = ports;
   }
 
-  propose(type: EntryType, topicId: number, queueId: number, bodyChecksum: number, body: Uint8Array): number | ProposeRefusal {
+  /** @param mayWait as in ReplicaApi.propose() */
+  propose(
+    type: EntryType,
+    topicId: number,
+    queueId: number,
+    bodyChecksum: number,
+    body: Uint8Array,
+    mayWait = false,
+  ): number | ProposeRefusal {
     const { log } = this.#ports;
     if (log.poisoned !== null) return 'poisoned';
     const term = this.#ports.leadingTerm();
@@ -46,14 +62,25 @@ export class Proposer {
     if (log.hasClosed) this.#handOver();
     if (index === 'full') return 'tooManyUncommitted';
     if (index === 'poisoned') return 'poisoned';
-    if (!this.#turnEndAwaited) {
-      this.#turnEndAwaited = true;
-      this.#ports.scheduler.endOfTurn(() => {
-        this.#turnEndAwaited = false;
-        this.#closeWhenDue();
-      });
-    }
+    if (!mayWait || log.openBytes >= EAGER_CLOSE_BYTES) this.hurry();
+    else if (!this.#isUrgent) this.#waitTimer ??= this.#ports.clock.setTimer(MAX_WAIT_MS, () => this.hurry());
     return index;
+  }
+
+  /** The open group closes as soon as it may, even if its entries could wait. */
+  hurry(): void {
+    this.#endWait(this.#ports.log.openBytes > 0);
+    if (this.#turnEndAwaited) return;
+    this.#turnEndAwaited = true;
+    this.#ports.scheduler.endOfTurn(() => {
+      this.#turnEndAwaited = false;
+      this.#closeWhenDue();
+    });
+  }
+
+  /** As ReplicaApi.beforeGroupCloses(). */
+  beforeClose(callback: () => void): void {
+    this.#beforeClose.push(callback);
   }
 
   /** A membership is alone in its group, so that the group's header and first entry are enough to find it. */
@@ -81,6 +108,7 @@ export class Proposer {
   /** Closes the open group. Needed before anything that may end this leadership, and for a new leader's no-op. */
   flush(): void {
     const { log } = this.#ports;
+    this.#endWait(false);
     if (this.#ports.leadingTerm() === 0) {
       log.discardOpen();
       return;
@@ -93,6 +121,13 @@ export class Proposer {
   reset(): void {
     this.#ports.log.discardOpen();
     this.#inFlight = [];
+    this.#endWait(false);
+  }
+
+  #endWait(isUrgent: boolean): void {
+    this.#isUrgent = isUrgent;
+    if (this.#waitTimer !== null) this.#ports.clock.clearTimer(this.#waitTimer);
+    this.#waitTimer = null;
   }
 
   /** @param membership the one in the newest closed group */
@@ -106,8 +141,9 @@ export class Proposer {
 
   #closeWhenDue(): void {
     const { openBytes } = this.#ports.log;
-    if (openBytes === 0) return;
+    if (openBytes === 0 || !this.#isUrgent) return;
     if (this.#inFlight.length >= MAX_GROUPS_IN_FLIGHT && openBytes < EAGER_CLOSE_BYTES) return;
+    for (const callback of this.#beforeClose.splice(0)) callback();
     this.flush();
   }
 }

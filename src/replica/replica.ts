@@ -195,13 +195,28 @@ export class Replica implements ReplicaApi {
     return this.#role;
   }
 
-  propose(type: EntryType, topicId: number, queueId: number, bodyChecksum: number, body: Uint8Array): number | ProposeRefusal {
+  propose(
+    type: EntryType,
+    topicId: number,
+    queueId: number,
+    bodyChecksum: number,
+    body: Uint8Array,
+    mayWait = false,
+  ): number | ProposeRefusal {
     // Only batches are rejected on a full disk. Commands may use the reserve: offsets, log trims and membership changes free space.
     const full = bringsMessages(type) && this.#ports.log.diskFull;
     const refusal = full ? 'diskFull' : this.#noopDue ? 'tooManyUncommitted' : null;
-    const index = refusal ?? this.#proposer.propose(type, topicId, queueId, bodyChecksum, body);
+    const index = refusal ?? this.#proposer.propose(type, topicId, queueId, bodyChecksum, body, mayWait);
     if (typeof index === 'string') this.#refused[index]++;
     return index;
+  }
+
+  hurry(): void {
+    this.#proposer.hurry();
+  }
+
+  beforeGroupCloses(callback: () => void): void {
+    this.#proposer.beforeClose(callback);
   }
 
   appliedIndex(): number {
@@ -540,6 +555,7 @@ export class Replica implements ReplicaApi {
   #createProposer(ports: ReplicaPorts): Proposer {
     const { clock, log, raft } = ports;
     return new Proposer({
+      clock,
       scheduler: ports.scheduler,
       log,
       leadingTerm: () => (raft.role === 'leader' && !this.#failed && !this.#stopped ? raft.term : 0),

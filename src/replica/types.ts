@@ -115,8 +115,20 @@ export interface ReplicaApi extends LogReader {
   /**
    * Appends `body` to the open write group. @returns the entry's index, or the reason for a refusal. The body is copied during
    * the call.
+   * @param mayWait the entry is not worth a write of its own: the group stays open for up to 20 ms, until an urgent one joins it
    */
-  propose(type: EntryType, topicId: number, queueId: number, bodyChecksum: number, body: Uint8Array): number | ProposeRefusal;
+  propose(
+    type: EntryType,
+    topicId: number,
+    queueId: number,
+    bodyChecksum: number,
+    body: Uint8Array,
+    mayWait?: boolean,
+  ): number | ProposeRefusal;
+  /** The proposed entries do not wait for an urgent one any longer. */
+  hurry(): void;
+  /** Calls back once, at the last moment at which entries can join the open write group. If that must close early, at the next one. */
+  beforeGroupCloses(callback: () => void): void;
   appliedIndex(): number;
   /** No entry waits to be written, committed or applied. The next entry then carries the current log time. */
   allApplied(): boolean;

@@ -152,6 +152,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
     tagHashes: [7],
   },
   [Op.popAck]: { group: 'g', topic: 't', receipts: [{ queueId: 3, checkpoint: 2 ** 40, offset: 9 }] },
+  [Op.popAckRanges]: { group: 'g', topic: 't', ranges: [{ queueId: 3, checkpoint: 2 ** 40, offset: 9, count: 4 }], mayWait: true },
   [Op.popChange]: { group: 'g', topic: 't', queueId: 3, checkpoint: 2 ** 40, offset: 9, invisibleMs: 0 },
   [Op.popEnd]: { group: 'g', topic: 't' },
   [Op.popRenew]: {
@@ -304,6 +305,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
     batches: [{ baseOffset: 9, logTimeMs: 1, position: 64, sizeBytes: 3 }],
   },
   [Op.popAck]: { errors: [0, 46] },
+  [Op.popAckRanges]: { expired: [1, 3] },
   [Op.popChange]: { checkpoint: 2 ** 41 },
   [Op.groupDelete]: { deadLetters: 7 },
   [Op.userPut]: {},

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { ClosedGroup } from '../../src/log/types.ts';
-import { MAX_GROUPS_IN_FLIGHT, Proposer } from '../../src/replica/proposer.ts';
+import { MAX_GROUPS_IN_FLIGHT, MAX_WAIT_MS, Proposer } from '../../src/replica/proposer.ts';
 import { EntryType } from '../../src/replica/types.ts';
 import { bodyOf } from '../log/support.ts';
 import { countingScheduler } from '../support/counting-scheduler.ts';
@@ -13,6 +13,7 @@ async function rig() {
   const closed: ClosedGroup[] = [];
   const state = { term: 1, allowed: true };
   const proposer = new Proposer({
+    clock,
     scheduler: countingScheduler(clock),
     log,
     leadingTerm: () => state.term,
@@ -20,9 +21,9 @@ async function rig() {
     logTimeMs: () => 1000,
     closed: (group) => closed.push(group),
   });
-  const propose = (seed: number, sizeBytes = 100) => {
+  const propose = (seed: number, sizeBytes = 100, mayWait = false) => {
     const { body, checksum } = bodyOf(seed, sizeBytes);
-    return proposer.propose(EntryType.batch, 1, 0, checksum, body);
+    return proposer.propose(EntryType.batch, 1, 0, checksum, body, mayWait);
   };
   return { clock, log, closed, state, proposer, propose };
 }
@@ -32,6 +33,33 @@ describe('proposer', () => {
     const { clock, closed, propose } = await rig();
     expect([propose(1), propose(2), propose(3)]).toEqual([1, 2, 3]);
     expect(closed).toEqual([]);
+    await clock.run(0);
+    expect(closed.map(({ meta }) => [meta.firstIndex, meta.lastIndex])).toEqual([[1, 3]]);
+  });
+
+  test('entries that may wait join the next urgent one, or close their group after a time', async () => {
+    const { clock, closed, proposer, propose } = await rig();
+    const lasts = (): number[] => closed.map(({ meta }) => meta.lastIndex);
+    propose(1);
+    await clock.run(0);
+    propose(2, 100, true);
+    proposer.committed(1);
+    await clock.run(MAX_WAIT_MS - 1);
+    propose(3);
+    await clock.run(0);
+    propose(4, 100, true);
+    await clock.run(MAX_WAIT_MS - 1);
+    propose(5, 100, true);
+    expect(lasts()).toEqual([1, 3]);
+    await clock.run(1);
+    expect(lasts()).toEqual([1, 3, 5]);
+  });
+
+  test('entries can join a group just before it closes', async () => {
+    const { clock, closed, proposer, propose } = await rig();
+    propose(1);
+    proposer.beforeClose(() => propose(3));
+    propose(2);
     await clock.run(0);
     expect(closed.map(({ meta }) => [meta.firstIndex, meta.lastIndex])).toEqual([[1, 3]]);
   });

@@ -42,6 +42,7 @@ export class FakeReplica implements ReplicaApi {
   /** How far log time is ahead of the clocks. */
   aheadMs = 0;
   readonly clocks = { aheadMs: (): number => this.aheadMs };
+  #beforeClose: (() => void)[] = [];
   #whenInSync: ((ok: boolean) => void)[] = [];
 
   constructor({ machine, segmentBytes = 1 << 30, memoryBytes = 8 * 1024 * 1024 }: FakeReplicaOptions) {
@@ -105,8 +106,18 @@ export class FakeReplica implements ReplicaApi {
     return this.positions.length;
   }
 
+  hurry(): void {}
+  beforeGroupCloses(callback: () => void): void {
+    this.#beforeClose.push(callback);
+  }
+  /** Lets further entries join the proposed ones. @returns the last index */
+  closeGroup(): number {
+    for (const callback of this.#beforeClose.splice(0)) callback();
+    return this.positions.length;
+  }
+
   /** Commits and applies the proposed entries up to `index`, in one run. */
-  commit(index = this.positions.length): void {
+  commit(index = this.closeGroup()): void {
     assert(this.#committing === 0, 'apply is not entered again');
     this.#committing = index;
     this.replay(this.#machine, this.#applied + 1, index);

@@ -1,10 +1,13 @@
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
-import type { PopChangeRequest, PopRequest, PopResponse } from '../../src/protocol/operations/pops.ts';
+import type { PopChangeRequest, PopDelivery, PopRequest, PopResponse } from '../../src/protocol/operations/pops.ts';
 import { Op } from '../../src/protocol/operations.ts';
+import { Property } from '../../src/protocol/properties.ts';
+import type { RequestKey } from '../../src/protocol/request-key.ts';
 import { BrokerHarness, makeBatch } from './fake-broker.ts';
 import type { FakeSession } from './fake-session.ts';
 
 export const INVISIBLE_MS = 10_000;
+export const BY_KEY = { ordered: true, maxMessages: 1, byKey: { maxMessages: 1_024 } } as const;
 /** Turns of the event loop within which a pop that has something to give is answered. */
 const TURNS = 40;
 
@@ -24,6 +27,18 @@ export class PopBroker extends BrokerHarness {
     this.#sent += count;
   }
 
+  /** @param keys a letter for each message */
+  fillKeys(keys: string, queueId = 0): void {
+    this.sent(this.session(), 'T', queueId, makeBatch({ properties: [...keys].map((key) => [[Property.shardingKey, key]]) }));
+  }
+
+  limitConcurrency(concurrency: number): void {
+    this.ask(this.session(), Op.groupLimit, {
+      group: 'g',
+      limit: { topic: 'T', messages: 0, perMs: 1_000, concurrency, part: 0, parts: 1 },
+    });
+  }
+
   /** @returns undefined if the request still waits */
   async answer<T>(session: FakeSession, requestId: number): Promise<T> {
     for (let turn = 0; turn < TURNS && !session.answers.has(requestId); turn++) {
@@ -34,10 +49,10 @@ export class PopBroker extends BrokerHarness {
   }
 
   /** @returns the request's id */
-  beginPop(session: FakeSession, wanted: Partial<PopRequest> = {}): number {
+  beginPop(session: FakeSession, wanted: Partial<PopRequest> = {}, key?: RequestKey): number {
     const bounds = { maxMessages: 8, maxBytes: 1 << 20, invisibleMs: INVISIBLE_MS, waitMs: 0, maxAttempts: 100 };
     const request = { group: 'g', topic: 'T', queueId: -1, from: 'first', ordered: false, tagHashes: [] } as const;
-    return this.request(session, Op.pop, { ...request, ...bounds, ...wanted });
+    return this.request(session, Op.pop, { ...request, ...bounds, ...wanted }, undefined, key);
   }
 
   pop(session: FakeSession, wanted: Partial<PopRequest> = {}): Promise<PopResponse> {
@@ -74,7 +89,12 @@ export class PopBroker extends BrokerHarness {
   }
 }
 
-export function offsetsOf({ baseOffset, count, acked }: PopResponse): number[] {
+export function offsetsOf({ baseOffset, count, acked }: PopDelivery): number[] {
   const bits = Array.from({ length: count }, (_, bit) => bit);
   return bits.filter((bit) => (((acked[bit >>> 5] ?? 0) >>> (bit & 31)) & 1) === 0).map((bit) => baseOffset + bit);
+}
+
+/** The messages of an answer, each as `queue@offset`. */
+export function placesOf(answer: PopResponse): string[] {
+  return [answer, ...(answer.more ?? [])].flatMap((delivery) => offsetsOf(delivery).map((offset) => `${delivery.queueId}@${offset}`));
 }

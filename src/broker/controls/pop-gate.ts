@@ -2,6 +2,7 @@ import type { LimitUse } from '../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
 import { inOrder } from '../pop/by-key/pop-order.ts';
+import type { Checkpoint } from '../pop/checkpoints.ts';
 import type { Reservation } from '../pop/reservations.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { TopicState } from '../topics/state.ts';
@@ -40,6 +41,7 @@ interface Held {
  *
  * Apply need not check the limits again. A ready leader has applied all deliveries of earlier terms, and counts its own from their
  * admission on: first as reserved, then in the replicated state. For a moment a delivery counts twice, but it never counts less than once.
+ * It stops counting when its acknowledgement is proposed: its handler has ended then, whatever becomes of that entry.
  */
 export class PopGate {
   readonly #context: BrokerContext;
@@ -48,6 +50,8 @@ export class PopGate {
   /** Messages of open permits, by keyOf(). A permit outlives a change of its limit, and even the leadership. */
   readonly #reserved = new Map<string, number>();
   readonly #held = new WeakMap<LimitShare, Held>();
+  /** Offsets whose acknowledgements are proposed. */
+  readonly #finishing = new WeakMap<Checkpoint, Set<number>>();
 
   /** @param wake tries the parked pops of a group again */
   constructor(context: BrokerContext, commands: PendingCommands, wake: (topicId: number, group: string) => void) {
@@ -77,12 +81,28 @@ export class PopGate {
     let messages = share.allowance(logTimeMs) - reserved;
     if (messages <= 0) return this.#hold(share, 'rate', logTimeMs + share.waitMs(reserved + 1, logTimeMs));
     if (share.limit.concurrency > 0) {
-      const inProgress = this.#context.state.pop.inProgress(group, topic.id, logTimeMs);
+      const inProgress = this.#context.state.pop.inProgress(group, topic.id, logTimeMs, this.#unfinished);
       messages = Math.min(messages, share.concurrency - inProgress.messages - reserved);
       if (messages <= 0) return this.#hold(share, 'concurrency', inProgress.firstEndMs);
     }
     if (messages < maxMessages) pop.request = { ...pop.request, maxMessages: messages };
     return null;
+  }
+
+  readonly #unfinished = (checkpoint: Checkpoint): number => {
+    let { left } = checkpoint;
+    for (const offset of this.#finishing.get(checkpoint) ?? []) if (!checkpoint.isAcked(offset)) left--;
+    return left;
+  };
+
+  /** The acknowledgement of the messages [from, to) is proposed. @returns the function to call when it is applied or has failed */
+  finishing(checkpoint: Checkpoint, from: number, to: number): () => void {
+    const offsets = this.#finishing.get(checkpoint) ?? new Set<number>();
+    this.#finishing.set(checkpoint, offsets);
+    for (let offset = from; offset < to; offset++) offsets.add(offset);
+    return () => {
+      for (let offset = from; offset < to; offset++) offsets.delete(offset);
+    };
   }
 
   #hold(share: LimitShare, kind: LimitKind, untilMs: number): number {
@@ -111,13 +131,21 @@ export class PopGate {
 
   /** Call it just before the delivery is proposed. If the log has no room for the charge, it has none for the delivery either. */
   charge({ group, topic, messages: permitted }: Permit, messages: number): void {
-    if (messages === 0 || this.#shareOf(group, topic)?.hasRate !== true) return;
+    if (messages === 0 || !this.limitsRate(group, topic)) return;
     this.#commands.propose({ type: 'groupRateCharge', group, topic, messages: Math.min(messages, permitted) }, () => undefined);
   }
 
   /** Messages were acknowledged, have failed or were returned, so their places may be free. */
   settled(group: string, topic: string): void {
-    if ((this.#shareOf(group, topic)?.limit.concurrency ?? 0) > 0) this.#wake(this.#context.state.topics.named(topic)?.id ?? 0, group);
+    if (this.limitsConcurrency(group, topic)) this.#wake(this.#context.state.topics.named(topic)?.id ?? 0, group);
+  }
+
+  limitsConcurrency(group: string, topic: string): boolean {
+    return (this.#shareOf(group, topic)?.limit.concurrency ?? 0) > 0;
+  }
+
+  limitsRate(group: string, topic: string): boolean {
+    return this.#shareOf(group, topic)?.hasRate === true;
   }
 
   useOf(group: string, share: LimitShare): LimitUse {

@@ -1,24 +1,23 @@
-import { AssertionError, unreachable } from '../../base/assert.ts';
-import { LedgerError } from '../../protocol/errors.ts';
-import { MAX_POP_MESSAGES, type PopRequest, type PopResponse } from '../../protocol/operations/pops.ts';
+import { unreachable } from '../../base/assert.ts';
+import { MAX_POP_MESSAGES, type PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import type { Permit, PopGate } from '../controls/pop-gate.ts';
-import type { Asked, CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
-import { type BatchFilter, countFiltered, type SqlFilters } from '../pull/batch-filter.ts';
-import type { ReadRange } from '../pull/pull-result.ts';
+import type { Permit } from '../controls/pop-gate.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader, ReadResult } from '../pull/reader.ts';
 import type { PlainCommand } from '../state/commands.ts';
-import type { StoredResult } from '../state/stored-result.ts';
 import type { QueueState } from '../topics/state.ts';
 import { forgetPops } from './abandoned-pops.ts';
 import { KeyIndex } from './by-key/key-index.ts';
-import { KeyedPops } from './by-key/keyed-pops.ts';
+import { type Choice, KeyedPops } from './by-key/keyed-pops.ts';
 import { type Checkpoint, Phase } from './checkpoints.ts';
 import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
+import type { Chosen, PopDeliveries } from './deliveries.ts';
 import type { OpenPop } from './open-pop.ts';
-import { type Deliver, type Outcome, RETRY, refusal } from './outcome.ts';
+import { type Done, RETRY, refusal, TAKEN } from './outcome.ts';
+import { commandOf, type Plan, Room, type Take } from './plans.ts';
 import type { PopDeadLetters } from './pop-dead-letters.ts';
 import { type PopQueue, placeOf } from './pop-queue.ts';
+import { bytesOf, failing, type PopReads, type Range, rangeIn } from './pop-reads.ts';
 import { isSuspect, nextStep, type Redelivery, spreadMs } from './redelivery.ts';
 import { type Reservation, WHOLE_QUEUE } from './reservations.ts';
 import { type Runnable, runnableIn } from './runnable.ts';
@@ -27,44 +26,33 @@ import type { PopSearch, PopSource } from './search.ts';
 /** Preparations after which a pop whose wait is over ends without messages. Enough to look past all that may wait in a queue. */
 const MAX_LATE_PREPARATIONS = 128;
 
-const NOT_READING = refusal('BUSY', 'the client is not reading its answers fast enough (setting maxConnectionBufferBytes); try again');
-const TAKEN = refusal('FENCED');
-
 interface Parts {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;
   readonly reader: Reader;
-  readonly sqlFilters: SqlFilters;
+  readonly reads: PopReads;
+  readonly deliveries: PopDeliveries;
   readonly search: PopSearch;
-  readonly gate: PopGate;
   readonly registry: ConsumerRegistry;
   readonly deadLetters: PopDeadLetters;
 }
-
-/** Called exactly once. It is no promise, so that a pop from memory is proposed in the step of its search, and answered in that of apply. */
-type Done = (outcome: Outcome) => void;
 
 /** One attempt to serve a pop from the source that its search has found. */
 export interface Attempt {
   readonly pop: OpenPop;
   readonly consumer: KnownConsumer;
   readonly source: PopSource;
+  /** In the queue of the source. */
   readonly reservation: Reservation;
+  /** Opens one in a further queue. */
+  reserve(queue: QueueState): Reservation;
   /** null: the group has no rate on the topic. */
   readonly permit: Permit | null;
   readonly done: Done;
 }
 
-/** The messages that an entry delivers. */
-interface Chosen {
-  readonly read: ReadResult;
-  /** null: there is no rate, or all wanted messages of the read count towards it. */
-  readonly runnable: Runnable | null;
-  /** Messages that the filter rejects, unless an earlier delivery had them. */
-  readonly filtered: number;
-}
-
-type Range = Pick<ReadRange, 'offset' | 'maxMessages' | 'only'> & { readonly endOffset: number };
+/** New messages of one queue that are read and reserved. */
+type Planned = Plan & Chosen & { readonly read: ReadResult };
 
 /**
  * The reads and entries that serve a pop: one method for each step that a search can find. An attempt adds to its reservation and reports
@@ -84,43 +72,29 @@ export class PopAttempts {
     const { source } = attempt;
     if (source.step === 'redeliver') this.#redeliver(attempt, source.checkpoint);
     else if (source.step === 'take') this.#take(attempt);
-    else if (source.step === 'takeAhead') this.#takeAhead(attempt);
+    else if (source.step === 'takeAhead') this.#takeAhead(attempt, source.takes);
     else if (source.step === 'pick') this.#pick(attempt);
     else if (source.step === 'prepare') this.#prepare(attempt);
     else if (source.step === 'forget') this.#forget(attempt);
     else unreachable(source.step);
   }
 
-  /** Serves a repeated pop whose first answer was lost. It gets the same messages, unless they are visible again or acknowledged. */
-  repeat(pop: OpenPop, earlier: StoredResult, done: Done): void {
-    const { state, replica } = this.#parts.context;
-    const [topicId = 0, queueId = 0] = earlier.note;
-    const queue = state.topics.queue(topicId, queueId);
-    const given = state.pop.queue(pop.request.group, topicId, queueId)?.checkpoints.get(state.tokens.of(earlier.index));
-    const from = Math.max(given?.firstLeft() ?? 0, queue?.minOffset ?? 0);
-    pop.earlier = null;
-    if (queue === undefined || given === undefined || from >= given.endOffset || given.invisibleUntilMs <= replica.logTimeMs()) {
-      pop.redo = true;
-      done(RETRY);
-    } else this.#read(pop, queue, rangeIn(given, from, given.endOffset), done, (read) => done(deliveryOf(queue, given, read)));
-  }
-
   /** Delivers messages that the group has never popped. @param toRead more than the pop may get, to pass expired ones */
   #take(attempt: Attempt, toRead = attempt.pop.request.maxMessages): void {
-    const { context, search } = this.#parts;
-    const { pop, source, reservation, done } = attempt;
+    const { context, reads, deliveries } = this.#parts;
+    const { pop, source, reservation, permit, done } = attempt;
     const { group, queue, from } = source;
-    const { maxMessages, invisibleMs } = pop.request;
+    const { maxMessages } = pop.request;
     // Only the read tells where the next take can begin.
     reservation.holdUpTo(WHOLE_QUEUE);
-    const place = placeOf(group, queue);
-    const removed = context.state.pop.removed.countInRow(place, from, MAX_POP_MESSAGES);
+    const removed = context.state.pop.removed.countInRow(placeOf(group, queue), from, MAX_POP_MESSAGES);
     // Apply acknowledges removed jobs, so they need no read. In takes of the pop's own size, thousands would outlast its client's patience.
     if (removed >= toRead) {
-      this.#propose(attempt, { type: 'popTake', ...place, from, count: removed, invisibleMs }, null);
+      const command = commandOf(pop.request, [{ queue, from, count: removed }]);
+      deliveries.propose(pop, command, [{ queue, read: null, runnable: null, filtered: 0 }], permit, done);
       return;
     }
-    this.#read(pop, queue, { offset: from, endOffset: from + MAX_POP_MESSAGES, maxMessages: toRead }, done, (read) => {
+    reads.read(pop, queue, { offset: from, endOffset: from + MAX_POP_MESSAGES, maxMessages: toRead }, done, (read) => {
       // Messages that the filter rejects are taken along with the wanted ones, and do not count towards maxMessages.
       const length = Math.min(MAX_POP_MESSAGES, read.wantedEnd - from);
       const runnable = this.#runnable(attempt, read, () => Array.from({ length }, (_, i) => from + i));
@@ -129,41 +103,71 @@ export class PopAttempts {
         return;
       }
       const count = Math.min(length, (runnable?.endOffset ?? read.wantedEnd) - from);
-      context.observations.filters.read(pop.request, count, read.raw !== null);
-      reservation.holdUpTo(from + count);
-      search.count(source, count);
-      this.#propose(attempt, { type: 'popTake', ...place, from, count, invisibleMs }, firstDelivery(count, read, runnable));
+      this.#fill(attempt, this.#planTake(pop, reservation, { queue, from, count }, read, runnable));
     });
   }
 
+  #planTake({ request }: OpenPop, reservation: Reservation, take: Take, read: ReadResult, runnable: Runnable | null): Planned {
+    const { queue, from, count } = take;
+    this.#parts.context.observations.filters.read(request, count, read.raw !== null);
+    reservation.holdUpTo(from + count);
+    return { queue, from, count, read, runnable, filtered: filteredOf(count, read, runnable) };
+  }
+
   /**
-   * Takes a message whose send is not committed yet, and reads it afterwards. Apply fences the take if the send has stored nothing. It is
-   * one message, because a read returns its first whatever its size.
+   * Adds new messages of further queues while the answer has room, and proposes all in one entry. It adds only messages that are in memory:
+   * while it waited for a file, other pops could propose takes behind those that it has planned, and apply would fence them.
    */
-  #takeAhead({ pop, source, reservation, done }: Attempt): void {
-    const { context, commands } = this.#parts;
-    const { group, queue, from } = source;
-    const place = placeOf(group, queue);
-    const applied: CommandDone = (error, _results, index, earlier) => {
-      const given = this.#popped(source)?.checkpoints.get(context.state.tokens.of(index));
-      pop.earlier = earlier;
-      pop.redo ||= error === null && earlier === null;
-      // The usual search meets an error again, if it lasts.
-      if (error !== null || earlier !== null || given === undefined) done(RETRY);
-      else {
-        const giveBack: Done = (failure) =>
-          commands.propose({ type: 'popReturn', ...place, checkpoint: given.id, from, to: from + 1, invisibleMs: 0 }, () => done(failure));
-        this.#read(pop, queue, rangeIn(given, from, from + 1), giveBack, (read) => done(deliveryOf(queue, given, read)));
-      }
-    };
-    reservation.holdUpTo(from + 1);
-    commands.propose({ type: 'popTake', ...place, from, count: 1, invisibleMs: pop.request.invisibleMs }, applied, [], askedBy(pop, queue));
+  #fill(attempt: Attempt, first: Planned): void {
+    const { context, search, deliveries } = this.#parts;
+    const { pop, source, permit, done } = attempt;
+    const { request } = pop;
+    const plans = [first];
+    const room = new Room(context, request);
+    room.use(first, first.read.messages, bytesOf(first.read));
+    // A rate is charged for one delivery. The leadership may have ended during the first read.
+    const mayAdd = !room.isFull && permit === null && context.leadership.refusal() === null;
+    for (const further of mayAdd ? search.further(source, request, context.replica.logTimeMs()) : []) {
+      // Each read may use a turn's work on an SQL filter.
+      if (room.isFull || (request.filter !== undefined && context.scheduler.shouldYield())) break;
+      const plan = further.step === 'take' ? this.#takeFurther(attempt, further, room) : this.#pickFurther(attempt, further, room);
+      if (plan === null) break;
+      plans.push(plan);
+      room.use(plan, plan.read.messages, bytesOf(plan.read));
+    }
+    search.count(source, MAX_POP_MESSAGES - room.offsets);
+    deliveries.propose(pop, commandOf(request, plans), plans, permit, done);
+  }
+
+  #takeFurther({ pop, reserve }: Attempt, { queue, from }: PopSource, { messages, offsets, bytes }: Room): Planned | null {
+    const read = this.#parts.reads.inMemory(pop, queue, {
+      offset: from,
+      endOffset: from + offsets,
+      maxMessages: messages,
+      maxBytes: bytes,
+    });
+    return read && this.#planTake(pop, reserve(queue), { queue, from, count: Math.min(offsets, read.wantedEnd - from) }, read, null);
+  }
+
+  #pickFurther({ pop, reserve }: Attempt, source: PopSource, { messages, bytes }: Room): Planned | null {
+    const { queue } = source;
+    const choice = this.#keyed.choose(source, pop.request, messages);
+    reserve(queue).onRelease(choice.release);
+    const read = choice.offsets.length === 0 ? null : this.#parts.reads.inMemory(pop, queue, { ...rangeOf(choice), maxBytes: bytes });
+    if (read === null) choice.release();
+    return read && planPick(queue, choice, read, null);
+  }
+
+  /** Takes messages whose sends are not committed yet. */
+  #takeAhead({ pop, reservation, reserve, done }: Attempt, takes: readonly Take[]): void {
+    for (const { queue, from, count } of takes) (queue === reservation.queue ? reservation : reserve(queue)).holdUpTo(from + count);
+    this.#parts.deliveries.proposeAhead(pop, takes, done);
   }
 
   /** Delivers messages that are visible again, or makes dead letters of them (redelivery.ts). */
   #redeliver(attempt: Attempt, checkpoint: Checkpoint): void {
-    const { deadLetters, registry, search } = this.#parts;
-    const { pop, consumer, source, reservation, done } = attempt;
+    const { deadLetters, deliveries, reads, registry, search } = this.#parts;
+    const { pop, consumer, source, reservation, permit, done } = attempt;
     const { group, queue } = source;
     const { maxAttempts, maxMessages, byKey } = pop.request;
     const holder = registry.holderOf(checkpoint);
@@ -185,42 +189,37 @@ export class PopAttempts {
     const end = checkpoint.endOf(count, from);
     const propose = (upTo: number, read: ReadResult | null): void => {
       const offsets = (): number[] => checkpoint.offsetsLeft().filter((offset) => offset >= from && offset < upTo);
-      const chosen = read && { read, runnable: this.#runnable(attempt, read, offsets), filtered: 0 };
-      this.#propose(attempt, redeliveryCommand(pop.request, queue, checkpoint, upTo, next), chosen);
+      const chosen = { queue, read, runnable: read && this.#runnable(attempt, read, offsets), filtered: 0 };
+      deliveries.propose(pop, redeliveryCommand(pop.request, queue, checkpoint, upTo, next), [chosen], permit, done);
     };
     // Retention has deleted the messages, so the entry only ends their checkpoint.
     if (from >= checkpoint.endOffset) propose(checkpoint.endOffset, null);
-    else this.#read(pop, queue, rangeIn(checkpoint, from, end), done, (read) => propose(Math.min(read.nextOffset, end), read));
+    else reads.read(pop, queue, rangeIn(checkpoint, from, end), done, (read) => propose(Math.min(read.nextOffset, end), read));
   }
 
   /** Delivers waiting messages (by-key/keyed-pops.ts). Pops by key reserve single messages, the others the whole queue. */
   #pick(attempt: Attempt, toRead = attempt.pop.request.maxMessages): void {
     const { pop, source, reservation, done } = attempt;
-    const { group, queue } = source;
-    const { byKey, maxMessages, invisibleMs } = pop.request;
-    const { offsets, isValid, release } = this.#keyed.choose(source, pop.request, toRead);
+    const { queue } = source;
+    const { byKey, maxMessages } = pop.request;
+    const choice = this.#keyed.choose(source, pop.request, toRead);
+    const { offsets, isValid, release } = choice;
     reservation.onRelease(release);
     if (byKey === undefined) reservation.holdUpTo(WHOLE_QUEUE);
     this.#parts.search.count(source, offsets.length);
-    const [from] = offsets;
-    if (from === undefined) {
+    if (offsets.length === 0) {
       // Not at once: thousands of choices in a row can be empty, and their calls would nest.
       queueMicrotask(() => done(RETRY));
       return;
     }
-    const range = { offset: from, endOffset: (offsets.at(-1) as number) + 1, maxMessages: Number.POSITIVE_INFINITY, only: offsets };
-    this.#read(pop, queue, range, done, (read) => {
+    this.#parts.reads.read(pop, queue, rangeOf(choice), done, (read) => {
       const covered = offsets.filter((offset) => offset < read.nextOffset);
       const runnable = this.#runnable(attempt, read, () => covered);
       if (!isValid()) done(TAKEN);
       else if (runnable !== null && runnable.messages < maxMessages && covered.length === toRead && 2 * toRead <= MAX_POP_MESSAGES) {
         release();
         this.#pick(attempt, 2 * toRead);
-      } else {
-        const distances = covered.filter((offset) => runnable === null || offset < runnable.endOffset).map((offset) => offset - from);
-        const command = { type: 'popPick', ...placeOf(group, queue), from, distances, invisibleMs } as const;
-        this.#propose(attempt, command, firstDelivery(distances.length, read, runnable));
-      }
+      } else this.#fill(attempt, planPick(queue, choice, read, runnable));
     });
   }
 
@@ -244,59 +243,13 @@ export class PopAttempts {
     forgetPops(this.#parts.commands, placeOf(source.group, source.queue), (error) => done(error === null ? RETRY : refusal(error)));
   }
 
-  /**
-   * Calls either `failed` or `then`; at once if the messages are in memory. A read may end before its range does: at its limits, or where
-   * memory ends and files begin.
-   */
-  #read({ request, session }: OpenPop, queue: QueueState, range: Range, failed: Done, then: (read: ReadResult) => void): void {
-    const { context, reader } = this.#parts;
-    const { offset, endOffset, maxMessages, only } = range;
-    const { tagHashes, sql } = this.#filterOf(request);
-    const maxBytes = Math.min(request.maxBytes, context.limits.maxPullBytes);
-    const ended = (read: ReadResult | null): void => {
-      if (read === null) failed(NOT_READING);
-      else if (read.nextOffset <= offset) failed(TAKEN);
-      else then(read);
-    };
-    const read = reader.read(queue, { offset, endOffset, only, maxBytes, maxMessages, maxExcess: 1, tagHashes, sql, session });
-    if (read instanceof Promise) read.then(ended, failing(failed));
-    else ended(read);
-  }
-
-  #filterOf({ tagHashes, filter }: PopRequest): BatchFilter {
-    return { tagHashes, sql: filter === undefined ? null : this.#parts.sqlFilters.get(filter) };
-  }
-
   /** Only a rate makes the broker look at single messages. */
   #runnable({ pop: { request }, source, permit }: Attempt, read: ReadResult, offsets: () => readonly number[]): Runnable | null {
     if (permit === null || request.skipsExpired !== true) return null;
     const { replica, state } = this.#parts.context;
     const removed = state.pop.removed.of(placeOf(source.group, source.queue));
-    return runnableIn(read, offsets(), { ...this.#filterOf(request), group: source.group, removed }, permit.messages, replica.logTimeMs());
-  }
-
-  /** Proposes the entry that moves the messages of a read into a new checkpoint. The attempt ends when it is applied. */
-  #propose({ pop, source, permit, done }: Attempt, command: PlainCommand, chosen: Chosen | null): void {
-    const { context, commands, gate } = this.#parts;
-    const { queue } = source;
-    const charged = (chosen?.runnable ?? chosen?.read)?.messages ?? 0;
-    const rate = permit && chosen?.runnable && { costMs: Math.ceil(charged * permit.intervalMs), expired: chosen.runnable.expired };
-    const applied: CommandDone = (error, _results, index, earlier) => {
-      // While the entry was pending, messages may have been acknowledged, or an operator may have moved the group.
-      const given = this.#popped(source)?.checkpoints.get(context.state.tokens.of(index));
-      pop.earlier = earlier;
-      if (error !== null) done(refusal(error));
-      else if (earlier !== null) done(RETRY);
-      else if (chosen !== null && given !== undefined && given.left > 0) {
-        countFiltered(context, pop.request, chosen.filtered);
-        done(deliveryOf(queue, given, chosen.read, rate));
-      } else {
-        pop.redo = true;
-        done(RETRY);
-      }
-    };
-    if (permit !== null) gate.charge(permit, charged);
-    commands.propose(command, applied, [], askedBy(pop, queue));
+    const filter = { ...this.#parts.reads.filterOf(request), group: source.group, removed };
+    return runnableIn(read, offsets(), filter, permit.messages, replica.logTimeMs());
   }
 
   #popped({ group, queue }: PopSource): PopQueue | undefined {
@@ -304,33 +257,22 @@ export class PopAttempts {
   }
 }
 
-const askedBy = ({ key, redo }: OpenPop, { topic, queueId }: QueueState): Asked => ({ key, redo, note: [topic.id, queueId] });
+/** The messages among `count` that the filter rejects. */
+const filteredOf = (count: number, read: ReadResult, runnable: Runnable | null): number =>
+  count - (runnable === null ? read.messages : runnable.messages + runnable.expired.length);
 
-function firstDelivery(count: number, read: ReadResult, runnable: Runnable | null): Chosen {
-  return { read, runnable, filtered: count - (runnable === null ? read.messages : runnable.messages + runnable.expired.length) };
+/** @param choice not empty */
+function rangeOf({ offsets }: Choice): Range {
+  return { offset: offsets[0] as number, endOffset: (offsets.at(-1) as number) + 1, maxMessages: Number.POSITIVE_INFINITY, only: offsets };
 }
 
-/** Ends an attempt with the error of a rejected promise. */
-function failing(done: Done): (error: unknown) => void {
-  return (error) => {
-    if (error instanceof AssertionError) throw error;
-    done(refusal(error instanceof LedgerError ? error.code : 'INTERNAL'));
-  };
-}
-
-/** The messages [from, end) of a checkpoint. They are named one by one if most of its range are others. */
-function rangeIn(checkpoint: Checkpoint, from: number, end: number): Range {
-  const isSparse = 2 * checkpoint.left < checkpoint.endOffset - from;
-  const only = isSparse ? checkpoint.offsetsLeft().filter((offset) => offset >= from) : undefined;
-  return { offset: from, endOffset: end, maxMessages: end - from, only };
-}
-
-/** Messages of the checkpoint that the read did not return become visible again when their invisible time is over. */
-function deliveryOf(queue: QueueState, given: Checkpoint, read: ReadResult, rate: PopResponse['rate'] | null = null): Deliver {
-  const { id: checkpoint, baseOffset, attempts } = given;
-  const count = Math.min(read.nextOffset, given.endOffset) - baseOffset;
-  const acked = given.left < given.count ? given.ackedWords : [];
-  return { kind: 'deliver', queue, messages: { checkpoint, baseOffset, count, acked, attempts, ...(rate && { rate }) }, read };
+/** The chosen messages, as far as they were read and the rate allows. */
+function planPick(queue: QueueState, { offsets, after }: Choice, read: ReadResult, runnable: Runnable | null): Planned {
+  const from = offsets[0] as number;
+  const end = Math.min(read.nextOffset, runnable?.endOffset ?? read.nextOffset);
+  const distances = offsets.filter((offset) => offset < end).map((offset) => offset - from);
+  const count = distances.length;
+  return { queue, from, count, distances, after, read, runnable, filtered: filteredOf(count, read, runnable) };
 }
 
 function redeliveryCommand(request: PopRequest, queue: QueueState, old: Checkpoint, upTo: number, step: Redelivery): PlainCommand {

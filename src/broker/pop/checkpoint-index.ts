@@ -46,13 +46,14 @@ export class CheckpointIndex {
     return this.#byTopic.get(topicId)?.get(group)?.retries ?? 0;
   }
 
-  /** A message whose invisible time has ended does not count: any consumer can get it. */
-  inProgress(group: string, topicId: number, logTimeMs: number): InProgress {
+  /** A message whose invisible time has ended does not count: any consumer can get it. @param countOf the messages of a checkpoint that count */
+  inProgress(group: string, topicId: number, logTimeMs: number, countOf = ({ left }: Checkpoint): number => left): InProgress {
     let messages = 0;
     let firstEndMs = Number.POSITIVE_INFINITY;
-    for (const { left, invisibleUntilMs } of this.#byTopic.get(topicId)?.get(group)?.held ?? []) {
+    for (const checkpoint of this.#byTopic.get(topicId)?.get(group)?.held ?? []) {
+      const { invisibleUntilMs } = checkpoint;
       if (invisibleUntilMs <= logTimeMs) continue;
-      messages += left;
+      messages += countOf(checkpoint);
       firstEndMs = Math.min(firstEndMs, invisibleUntilMs);
     }
     return { messages, firstEndMs };

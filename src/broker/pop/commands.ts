@@ -4,6 +4,12 @@ import type { PhaseNumber } from './checkpoints.ts';
 
 /** [group, topicId, queueId, checkpoint, offset] */
 export type PopReceipt = readonly [group: string, topicId: number, queueId: number, checkpoint: number, offset: number];
+/** The receipts of the messages [offset, offset + count). */
+export type PopRange = readonly [queueId: number, checkpoint: number, offset: number, count: number];
+/** The fields of a popTake. */
+export type PopTake = readonly [queueId: number, from: number, count: number];
+/** The fields of a popPick, and the offsets of messages that must be finished before it. */
+export type PopPick = readonly [queueId: number, from: number, distances: readonly number[], after: readonly number[]];
 
 /**
  * A checkpoint is identified by the token of the entry that made it. Each delivery makes a checkpoint, so a receipt of an earlier delivery
@@ -88,6 +94,25 @@ export const POP_COMMANDS = {
     },
     { work: 'new' },
   ),
+  /** A popTake or popPick in each of several queues. Each succeeds or fails alone. The command fails if all do, with the first error. */
+  popTakeMany: command(
+    101,
+    FEATURE_LEVELS.v10,
+    {
+      group: text,
+      topicId: number,
+      invisibleMs: number,
+      takes: field<readonly PopTake[]>(),
+      picks: field<readonly PopPick[]>(),
+    },
+    { work: 'new', readsFrom: ({ group, topicId, takes }) => takes.map(([queueId, offset]) => ({ group, topicId, queueId, offset })) },
+  ),
+  /** The results are the positions of the messages whose receipts have expired, counted through all ranges. */
+  popAckRanges: command(102, FEATURE_LEVELS.v10, {
+    group: text,
+    topicId: number,
+    ranges: field<readonly PopRange[]>(),
+  }),
   popAck: command(52, FEATURE_LEVELS.v3, {
     receipts: field<readonly PopReceipt[]>(),
   }),

@@ -11,13 +11,13 @@ const IN_TRANSIT_MS = 5_000;
 /** Broken connections that are remembered of one consumer. */
 const MAX_BREAKS = 8;
 
-/** The messages of one answer. */
+/** The messages of one queue in an answer. */
 export type Delivered = Omit<CommandOf<'popReturn'>, 'type' | 'invisibleMs'>;
 
 interface Answered {
   readonly attempt: number;
   readonly key: RequestKey | null;
-  readonly delivered: Delivered;
+  readonly delivered: readonly Delivered[];
 }
 
 /** In monotonic ms. */
@@ -59,18 +59,18 @@ export class GatewayConsumers {
     return breaksMs.some((brokenMs) => brokenMs >= sentMs && brokenMs <= sentMs + IN_TRANSIT_MS);
   }
 
-  answered(request: PopRequest, key: RequestKey | null, delivered: Delivered): void {
+  answered(request: PopRequest, key: RequestKey | null, delivered: readonly Delivered[]): void {
     if (request.attempt !== undefined) this.#answers.set(placeOf(request), { attempt: request.attempt.id, key, delivered });
   }
 
   /**
-   * @returns the messages of the last answer, if this pop repeats its attempt: the consumer has not got them. null for a pop that only its
+   * @returns the messages of the last answer, if this pop repeats its attempt: the consumer has not got them. None for a pop that only its
    * gateway repeats, under the same key, and which gets the same answer again
    */
-  missed(request: PopRequest, key: RequestKey | null): Delivered | null {
+  missed(request: PopRequest, key: RequestKey | null): readonly Delivered[] {
     const last = request.attempt === undefined ? undefined : this.#answers.peek(placeOf(request));
-    if (last === undefined || last.attempt !== request.attempt?.id) return null;
-    return key !== null && key.client === last.key?.client && key.number === last.key.number ? null : last.delivered;
+    if (last === undefined || last.attempt !== request.attempt?.id) return [];
+    return key !== null && key.client === last.key?.client && key.number === last.key.number ? [] : last.delivered;
   }
 }
 

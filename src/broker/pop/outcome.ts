@@ -6,9 +6,18 @@ import type { QueueState, TopicState } from '../topics/state.ts';
 /** How a search or an attempt ends. Only the service acts on it. */
 export type Outcome = Deliver | Retry | Park | Refusal;
 
+/** Called exactly once. It is no promise, so that a pop from memory is proposed in the step of its search, and answered in that of apply. */
+export type Done = (outcome: Outcome) => void;
+
 /** An applied entry has made these messages invisible for the pop. */
 export interface Deliver {
   readonly kind: 'deliver';
+  /** At least one. */
+  readonly parts: readonly Part[];
+}
+
+/** The messages of one queue. */
+export interface Part {
   readonly queue: QueueState;
   readonly messages: Pick<PopResponse, 'checkpoint' | 'baseOffset' | 'count' | 'acked' | 'attempts' | 'rate'>;
   readonly read: ReadResult;
@@ -36,3 +45,4 @@ export interface Refusal {
 
 export const RETRY: Retry = { kind: 'retry' };
 export const refusal = (code: ErrorCode, detail?: string): Refusal => ({ kind: 'refuse', code, detail });
+export const TAKEN: Refusal = refusal('FENCED');

@@ -88,12 +88,14 @@ export class ParkedPops {
     return line;
   }
 
-  /** The oldest parked pop of each group on a topic; none if there are more groups than `maxGroups`. */
-  oldest(topicId: number, maxGroups: number): OpenPop[] {
+  hasAny(topicId: number): boolean {
+    return this.#byTopic.has(topicId);
+  }
+
+  /** The parked pops of each group on a topic, oldest first; none if there are more groups than `maxGroups`. */
+  linesOf(topicId: number, maxGroups: number): Iterable<OpenPop>[] {
     const lines = this.#byTopic.get(topicId);
-    return lines === undefined || lines.size > maxGroups
-      ? []
-      : Array.from(lines.values(), ({ pops }) => pops.keys().next().value as OpenPop);
+    return lines === undefined || lines.size > maxGroups ? [] : Array.from(lines.values(), ({ pops }) => pops.keys());
   }
 
   grew(topicId: number): void {

@@ -6,8 +6,7 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import { refuse, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PopGate } from '../controls/pop-gate.ts';
-import type { GatheredCommands } from '../proposals/gathered-commands.ts';
-import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
@@ -27,7 +26,6 @@ export const MAX_INVISIBLE_MS = 12 * 3_600_000;
 interface Parts {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;
-  readonly acks: GatheredCommands;
   readonly deadLetters: PopDeadLetters;
   readonly consumers: GatewayConsumers;
   readonly registry: ConsumerRegistry;
@@ -36,7 +34,7 @@ interface Parts {
   readonly parked: ParkedPops;
 }
 
-/** Serves consumers that acknowledge popped messages, change their invisible time, return them or give them up. */
+/** Serves consumers that change the invisible time of popped messages, return them or give them up. */
 export class PopReceipts {
   readonly #parts: Parts;
   /** Messages that are becoming dead letters, by request key: a repeated request gets the answer of the first one. */
@@ -46,37 +44,9 @@ export class PopReceipts {
     this.#parts = parts;
   }
 
-  ack(session: Session, requestId: number, { group, topic, receipts }: RequestBody<'popAck'>, key: RequestKey | null): void {
-    const { commands, acks, parked } = this.#parts;
-    const done = (error: ErrorCode | null, errors: readonly number[]): void => {
-      if (error !== null) refuse(this.#parts.context, session, requestId, error, { group, topic });
-      else session.respond(Op.popAck, requestId, { errors });
-      parked.wakeOrdered(topic, group);
-      this.#parts.gate.settled(group, topic);
-    };
-    if (commands.repeated(key, done)) return;
-    const named = this.#receipts(group, topic, receipts);
-    if (typeof named === 'string') {
-      refuse(this.#parts.context, session, requestId, named, { group, topic });
-      return;
-    }
-    this.#countAcks(named);
-    acks.propose({ type: 'popAck', receipts: named }, done, [], { key });
-  }
-
   /** A removal frees what an acknowledgement does. */
   removed(topic: string, group: string): void {
     this.#parts.parked.wakeOrdered(topic, group);
-  }
-
-  #countAcks(receipts: readonly PopReceipt[]): void {
-    let id = 0;
-    let holder: KnownConsumer | undefined;
-    for (const receipt of receipts) {
-      if (receipt[3] !== id) holder = this.#holderOf(receipt[0], receipt[1], receipt[2], receipt[3]);
-      id = receipt[3];
-      if (holder !== undefined) holder.acknowledged++;
-    }
   }
 
   #holderOf(group: string, topicId: number, queueId: number, id: number): KnownConsumer | undefined {
@@ -111,13 +81,12 @@ export class PopReceipts {
       this.#parts.gate.settled(group, topic);
     };
     if (commands.repeated(key, done)) return;
-    const named = invisibleMs > MAX_INVISIBLE_MS ? 'BAD_REQUEST' : this.#receipts(group, topic, [request]);
-    if (typeof named === 'string') {
-      if (named === 'BAD_REQUEST') session.refuse(requestId, named, tooLongText(invisibleMs));
-      else refuse(this.#parts.context, session, requestId, named, request);
+    const receipt = invisibleMs > MAX_INVISIBLE_MS ? 'BAD_REQUEST' : this.#receipt(group, topic, request);
+    if (typeof receipt === 'string') {
+      if (receipt === 'BAD_REQUEST') session.refuse(requestId, receipt, tooLongText(invisibleMs));
+      else refuse(this.#parts.context, session, requestId, receipt, request);
       return;
     }
-    const receipt = named[0] as PopReceipt;
     const [, topicId, queueId, checkpoint, offset] = receipt;
     const command: PlainCommand = isReturn
       ? { type: 'popReturn', group, topicId, queueId, checkpoint, from: offset, to: offset + (count ?? 1), invisibleMs }
@@ -196,9 +165,8 @@ export class PopReceipts {
   async #deadLetter(request: RequestBody<'popDeadLetter'>, key: RequestKey | null): Promise<void> {
     const { context, deadLetters, reservations, parked } = this.#parts;
     const { group, topic, queueId } = request;
-    const named = this.#receipts(group, topic, [request]);
-    if (typeof named === 'string') throw refusalError(context, named, request);
-    const receipt = named[0] as PopReceipt;
+    const receipt = this.#receipt(group, topic, request);
+    if (typeof receipt === 'string') throw refusalError(context, receipt, request);
     const queue = context.state.topics.queue(receipt[1], queueId);
     if (queue === undefined) throw refusalError(context, 'RECEIPT_EXPIRED', request);
     const reservation = reservations.open(group, queue);
@@ -231,28 +199,30 @@ export class PopReceipts {
   /** Returns the messages of an answer that this pop's consumer has not got, perhaps through another gateway. They wake the pop. */
   returnMissed(request: PopRequest, key: RequestKey | null): void {
     const { context, consumers } = this.#parts;
-    const missed = consumers.missed(request, key);
-    if (missed === null) return;
-    const queue = context.state.pop.queue(missed.group, missed.topicId, missed.queueId);
-    if (queue?.checkpoints.has(missed.checkpoint)) this.giveBack(missed, request.topic, () => undefined);
+    const isHeld = ({ group, topicId, queueId, checkpoint }: Delivered): boolean =>
+      context.state.pop.queue(group, topicId, queueId)?.checkpoints.has(checkpoint) === true;
+    this.giveBack(consumers.missed(request, key).filter(isHeld), request.topic, () => undefined);
   }
 
-  /** Returns messages of a delivery that no consumer got. */
-  giveBack(returned: Delivered, topic: string, done: CommandDone): void {
+  /** Returns messages that no consumer got. @param done called after the last of them */
+  giveBack(returned: readonly Delivered[], topic: string, done: () => void): void {
     const { commands, parked } = this.#parts;
-    commands.propose({ type: 'popReturn', ...returned, invisibleMs: 0 }, (...result) => {
-      done(...result);
-      parked.visibleIn(topic, returned.group, 0);
-    });
+    let pending = returned.length;
+    for (const delivered of returned) {
+      commands.propose({ type: 'popReturn', ...delivered, invisibleMs: 0 }, () => {
+        if (--pending === 0) done();
+        parked.visibleIn(topic, delivered.group, 0);
+      });
+    }
   }
 
-  #receipts(group: string, topicName: string, receipts: readonly PopReceiptFields[]): PopReceipt[] | ErrorCode {
+  #receipt(group: string, topicName: string, { queueId, checkpoint, offset }: PopReceiptFields): PopReceipt | ErrorCode {
     const { context } = this.#parts;
     const refusal = popRefusal(context, group);
     if (refusal !== null) return refusal;
     const topic = context.state.topics.named(topicName);
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
-    return receipts.map(({ queueId, checkpoint, offset }) => [group, topic.id, queueId, checkpoint, offset] as const);
+    return [group, topic.id, queueId, checkpoint, offset];
   }
 }
 

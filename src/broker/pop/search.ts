@@ -6,13 +6,15 @@ import { queueKey } from '../topics/state.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import { type KeyedStep, keyedStep, plainStep } from './by-key/keyed-pops.ts';
 import type { Checkpoint } from './checkpoints.ts';
+import type { Take } from './plans.ts';
 import type { PopQueue, Skipped } from './pop-queue.ts';
 import { mayBeSuspect } from './redelivery.ts';
 import { type Reservations, WHOLE_QUEUE } from './reservations.ts';
 
 /** The queue that serves a pop, and the step to take there (attempts.ts). */
 export type PopSource = { readonly group: string; readonly queue: QueueState; readonly from: number } & (
-  | { readonly step: 'take' | 'takeAhead' | 'forget' | KeyedStep; readonly checkpoint: null }
+  | { readonly step: 'take' | 'forget' | KeyedStep; readonly checkpoint: null }
+  | { readonly step: 'takeAhead'; readonly checkpoint: null; readonly takes: readonly Take[] }
   | { readonly step: 'redeliver'; readonly checkpoint: Checkpoint }
 );
 
@@ -50,7 +52,10 @@ export const REST_MS = 1_000;
 /** From this fraction of a limit on checkpoints, retries that are due go before new messages. */
 const CROWDED = 0.75;
 
-/** Chooses the queue that serves a pop. Queues take turns, and reserved messages are left out. */
+/**
+ * Chooses the queues that serve a pop: find() the first, and further() those that fill its answer. Queues take turns, and reserved messages
+ * are left out.
+ */
 export class PopSearch {
   readonly #state: BrokerStateMachine;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -76,29 +81,74 @@ export class PopSearch {
    * delivered again already, or at which a rest is over; Infinity: none are invisible, and no queue rests
    */
   find(topic: TopicState, request: PopRequest, logTimeMs: number, withoutSuspects = false): PopSource | number {
-    const { group, queueId } = request;
-    const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
-    const resting = this.#resting.size === 0 ? undefined : this.#resting.get(keyOf(group, topic));
-    const nowMs = resting === undefined ? 0 : this.#clock.monotonicMs();
-    const never = Number.POSITIVE_INFINITY;
-    const search = { request, queues, logTimeMs, withoutSuspects, resting, nowMs, visibleMs: never, restEndMs: never };
+    const { group } = request;
+    const search = this.#begin(topic, request, logTimeMs, withoutSuspects);
     const turn = this.#turns.get(group)?.get(topic) ?? { nextNew: 0, nextDue: 0, credit: 1 };
     const found = topic.priorities === 0 ? this.#findInTurn(search, turn) : this.#findHighest(search, turn);
-    if (found === null) return Math.min(search.visibleMs, logTimeMs + Math.ceil(search.restEndMs - nowMs));
+    if (found === null) return Math.min(search.visibleMs, logTimeMs + Math.ceil(search.restEndMs - search.nowMs));
     turn[found.checkpoint === null ? 'nextNew' : 'nextDue'] = found.queue.queueId + 1;
     this.#turns.set(group, (this.#turns.get(group) ?? new WeakMap()).set(topic, turn));
     return found;
   }
 
-  /** The source for the next message of a queue, before it is stored. null unless the pop would get it, whatever it contains. */
-  findAhead(queue: QueueState, { group, queueId, ordered, byKey, tagHashes, filter }: PopRequest): PopSource | null {
-    const { controls, pop } = this.#state;
-    const isPlain = !ordered && byKey === undefined && tagHashes.length === 0 && filter === undefined && queue.topic.priorities === 0;
-    if (!isPlain || (queueId >= 0 && queueId !== queue.queueId) || controls.of(group) !== undefined) return null;
-    const popped = pop.queue(group, queue.topic.id, queue.queueId);
-    const isCaughtUp =
-      popped?.cursor === queue.nextOffset && popped.waiting.size === 0 && this.#reservations.cursor(group, queue) === undefined;
-    return isCaughtUp ? { group, queue, from: queue.nextOffset, step: 'takeAhead', checkpoint: null } : null;
+  /**
+   * The sources of new messages that may join those of the first. The caller reserves the messages of each before it asks for the next, and
+   * stops at one that it cannot use. The next pop begins there.
+   */
+  *further({ group, queue: first }: PopSource, request: PopRequest, logTimeMs: number): Iterable<PopSource> {
+    const { topic } = first;
+    const search = this.#begin(topic, request, logTimeMs, false);
+    const turn = this.#turns.get(group)?.get(topic);
+    const hasPriorities = topic.priorities > 0;
+    const { length } = topic.queues;
+    for (let i = 1; i <= length; i++) {
+      const queue = topic.queues[hasPriorities ? length - i : (first.queueId + i) % length] as QueueState;
+      const source = queue === first ? null : this.#newIn(search, queue);
+      if (source !== null) {
+        if (source.step !== 'take' && (source.step !== 'pick' || request.byKey === undefined)) return;
+        yield source;
+        if (turn !== undefined) turn.nextNew = queue.queueId + 1;
+      }
+      if (hasPriorities && this.#holdsUpLower(search, queue)) return;
+    }
+  }
+
+  /**
+   * Where a pop can take messages before they are stored: in the queues in which its group has taken all others. There are none unless the
+   * pop would get those messages whatever they contain.
+   * @param growing the queues for which sends are proposed
+   */
+  *ahead(topic: TopicState, growing: Iterable<QueueState>, request: PopRequest, logTimeMs: number): Iterable<Omit<Take, 'count'>> {
+    const { group, queueId, ordered, byKey, tagHashes, filter } = request;
+    if (ordered || byKey !== undefined || tagHashes.length > 0 || filter !== undefined) return;
+    const search = topic.priorities === 0 ? null : this.#begin(topic, request, logTimeMs, false);
+    for (const queue of search?.queues.toReversed() ?? growing) {
+      if (search !== null && this.#holdsUpLower(search, queue)) return;
+      const popped = this.#state.pop.queue(group, topic.id, queue.queueId);
+      const initial = request.from === 'first' ? queue.minOffset : WHOLE_QUEUE;
+      const from = this.#reservations.cursor(group, queue) ?? this.#state.pop.cursor(group, topic.id, queue.queueId, initial);
+      const isCaughtUp = from >= queue.nextOffset && from !== WHOLE_QUEUE && (popped?.waiting.size ?? 0) === 0;
+      if (isCaughtUp && (queueId < 0 || queueId === queue.queueId)) yield { queue, from };
+    }
+  }
+
+  #begin(topic: TopicState, request: PopRequest, logTimeMs: number, withoutSuspects: boolean): Search {
+    const { group, queueId } = request;
+    const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
+    const resting = this.#resting.size === 0 ? undefined : this.#resting.get(keyOf(group, topic));
+    const nowMs = resting === undefined ? 0 : this.#clock.monotonicMs();
+    const never = Number.POSITIVE_INFINITY;
+    return { request, queues, logTimeMs, withoutSuspects, resting, nowMs, visibleMs: never, restEndMs: never };
+  }
+
+  #newIn(search: Search, queue: QueueState): PopSource | null {
+    search.queues = [queue];
+    return this.#findNew(search, 0);
+  }
+
+  /** Whether a queue has messages that must be delivered before those of a lower priority. */
+  #holdsUpLower(search: Search, queue: QueueState): boolean {
+    return this.#newIn(search, queue) !== null || this.#findDue(search, 0) !== null || this.#isAboutToFree(search.request.group, queue);
   }
 
   #findInTurn(search: Search, turn: Turn): PopSource | null {

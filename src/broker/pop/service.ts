@@ -4,6 +4,7 @@ import { noTopicText } from '../../protocol/names.ts';
 import { MAX_POP_MESSAGES, type PopRequest } from '../../protocol/operations/pops.ts';
 import { OPERATIONS, Op, type RequestBody } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
+import { batchCount } from '../../protocol/record-batch.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import { refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
@@ -18,18 +19,23 @@ import { causeOf } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { AbandonedPops } from './abandoned-pops.ts';
+import { PopAcks } from './acks.ts';
 import { sendMessages, sendNothing } from './answer.ts';
+import { Arrivals } from './arrivals.ts';
 import { PopAttempts } from './attempts.ts';
 import { isRoomShared } from './by-key/waiting-room.ts';
 import { ConsumerRegistry, type KnownConsumer } from './consumer-registry.ts';
+import { PopDeliveries } from './deliveries.ts';
 import { FilterClaims } from './filter-claims.ts';
 import { GatewayConsumers } from './gateway-consumers.ts';
 import { isLongSearch, LongSearches } from './long-searches.ts';
 import { OpenPop, OpenPops } from './open-pop.ts';
-import { type Deliver, type Outcome, type Park, RETRY, type Refusal, refusal } from './outcome.ts';
+import { type Deliver, type Done, type Outcome, type Park, RETRY, type Refusal, refusal } from './outcome.ts';
 import { ParkedPops } from './parked-pops.ts';
+import { Room } from './plans.ts';
 import { PopDeadLetters } from './pop-dead-letters.ts';
 import { placeOf } from './pop-queue.ts';
+import { PopReads } from './pop-reads.ts';
 import { MAX_INVISIBLE_MS, PopReceipts, popRefusal } from './pop-receipts.ts';
 import { PopStarts } from './pop-starts.ts';
 import { type Reservation, Reservations } from './reservations.ts';
@@ -44,8 +50,11 @@ const MAX_FAILURES = 3;
  * scarce. Only an acknowledgement in its own topic wakes it sooner.
  */
 const RECHECK_MS = 1_000;
-/** Takes that a send may add to its write group. With more waiting groups, their pops are woken over several turns after apply. */
-const MAX_TAKES_AHEAD = 4;
+/**
+ * Pops that may take messages in one write group with their sends, and groups that may wait at a topic for this. Other pops are woken after
+ * apply, over several turns.
+ */
+const MAX_AHEAD = { pops: 64, groups: 4 } as const;
 
 /** Another entry took the messages first, or retention has deleted them. There may be more. */
 const LOST_RACE: ReadonlySet<ErrorCode> = new Set(['FENCED', 'OFFSET_OUT_OF_RANGE', 'MESSAGE_NOT_FOUND']);
@@ -57,7 +66,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  * The replicated state (`state.ts`) has a cursor for each group and queue, and a checkpoint for each delivery: its unacknowledged messages,
  * and the log time until which they are invisible. No timer changes that state. When the time is over, the next pop finds the checkpoint
- * and delivers it again. `pop-receipts.ts` serves the requests that follow a delivery. All else here is the leader's memory.
+ * and delivers it again. `acks.ts` and `pop-receipts.ts` serve the requests that follow a delivery. All else is the leader's memory.
  *
  * ## The life of a pop
  *
@@ -68,16 +77,24 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  *  1. Check. Leadership, topic and permissions may have changed whenever the pop has waited.
  *  2. Search. The group's pause and limits say how many messages it may get (`controls/pop-gate.ts`), and `search.ts` finds their source.
- *  3. Attempt. It reserves the messages (`reservations.ts`), reads them and proposes an entry (`attempts.ts`). Some attempts only clear
- *     the way: they commit a new group's start, make dead letters, pass removed jobs, or read ordering keys (`by-key/keyed-pops.ts`).
+ *  3. Attempt. It reserves the messages (`reservations.ts`) and reads them (`attempts.ts`). New messages of further queues fill the answer,
+ *     and one entry takes them all (`deliveries.ts`). Some attempts only clear the way: they commit a new group's start, make dead letters,
+ *     pass removed jobs, or read ordering keys (`by-key/keyed-pops.ts`).
  *  4. Act. Each of these steps can end with an `Outcome`, and `#act()` carries it out. A pop that may not be parked any more gets an empty
  *     answer.
  *
  * A client that has lost its connection repeats its pop with the same request key. If the first pop is still open, the second is its
  * *heir*. A *suspect* is a message that may have killed its consumers (`redelivery.ts`); a consumer gets one at a time.
  *
- * One shortcut skips the search: a plain parked pop takes a single message in the write group of its send (`messageProposed()`). Apply
- * checks that take like any other. If the send has stored nothing, the take is fenced and the pop searches again.
+ * ## One round of consensus for a job
+ *
+ * Send, take and acknowledgement are three entries, but usually only the send causes a write.
+ *
+ *  - Before a write group closes, parked pops take the messages that are on their way to the queues (`#takeAhead()`, `arrivals.ts`). Apply
+ *    checks that take like any other. If a send has stored nothing, the take is fenced and the pop searches again. A pop with a filter,
+ *    an order or a rate must see the messages first, so it takes them one round later.
+ *  - A worker keeps several pops open, so one is parked while the others are being served (`client/pop/pop-fetcher.ts`).
+ *  - An acknowledgement waits for the next write group. If it frees a key or a place, the next take joins its group instead (`acks.ts`).
  *
  * ## The life of a delivery
  *
@@ -109,20 +126,27 @@ export class PopService implements Lifecycle {
   readonly #longSearches: LongSearches;
   readonly #starts: PopStarts;
   readonly #attempts: PopAttempts;
+  readonly #deliveries: PopDeliveries;
+  readonly #gathered: GatheredCommands;
+  readonly #arrivals = new Arrivals();
+  /** Topics with sends in the open write group, and with parked pops. */
+  readonly #growing = new Set<TopicState>();
   readonly #parked: ParkedPops;
   readonly #gatewayConsumers: GatewayConsumers;
   readonly #sqlFilters: SqlFilters;
   readonly #filterClaims: FilterClaims;
   #isDraining = false;
   readonly abandoned: AbandonedPops;
+  readonly acks: PopAcks;
   readonly receipts: PopReceipts;
   readonly registry: ConsumerRegistry;
   readonly gate: PopGate;
 
-  constructor(context: BrokerContext, commands: PendingCommands, acks: GatheredCommands, reader: Reader) {
+  constructor(context: BrokerContext, commands: PendingCommands, gathered: GatheredCommands, reader: Reader) {
     const reservations = this.#reservations;
     this.#context = context;
     this.#commands = commands;
+    this.#gathered = gathered;
     this.#sources = new PopSearch(context.state, context.clock, reservations);
     this.#longSearches = new LongSearches(context);
     this.#starts = new PopStarts(context, commands);
@@ -134,9 +158,12 @@ export class PopService implements Lifecycle {
     this.registry = new ConsumerRegistry(context.clock);
     this.gate = new PopGate(context, commands, (topicId, group) => this.#parked.wakeGroup(topicId, group));
     const deadLetters = new PopDeadLetters(context, commands, reader);
-    const shared = { context, commands, deadLetters, gate: this.gate, registry: this.registry };
-    this.#attempts = new PopAttempts({ ...shared, reader, sqlFilters: this.#sqlFilters, search: this.#sources });
-    this.receipts = new PopReceipts({ ...shared, acks, reservations, parked: this.#parked, consumers: this.#gatewayConsumers });
+    const reads = new PopReads(context, reader, this.#sqlFilters);
+    const shared = { context, commands, deadLetters, reads, gate: this.gate, registry: this.registry, parked: this.#parked };
+    this.acks = new PopAcks({ ...shared, gathered });
+    this.receipts = new PopReceipts({ ...shared, reservations, consumers: this.#gatewayConsumers });
+    this.#deliveries = new PopDeliveries({ ...shared, receipts: this.receipts });
+    this.#attempts = new PopAttempts({ ...shared, reader, deliveries: this.#deliveries, search: this.#sources });
   }
 
   isWaitedFor(group: string): boolean {
@@ -200,7 +227,7 @@ export class PopService implements Lifecycle {
   #check(pop: OpenPop, hasBudget = false): void {
     assert(pop.state === 'ready', 'a pop that waits is not served');
     if (pop.earlier !== null) {
-      this.#attempts.repeat(pop, pop.earlier, this.#beginAttempt(pop, null));
+      this.#deliveries.repeat(pop, pop.earlier, this.#beginAttempt(pop));
       return;
     }
     const topic = this.#topicOf(pop);
@@ -232,7 +259,7 @@ export class PopService implements Lifecycle {
     if (from === 'first' && pop.consumer === null) this.#starts.commitFirst(topic, pop.request);
     const consumer = this.#consumerOf(pop);
     if (from === 'last' && !this.#starts.areKnown(topic, group)) {
-      const done = this.#beginAttempt(pop, null);
+      const done = this.#beginAttempt(pop);
       this.#starts.commit(topic, pop.request, (error) => {
         if (error === null) this.#context.observations.skipped.report(group, pop.session, this.#context.metrics);
         done(error === null ? RETRY : refusal(error));
@@ -251,20 +278,28 @@ export class PopService implements Lifecycle {
 
   #attempt(pop: OpenPop, source: PopSource): void {
     const consumer = this.#consumerOf(pop);
-    const reservation = this.#reservations.open(source.group, source.queue);
+    const reservations: Reservation[] = [];
+    const reserve = (queue: QueueState): Reservation => {
+      const reservation = this.#reservations.open(source.group, queue);
+      reservations.push(reservation);
+      return reservation;
+    };
+    const reservation = reserve(source.queue);
     const permit = this.gate.reserve(pop.request, reservation);
-    this.#attempts.run({ pop, consumer, source, reservation, permit, done: this.#beginAttempt(pop, reservation) });
+    this.#attempts.run({ pop, consumer, source, reservation, reserve, permit, done: this.#beginAttempt(pop, reservations) });
   }
 
-  /** @returns the function that ends the attempt */
-  #beginAttempt(pop: OpenPop, reservation: Reservation | null): (outcome: Outcome) => void {
+  /** @param reservations the attempt may add to them @returns the function that ends the attempt */
+  #beginAttempt(pop: OpenPop, reservations: readonly Reservation[] = []): Done {
     pop.become('attempting');
     pop.obstacle = null;
     return (outcome) => {
+      const [first = null] = reservations;
+      const delivered = new Set(outcome.kind === 'deliver' ? outcome.parts.map(({ queue }) => queue) : []);
       pop.become('ready');
-      reservation?.release(outcome.kind === 'deliver');
-      this.#act(pop, outcome.kind === 'refuse' ? this.#afterFailure(pop, outcome, reservation) : outcome);
-      if (reservation !== null) this.#parked.wakeGroup(reservation.queue.topic.id, reservation.group);
+      for (const reservation of reservations) reservation.release(delivered.has(reservation.queue));
+      this.#act(pop, outcome.kind === 'refuse' ? this.#afterFailure(pop, outcome, first) : outcome);
+      if (first !== null) this.#parked.wakeGroup(first.queue.topic.id, first.group);
     };
   }
 
@@ -292,12 +327,16 @@ export class PopService implements Lifecycle {
     else unreachable(outcome);
   }
 
-  #deliver(pop: OpenPop, delivery: Deliver): void {
+  #deliver(pop: OpenPop, { parts }: Deliver): void {
     const { state } = this.#context;
     const recipient = pop.heir ?? pop;
     const { request } = recipient;
-    const { checkpoint, baseOffset: from, count } = delivery.messages;
-    const delivered = { ...placeOf(request.group, delivery.queue), checkpoint, from, to: from + count };
+    const delivered = parts.map(({ queue, messages: { checkpoint, baseOffset: from, count } }) => ({
+      ...placeOf(request.group, queue),
+      checkpoint,
+      from,
+      to: from + count,
+    }));
     if (recipient.isGone || state.controls.isPaused(request.group) || this.#withdrawal(recipient) !== null) {
       pop.become('returning');
       this.receipts.giveBack(delivered, request.topic, () => this.#answerEmpty(pop));
@@ -306,11 +345,14 @@ export class PopService implements Lifecycle {
     this.#open.close(pop);
     if (recipient !== pop) this.#open.close(recipient);
     this.#gatewayConsumers.answered(request, recipient.key, delivered);
-    const popped = state.pop.queue(request.group, delivered.topicId, delivered.queueId);
-    const given = popped?.checkpoints.get(checkpoint);
-    if (popped !== undefined && given !== undefined)
-      this.registry.delivered(this.#consumerOf(recipient), popped, given, request.invisibleMs);
-    sendMessages(this.#context, recipient, delivery, given);
+    const [given] = delivered.map(({ group, topicId, queueId, checkpoint: id }) => {
+      const popped = state.pop.queue(group, topicId, queueId);
+      const checkpoint = popped?.checkpoints.get(id);
+      if (popped !== undefined && checkpoint !== undefined)
+        this.registry.delivered(this.#consumerOf(recipient), popped, checkpoint, request.invisibleMs);
+      return checkpoint;
+    });
+    sendMessages(this.#context, recipient, parts, given);
   }
 
   #park(pop: OpenPop, { topic, forMs }: Park): void {
@@ -359,15 +401,46 @@ export class PopService implements Lifecycle {
     }
     this.#filterClaims.release(session, group, topic);
     this.registry.ended(session, group, topic);
+    // It is about to wait for its last acknowledgements.
+    this.#gathered.hurry();
     session.respond(Op.popEnd, requestId, {});
   }
 
-  /** A take in the same write group as its message saves a waiting consumer one round of consensus. */
-  messageProposed(queue: QueueState): void {
-    for (const pop of this.#parked.oldest(queue.topic.id, MAX_TAKES_AHEAD)) {
-      const source = this.#sources.findAhead(queue, pop.request);
-      if (source !== null && !pop.isGone && !('code' in this.#topicOf(pop)) && this.#parked.release(pop)) this.#attempt(pop, source);
+  /** A batch was proposed that apply is expected to store. Costs two look-ups if no pop waits for its topic. */
+  batchProposed(queue: QueueState, index: number, batch: Uint8Array): void {
+    const { topic } = queue;
+    if (!this.#parked.hasAny(topic.id) && !this.#arrivals.has(topic)) return;
+    this.#arrivals.add({ index, queue, messages: batchCount(batch, 0), bytes: batch.length });
+    if (this.#growing.size === 0) this.#context.replica.beforeGroupCloses(() => this.#takeAhead());
+    this.#growing.add(topic);
+  }
+
+  /** A take in the same write group as its messages saves a waiting consumer one round of consensus. */
+  #takeAhead(): void {
+    const topics = [...this.#growing];
+    this.#growing.clear();
+    let left = MAX_AHEAD.pops;
+    for (const topic of topics) {
+      for (const line of this.#parked.linesOf(topic.id, MAX_AHEAD.groups)) {
+        for (const pop of line) {
+          const source = this.#sourceAhead(pop, topic);
+          if (source === null || !this.#parked.release(pop)) break;
+          this.#attempt(pop, source);
+          if (--left === 0) return;
+        }
+      }
     }
+  }
+
+  #sourceAhead(pop: OpenPop, topic: TopicState): PopSource | null {
+    const { group } = pop.request;
+    const logTimeMs = this.#context.replica.logTimeMs();
+    if (pop.isGone || this.gate.limitsRate(group, topic.name) || this.gate.admit(pop, topic, logTimeMs) !== null) return null;
+    const starts = this.#sources.ahead(topic, this.#arrivals.queuesOf(topic), pop.request, logTimeMs);
+    const takes = this.#arrivals.takes(starts, new Room(this.#context, pop.request));
+    const [first] = takes;
+    if (first === undefined || 'code' in this.#topicOf(pop)) return null;
+    return { group, queue: first.queue, from: first.from, step: 'takeAhead', checkpoint: null, takes };
   }
 
   /** A queue grew. Costs one look-up if no pop waits for its topic. */
@@ -377,6 +450,7 @@ export class PopService implements Lifecycle {
 
   /** Called after each run of applied entries: wakes the pops that these may serve. */
   afterApply(): void {
+    this.#arrivals.applied(this.#context.state.appliedIndex);
     this.#parked.wakeGrown();
   }
 
@@ -421,6 +495,7 @@ export class PopService implements Lifecycle {
   leadershipLost(): void {
     this.#reservations.clear();
     this.#sources.clear();
+    this.#arrivals.clear();
     this.#context.state.pop.dropWatchers();
     this.registry.clear();
     this.#filterClaims.clear();

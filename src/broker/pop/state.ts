@@ -95,8 +95,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   /** The messages that are with consumers. Below feature level 8, those that wait for a retry count, too. */
-  inProgress(group: string, topicId: number, logTimeMs: number): InProgress {
-    return this.#index.inProgress(group, topicId, logTimeMs);
+  inProgress(group: string, topicId: number, logTimeMs: number, countOf?: (checkpoint: Checkpoint) => number): InProgress {
+    return this.#index.inProgress(group, topicId, logTimeMs, countOf);
   }
 
   /** Messages that wait for their ordering key, over all groups. */
@@ -131,11 +131,15 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
         return this.#look(command);
       case 'popPick':
         return this.#pick(command, entry);
+      case 'popTakeMany':
+        return this.#takeMany(command, entry);
       case 'popRevive':
       case 'popRescue':
         return this.#revive(command, entry);
       case 'popAck':
         return { error: 0, results: this.#ackAll(command.receipts) };
+      case 'popAckRanges':
+        return { error: 0, results: this.#ackRanges(command) };
       case 'popChange':
       case 'popChangePhase':
         return this.#change(command, entry);
@@ -165,6 +169,19 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const removed = this.removed.between(queue, from, queue.cursor);
     if (removed.length > 0) this.#ackAll(removed.map((offset) => [queue.group, queue.topicId, queue.queueId, id, offset]));
     return DONE;
+  }
+
+  #takeMany({ group, topicId, invisibleMs, takes, picks }: CommandOf<'popTakeMany'>, entry: AppliedEntry): CommandResult {
+    const results = takes.map(([queueId, from, count]) =>
+      this.#take({ type: 'popTake', group, topicId, queueId, from, count, invisibleMs }, entry),
+    );
+    for (const [queueId, from, distances, after] of picks) {
+      const queue = this.queue(group, topicId, queueId);
+      const isUnfinished = (offset: number): boolean => queue?.checkpointWith(offset) !== undefined || queue?.waiting.has(offset) === true;
+      if (after.some(isUnfinished)) results.push(refused('FENCED'));
+      else results.push(this.#pick({ type: 'popPick', group, topicId, queueId, from, distances, invisibleMs }, entry));
+    }
+    return results.includes(DONE) ? DONE : (results[0] ?? refused('FENCED'));
   }
 
   /** @returns the queue whose cursor the command may move. It is made if the group has not popped it before */
@@ -264,18 +281,39 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const touched = new Set<PopQueue>();
     const errors = receipts.map(([group, topicId, queueId, id, offset]) => {
       const queue = this.queue(group, topicId, queueId);
-      const checkpoint = queue?.checkpoints.get(id);
-      // The messages were delivered again, or are done. For the client this is the same: the receipt has expired.
-      if (queue === undefined || checkpoint === undefined || !checkpoint.contains(offset)) return ERRORS.RECEIPT_EXPIRED.number;
-      // The message is done, or has a newer receipt. Then it could be delivered again even though this acknowledgement had succeeded.
-      if (!queue.ack(checkpoint, offset)) return ERRORS.RECEIPT_EXPIRED.number;
-      if (checkpoint.left === 0) this.#remove(queue, checkpoint);
-      queue.watcher?.finished(offset);
+      if (queue === undefined || !this.#ack(queue, queue.checkpoints.get(id), offset)) return ERRORS.RECEIPT_EXPIRED.number;
       touched.add(queue);
       return 0;
     });
     for (const queue of touched) this.#moved(queue);
     return errors;
+  }
+
+  #ackRanges({ group, topicId, ranges }: CommandOf<'popAckRanges'>): number[] {
+    const touched = new Set<PopQueue>();
+    const expired: number[] = [];
+    let position = 0;
+    for (const [queueId, id, from, count] of ranges) {
+      const queue = this.queue(group, topicId, queueId);
+      const checkpoint = queue?.checkpoints.get(id);
+      const expiredBefore = expired.length;
+      for (let offset = from; offset < from + count; offset++, position++)
+        if (queue === undefined || !this.#ack(queue, checkpoint, offset)) expired.push(position);
+      if (queue !== undefined && expired.length - expiredBefore < count) touched.add(queue);
+    }
+    for (const queue of touched) this.#moved(queue);
+    return expired;
+  }
+
+  /** @returns false if the receipt has expired */
+  #ack(queue: PopQueue, checkpoint: Checkpoint | undefined, offset: number): boolean {
+    // The messages were delivered again, or are done. For the client this is the same.
+    if (checkpoint === undefined || !checkpoint.contains(offset)) return false;
+    // The message is done, or has a newer receipt. Then it could be delivered again even though this acknowledgement had succeeded.
+    if (!queue.ack(checkpoint, offset)) return false;
+    if (checkpoint.left === 0) this.#remove(queue, checkpoint);
+    queue.watcher?.finished(offset);
+    return true;
   }
 
   #change(command: CommandOf<'popChange' | 'popChangePhase'>, entry: AppliedEntry): CommandResult {

@@ -44,6 +44,8 @@ const NO_OFFSET = -1;
 /** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next one. */
 const UNCERTAIN = Number.NaN;
 
+type BatchListener = (queue: QueueState, index: number, batch: Uint8Array) => void;
+
 /**
  * Highest codec that batches may use. Until the group's upgrade is complete, consumers may still run the previous release, which cannot
  * read newer codecs.
@@ -61,18 +63,18 @@ export class ProduceService implements Lifecycle {
   readonly #limits: BatchLimits;
   #pending: PendingSends;
   readonly #isFull: () => boolean;
-  readonly #onSingle: (queue: QueueState) => void;
+  readonly #onProposed: BatchListener;
   readonly #explain = (error: number, part: SendPart): string => sendCause(this.#context, errorCodeOf(error), part);
   readonly #uncommitted = new UncommittedSequences();
 
   /**
    * @param isFull whether sends are rejected because the disks are full
-   * @param onSingle called after a batch of one message was proposed for a queue
+   * @param onProposed called after a batch was proposed that is meant to enter its queue at apply
    */
-  constructor(context: BrokerContext, isFull: () => boolean, onSingle: (queue: QueueState) => void) {
+  constructor(context: BrokerContext, isFull: () => boolean, onProposed: BatchListener) {
     const { limits } = context;
     this.#isFull = isFull;
-    this.#onSingle = onSingle;
+    this.#onProposed = onProposed;
     this.#context = context;
     this.#limits = { ...limits, maxCount: 65_535, maxCodec: NEWEST_CODEC, knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS };
     this.#pending = new PendingSends(limits.maxPendingSends);
@@ -213,7 +215,7 @@ export class ProduceService implements Lifecycle {
     const placed = !isGuarded && (batchFlags(batch, 0) & DEFERRED_FLAGS) === 0;
     if (next) this.#track(queue, batch, index, placed);
     metrics.messagesIn(topicName, batchCount(batch, 0), batch.length);
-    if (placed && batchCount(batch, 0) === 1) this.#onSingle(queue);
+    if (placed) this.#onProposed(queue, index, batch);
     if (gather === null) return null;
     const mode = Math.max(request.replication, topic.replication, ReplicationMode.leader);
     // A batch whose sequence apply may reject must wait for apply, or a rejected batch would be acknowledged.

@@ -30,6 +30,8 @@ export class GatheredCommands {
   #waiting: Proposed[] = [];
   /** Sum of sizeOf() of the waiting commands. */
   #waitingSize = 0;
+  /** The waiting commands are urgent, whatever their requests say. */
+  #isHurried = false;
 
   constructor(context: BrokerContext, commands: PendingCommands) {
     this.#context = context;
@@ -45,7 +47,14 @@ export class GatheredCommands {
     else if (this.#hasCapacity(sizeOf(command))) {
       this.#waiting.push(request);
       this.#waitingSize += sizeOf(command);
+      if (asked.mayWait !== true) this.hurry();
     } else done('BUSY', [], 0, null);
+  }
+
+  /** The commands that were given so far do not wait for other entries any longer. */
+  hurry(): void {
+    this.#isHurried = this.#waiting.length > 0;
+    this.#context.replica.hurry();
   }
 
   #hasCapacity(size: number): boolean {
@@ -61,6 +70,7 @@ export class GatheredCommands {
       if (--left > 0) return;
       this.#inFlight--;
       if (this.#waiting.length > 0) this.#propose(this.#next());
+      if (this.#isHurried) this.hurry();
     };
     this.#commands.proposeTogether(
       requests.map((request) => ({
@@ -85,5 +95,6 @@ export class GatheredCommands {
 
 function sizeOf(command: PlainCommand): number {
   if (command.type === 'transactionOutcomes') return OUTCOME_SIZE * command.transactions.length;
+  if (command.type === 'popAckRanges') return command.ranges.reduce((sum, [, , , count]) => sum + count, 0);
   return command.type === 'popAck' ? command.receipts.length : 1;
 }

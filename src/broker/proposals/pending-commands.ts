@@ -27,6 +27,8 @@ export interface Asked {
   readonly note?: readonly number[];
   /** An earlier attempt was applied, but its effect is no longer of use: apply the command again. */
   readonly redo?: boolean;
+  /** The answer is not urgent, as in ReplicaApi.propose(). */
+  readonly mayWait?: boolean;
 }
 
 /** A command to propose, and its request. */
@@ -129,7 +131,7 @@ export class PendingCommands implements Lifecycle {
     if ((isTrim && this.#retentions.size > 0) || (command.type === 'retentionSet' && this.#trims.size > 0)) return 'NOT_READY';
     // A replica of an older release could not decode it.
     if (levelOf(command) > this.#context.state.featureLevel && command.type !== 'featureLevelRaise') return 'FEATURE_LEVEL';
-    const index = this.#append(this.#named(command, asked), references);
+    const index = this.#append(this.#named(command, asked), references, asked.mayWait === true);
     if (typeof index === 'string') return index;
     this.#waiting.set(index, [{ command, done }]);
     if (isTrim) this.#trims.set(index, command.position);
@@ -153,6 +155,7 @@ export class PendingCommands implements Lifecycle {
       this.#append(
         { type: 'together', referenceCounts, commands },
         requests.flatMap(({ references }) => references),
+        requests.every(({ asked }) => asked.mayWait === true),
       );
     if (typeof index === 'number') this.#waiting.set(index, requests.slice());
     else for (const { done } of requests) done(index, [], 0, null);
@@ -165,7 +168,7 @@ export class PendingCommands implements Lifecycle {
   }
 
   /** @returns the index of the new entry, or why there is none */
-  #append(command: Command, references: readonly DeliveryReference[]): number | ErrorCode {
+  #append(command: Command, references: readonly DeliveryReference[], mayWait: boolean): number | ErrorCode {
     const bare = encodeCommand(command);
     const body = references.length === 0 ? bare : encodeDelivery(bare, references);
     if (body.length > MAX_ENTRY_BODY_BYTES) return 'BAD_REQUEST';
@@ -175,6 +178,7 @@ export class PendingCommands implements Lifecycle {
       0,
       readU32(body, 0),
       body,
+      mayWait,
     );
     return typeof index === 'string' ? refusalCode(index) : index;
   }

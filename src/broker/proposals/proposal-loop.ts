@@ -129,7 +129,10 @@ export class ProposalLoop implements Deadline {
     if (waitMs > 0) deadlines.set(this, Math.min(waitMs, MAX_SLEEP_MS));
     // Log time has reached the due time since the source read it. No entry is in flight whose apply would wake the loop.
     else if (replica.allApplied()) deadlines.set(this, 1);
-    else this.awaitsApply = true;
+    else {
+      this.awaitsApply = true;
+      replica.hurry();
+    }
   }
 }
 

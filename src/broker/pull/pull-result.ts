@@ -25,6 +25,8 @@ export interface ReadRange extends BatchFilter {
   readonly only?: readonly number[] | undefined;
   /** One reference may stand for a series of messages (reference-series.ts). */
   readonly series?: boolean;
+  /** Free bytes to leave before this many batches, for the header of the answer. Missing: enough for that of a pull. */
+  readonly headroomBytes?: (batches: number) => number;
   /** The session that gets the result. Nothing is read from the files for it while it is closed or congested. */
   readonly session: Pick<Session, 'closed' | 'congested'>;
 }
@@ -77,6 +79,11 @@ export class PullResult {
 
   get isFull(): boolean {
     return this.messages >= this.#range.maxMessages;
+  }
+
+  /** undefined: as for a pull. */
+  headroomBytes(batches: number): number | undefined {
+    return this.#range.headroomBytes?.(batches);
   }
 
   /** Whether `only` has none of these messages. */

@@ -270,7 +270,7 @@ export class Reader {
     const passed = { nextOffset, wantedEnd, filteredBytes };
     if (found.length === 0) return { ...passed, batches: [], messages: 0, raw: null, headroomBytes: 0, coldFrom };
     const batches = found.flatMap((one) => this.#describe(one));
-    const headroomBytes = pullHeadroomBytes(batches.length) + referencesBytes(batches);
+    const headroomBytes = answer.headroomBytes(batches.length) ?? pullHeadroomBytes(batches.length) + referencesBytes(batches);
     const raw = new Uint8Array(headroomBytes + sizeBytes);
     let at = headroomBytes;
     for (const { entry, slice } of found) {

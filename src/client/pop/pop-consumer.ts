@@ -188,6 +188,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#closed = true;
     this.#fetcher.follow([]);
     this.#endRouteListener?.();
+    for (const source of this.#allSources()) source.receipts.acks.close();
     this.#handlers.close();
     this.#batches?.giveBack();
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
@@ -195,7 +196,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     await this.#core.within(this.#handlers.idle(), this.#settings.releaseTimeoutMs);
     this.#handlers.abandon();
     await this.#handlers.idle();
-    await Promise.all(this.#allSources().map((source) => source.receipts.settled()));
+    await Promise.all(this.#allSources().map((source) => source.receipts.acks.settled()));
     this.#core.onClosed(this);
   }
 

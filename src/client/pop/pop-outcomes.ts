@@ -5,7 +5,9 @@ import { retryDelayOf } from '../../protocol/operations/group-controls.ts';
 import { backoffMs } from '../backoff.ts';
 import type { HandlerContext } from '../consuming/call-signals.ts';
 import { failedAttempt, NO_FURTHER_ATTEMPT, type RetryRequest, suspendedMs } from '../consuming/failed-messages.ts';
+import type { AckListener } from './pop-acks.ts';
 import type { PopSettings } from './pop-settings.ts';
+import type { PoppedDelivery } from './popped-delivery.ts';
 import { PoppedMessage } from './popped-message.ts';
 
 /** The delay of a popped message is a time, and the client does not know the levels that a broker group has set. */
@@ -54,7 +56,7 @@ export class PopOutcomes {
       return settlement.isDone ? null : 0;
     }
     if (retry === null) {
-      this.#track(delivery.ack());
+      this.#finish(delivery);
       return null;
     }
     const delayMs = this.#delayMs(popped, retry);
@@ -65,7 +67,8 @@ export class PopOutcomes {
 
   /** Acknowledges a message without an attempt. */
   skip({ settlement, delivery }: PoppedMessage): void {
-    this.#track(settlement?.answered ?? delivery.ack());
+    if (settlement === null) this.#finish(delivery);
+    else this.#track(settlement.answered);
   }
 
   /** Returns a message whose handler still runs, without counting an attempt. */
@@ -119,6 +122,13 @@ export class PopOutcomes {
       await delivery.changeInvisibleTime(delayMs);
     }
   }
+
+  #finish(delivery: PoppedDelivery): void {
+    this.#unanswered++;
+    delivery.finish(this.#acknowledged);
+  }
+
+  readonly #acknowledged: AckListener = (error) => (error === null ? this.#answered() : this.#refused(error));
 
   #track(request: Promise<void>): void {
     this.#unanswered++;

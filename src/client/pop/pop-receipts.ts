@@ -1,65 +1,28 @@
-import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
-import { MAX_POP_RECEIPTS, type PopChangeRequest, type PopReceiptFields, receiptExpiredText } from '../../protocol/operations/pops.ts';
+import type { PopChangeRequest, PopReceiptFields } from '../../protocol/operations/pops.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type BackOff, backOff } from './back-off.ts';
+import { PopAcks } from './pop-acks.ts';
 
-interface Waiting extends PopReceiptFields {
-  readonly resolve: () => void;
-  readonly reject: (error: LedgerError) => void;
-}
-
-/** Sends acknowledgements to one broker group. Those that are added while a request is pending are sent together with the next one. */
+/** The requests about messages that were popped from one broker group. */
 export class PopReceipts {
+  readonly acks: PopAcks;
   readonly #core: ClientCore;
   readonly #group: string;
   readonly #topic: string;
   readonly #brokerName: string;
-  #waiting: Waiting[] = [];
-  #busy: Promise<void> | null = null;
 
   constructor(core: ClientCore, group: string, topic: string, brokerName: string) {
+    this.acks = new PopAcks(core, group, topic, brokerName);
     this.#core = core;
     this.#group = group;
     this.#topic = topic;
     this.#brokerName = brokerName;
   }
 
-  /** @throws LedgerError RECEIPT_EXPIRED; CONNECTION_LOST and similar errors if no broker answered: the message may be delivered again */
-  ack(receipt: PopReceiptFields): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.#waiting.push({ ...receipt, resolve, reject });
-      // Handlers that end in the same turn share a request.
-      this.#busy ??= Promise.resolve().then(() => this.#send());
-    });
-  }
-
   /** @throws LedgerError BAD_REQUEST */
   backOff(forMs: number): BackOff {
     return backOff(this.#core, this.#group, this.#brokerName, forMs);
-  }
-
-  /** Resolves when all acknowledgements have been answered. */
-  async settled(): Promise<void> {
-    while (this.#busy !== null) await this.#busy;
-  }
-
-  async #send(): Promise<void> {
-    while (this.#waiting.length > 0) {
-      const sent = this.#waiting.splice(0, MAX_POP_RECEIPTS);
-      const receipts = sent.map(({ queueId, checkpoint, offset }) => ({ queueId, checkpoint, offset }));
-      try {
-        const { body } = await this.#core.askLeader(this.#brokerName, Op.popAck, { group: this.#group, topic: this.#topic, receipts });
-        sent.forEach(({ resolve, reject }, i) => {
-          const error = body.errors[i] ?? 0;
-          if (error === 0) resolve();
-          else reject(new LedgerError(errorCodeOf(error), receiptExpiredText({ topic: this.#topic, ...receipts[i] })));
-        });
-      } catch (error) {
-        for (const { reject } of sent) reject(error as LedgerError);
-      }
-    }
-    this.#busy = null;
   }
 
   /**

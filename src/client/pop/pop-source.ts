@@ -1,5 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
-import type { PopRequest, PopResponse } from '../../protocol/operations/pops.ts';
+import { MAX_POP_QUEUES, type PopDelivery, type PopRequest, type PopResponse } from '../../protocol/operations/pops.ts';
 import { Op } from '../../protocol/operations.ts';
 import { detachFew } from '../arrival.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -8,6 +8,7 @@ import { type MessageFilter, wanted } from '../consuming/message-filter.ts';
 import { ANSWER_GRACE_MS } from '../link.ts';
 import { type MessageRecipient, ReceivedBatch } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import type { AckListener } from './pop-acks.ts';
 import { PopReceipts } from './pop-receipts.ts';
 import { PoppedDelivery } from './popped-delivery.ts';
 import { PoppedMessage } from './popped-message.ts';
@@ -89,8 +90,20 @@ export class PopSource {
     const maxBytes = this.#maxBytes;
     const size = this.#isByKey ? { ordered: true, maxMessages: 1, byKey: { maxMessages } } : { maxMessages };
     const refused = this.#wasRefused && { wasRefused: true };
-    const request = { ...this.#request, from: this.#from, ...size, maxBytes, waitMs, skipsExpired: true, ...refused, ...who };
+    const request = {
+      ...this.#request,
+      from: this.#from,
+      ...size,
+      maxBytes,
+      waitMs,
+      skipsExpired: true,
+      maxQueues: MAX_POP_QUEUES,
+      ...refused,
+      ...who,
+    };
     this.#isKnown = true;
+    // The pop may need a key or a place that these free.
+    this.receipts.acks.send();
     // A worker pops again anyway, and its program must hear that a limit stops it.
     const options = who.consumer?.kind === 'handler' ? ({ final: 'TOO_MANY' } as const) : {};
     const answer = this.#core.askLeader(this.brokerName, Op.pop, request, waitMs + ANSWER_GRACE_MS, options);
@@ -106,23 +119,44 @@ export class PopSource {
     if (body.checkpoint === 0) return null;
     if (this.#isByKey) this.#noteOrder(body);
     if (clock.monotonicMs() - askedMs < SOON_MS) this.#maxBytes = Math.min(this.#request.maxBytes, maxBytes * 2);
+    const { acks } = this.receipts;
+    const { controls } = body;
+    acks.hasRanges = body.hasRanges === true;
+    acks.freesOthers = this.#request.ordered || this.#isByKey || controls?.isLimited === true || controls?.order !== undefined;
     const popped: PoppedMessage[] = [];
-    const batches = this.#matching(body, raw);
-    const expired = body.rate && new Set(body.rate.expired);
-    for (let offset = body.baseOffset; offset < body.baseOffset + body.count; offset++) {
-      if (isAcked(body, offset)) continue;
-      const receipt = { queueId: body.queueId, checkpoint: body.checkpoint, offset };
-      const batch = batches.get(offset);
-      const message = batch && new PoppedMessage(batch, new PoppedDelivery(body.attempts, receipt, this.receipts, body.controls));
-      if (message !== undefined && !this.#expiry.skips(message, expired?.has(offset))) popped.push(message);
-      // The filter rejects this message, or it has expired. Acknowledge it, or it would be delivered again and again.
-      else this.receipts.ack(receipt).catch((error: LedgerError) => this.#notAcked(error));
+    let at = 0;
+    for (const delivery of [body, ...(body.more ?? [])]) {
+      this.#addMessages(popped, body, delivery, this.#batchesOf(delivery, raw.subarray(at)));
+      for (const { sizeBytes } of delivery.batches) at += sizeBytes;
     }
     if (body.isolate === true) for (const { delivery } of popped) delivery.mustIsolate = true;
     if (body.rate !== undefined) for (const { delivery } of popped) delivery.rateCostMs = body.rate.costMs;
     // A handler may keep one of them for a long time.
     detachFew(popped, raw.length);
     return popped;
+  }
+
+  /** Adds the messages of one queue to `popped`. @param batches in the order of their offsets */
+  #addMessages(popped: PoppedMessage[], { rate, controls }: PopResponse, delivery: PopDelivery, batches: readonly ReceivedBatch[]): void {
+    const { queueId, checkpoint, baseOffset, count, attempts } = delivery;
+    const expired = rate && new Set(rate.expired);
+    for (let offset = baseOffset, next = 0; offset < baseOffset + count; offset++) {
+      if (isAcked(delivery, offset)) continue;
+      while ((batches[next + 1]?.baseOffset ?? Number.POSITIVE_INFINITY) <= offset) next++;
+      const batch = batches[next];
+      const receipt = { queueId, checkpoint, offset };
+      const message =
+        this.#isWanted(batch, offset) && new PoppedMessage(batch, new PoppedDelivery(attempts, receipt, this.receipts, controls));
+      if (message !== false && !this.#expiry.skips(message, expired?.has(offset))) popped.push(message);
+      // The filter rejects this message, or it has expired. Acknowledge it, or it would be delivered again and again.
+      else this.receipts.acks.add(receipt, this.#skipped);
+    }
+  }
+
+  /** A message that the filter cannot decode is kept: it fails at its handler and becomes a dead letter, without affecting others. */
+  #isWanted(batch: ReceivedBatch | undefined, offset: number): batch is ReceivedBatch {
+    if (batch === undefined || offset < batch.baseOffset || offset >= batch.endOffset) return false;
+    return this.#filter === null || wanted(batch, offset, this.#filter) !== null;
   }
 
   /** Reports once that the broker group cannot order by key. The order of each key holds, but the consumer is slower than it expects. */
@@ -136,9 +170,9 @@ export class PopSource {
   }
 
   /** An expired receipt is no error here: the message was returned together with others, and its next consumer rejects it, too. */
-  #notAcked(error: LedgerError): void {
-    if (error.code !== 'RECEIPT_EXPIRED') this.#onError(error);
-  }
+  readonly #skipped: AckListener = (error) => {
+    if (error !== null && error.code !== 'RECEIPT_EXPIRED') this.#onError(error);
+  };
 
   /** Ends the pops that the broker still holds, so that they are answered at once. The group is then free to use another filter. */
   async end(timeoutMs: number): Promise<void> {
@@ -146,27 +180,21 @@ export class PopSource {
     await this.#core.askLeader(this.brokerName, Op.popEnd, { group, topic }, timeoutMs);
   }
 
-  /** The offsets of the answer that match the filter, each with its batch. */
-  #matching(body: PopResponse, raw: Uint8Array): Map<number, ReceivedBatch> {
-    const queue: MessageQueue = { topic: this.topic, brokerName: this.brokerName, queueId: body.queueId };
-    const batches = new Map<number, ReceivedBatch>();
+  #batchesOf({ queueId, batches }: PopDelivery, raw: Uint8Array): ReceivedBatch[] {
+    const queue: MessageQueue = { topic: this.topic, brokerName: this.brokerName, queueId };
+    const receivedMs = this.#core.io.clock.monotonicMs();
     let at = 0;
-    for (const { baseOffset, logTimeMs, sizeBytes, reference } of body.batches) {
+    return batches.map(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
       const batch = new ReceivedBatch(raw.subarray(at, at + sizeBytes), queue, baseOffset, logTimeMs, reference);
-      batch.receivedMs = this.#core.io.clock.monotonicMs();
+      batch.receivedMs = receivedMs;
       batch.recipient = this.#recipient;
       at += sizeBytes;
-      const endOffset = Math.min(batch.endOffset, body.baseOffset + body.count);
-      for (let offset = Math.max(baseOffset, body.baseOffset); offset < endOffset; offset++) {
-        // A message that the filter cannot decode is kept: it fails at its handler and becomes a dead letter, without affecting others.
-        if (this.#filter === null || wanted(batch, offset, this.#filter) !== null) batches.set(offset, batch);
-      }
-    }
-    return batches;
+      return batch;
+    });
   }
 }
 
-function isAcked({ acked, baseOffset }: PopResponse, offset: number): boolean {
+function isAcked({ acked, baseOffset }: PopDelivery, offset: number): boolean {
   const bit = offset - baseOffset;
   return (((acked[bit >>> 5] ?? 0) >>> (bit & 31)) & 1) === 1;
 }

@@ -2,7 +2,10 @@ import type { ControlsNotice } from '../../protocol/operations/group-controls.ts
 import type { PopChangeRequest, PopReceiptFields } from '../../protocol/operations/pops.ts';
 import { reasonOf } from '../consuming/send-back.ts';
 import type { BackOff } from './back-off.ts';
+import type { AckListener } from './pop-acks.ts';
 import type { PopReceipts } from './pop-receipts.ts';
+
+const UNCHANGED = Promise.resolve();
 
 /** One delivery of a popped message, named by its receipt. PoppedMessage describes its requests. */
 export class PoppedDelivery {
@@ -19,7 +22,7 @@ export class PoppedDelivery {
   /** The message was given another invisible time, and with it a receipt of its own. */
   #isChanged = false;
   /** The last pending change. Until it is answered, the current receipt is unknown. */
-  #changing: Promise<unknown> = Promise.resolve();
+  #changing: Promise<unknown> = UNCHANGED;
 
   constructor(attempts: number, receipt: PopReceiptFields, receipts: PopReceipts, controls?: ControlsNotice) {
     this.controls = controls;
@@ -35,7 +38,13 @@ export class PoppedDelivery {
 
   async ack(): Promise<void> {
     await this.#changing;
-    await this.#receipts.ack(this.#receipt);
+    await this.#receipts.acks.awaited(this.#receipt);
+  }
+
+  /** Like ack(), where no program awaits the answer. */
+  finish(listener: AckListener): void {
+    if (this.#isChanged) void this.#changing.then(() => this.#receipts.acks.add(this.#receipt, listener));
+    else this.#receipts.acks.add(this.#receipt, listener);
   }
 
   changeInvisibleTime(invisibleMs: number, state?: PopChangeRequest['state']): Promise<void> {
@@ -56,10 +65,15 @@ export class PoppedDelivery {
   }
 
   /**
-   * Returns messages of one pop, in their order, that no handler has started. One request returns all of them whose invisible time was not
-   * changed.
+   * Returns messages of one pop, in their order, that no handler has started. One request for each queue returns all of them whose invisible
+   * time was not changed.
    */
   static async giveBackAll(deliveries: readonly PoppedDelivery[], invisibleMs = 0): Promise<void> {
+    const byQueue = Map.groupBy(deliveries, ({ receipt }) => receipt.queueId);
+    await Promise.all(Array.from(byQueue.values(), (ofQueue) => PoppedDelivery.#giveBackOfQueue(ofQueue, invisibleMs)));
+  }
+
+  static async #giveBackOfQueue(deliveries: readonly PoppedDelivery[], invisibleMs: number): Promise<void> {
     const own = deliveries.filter((popped) => popped.#isChanged);
     const shared = deliveries.filter((popped) => !popped.#isChanged);
     const [first] = shared;

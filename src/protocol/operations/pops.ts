@@ -8,6 +8,8 @@ import { MAX_REASON } from './retries.ts';
 
 /** Maximum number of messages in one pop: a larger batch is delivered in parts. */
 export const MAX_POP_MESSAGES = 1_024;
+export const MAX_POP_QUEUES = 64;
+/** Maximum number of messages that one request acknowledges. */
 export const MAX_POP_RECEIPTS = 4_096;
 /** A consumer that was silent for this long is dead or hangs. RocketMQ's clients send a heartbeat every 10 s. */
 export const POP_CONSUMER_SILENCE_MS = 30_000;
@@ -64,10 +66,12 @@ const popRequest = map({
   skipsExpired: optional(bool),
   /** The consumer's last pop got GROUP_MODE_CONFLICT, so a new leader lets the group's other consumers go first. */
   wasRefused: optional(bool),
+  /** The answer may have messages of this many queues, in `more`. Missing: 1. Ignored below feature level 10, and with `ordered`. */
+  maxQueues: optional(int(1, MAX_POP_QUEUES)),
 });
 export type PopRequest = Value<typeof popRequest>;
 
-const popResponse = map({
+const deliveryFields = {
   queueId: u16,
   /** Identifies this delivery in receipts; 0: there were no messages. */
   checkpoint: u53,
@@ -81,6 +85,17 @@ const popResponse = map({
   /** Number of earlier deliveries. */
   attempts: u16,
   batches: list(map({ baseOffset: u53, logTimeMs: u53, position: u53, sizeBytes: u32, reference: optional(pulledReference) })),
+};
+const popDelivery = map(deliveryFields);
+/** The messages of one queue in an answer. */
+export type PopDelivery = Value<typeof popDelivery>;
+
+const popResponse = map({
+  ...deliveryFields,
+  /** Messages of further queues. Their batches follow in the raw region, and their `checkpoint` is the same. */
+  more: optional(list(popDelivery, MAX_POP_QUEUES)),
+  /** With messages, if the pop has `maxQueues` and all replicas serve popAckRanges. */
+  hasRanges: optional(bool),
   /**
    * Only for a `handler`. Consumers have died with this message, and this is its last attempt: the consumer must let its other handlers end,
    * and report the state `isolated` before it begins.
@@ -120,6 +135,25 @@ export const popAck = operation(81, {
   isRemembered: true,
   request: map({ group: name, topic: name, receipts: list(popReceipt, MAX_POP_RECEIPTS) }),
   response: map({ errors: list(u16) }),
+});
+
+const popRange = map({ ...receiptFields, count: int(1, MAX_POP_RECEIPTS) });
+/** The receipts of the messages [offset, offset + count) of one delivery. */
+export type PopRangeFields = Value<typeof popRange>;
+
+/** Like popAck, from feature level 10 on. `expired` has the positions of the messages that failed, counted from 0 through all ranges. */
+export const popAckRanges = operation(101, {
+  needs: { topic: 'Sub', group: 'Sub' },
+  answeredBy: 'leader',
+  isRemembered: true,
+  request: map({
+    group: name,
+    topic: name,
+    ranges: list(popRange, MAX_POP_RECEIPTS),
+    /** No program awaits the answer, so the entry may wait briefly for a write group that is written anyway. */
+    mayWait: bool,
+  }),
+  response: map({ expired: list(u32) }),
 });
 
 const popChangeRequest = map({

@@ -10,9 +10,8 @@ import { Op } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { makeBatch } from '../../support/fake-broker.ts';
-import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../support/pop-broker.ts';
+import { BY_KEY, INVISIBLE_MS, offsetsOf, PopBroker } from '../../support/pop-broker.ts';
 
-const BY_KEY = { ordered: true, maxMessages: 1, byKey: { maxMessages: 1_024 } } as const;
 const FAILED = { state: 'failed', invisibleMs: 1_000 } as const;
 
 class KeyBroker extends PopBroker {

@@ -18,7 +18,7 @@ test('a parked pop is answered by the commit that stores its message', async () 
   const { broker, worker, send, id } = await caughtUp();
   send(1);
   expect(worker.answers.has(id)).toBe(false);
-  broker.replica.commit(broker.replica.positions.length);
+  broker.replica.commit();
   expect(worker.answers.get(id)).toMatchObject({ baseOffset: 1, count: 1, batches: [{ baseOffset: 1 }] });
 });
 

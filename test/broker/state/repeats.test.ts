@@ -246,6 +246,12 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
     meanwhile: popAgain,
     says: { errors: [0] },
   },
+  [Op.popAckRanges]: {
+    prepare: popAll,
+    request: (broker) => ({ group: 'g', topic: 'T', ranges: [{ ...receiptOf(broker), count: 1 }], mayWait: true }),
+    meanwhile: popAgain,
+    says: { expired: [] },
+  },
   [Op.popChange]: {
     prepare: popAll,
     request: (broker) => ({ ...receiptOf(broker), group: 'g', topic: 'T', invisibleMs: 5_000 }),

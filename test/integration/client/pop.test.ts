@@ -35,7 +35,7 @@ test('a message that cannot be decoded keeps nobody from those that were popped 
     () => expect.unreachable(),
   );
   const popped = await source.pop(32);
-  await source.receipts.settled();
+  await source.receipts.acks.settled();
   expect(popped?.map(({ message }) => [message.offset, message.decodable])).toEqual([
     [0, true],
     [1, false],

@@ -10,7 +10,7 @@ import { clientOf, ensureTopic, finishing, insist, type Retained, sleep, type Wo
 
 const TOPIC = 'popped';
 const GROUP = 'poppers';
-const QUEUES = 2;
+const QUEUES = 3;
 const MAX_INVISIBLE_MS = 3_000;
 
 /**
@@ -104,7 +104,12 @@ async function consume(io: Io, stage: Stage, referee: PopReferee): Promise<void>
       const ackedBefore = referee.order.size;
       const popped = await consumer.pop(prng.pick([1, 4, 32]));
       for (const one of popped) referee.given(one, ackedBefore);
-      await Promise.all(popped.map((one) => handle(io, stage, referee, prng, one, stage.open && prng.chance(failing))));
+      // Sometimes takes longer than a message stays invisible to other consumers. Messages that end together are acknowledged as ranges.
+      const work = (): Promise<void> => sleep(io, prng.exponential(stage.open ? 100 : 5));
+      const together = prng.chance(0.5) ? work() : null;
+      await Promise.all(
+        popped.map((one) => (together ?? work()).then(() => settle(referee, prng, one, stage.open && prng.chance(failing)))),
+      );
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
       await sleep(io, 100);
@@ -137,9 +142,7 @@ async function consumeByHandler(io: Io, stage: Stage, referee: PopReferee): Prom
   await new Promise<void>(() => {});
 }
 
-async function handle(io: Io, stage: Stage, referee: PopReferee, prng: Prng, one: PoppedMessage, fails: boolean): Promise<void> {
-  // Sometimes takes longer than the message stays invisible to other consumers.
-  await sleep(io, prng.exponential(stage.open ? 100 : 5));
+async function settle(referee: PopReferee, prng: Prng, one: PoppedMessage, fails: boolean): Promise<void> {
   try {
     if (prng.chance(0.1)) await one.changeInvisibleTime(prng.between(0, MAX_INVISIBLE_MS));
     if (fails) {

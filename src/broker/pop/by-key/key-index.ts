@@ -19,6 +19,8 @@ export class KeyIndex implements QueueWatcher {
   /** Hashes by offset, and ascending offsets by hash. Messages without a key are in neither. */
   readonly #hashes = new Map<number, number>();
   readonly #chains = new Map<number, number[]>();
+  /** Second messages of their keys that are offered already, because the acknowledgement of the first is proposed. */
+  readonly #early = new Set<number>();
 
   private constructor(queue: PopQueue) {
     this.#queue = queue;
@@ -90,7 +92,30 @@ export class KeyIndex implements QueueWatcher {
 
   /** The messages that still wait are ready again. */
   release(chosen: readonly number[]): void {
-    for (const offset of chosen) this.#offer(offset);
+    for (const offset of chosen) if (this.isFirst(offset) || this.#early.has(offset)) this.#offer(offset);
+  }
+
+  /**
+   * The acknowledgement of the messages [from, to) is proposed, so the next ones of their keys can be chosen.
+   * @returns the function to call when it is applied or has failed
+   */
+  finishing(from: number, to: number): () => void {
+    const offered: number[] = [];
+    for (let offset = from; offset < to; offset++) {
+      const [first, next] = this.#chainOf(offset) ?? [];
+      if (first !== offset || next === undefined || this.#queue.waiting.has(first) || this.#early.has(next)) continue;
+      this.#early.add(next);
+      this.#offer(next);
+      offered.push(next);
+    }
+    return () => {
+      for (const next of offered) if (this.#early.delete(next)) this.#ready.delete(next);
+    };
+  }
+
+  /** The messages that must be finished before the chosen ones are delivered. */
+  before(chosen: readonly number[]): number[] {
+    return chosen.flatMap((offset) => (this.#early.has(offset) ? (this.#chainOf(offset)?.[0] ?? []) : []));
   }
 
   looked(from: number, to: number): void {
@@ -100,6 +125,7 @@ export class KeyIndex implements QueueWatcher {
   finished(offset: number): void {
     if (offset >= this.#unread.first) this.#unread.delete(offset);
     this.#ready.delete(offset);
+    this.#early.delete(offset);
     const hash = this.#hashes.get(offset);
     if (hash === undefined) return;
     this.#hashes.delete(offset);
@@ -108,7 +134,8 @@ export class KeyIndex implements QueueWatcher {
     else if (chain[0] !== offset) chain.splice(chain.indexOf(offset), 1);
     else {
       chain.shift();
-      this.#offer(chain[0] as number);
+      // A pop may have chosen an early one.
+      if (!this.#early.delete(chain[0] as number)) this.#offer(chain[0] as number);
     }
   }
 

@@ -5,8 +5,11 @@
  *  2. The leader reads their keys from the log into an index (key-index.ts), which apply tells about each finished message.
  *  3. `popPick` moves waiting messages that are first of their key into a checkpoint. From there on they are like any popped message.
  *
- * The index follows the applied state only. A message that is first of its key stays so until it is finished or the group is reset, and
+ * The index follows the applied state. A message that is first of its key stays so until it is finished or the group is reset, and
  * after a reset it does not wait any more. So apply need not know keys: it only checks that the picked messages still wait.
+ *
+ * A message is picked earlier if the acknowledgement of the one before it is in the log. The pick then names that one, and apply checks
+ * that it is finished.
  *
  * For pops that ignore keys, waiting messages are the oldest that were never popped.
  */
@@ -42,6 +45,8 @@ interface Source {
 export interface Choice {
   /** Ascending; may be empty. */
   readonly offsets: readonly number[];
+  /** Messages whose pending acknowledgements must have succeeded before these are delivered. */
+  readonly after: readonly number[];
   /** False once a reset or a change of leader has made the choice void. */
   isValid(): boolean;
   /** Call it when the delivery is applied or has failed. Safe to repeat. */
@@ -117,13 +122,19 @@ export class KeyedPops {
     if (byKey === undefined)
       return {
         offsets: popped.waiting.lowest(maxMessages, MAX_SPAN),
+        after: [],
         isValid: () => this.#popped(source) === popped,
         release: () => undefined,
       };
     const index = KeyIndex.for(popped);
     const offsets = index.choose(maxMessages, MAX_SPAN);
     const held = [...offsets];
-    return { offsets, isValid: () => KeyIndex.of(this.#popped(source)) === index, release: () => index.release(held.splice(0)) };
+    return {
+      offsets,
+      after: index.before(offsets),
+      isValid: () => KeyIndex.of(this.#popped(source)) === index,
+      release: () => index.release(held.splice(0)),
+    };
   }
 
   #popped({ group, queue }: Source): PopQueue | undefined {

@@ -189,9 +189,14 @@ export class Receiving {
     // Without the messages, which would stay in memory as long as their handlers work.
     const deliveries = popped.map(({ attempts, receipt, delivery }) => new PoppedDelivery(attempts, receipt, receipts, delivery.controls));
     if (!request.autoRenew) return () => giveBack(deliveries);
-    const held = new Map(deliveries.map((delivery) => [deliveryName(call, group, topic, handleOf(delivery, request)), delivery]));
-    const names = [...held.keys()];
-    this.#renewals.hold(held, call.client, renewalOf(place, (deliveries[0] as PoppedDelivery).receipt, call));
+    const nameOfDelivery = (delivery: PoppedDelivery): string => deliveryName(call, group, topic, handleOf(delivery, request));
+    const names: string[] = [];
+    // Each queue has a checkpoint of its own.
+    for (const ofQueue of Map.groupBy(deliveries, ({ receipt }) => receipt.queueId).values()) {
+      const held = new Map(ofQueue.map((delivery) => [nameOfDelivery(delivery), delivery]));
+      names.push(...held.keys());
+      this.#renewals.hold(held, call.client, renewalOf(place, (ofQueue[0] as PoppedDelivery).receipt, call));
+    }
     if (request.attemptId !== undefined) this.#renewals.answered(answerName(place, call), request.attemptId, names);
     return () => this.#renewals.giveBack(names);
   }
@@ -261,7 +266,7 @@ function handleOf({ receipt, attempts, controls }: PoppedDelivery, { messageQueu
   return formatReceiptHandle({ brokerName, ...receipt, isLast, retryMs });
 }
 
-/** @param receipt of any message of the answer */
+/** @param receipt of any message that the answer has of one queue */
 function renewalOf({ group, topic, brokerName }: Place, { queueId, checkpoint }: PopReceiptFields, { client, cluster }: ClientCall): Renew {
   return async (fields) => {
     const { core } = cluster;

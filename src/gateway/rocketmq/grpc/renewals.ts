@@ -19,10 +19,10 @@ const MAX_ANSWERS = 100_000;
 /** The broker group cannot renew a delivery under its receipts: it has an earlier release or feature level. */
 const UNSUPPORTED: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_OPERATION', 'FEATURE_LEVEL']);
 
-/** Sends a popRenew for one answer. @returns false if the consumer has sent no heartbeat @throws LedgerError */
+/** Sends a popRenew for the messages of one Held. @returns false if the consumer has sent no heartbeat @throws LedgerError */
 export type Renew = (request: Pick<PopRenewRequest, 'offsets' | 'invisibleMs' | 'ageMs' | 'isHeard'>) => Promise<boolean>;
 
-/** The messages of one answer. */
+/** The messages of one queue in an answer. */
 interface Held {
   /** By name; without those that were settled through this gateway. */
   readonly messages: Map<string, PoppedDelivery>;
@@ -64,7 +64,7 @@ export class Renewals {
     this.#timer = this.#arm();
   }
 
-  /** @param messages those of one answer, each by a name that is unique for its delivery, for example its receipt handle */
+  /** @param messages those of one queue in an answer, each by a name that is unique for its delivery, for example its receipt handle */
   hold(messages: Map<string, PoppedDelivery>, client: RocketMqClient, renew: Renew): void {
     if (this.#byName.size >= MAX_HELD) return;
     const sinceMs = this.#clock.monotonicMs();

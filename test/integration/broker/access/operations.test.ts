@@ -88,6 +88,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   deadLetterMarks: SEE_GROUP,
   pop: SUB_BOTH,
   popAck: SUB_BOTH,
+  popAckRanges: SUB_BOTH,
   popChange: SUB_BOTH,
   popDeadLetter: SUB_BOTH,
   popEnd: SUB_BOTH,

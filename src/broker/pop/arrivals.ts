@@ -1,0 +1,80 @@
+import type { QueueState, TopicState } from '../topics/state.ts';
+import type { Room, Take } from './plans.ts';
+
+/** A read covers this many batches at most, and each message may be one. */
+const MAX_TAKE = 512;
+
+interface Size {
+  messages: number;
+  bytes: number;
+}
+
+interface Batch extends Readonly<Size> {
+  readonly index: number;
+  readonly queue: QueueState;
+}
+
+/**
+ * The batches that are proposed but not applied, for topics at which pops wait. They tell where each queue is going to end. That is a
+ * forecast: a batch may be a repetition, and other entries may place messages before it.
+ */
+export class Arrivals {
+  /** In log order. */
+  #batches: Batch[] = [];
+  readonly #byTopic = new Map<TopicState, Map<QueueState, Size>>();
+
+  has(topic: TopicState): boolean {
+    return this.#byTopic.has(topic);
+  }
+
+  /** The queues of a topic that are about to grow. */
+  queuesOf(topic: TopicState): Iterable<QueueState> {
+    return this.#byTopic.get(topic)?.keys() ?? [];
+  }
+
+  add(batch: Batch): void {
+    const { queue, messages, bytes } = batch;
+    const queues = this.#byTopic.get(queue.topic) ?? new Map<QueueState, Size>();
+    const size = queues.get(queue) ?? { messages: 0, bytes: 0 };
+    size.messages += messages;
+    size.bytes += bytes;
+    this.#byTopic.set(queue.topic, queues.set(queue, size));
+    this.#batches.push(batch);
+  }
+
+  applied(appliedIndex: number): void {
+    let count = 0;
+    for (const { index, queue, messages, bytes } of this.#batches) {
+      if (index > appliedIndex) break;
+      count++;
+      const queues = this.#byTopic.get(queue.topic) as Map<QueueState, Size>;
+      const size = queues.get(queue) as Size;
+      size.messages -= messages;
+      size.bytes -= bytes;
+      if (size.messages === 0 && queues.delete(queue) && queues.size === 0) this.#byTopic.delete(queue.topic);
+    }
+    if (count > 0) this.#batches.splice(0, count);
+  }
+
+  /** @param starts where the pop may begin to take, best first @returns the takes of arriving messages for which there is room */
+  takes(starts: Iterable<Omit<Take, 'count'>>, room: Room): Take[] {
+    const takes: Take[] = [];
+    for (const { queue, from } of starts) {
+      const { messages = 0, bytes = 0 } = this.#byTopic.get(queue.topic)?.get(queue) ?? {};
+      const left = queue.nextOffset + messages - from;
+      if (left <= 0) continue;
+      if (bytes > room.bytes) break;
+      const take = { queue, from, count: Math.min(left, room.messages, MAX_TAKE) };
+      takes.push(take);
+      room.use(take, take.count, bytes);
+      // The next queue may have a lower priority.
+      if (room.isFull || take.count < left) break;
+    }
+    return takes;
+  }
+
+  clear(): void {
+    this.#batches = [];
+    this.#byTopic.clear();
+  }
+}

@@ -1,0 +1,120 @@
+import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { MAX_POP_RECEIPTS, type PopRangeFields, type PopReceiptFields, receiptExpiredText } from '../../protocol/operations/pops.ts';
+import { Op } from '../../protocol/operations.ts';
+import type { ClientCore } from '../client-core.ts';
+
+/** Unanswered requests from which on urgent acknowledgements wait, too. The others wait for any unanswered request. */
+const MAX_REQUESTS = 4;
+
+/** Called once for each message. The error is RECEIPT_EXPIRED, or that of the request: the message may be delivered again. */
+export type AckListener = (error: LedgerError | null) => void;
+
+/**
+ * Sends acknowledgements to one broker group. Those of one turn share a request, and so do those that wait for an earlier request.
+ *
+ * Unless one of them is urgent, the leader lets their entry wait briefly for another write. They wait there and not here, so that a crash of
+ * this process repeats few jobs.
+ */
+export class PopAcks {
+  /** The broker group serves popAckRanges. */
+  hasRanges = false;
+  /** An acknowledgement frees a queue, a key or a place under a limit, so all are urgent. */
+  freesOthers = false;
+  readonly #core: ClientCore;
+  readonly #group: string;
+  readonly #topic: string;
+  readonly #brokerName: string;
+  /** Not sent yet; a listener for each receipt. */
+  readonly #receipts: PopReceiptFields[] = [];
+  readonly #listeners: AckListener[] = [];
+  #isUrgent = false;
+  #isClosing = false;
+  #isDue = false;
+  readonly #requests = new Set<Promise<void>>();
+
+  constructor(core: ClientCore, group: string, topic: string, brokerName: string) {
+    this.#core = core;
+    this.#group = group;
+    this.#topic = topic;
+    this.#brokerName = brokerName;
+  }
+
+  /** For an acknowledgement that a program awaits. @throws LedgerError as in AckListener */
+  awaited(receipt: PopReceiptFields): Promise<void> {
+    this.#isUrgent = true;
+    return new Promise((resolve, reject) => this.add(receipt, (error) => (error === null ? resolve() : reject(error))));
+  }
+
+  add(receipt: PopReceiptFields, listener: AckListener): void {
+    this.#receipts.push(receipt);
+    this.#listeners.push(listener);
+    if (this.#isDue) return;
+    this.#isDue = true;
+    this.#core.io.clock.defer(() => {
+      this.#isDue = false;
+      this.send();
+    });
+  }
+
+  /** Sends the acknowledgements that need not wait for an earlier request. */
+  send(): void {
+    const isUrgent = this.#isUrgent || this.freesOthers || this.#isClosing;
+    while (this.#receipts.length > 0 && this.#requests.size < (isUrgent ? MAX_REQUESTS : 1)) {
+      const request = this.#request(isUrgent).then(() => {
+        this.#requests.delete(request);
+        this.send();
+      });
+      this.#requests.add(request);
+    }
+    if (this.#receipts.length === 0) this.#isUrgent = false;
+  }
+
+  /** From here on, all are urgent. */
+  close(): void {
+    this.#isClosing = true;
+    this.send();
+  }
+
+  /** Resolves when all acknowledgements have been answered. */
+  async settled(): Promise<void> {
+    for (this.send(); this.#requests.size > 0; this.send()) await Promise.all(this.#requests);
+  }
+
+  async #request(isUrgent: boolean): Promise<void> {
+    const receipts = this.#receipts.splice(0, MAX_POP_RECEIPTS);
+    const listeners = this.#listeners.splice(0, MAX_POP_RECEIPTS);
+    const errors = await (this.hasRanges ? this.#askRanges(receipts, isUrgent) : this.#askSingly(receipts)).catch((error: LedgerError) =>
+      receipts.map(() => error),
+    );
+    for (let i = 0; i < listeners.length; i++) listeners[i]?.(errors[i] ?? null);
+  }
+
+  /** @returns the errors, at the positions of their receipts */
+  async #askRanges(receipts: readonly PopReceiptFields[], isUrgent: boolean): Promise<(LedgerError | null)[]> {
+    const request = { group: this.#group, topic: this.#topic, ranges: rangesOf(receipts), mayWait: !isUrgent };
+    const { body } = await this.#core.askLeader(this.#brokerName, Op.popAckRanges, request);
+    const errors: LedgerError[] = [];
+    for (const at of body.expired) errors[at] = new LedgerError('RECEIPT_EXPIRED', this.#expiredText(receipts[at]));
+    return errors;
+  }
+
+  async #askSingly(receipts: readonly PopReceiptFields[]): Promise<(LedgerError | null)[]> {
+    const { body } = await this.#core.askLeader(this.#brokerName, Op.popAck, { group: this.#group, topic: this.#topic, receipts });
+    return body.errors.map((error, at) => (error === 0 ? null : new LedgerError(errorCodeOf(error), this.#expiredText(receipts[at]))));
+  }
+
+  #expiredText(receipt: PopReceiptFields | undefined): string {
+    return receiptExpiredText({ topic: this.#topic, ...receipt });
+  }
+}
+
+/** Joins neighbours, and keeps the order. */
+function rangesOf(receipts: readonly PopReceiptFields[]): PopRangeFields[] {
+  const ranges: (PopReceiptFields & { count: number })[] = [];
+  for (const { queueId, checkpoint, offset } of receipts) {
+    const last = ranges.at(-1);
+    if (last?.checkpoint === checkpoint && last.queueId === queueId && last.offset + last.count === offset) last.count++;
+    else ranges.push({ queueId, checkpoint, offset, count: 1 });
+  }
+  return ranges;
+}
