@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { grouped } from '../src/cli/output/output.ts';
+import { type Latency, latencyCurve } from './latency-curve.ts';
 
 /**
  * Prints medians of JSON lines by peer, mode and size as a Markdown table, with the ratio of our rate to the other's in the same mode. Where
- * the load fixes the rate, the ratio is that of the median latencies.
+ * the load fixes the rate, the ratio is that of the median latencies. Several such rates also make a curve.
  */
 interface Line {
   readonly peer: string;
@@ -17,6 +18,7 @@ interface Line {
 }
 
 const OURS = 'ledgermq';
+const PACED = 'e2e-rate-';
 
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((left, right) => left - right);
@@ -25,9 +27,16 @@ export function median(values: readonly number[]): number {
 }
 
 function ratioOf(ours: readonly Line[], theirs: readonly Line[]): string {
-  const isPaced = ours[0]?.mode.startsWith('e2e-rate-') === true;
+  const isPaced = ours[0]?.mode.startsWith(PACED) === true;
   const figure = (lines: readonly Line[]): number => median(lines.map((line) => (isPaced ? (line.p50_ms ?? 0) : line.msgs_per_s)));
   return figure(theirs) === 0 ? '' : `${(figure(ours) / figure(theirs)).toFixed(2)}${isPaced ? ' (p50, lower is better)' : ''}`;
+}
+
+/** @param lines of one peer in one mode */
+function latencyOf(lines: readonly Line[]): Latency[] {
+  const { peer, mode } = lines[0] as Line;
+  const of = (field: 'p50_ms' | 'p99_ms'): number => median(lines.map((line) => line[field] ?? 0));
+  return mode.startsWith(PACED) ? [{ peer, rate: Number(mode.slice(PACED.length)), p50Ms: of('p50_ms'), p99Ms: of('p99_ms') }] : [];
 }
 
 export function mediansTable(text: string): string {
@@ -58,7 +67,7 @@ export function mediansTable(text: string): string {
     '| mode | peer | bytes | msgs/s | p50 ms | p99 ms | runs | LedgerMQ ÷ peer | msgs/s, range | errors |',
     '| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |',
     ...rows,
-    '',
+    latencyCurve([...groups.values()].flatMap(latencyOf)),
   ].join('\n');
 }
 

@@ -40,3 +40,17 @@ describe('medians of measurements', () => {
     );
   });
 });
+
+test('several steady rates make a curve of latency, with a sign for each peer', () => {
+  const line = (peer: string, rate: number, p50: number): string =>
+    JSON.stringify({ peer, mode: `e2e-rate-${rate}`, msg_bytes: 1024, msgs_per_s: rate, p50_ms: p50, p99_ms: 2 * p50 });
+  const lines = [line('ledgermq', 50, 2), line('ledgermq', 1000, 2), line('ledgermq-worker', 50, 2), line('ledgermq-worker', 1000, 5)];
+  const text = mediansTable([...lines, line('nats-synced', 50, 3)].join('\n'));
+  expect(text).toContain('| 1,000 | 2.0, 4.0 | 5.0, 10.0 | – |');
+  expect(text.split('\n').filter((row) => /^ +\d+ ms \|/.test(row))).toEqual([
+    '     5 ms |                      W',
+    '     3 ms |           N',
+    '     2 ms |         SW          S',
+  ]);
+  expect(mediansTable(line('ledgermq', 50, 2))).not.toContain('messages/s');
+});

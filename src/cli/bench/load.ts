@@ -2,6 +2,7 @@ import { randomFillSync } from 'node:crypto';
 import { createHistogram } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LedgerClient } from '../../client/ledger-client.ts';
+import type { ReceivedMessage } from '../../client/message.ts';
 import type { Producer } from '../../client/producing/producer.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { Brokers } from '../connection/brokers.ts';
@@ -287,37 +288,38 @@ export interface EndToEndOptions extends Omit<ProduceOptions, 'mode' | 'concurre
   readonly inFlight: number;
   /** Bodies are random bytes, which cannot be compressed. */
   readonly isRandom?: boolean;
+  /** Workers that take the messages as jobs, each with a connection of its own. Missing: one consumer reads a stream. */
+  readonly workers?: number | undefined;
 }
 
 const TICK_MS = 1;
 
 /** Produces and consumes at the same time. Latency is from the call of send() to the consumer's handler, measured by one clock. */
 export async function benchEndToEnd(options: EndToEndOptions): Promise<BenchResult> {
-  const clients = [await connectClient(options.brokers), await connectClient(options.brokers)] as const;
+  const { group, topic, workers } = options;
+  const clients: LedgerClient[] = [];
   try {
+    while (clients.length < 1 + (workers ?? 1)) clients.push(await connectClient(options.brokers));
+    const [sender, ...receivers] = clients as [LedgerClient, ...LedgerClient[]];
     const measurement = new Measurement();
-    const consumer = clients[0].consumer({
-      group: options.group,
-      topics: [options.topic],
-      consumeFromWhere: 'last',
-      batchHandler: (messages) => {
-        for (const { body } of messages) {
-          const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
-          // 0: an older message of the topic, without a time of this clock.
-          const startMs = view.getFloat64(0, true);
-          if (startMs > 0) measurement.done(startMs, 1);
-        }
-      },
-      consumeMessageBatchMaxSize: 256,
-      onError: (error) => measurement.failed(1, error),
-    });
-    await consumer.start();
+    const handler = ({ body }: ReceivedMessage): void => {
+      // 0: an older message of the topic, without a time of this clock.
+      const startMs = new DataView(body.buffer, body.byteOffset, body.byteLength).getFloat64(0, true);
+      if (startMs > 0) measurement.done(startMs, 1);
+    };
+    const common = { group, topic, consumeFromWhere: 'last', onError: (error: unknown) => measurement.failed(1, error) } as const;
+    const consumers = receivers.map((client) =>
+      workers === undefined
+        ? client.consumer({ ...common, batchHandler: (messages) => messages.forEach(handler), consumeMessageBatchMaxSize: 256 })
+        : client.popConsumer({ ...common, handler }),
+    );
+    await Promise.all(consumers.map((consumer) => consumer.start()));
     const run = { stopped: false, active: 0 };
-    const sending = sendAtRate(clients[1].producer(PLAIN), options, measurement, run);
+    const sending = sendAtRate(sender.producer(PLAIN), options, measurement, run);
     const seconds = await measure(measurement, options);
     run.stopped = true;
     await sending;
-    await consumer.close();
+    await Promise.all(consumers.map((consumer) => consumer.close()));
     sayFirstError(measurement, options.onProgress);
     return measurement.result(options.rate === 0 ? `e2e-${options.inFlight}` : `e2e-rate-${options.rate}`, options.sizeBytes, seconds);
   } finally {

@@ -38,6 +38,7 @@ interface EndToEndFlags extends BenchFlags {
   readonly group?: string;
   readonly rate: number;
   readonly random?: boolean;
+  readonly workers?: number;
   readonly concurrency: number;
 }
 
@@ -99,6 +100,7 @@ export function register(program: Command, context: Context): void {
     .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, 5)
     .option('--rate <n>', 'messages per second; 0 = as fast as --concurrency allows', notNegative, 10_000)
     .option('--concurrency <n>', 'maximum number of messages in flight', integer(1, 100_000), 16_384)
+    .option('--workers <n>', 'take the messages as jobs, with this many workers (default: one consumer of a stream)', integer(1, 1000))
     .option('--random', 'send bodies of random bytes, which cannot be compressed')
     .action((flags: EndToEndFlags) => endToEnd(context, flags));
 }
@@ -153,9 +155,9 @@ async function endToEnd(context: Context, flags: EndToEndFlags): Promise<void> {
   const { benchEndToEnd } = await import('../bench/load.ts');
   const { removing } = await import('../bench/backlog.ts');
   await measured(context, flags, async (brokers, onProgress, own) => {
-    const { group = OWN_GROUP, rate, concurrency, random = false } = flags;
+    const { group = OWN_GROUP, rate, concurrency, random = false, workers } = flags;
     await using _group = own || flags.group !== undefined ? null : removing(brokers, group, onProgress);
-    return await benchEndToEnd({ ...shared(flags, brokers, onProgress), group, rate, inFlight: concurrency, isRandom: random });
+    return await benchEndToEnd({ ...shared(flags, brokers, onProgress), group, rate, inFlight: concurrency, isRandom: random, workers });
   });
 }
 
