@@ -28,6 +28,10 @@ initialReplicas: 0
 # Unconsumed messages are kept, and full volumes refuse sends. `backlogPolicy: drop` deletes the oldest instead.
 settings: {}
 
+# Sections of a definitions file (docs/reference/rules.md#definitions-file), which a Job applies after each installation and upgrade.
+# It deletes nothing. Such as { topics: [{ name: mails }], jobQueues: [{ topic: mails }] }.
+definitions: {}
+
 # Kubernetes allows no change of these after the installation. docs/operations/kubernetes.md#volumes has the way around it.
 storage:
   size: 10Gi

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, Module, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 // biome-ignore lint/style/useImportType: Nest finds the provider by the class, so it must be imported as a value
-import { type DataOf, defineTopic, LedgerClient, type PoppedMessage } from 'ledgermq';
-import { LedgerModule, OnMessage, OnSchedule } from 'ledgermq/nestjs';
+import { type DataOf, defineTopic, type JobQueue, LedgerClient, type PoppedMessage } from 'ledgermq';
+import { InjectJobs, LedgerModule, OnJob, OnSchedule } from 'ledgermq/nestjs';
 import { z } from 'zod';
 
 const sales = defineTopic('sales', z.object({ id: z.string(), total: z.number() }));
@@ -31,7 +31,10 @@ class Database implements OnModuleDestroy {
 
 @Injectable()
 class Shop implements OnModuleInit {
-  constructor(private readonly client: LedgerClient) {}
+  constructor(
+    private readonly client: LedgerClient,
+    @InjectJobs(sales) private readonly queue: JobQueue<Sale>,
+  ) {}
 
   // Consumers start after this hook, so they find their topics.
   async onModuleInit(): Promise<void> {
@@ -39,7 +42,7 @@ class Shop implements OnModuleInit {
   }
 
   async sell(id: string, total: number): Promise<void> {
-    await this.client.producer().send({ topic: sales, body: { id, total } });
+    await this.queue.add({ id, total });
   }
 }
 
@@ -47,7 +50,7 @@ class Shop implements OnModuleInit {
 class Billing {
   constructor(private readonly database: Database) {}
 
-  @OnMessage({ topic: sales, group: 'billing', concurrency: 1, consumeFromWhere: 'first' })
+  @OnJob(sales, { concurrency: 1 })
   async bill({ data }: PoppedMessage<Sale>): Promise<void> {
     console.log(`billing ${data.id}`);
     await this.database.insert(data.id);
@@ -61,7 +64,7 @@ class Billing {
 }
 
 @Module({
-  imports: [LedgerModule.forRoot({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' })],
+  imports: [LedgerModule.forRoot({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' }), LedgerModule.forJobs(sales)],
   providers: [Database, Shop, Billing],
 })
 class AppModule {}

@@ -220,3 +220,34 @@ envFrom: {{ prepend $extra (dict "configMapRef" (dict "name" (include "ledgermq.
 LEDGERMQ_{{ snakecase $key | upper }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
 {{- end }}
 {{- end }}
+
+{{/* The end of a pod whose last container runs `ledgermq` as the administrator. It begins within that container. */}}
+{{- define "ledgermq.asAdmin" }}
+{{- $name := include "ledgermq.name" . }}
+    env:
+      - { name: LEDGERMQ_ENDPOINT, value: {{ include "ledgermq.endpoint" . | quote }} }
+      {{- if .Values.security.enabled }}
+      - { name: LEDGERMQ_USER, value: admin }
+      - { name: LEDGERMQ_PASSWORD_FILE, value: /run/secrets/ledgermq/password }
+      - { name: LEDGERMQ_CA_FILE, value: /run/secrets/ledgermq/ca.crt }
+      {{- end }}
+    resources:
+      requests: { cpu: 10m, memory: 128Mi }
+      limits: { memory: 512Mi }
+    {{- include "ledgermq.containerSecurity" . | nindent 4 }}
+    volumeMounts:
+      - { name: tmp, mountPath: /tmp }
+      {{- if .Values.security.enabled }}
+      - { name: secrets, mountPath: /run/secrets/ledgermq, readOnly: true }
+      {{- end }}
+volumes:
+  - { name: tmp, emptyDir: { sizeLimit: 64Mi } }
+  {{- if .Values.security.enabled }}
+  - name: secrets
+    projected:
+      defaultMode: 288 # 0440
+      sources:
+        - secret: { name: {{ $name }}-tls, items: [{ key: ca.crt, path: ca.crt }] }
+        - secret: { name: {{ $name }}-admin }
+  {{- end }}
+{{- end }}

@@ -71,6 +71,7 @@ function messageHandlers(services: Services, context: BrokerContext): Pick<Handl
       }),
     jobQueueRegister: (session, id, body) =>
       answer(session, id, jobs.registration.register(session, body), (done) => session.respond(Op.jobQueueRegister, id, done)),
+    jobQueueList: (session, id, { from }) => jobs.registration.list(session, id, from),
     delayCancel: (session, id, body, key) =>
       answer(session, id, delays.cancel(body, key), () => {
         metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, requestId: id, ...requester(session) });

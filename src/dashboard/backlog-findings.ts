@@ -1,5 +1,6 @@
 import { backlogText, dropText } from '../protocol/backlog-texts.ts';
 import { ALL_TOPICS, type BacklogPolicy, type BacklogStatus } from '../protocol/operations/backlogs.ts';
+import type { UnreadTopic } from '../protocol/operations/diagnosis.ts';
 import type { Problem } from './api.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
 
@@ -7,6 +8,7 @@ type Finding = Omit<Problem, 'forMs'>;
 type Diagnosed = Pick<ClusterDiagnosis, 'retention'>;
 
 const HOUR_MS = 3_600_000;
+const MAX_NAMED_TOPICS = 10;
 
 /** Broker groups below feature level 9 are left out. */
 const statusesOf = ({ retention }: Diagnosed): (BacklogStatus & { readonly brokerName: string })[] =>
@@ -86,5 +88,32 @@ export function policyAdvice(diagnosis: Diagnosed): string[] {
   if (names.length === 0) return [];
   return [
     `Retention at ${names.sort().join(', ')} deletes messages that consumer groups have not finished, as before the upgrade. To keep them, run \`ledgermq retention backlog keep\`.`,
+  ];
+}
+
+const unreadRemedy = (topic: string): string =>
+  `Start a consumer, or keep them for workers with \`ledgermq topic create ${topic} --workers\`. If no group needs them, run \`ledgermq retention backlog drop --topic ${topic}\`.`;
+
+/** Topics without a consumer group whose messages retention deletes soon. */
+export function unreadFindings(unread: readonly UnreadTopic[]): Finding[] {
+  return unread
+    .filter(({ isExpiring }) => isExpiring)
+    .map(({ topic, messages, ageMs }) => ({
+      kind: 'topicUnread',
+      severity: 'warning',
+      title: 'No consumer group',
+      object: topic,
+      link: { page: 'topic', name: topic },
+      remedy: `Retention will delete its ${messages} messages, of which the oldest has waited for ${Math.floor(ageMs / HOUR_MS)} h. ${unreadRemedy(topic)}`,
+    }));
+}
+
+/** The other topics without a group. Their first consumer may be about to start, so this is no problem yet. */
+export function unreadAdvice(unread: readonly UnreadTopic[]): string[] {
+  const names = unread.flatMap(({ topic, isExpiring }) => (isExpiring ? [] : [topic]));
+  if (names.length === 0) return [];
+  const shown = `${names.slice(0, MAX_NAMED_TOPICS).join(', ')}${names.length > MAX_NAMED_TOPICS ? ', …' : ''}`;
+  return [
+    `No consumer group reads ${shown}, so retention will not keep the messages there. ${unreadRemedy(names.length === 1 ? shown : 'NAME')}`,
   ];
 }

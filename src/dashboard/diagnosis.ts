@@ -1,5 +1,5 @@
 import { askAll, type FailedGroup } from '../client/admin/every-group.ts';
-import type { Diagnosis, FilterUse, OpenTransactions, PartlyRead, Refused } from '../protocol/operations/diagnosis.ts';
+import type { Diagnosis, FilterUse, OpenTransactions, PartlyRead, Refused, UnreadTopic } from '../protocol/operations/diagnosis.ts';
 import { Op } from '../protocol/operations.ts';
 import type { Evidence } from './api.ts';
 import { ANSWER_MS, type Cluster } from './cluster.ts';
@@ -8,6 +8,7 @@ import { ANSWER_MS, type Cluster } from './cluster.ts';
 export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 'transactions' | 'throttled' | 'unacknowledged'> {
   readonly failed: readonly FailedGroup[];
   readonly partlyRead: readonly PartlyRead[];
+  readonly unread: readonly UnreadTopic[];
   /** By broker group. */
   readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait'>>;
 }
@@ -54,6 +55,11 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
       ({ group }) => group,
       (first) => first,
     ),
+    unread: merged(
+      parts.flatMap(({ unread = [] }) => unread),
+      ({ topic }) => topic,
+      bothUnread,
+    ),
     retention: new Map(answers.map(({ brokerName, body }) => [brokerName, body])),
   };
 }
@@ -68,6 +74,13 @@ const bothRefusals = (a: Refused, b: Refused): Refused => ({
   ...newer(a, b),
   count: a.count + b.count,
   isOngoing: a.isOngoing || b.isOngoing,
+});
+
+const bothUnread = (a: UnreadTopic, b: UnreadTopic): UnreadTopic => ({
+  topic: a.topic,
+  messages: a.messages + b.messages,
+  ageMs: Math.max(a.ageMs, b.ageMs),
+  isExpiring: a.isExpiring || b.isExpiring,
 });
 
 const bothFilters = (a: FilterUse, b: FilterUse): FilterUse => ({

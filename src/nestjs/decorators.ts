@@ -1,16 +1,32 @@
 import { SCHEDULE, wireDefinition } from '../client/admin/schedule-definition.ts';
 import type { CronTimes, IntervalTimes, ScheduleDefinition, ScheduledMessage, ScheduleOptions } from '../client/admin/schedule-types.ts';
+import { JOB_QUEUE_OPTIONS, type JobQueueOptions, type WorkOptions, workerOptions } from '../client/jobs/job-options.ts';
 import { asGiven, text } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import { POP_CONSUMER_OPTIONS, type PopConsumerOptions } from '../client/pop/pop-settings.ts';
 import type { PoppedMessage } from '../client/pop/popped-message.ts';
-import type { BodyOf, DataOf, ReplyBodyOf, TypedTopic } from '../client/typed/typed-topic.ts';
-import type { ConsumeContext } from '../client/types.ts';
+import { type BodyOf, type DataOf, nameOf, type ReplyBodyOf, TOPIC, type TypedTopic } from '../client/typed/typed-topic.ts';
+import type { JobContext } from '../client/types.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { checkScheduleName } from '../protocol/occurrence.ts';
 
 /** Options of `@OnMessage()`: those of a pop consumer, whose handler is the method. */
-export type OnMessageOptions<T extends TypedTopic = never> = Omit<PopConsumerOptions<T>, 'handler'>;
+export type OnMessageOptions<T extends TypedTopic = never> = Omit<PopConsumerOptions<T>, (typeof HANDLERS)[number]>;
+
+const HANDLERS = ['handler', 'handlers', 'batchHandler'] as const;
+
+/** Options of `@OnJob()`: the group as in client.jobs(), and the options of work(). */
+export interface OnJobOptions<Data = unknown> extends Omit<JobQueueOptions, 'producer'>, WorkOptions<Data> {
+  /** The method gets only the jobs with this tag. The methods of a queue share one worker, and so its options. Default: all jobs. */
+  readonly tag?: string;
+}
+
+/** What `@OnJob()` has asked for. */
+export interface JobDeclaration {
+  readonly topic: string | TypedTopic;
+  readonly tag: string | undefined;
+  readonly options: Omit<OnJobOptions, 'tag'>;
+}
 
 /** Options that select messages. A method with a schedule gets those of its schedule. */
 const SELECTING = ['topics', 'subscriptions', 'filter', 'sql'] as const;
@@ -35,7 +51,7 @@ const SCHEDULE_OPTIONS = new Shape<Record<string, unknown>>(
 
 /** A decorator for methods that take the messages of `T`. */
 export type HandlerDecorator<T extends TypedTopic = never> = <
-  Method extends (popped: PoppedMessage<DataOf<T>, ReplyBodyOf<T>>, context: ConsumeContext) => unknown,
+  Method extends (popped: PoppedMessage<DataOf<T>, ReplyBodyOf<T>>, context: JobContext) => unknown,
 >(
   prototype: object,
   name: string | symbol,
@@ -45,11 +61,35 @@ export type HandlerDecorator<T extends TypedTopic = never> = <
 /** What one decorator has asked for. */
 export interface Declaration {
   readonly consumer: PopConsumerOptions;
+  /** Set for `@OnJob()`. `consumer` then has only its topic and group. */
+  readonly job?: JobDeclaration;
   readonly schedule?: { readonly name: string; readonly definition: ScheduleDefinition };
 }
 
 /** By prototype and name, not by function: other decorators may replace the function. */
 const DECLARATIONS = new WeakMap<object, Map<string | symbol, Declaration[]>>();
+
+/**
+ * Makes a method of a provider or controller the handler of a job queue, as work() does.
+ *
+ *     @OnJob('mails', { tag: 'receipt' })
+ *     async mailReceipt({ data }: PoppedMessage) {}
+ *
+ * @throws LedgerError BAD_REQUEST if an option is not allowed
+ */
+export function OnJob<T extends TypedTopic = never>(topic: string | T, options: OnJobOptions<DataOf<T>> = {}): HandlerDecorator<T> {
+  return declaring('@OnJob()', () => {
+    const { tag, ...shared } = options as OnJobOptions;
+    const { group = nameOf(TOPIC.read(topic, 'topic')), consumeFromWhere, ...ofWork } = shared;
+    JOB_QUEUE_OPTIONS.read({ group, consumeFromWhere });
+    workerOptions(() => {}, ofWork);
+    consumerOptions({ ...ofWork, group });
+    return {
+      consumer: { group, topic: nameOf(topic) },
+      job: { topic, tag: tag === undefined ? tag : text.read(tag, 'tag'), options: shared },
+    };
+  });
+}
 
 /**
  * Makes a method of a provider or controller the handler of a pop consumer. The message is acknowledged when the method returns, or when
@@ -99,7 +139,8 @@ function scheduled(name: string, given: unknown): Declaration {
 
 function consumerOptions(given: unknown): PopConsumerOptions {
   const options = POP_CONSUMER_OPTIONS.read(given);
-  if (options.handler !== undefined) throw new LedgerError('BAD_REQUEST', 'handler cannot be used here: the method is the handler');
+  const handler = HANDLERS.find((name) => options[name] !== undefined);
+  if (handler !== undefined) throw new LedgerError('BAD_REQUEST', `${handler} cannot be used here: the method is the handler`);
   return options;
 }
 

@@ -35,8 +35,12 @@ export function decoratedMethods(modules: ModulesContainer): DecoratedMethod[] {
   return methods;
 }
 
+/** Equal for the methods with `@OnJob()` that share a worker. */
+export const queueOf = ({ consumer }: DecoratedMethod): string => `${consumer.topic} ${consumer.group}`;
+
 /** @throws LedgerError BAD_REQUEST if two methods want the same */
 function refuseRivals(methods: readonly DecoratedMethod[]): void {
+  const tagged = new Set<string>();
   const owners = new Map<string, DecoratedMethod>();
   const claim = (method: DecoratedMethod, what: string, remedy: string): void => {
     const owner = owners.get(what) ?? method;
@@ -47,8 +51,19 @@ function refuseRivals(methods: readonly DecoratedMethod[]): void {
   for (const method of methods) {
     const { group, topic, topics = [], subscriptions = [] } = method.consumer;
     const all = [...(topic === undefined ? [] : [topic]), ...topics, ...subscriptions.map((each) => each.topic)].map(nameOf);
-    for (const name of all)
-      claim(method, `consume topic ${name} in group ${group}, so each would miss messages`, 'give each its own group');
+    const tag = method.job?.tag;
+    // The methods for the tags of a queue are one consumer.
+    const isFirst = tag === undefined || !tagged.has(queueOf(method));
+    if (tag !== undefined) {
+      tagged.add(queueOf(method));
+      claim(method, `handle tag ${tag} of topic ${all[0]} in group ${group}`, 'give each its own tag');
+    }
+    for (const name of isFirst ? all : [])
+      claim(
+        method,
+        `consume topic ${name} in group ${group}, so each would miss messages`,
+        `give each its own ${method.job === undefined ? 'group' : 'tag'}`,
+      );
     if (method.schedule !== undefined) claim(method, `set schedule ${method.schedule.name} of topic ${all[0]}`, 'give each its own name');
   }
 }

@@ -6,12 +6,15 @@
  */
 import { type DynamicModule, type FactoryProvider, Inject, Logger, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import type { JobQueueOptions } from '../client/jobs/job-options.ts';
 import { LedgerClient } from '../client/ledger-client.ts';
 import { asGiven, callable, flag, refused } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import type { ClientOptions } from '../client/options.ts';
+import type { TypedTopic } from '../client/typed/typed-topic.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { decoratedMethods } from './discovery.ts';
+import { jobsProvider, jobsToken } from './job-queues.ts';
 import { Workers } from './workers.ts';
 
 /** Options of LedgerModule.forRoot(). */
@@ -109,8 +112,8 @@ class LedgerLastModule extends EdgeModule {
 for (const module of [LedgerFirstModule, LedgerLastModule]) Inject(Lifecycle)(module, undefined, 0);
 
 /**
- * Import it once, in the root module. It makes LedgerClient injectable everywhere, and runs the methods that have `@OnMessage()` or `@OnSchedule()`. Call
- * `app.enableShutdownHooks()`, so that handlers can finish after SIGTERM.
+ * Import it once, in the root module. It makes LedgerClient injectable everywhere, and runs the methods that have `@OnJob()`,
+ * `@OnMessage()` or `@OnSchedule()`. Call `app.enableShutdownHooks()`, so that handlers can finish after SIGTERM.
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: Nest's modules are classes
 export class LedgerModule {
@@ -133,6 +136,13 @@ export class LedgerModule {
     ];
     const edges = [LedgerFirstModule, LedgerLastModule].map((module: Type): DynamicModule => ({ module }));
     return { module: LedgerModule, global: true, imports: [...imports, ...edges], providers, exports: [LedgerClient, Lifecycle] };
+  }
+
+  /** Import it where `@InjectJobs(topic)` is used. @param options those of client.jobs() @throws LedgerError BAD_REQUEST */
+  static forJobs(topic: string | TypedTopic, options: JobQueueOptions = {}): DynamicModule {
+    // A class for each call: Nest 10 merges dynamic modules of one class that differ only in what their factories enclose.
+    class LedgerJobsModule {}
+    return { module: LedgerJobsModule, providers: [jobsProvider(topic, options)], exports: [jobsToken(topic)] };
   }
 }
 

@@ -1,10 +1,13 @@
 import { abandonmentOf } from '../client/consuming/abandonment.ts';
 import { isPromiseLike } from '../client/consuming/handler-result.ts';
 import type { LedgerClient } from '../client/ledger-client.ts';
+import { withDefaults } from '../client/options.ts';
 import type { PopConsumer } from '../client/pop/pop-consumer.ts';
-import type { ConsumeContext, HandlerResult } from '../client/types.ts';
-import { naming } from './decorators.ts';
-import type { DecoratedMethod } from './discovery.ts';
+import { isTypedTopic } from '../client/typed/typed-topic.ts';
+import type { ConsumeContext, Handler, HandlerResult } from '../client/types.ts';
+import { LedgerError } from '../protocol/errors.ts';
+import { type JobDeclaration, naming, type OnJobOptions } from './decorators.ts';
+import { type DecoratedMethod, queueOf } from './discovery.ts';
 
 /** The part of an observable that is needed here, so that this module does not depend on RxJS. */
 interface Subscribable {
@@ -20,16 +23,22 @@ export class Workers {
     this.#client = client;
   }
 
-  /** Starts no consumer unless the options of all are valid. @throws LedgerError with the name of the method */
+  /** @throws LedgerError with the name of the method */
   async start(methods: readonly DecoratedMethod[]): Promise<void> {
-    await forEach(methods, async ({ consumer, call }) => {
-      this.#consumers.push(
-        this.#client.popConsumer({ ...consumer, handler: (popped, context) => completed(call(popped, context), context) }),
-      );
-    });
-    await forEach(methods, async (_method, at) => this.#consumers[at]?.start());
+    const plain = methods.filter(({ job }) => job === undefined);
+    const queues = [
+      ...Map.groupBy(
+        methods.filter(({ job }) => job !== undefined),
+        queueOf,
+      ).values(),
+    ].map(queueWorker);
+    await forEach(plain, async (method) =>
+      this.#consumers.push(this.#client.popConsumer({ ...method.consumer, handler: handlerOf(method) })),
+    );
+    await forEach(plain, async (_method, at) => this.#consumers[at]?.start());
+    await forEach(queues, async ({ start }) => this.#consumers.push(await start(this.#client)));
     // Last, because a new group may begin at the end of its topic.
-    await forEach(methods, async ({ schedule }) => schedule && this.#client.admin().setSchedule(schedule.name, schedule.definition));
+    await forEach(plain, async ({ schedule }) => schedule && this.#client.admin().setSchedule(schedule.name, schedule.definition));
   }
 
   /** Resolves when the handlers have finished, or after their releaseTimeoutMs. Safe to repeat. */
@@ -38,9 +47,33 @@ export class Workers {
   }
 }
 
-async function forEach(
-  methods: readonly DecoratedMethod[],
-  work: (method: DecoratedMethod, at: number) => Promise<unknown>,
+function handlerOf({ call }: DecoratedMethod): Handler {
+  return (popped, context) => completed(call(popped, context), context);
+}
+
+/** One worker for the methods of a job queue. @throws LedgerError BAD_REQUEST if they give an option different values */
+function queueWorker(methods: readonly DecoratedMethod[]): { readonly name: string; start(client: LedgerClient): Promise<PopConsumer> } {
+  const jobs = methods.map((method) => ({ ...(method.job as JobDeclaration), name: method.name, handler: handlerOf(method) }));
+  const merged: OnJobOptions = Object.assign({}, ...jobs.map(({ options }) => withDefaults({}, options)));
+  const name = jobs.map((job) => job.name).join(', ');
+  const given = jobs.flatMap(({ options }) => Object.entries(withDefaults({}, options)));
+  const conflict = given.find(([option, value]) => Reflect.get(merged, option) !== value)?.[0];
+  if (conflict !== undefined)
+    throw new LedgerError('BAD_REQUEST', `${name} share a worker, but differ in ${conflict}: give it to one of them`);
+  const { group, consumeFromWhere, ...options } = merged;
+  const { topic, tag, handler } = jobs.find((job) => isTypedTopic(job.topic)) ?? (jobs[0] as (typeof jobs)[number]);
+  const start = (client: LedgerClient): Promise<PopConsumer> => {
+    const queue = client.jobs(topic, { ...(group !== undefined && { group }), ...(consumeFromWhere && { consumeFromWhere }) });
+    return tag === undefined
+      ? queue.work(handler, options)
+      : queue.work(Object.fromEntries(jobs.map((job) => [job.tag as string, job.handler])), options);
+  };
+  return { name, start };
+}
+
+async function forEach<M extends { readonly name: string }>(
+  methods: readonly M[],
+  work: (method: M, at: number) => Promise<unknown>,
 ): Promise<void> {
   await Promise.all(methods.map((method, at) => work(method, at).catch((error: unknown) => Promise.reject(naming(method.name, error)))));
 }

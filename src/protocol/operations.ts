@@ -43,7 +43,7 @@ import {
   groupUnlock,
 } from './operations/groups.ts';
 import { history } from './operations/history.ts';
-import { jobQueueRegister, jobRemove, jobState } from './operations/jobs.ts';
+import { jobQueueList, jobQueueRegister, jobRemove, jobState } from './operations/jobs.ts';
 import { messageGet, messageQuery } from './operations/messages.ts';
 import { offsetCommit, offsetFetch, queueRange } from './operations/offsets.ts';
 import { type BodyCodec, codecOf, type Operation } from './operations/operation.ts';
@@ -102,6 +102,7 @@ export const OPERATIONS = {
   jobState,
   jobRemove,
   jobQueueRegister,
+  jobQueueList,
   pull,
   offsetCommit,
   offsetFetch,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { QueueLag } from '../../src/client/admin/backlog.ts';
-import { backlogFindings, policyAdvice, policyFindings } from '../../src/dashboard/backlog-findings.ts';
+import { backlogFindings, policyAdvice, policyFindings, unreadAdvice, unreadFindings } from '../../src/dashboard/backlog-findings.ts';
 import type { ClusterDiagnosis } from '../../src/dashboard/diagnosis.ts';
 import { retentionFindings } from '../../src/dashboard/findings.ts';
 import type { BacklogStatus } from '../../src/protocol/operations/backlogs.ts';
@@ -38,4 +38,15 @@ test('a kept backlog is about to be lost only near a limit that an operator has 
   expect([count({}), count({ policies: [{ topic: 't', policy: 'drop' }] }), count({ expiring: { ageMs: 1, limit: 'size' } })]).toEqual([
     0, 1, 1,
   ]);
+});
+
+test('a topic without a group is a note, and a problem when its messages expire', () => {
+  const unread = [
+    { topic: 'invoices', messages: 40, ageMs: 40 * 3_600_000, isExpiring: true },
+    { topic: 'mails', messages: 1, ageMs: 0, isExpiring: false },
+  ];
+  expect(unreadFindings(unread)).toMatchObject([
+    { object: 'invoices', remedy: expect.stringContaining('topic create invoices --workers') },
+  ]);
+  expect(unreadAdvice(unread)).toEqual([expect.stringContaining('No consumer group reads mails,')]);
 });

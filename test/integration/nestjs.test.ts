@@ -14,8 +14,8 @@ import { NestFactory } from '@nestjs/core';
 import { defer, Observable, throwError } from 'rxjs';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
-import { type ConsumeContext, defineTopic, LedgerClient, type PoppedMessage } from '../../src/index.ts';
-import { LedgerModule, OnMessage, OnSchedule } from '../../src/nestjs.ts';
+import { type ConsumeContext, defineTopic, type JobContext, type JobQueue, LedgerClient, type PoppedMessage } from '../../src/index.ts';
+import { InjectJobs, LedgerModule, OnJob, OnMessage, OnSchedule } from '../../src/nestjs.ts';
 import { startTestBroker, type TestBroker } from '../../src/testing.ts';
 
 const WAIT = { timeout: 30_000, interval: 20 };
@@ -284,4 +284,42 @@ test.each<[string, () => unknown]>([
   ],
 ])('a declaration is refused: %s', (text, declare) => {
   expect(declare).toThrow(text);
+});
+
+test('an injected queue adds jobs, and the methods for its tags share one worker', async () => {
+  const topic = defineTopic('tagged', z.object({ to: z.string() }));
+  const seen: string[] = [];
+  class Mailer {
+    readonly mails: JobQueue;
+    constructor(mails: JobQueue) {
+      this.mails = mails;
+    }
+    welcome({ data }: PoppedMessage<{ to: string }>, { closing }: JobContext): void {
+      seen.push(`welcome ${data.to} ${closing.aborted}`);
+    }
+    receipt({ data }: PoppedMessage<{ to: string }>): void {
+      seen.push(`receipt ${data.to}`);
+    }
+  }
+  InjectJobs(topic)(Mailer, undefined, 0);
+  decorate(Mailer, 'welcome', OnJob(topic, { tag: 'welcome', ordered: 'key' }));
+  decorate(Mailer, 'receipt', OnJob(topic, { tag: 'receipt' }));
+  const app = await start({ imports: [ledger(), LedgerModule.forJobs(topic), LedgerModule.forJobs('other')], providers: [Mailer] });
+  await app.get(Mailer).mails.addMany(['welcome', 'receipt'].map((tag) => ({ body: { to: 'ann' }, tag, orderingKey: 'ann' })));
+  await vi.waitFor(() => expect(seen).toEqual(['welcome ann false', 'receipt ann']), WAIT);
+});
+
+test.each([
+  [{ tag: 'a' }, { tag: 'a' }, 'both handle tag a'],
+  [{ tag: 'a' }, {}, 'give each its own tag'],
+  [{}, { tag: 'a' }, 'give each its own tag'],
+  [{ tag: 'a', concurrency: 1 }, { tag: 'b', concurrency: 2 }, 'differ in concurrency'],
+])('two methods of a queue with %j and %j are refused', async (first, second, text) => {
+  class Rivals {
+    one(): void {}
+    two(): void {}
+  }
+  decorate(Rivals, 'one', OnJob('rivals', first));
+  decorate(Rivals, 'two', OnJob('rivals', second));
+  await expect(start({ providers: [Rivals] })).rejects.toThrow(text);
 });

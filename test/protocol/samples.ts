@@ -207,6 +207,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.jobState]: { id: 'AB'.repeat(16), topic: 't', group: '' },
   [Op.jobRemove]: { id: 'AB'.repeat(16), topic: 't', group: 'g' },
   [Op.jobQueueRegister]: { topic: 't', group: 'g', begin: 'alone', isTrial: false },
+  [Op.jobQueueList]: { from: '' },
   [Op.delayCancel]: { id: 'AB'.repeat(16), topic: 't' },
   [Op.delayList]: { maxBuckets: 10 },
   [Op.transactionEnd]: { ...transaction, producerGroup: 'p', outcome: 'commit', source: 'producer' },
@@ -360,6 +361,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.jobState]: { groups: [{ group: 'g', state: 'retrying', attempts: 2, dueAtMs: 1_700_000_000_000 }], hasMore: false },
   [Op.jobRemove]: { isRemoved: true },
   [Op.jobQueueRegister]: { isKnown: false, isRegistered: true },
+  [Op.jobQueueList]: { queues: [{ topic: 't', group: 'g', isRegistered: true }], next: 'h' },
   [Op.delayCancel]: {},
   [Op.delayList]: {
     logTimeMs: 1,

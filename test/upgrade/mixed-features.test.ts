@@ -71,6 +71,20 @@ async function useOrderByKey(client: LedgerClient, topic: string, isSupported: b
   expect(errors).toMatchObject(isSupported ? [] : [{ code: 'FEATURE_LEVEL' }]);
 }
 
+/** A job queue works unregistered, and says once that it is. */
+async function useJobQueue(endpoints: readonly string[], topic: string): Promise<void> {
+  const warnings: string[] = [];
+  await using client = new LedgerClient({ endpoints, logger: { warn: (text) => warnings.push(text) } });
+  await client.admin().createTopic(topic, { queues: 1 });
+  const queue = client.jobs(topic);
+  const ran: string[] = [];
+  await queue.addMany([{ body: 'a' }, { body: 'b' }]);
+  await queue.work({ batchHandler: (jobs) => void ran.push(...jobs.map((job) => job.text())) });
+  await until(`the jobs of ${topic} have run`, () => ran.length === 2);
+  await expect(queue.register()).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
+  expect(warnings).toEqual([expect.stringContaining(`job queue ${topic} is not registered: FEATURE_LEVEL`)]);
+}
+
 /** An earlier client sends to a topic with priorities, changes it without removing them, and gets the highest first, expired or not. */
 async function usePriorities(client: LedgerClient, older: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { priorities: 3 });
@@ -114,6 +128,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await group.replace(3, TODAYS_PROGRAM);
   await group.lead(1);
   await useAll('first-leads', firstClient);
+  await useJobQueue(group.endpoints, 'jobs-first');
   await group.lead(3);
   await useAll('leads-first', firstClient);
   for (const replicaId of [1, 2]) await group.replace(replicaId, second.program);
@@ -133,8 +148,10 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await reaches(FOURTH_RELEASE.level);
   await group.lead(1);
   await useAll('fourth-leads', fourthClient);
+  await useJobQueue(group.endpoints, 'jobs-fourth');
   await group.lead(3);
   await useAll('leads-fourth', fourthClient);
+  await useJobQueue(group.endpoints, 'jobs-today');
   for (const replicaId of [1, 2]) await group.replace(replicaId, TODAYS_PROGRAM);
   await reaches(NEWEST_FEATURE_LEVEL);
   await Promise.all([firstClient, secondClient].map((older, i) => usePriorities(client, older, `priorities-${i}`)));

@@ -1,6 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import type { OldBacklog } from '../../protocol/operations/backlogs.ts';
-import type { HandlerError } from '../../protocol/operations/diagnosis.ts';
+import type { HandlerError, UnreadTopic } from '../../protocol/operations/diagnosis.ts';
 import type { GroupState } from '../groups/state.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { SkippedStarts } from '../offsets/skipped-starts.ts';
@@ -25,8 +25,9 @@ export class Observations implements Lifecycle {
   /** Transactions that were rolled back after their last check. */
   readonly discarded: Episodes<{ readonly topicId: number; readonly producerGroup: string }>;
   readonly skipped = new SkippedStarts();
-  /** The last result of BacklogWatch. */
+  /** The last results of BacklogWatch. */
   oldBacklogs: readonly OldBacklog[] = [];
+  unreadTopics: readonly UnreadTopic[] = [];
   /** Why the last check of retention did not trim the log; null: it did, or there was none. */
   retentionWait: Wait | null = null;
   /** Expired messages that consumers have skipped. */
@@ -50,6 +51,7 @@ export class Observations implements Lifecycle {
     for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.skipped]) each.clear();
     this.oldBacklogs = [];
     this.retentionWait = null;
+    this.unreadTopics = [];
     this.expired = new WeakMap();
     this.filtered = new WeakMap();
   }

@@ -82,6 +82,9 @@ export class DiagnosisService {
       throttled: throttled.filter((each) => each.forMs >= THROTTLED_MS && sees(each)),
       unacknowledged: this.#unacknowledged(session),
       partlyRead,
+      unread: observations.unreadTopics
+        .filter(sees)
+        .map((each) => ({ ...each, isExpiring: each.isExpiring || each.ageMs >= (expiring?.ageMs ?? Number.POSITIVE_INFINITY) })),
       ...(expiring !== null && { expiring }),
       ...this.#retentionWait(session),
       ...(state.featureLevel >= state.drops.level && { backlog: this.#backlog(session) }),

@@ -2,15 +2,18 @@ import { bitsOf } from '../../protocol/access/actions.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
-import { PushKind, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
+import { Op, PushKind, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
+import { isClaimed } from '../groups/state.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
-import type { TopicState } from '../topics/state.ts';
+import { type TopicState, topicIdOf } from '../topics/state.ts';
 import { readsTopic } from './worker-groups.ts';
 
 const MAX_NAMED = 3;
+/** A part of the list ends with the group that reaches this number of rows. */
+const PART_ROWS = 2_000;
 
 /**
  * Makes consumer groups known as groups of workers, before they have got a job. From then on retention keeps their backlog, their jobs can
@@ -50,6 +53,25 @@ export class WorkerRegistration {
     return { isKnown, isRegistered: true };
   }
 
+  list(session: Session, requestId: number, from: string): void {
+    const { access, state } = this.#context;
+    const [groups, viewer] = [state.groups.from(from), access.pinned(session)];
+    session.respondInSteps(Op.jobQueueList, requestId, function* (budget) {
+      const queues: ResponseBody<'jobQueueList'>['queues'][number][] = [];
+      for (const group of groups) {
+        if (budget.shouldYield(1 + group.offsets.size)) yield;
+        if (!state.workerGroups.has(group.name) || isClaimed(group) || !access.seesGroup(viewer, group.name)) continue;
+        if (queues.length >= PART_ROWS) return { queues, next: group.name };
+        for (const id of new Set(Array.from(group.offsets.keys(), topicIdOf))) {
+          const topic = state.topics.withId(id);
+          if (topic === undefined || topic.internal || !access.seesTopic(viewer, topic.name)) continue;
+          queues.push({ topic: topic.name, group: group.name, isRegistered: state.workerGroups.isRegistered(group.name, topic) });
+        }
+      }
+      return { queues };
+    });
+  }
+
   /** Called before each pop. Warns a worker of this project's client that begins a second group without saying where. */
   popping(session: Session, { group, topic: name, young, consumer }: PopRequest): void {
     const { leadership, state } = this.#context;
@@ -71,7 +93,7 @@ export class WorkerRegistration {
   }
 
   #secondGroup(session: Session, group: string, topic: TopicState): LedgerError {
-    const remedy = `Name the existing group with the option group. For a second group, say where it begins: consumeFromWhere 'first' or 'last'`;
+    const remedy = `Name the existing group, or say where the second one begins: 'first' or 'last' in consumeFromWhere (--from in commands)`;
     return new LedgerError(
       'SECOND_GROUP',
       `${this.#othersText(session, topic)}, and the new group ${group} would run the same jobs again. ${remedy}`,

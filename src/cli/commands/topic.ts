@@ -3,11 +3,12 @@ import { totalDedupUse } from '../../client/admin/dedup-keys.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import type { TopicOutcome } from '../../client/admin/topic-admin.ts';
 import { DEFAULT_TOPIC_QUEUES } from '../../client/admin/topic-plan.ts';
-import { topicNotFound } from '../../protocol/names.ts';
+import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesField } from '../../protocol/priorities.ts';
 import { AdminSession } from '../connection/admin-session.ts';
+import { registerQueue } from '../connection/job-queues.ts';
 import { type Context, Exit, programName, usageError } from '../context.ts';
 import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showReplication, withClientFlags } from '../input/options.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
@@ -22,6 +23,9 @@ interface CreateFlags extends ClientFlags {
   readonly perm: number;
   readonly messageType: 'normal' | 'fifo';
   readonly replication: number;
+  /** true: the group has the topic's name. */
+  readonly workers?: string | true;
+  readonly from?: 'first' | 'last';
 }
 interface UpdateFlags extends ClientFlags {
   readonly group?: readonly string[];
@@ -51,6 +55,16 @@ export function register(program: Command, context: Context): void {
       new Option('--replication <mode>', 'minimum replication before a message is acknowledged: leader, quorum or all')
         .argParser(parseReplication)
         .default(0, "the broker's"),
+    )
+    .option(
+      '--workers [group]',
+      "make it a job queue: register the consumer group of its workers, so that jobs are kept for it (default name: the topic's)",
+    )
+    .addOption(
+      new Option('--from <place>', 'with --workers: where a new group begins; required for a second group of workers').choices([
+        'first',
+        'last',
+      ]),
     )
     .action((name: string, flags: CreateFlags, command: Command) => create(context, name, flags, command));
   sub('update', 'Changes a topic. Queues and broker groups can be added; queues cannot be removed.')
@@ -91,6 +105,9 @@ function brokerNamesOf(text: string): string[] {
 }
 
 async function create(context: Context, topic: string, flags: CreateFlags, command: Command): Promise<void> {
+  const workers = flags.workers === true ? topic : flags.workers;
+  if (workers !== undefined) checkUserGroupName(workers);
+  else if (flags.from !== undefined) throw usageError('--from needs --workers: it says where the group of workers begins');
   using session = await AdminSession.open(context, flags);
   for (const brokerName of flags.group ?? []) session.broker(brokerName);
   const { priorities, perm, messageType, replication } = flags;
@@ -104,6 +121,11 @@ async function create(context: Context, topic: string, flags: CreateFlags, comma
   const leftOut = [...down, ...absent].map(({ brokerName }) => brokerName);
   if (leftOut.length > 0) context.exit = Exit.failed;
   changed(context, flags, 'created', outcome, leftOut);
+  if (workers !== undefined) {
+    const { failed } = await registerQueue(session, { topic, group: workers, consumeFromWhere: flags.from }, outcome.record.placement);
+    endWith(context, failed);
+    if (failed.length === 0 && !flags.json) write(context, `jobs are kept for the group of workers ${workers}\n`);
+  }
   for (const brokerName of leftOut)
     note(
       context,

@@ -105,7 +105,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   /**
    * Starts a worker. It waits until a broker answers.
    * @param handler a function, an object with a function for each tag, or options with a `batchHandler`
-   * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, AUTHENTICATION_FAILED
+   * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, AUTHENTICATION_FAILED
    */
   work(handler: JobHandler<Data, Reply>, options?: WorkOptions<Data>): Promise<PopConsumer<Data, Reply>>;
   work(options: BatchWorkOptions<Data, Reply>): Promise<PopConsumer<Data, Reply>>;

@@ -2,7 +2,7 @@ import type { GroupAnswer } from '../../client/admin/every-group.ts';
 import type { HistoryResponse } from '../../protocol/operations/history.ts';
 import type { BrokerGroupSummary, GroupRow, GroupToWatch, OverviewPage, ReplicaRow, Sends, Trend } from '../api.ts';
 import { archiveProblems, withArchiveLag } from '../archive.ts';
-import { backlogFindings, policyAdvice, policyFindings, trimFindings } from '../backlog-findings.ts';
+import { backlogFindings, policyAdvice, policyFindings, trimFindings, unreadAdvice, unreadFindings } from '../backlog-findings.ts';
 import type { ClusterDiagnosis } from '../diagnosis.ts';
 import { evidenceAbout, refusalProblems } from '../evidence.ts';
 import { ackFindings, filterFindings, retentionFindings, subscriptionFindings, topicFindings, withFindings } from '../findings.ts';
@@ -66,6 +66,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
     ...trimFindings(diagnosis),
     ...policyFindings(diagnosis),
+    ...unreadFindings(diagnosis.unread).slice(0, MAX_LISTED),
     ...topicFindings(diagnosis).slice(0, MAX_LISTED),
     ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),
     ...all
@@ -90,7 +91,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
       `${read === all.length ? '' : `${read} of `}${count(all.length, 'consumer group')} without messages older than ${LIMITS.oldestMs / 60_000} min`,
       `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
     ],
-    advice: policyAdvice(diagnosis),
+    advice: [...policyAdvice(diagnosis), ...unreadAdvice(diagnosis.unread)],
     toWatch,
     watched: watched.length,
     brokerGroups,

@@ -68,6 +68,10 @@ export type HandlerError = Value<typeof handlerError>;
 const partlyRead = map({ group: name, topic: name, members: u32, subscribers: u32, subscriber: name, other: name });
 export type PartlyRead = Value<typeof partlyRead>;
 
+/** A topic with messages that no consumer group reads. `isExpiring`: retention deletes the oldest soon. */
+const unreadTopic = map({ topic: name, messages: u53, ageMs: u53, isExpiring: bool });
+export type UnreadTopic = Value<typeof unreadTopic>;
+
 const diagnosis = map({
   /** Of the last minutes. Brokers of earlier releases have neither list. */
   refusals: optional(list(refused, MAX_DIAGNOSED)),
@@ -82,6 +86,8 @@ const diagnosis = map({
   unacknowledged: list(map({ group: name, consumer: name, isManual: bool, expired: u53, acknowledged: u53 }), MAX_DIAGNOSED),
   /** At most one for each group. Brokers of earlier releases have no such list. */
   partlyRead: optional(list(partlyRead, MAX_DIAGNOSED)),
+  /** The oldest first. Brokers of earlier releases have no such list. */
+  unread: optional(list(unreadTopic, MAX_DIAGNOSED)),
   /** Missing: the log is near none of its limits. */
   expiring: optional(expiring),
   /** Why retention cannot free disks that are short of space. `cause` is a text with the remedy. */

@@ -74,3 +74,18 @@ export const jobQueueRegister = operation(172, {
     isRegistered: bool,
   }),
 });
+
+/** The groups of workers and their topics, as far as the user sees both. */
+export const jobQueueList = operation(173, {
+  needs: 'login',
+  answeredBy: 'currentLeader',
+  isList: true,
+  /** `from`: '', then `next` of each response. */
+  request: map({ from: name }),
+  response: map({
+    /** `isRegistered` false: the group lacks an offset in some queue. */
+    queues: list(map({ topic: name, group: name, isRegistered: bool })),
+    /** The group with which the next part begins. Missing: this was the last one. */
+    next: optional(name),
+  }),
+});

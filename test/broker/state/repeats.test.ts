@@ -96,6 +96,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobState]: 'reads',
   [Op.jobRemove]: 'repeatable',
   [Op.jobQueueRegister]: 'repeatable',
+  [Op.jobQueueList]: 'reads',
   [Op.pull]: 'reads',
   [Op.offsetFetch]: 'reads',
   // A member that joins again stays the same member and gets its current assignment.

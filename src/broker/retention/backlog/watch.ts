@@ -5,6 +5,7 @@ import type { OldBacklog } from '../../../protocol/operations/backlogs.ts';
 import { MAX_DIAGNOSED } from '../../../protocol/operations/diagnosis.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Deadline } from '../../deadlines.ts';
+import { findUnreadTopics } from '../../diagnosis/unread-topics.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import { oldestTimeMs } from '../../offsets/backlog.ts';
 import type { QueueState } from '../../topics/state.ts';
@@ -67,12 +68,14 @@ export class BacklogWatch implements Deadline, Lifecycle {
     this.#isSearching = true;
     const { signal } = leadership;
     this.#search()
-      .then((found) => {
+      .then(async (found) => {
         if (signal.aborted) return;
         const known = new Set(observations.oldBacklogs.map(nameOf));
         for (const { group, topic, messages, ageMs, pinsDisk } of found.filter((backlog) => !known.has(nameOf(backlog))))
           metrics.event(pinsDisk ? 'backlog fills the disks' : 'backlog older than retention', { group, topic, messages, ageMs });
         observations.oldBacklogs = found;
+        const unread = await findUnreadTopics(this.#context);
+        if (!signal.aborted) observations.unreadTopics = unread;
       })
       .catch((error: unknown) => {
         // A trim has removed what was being read, or it is being repaired. The last result stays until the next search.

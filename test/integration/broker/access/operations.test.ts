@@ -34,6 +34,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
     ['Sub Topic:t', 'Sub Group:g'],
     ['Create Topic:t', 'Create Group:g'],
   ],
+  jobQueueList: 'login',
   pull: SUB_BOTH,
   offsetCommit: [['Sub Group:g']],
   offsetFetch: [['Sub Group:g']],

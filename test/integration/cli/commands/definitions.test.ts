@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
+import { LedgerClient } from '../../../../src/index.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { cli, type Ran } from '../../../cli/run.ts';
 import { TestCluster, until } from '../../../e2e/test-cluster.ts';
@@ -156,4 +157,38 @@ test('with two broker groups, placements are kept, a group that differs is mende
   await piped(places.map((place) => JSON.stringify({ ...place, body: 'x' })).join('\n'), 'message', 'import', 'copy');
   expect(linesIn((await cluster.cli('message', 'export', 'copy')).stdout)).toMatchObject(places);
   expect(linesIn((await cluster.cli('message', 'export', 'copy', '--broker-group', 'b')).stdout)).toHaveLength(2);
+});
+
+test('operators register job queues, also for a user who may only send', SLOW, async () => {
+  const { broker, run } = await started();
+  const web = { name: 'web', permissions: [{ resource: 'Topic:*', actions: ['Pub'] }], passwordVariable: 'SECOND' };
+  const file = { topics: [{ name: 'mails' }, { name: 'texts' }], jobQueues: [{ topic: 'mails' }], users: [web] };
+  expect((await run('apply', file)).stdout).toContain('+ job queue mails of group mails\n');
+  expect((await run('apply', file)).stdout).toBe('no changes\n');
+
+  const where = { endpoints: `wss://127.0.0.1:${broker.broker.port}`, tls: { ca: broker.path('ca.pem') } };
+  const warnings: string[] = [];
+  const logger = { warn: (text: string) => void warnings.push(text) };
+  await using sender = new LedgerClient({ ...where, credentials: { user: 'web', password: 'second' }, logger });
+  for (const queue of ['mails', 'texts', 'texts']) await sender.jobs(queue).add('hello');
+  expect(warnings).toEqual([expect.stringContaining('ledgermq topic create texts --workers texts')]);
+  const refused = Promise.withResolvers<unknown>();
+  await sender.jobs('mails').work(() => {}, { onError: refused.resolve });
+  expect(await refused.promise).toMatchObject({ code: 'NO_PERMISSION' });
+  await using stranger = new LedgerClient({ ...where, credentials: { user: 'web', password: 'wrong' }, logger: false });
+  await expect(stranger.jobs('texts').work(() => {})).rejects.toMatchObject({ code: 'AUTHENTICATION_FAILED' });
+
+  expect(await broker.cli('topic', 'create', 'texts', '--workers')).toMatchObject({ exit: 0 });
+  expect(await broker.client.admin().lag('texts')).toBe(2);
+  const second = ['topic', 'create', 'texts', '--workers', 'audit'];
+  expect(await broker.cli(...second)).toMatchObject({ exit: 1, stderr: expect.stringContaining('workers (texts)') });
+  expect(await broker.cli(...second, '--from', 'last')).toMatchObject({ exit: 0 });
+  expect(JSON.parse((await broker.cli('definitions', 'export')).stdout).jobQueues).toEqual([
+    { topic: 'mails', group: 'mails' },
+    { topic: 'texts', group: 'audit', consumeFromWhere: 'first' },
+    { topic: 'texts', group: 'texts', consumeFromWhere: 'first' },
+  ]);
+  expect(await run('apply', file, '--prune')).toMatchObject({ exit: 2, stderr: expect.stringContaining('add --force') });
+  await run('apply', file, '--prune', '--force');
+  expect((await run('diff', file)).stdout).toBe('no differences\n');
 });
