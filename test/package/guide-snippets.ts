@@ -15,7 +15,12 @@ declare global {
   const handler: mq.Handler, OnSchedule: typeof import('ledgermq/nestjs').OnSchedule;
   const endpoints: string, body: string;
   const pool: import('pg').Pool, redis: import('ioredis').Redis;
-  const db: Record<'insert', (...given: unknown[]) => Promise<void>>;
+  const db: Record<'insert', (...given: unknown[]) => Promise<void>> & { transaction<R>(work: (tx: OrmTransaction) => Promise<R>): Promise<R> };
+  const orders: object, bookings: object, marks: mq.PostgresMarks<import('pg').PoolClient>;
+  interface OrmTransaction {
+    execute(statement: string): Promise<unknown>;
+    insert(table: object): { values(row: object): Promise<unknown> & { returning(): Promise<[{ id: number }]> } };
+  }
   const histogram: import('prom-client').Histogram;
   function alert(text: string): void;
   function reload(text: string): void;
