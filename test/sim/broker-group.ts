@@ -270,6 +270,7 @@ export class BrokerGroup {
     for (const { config, handle, process } of this.replicas) {
       const state = handle?.state() ?? null;
       if (state !== null) this.referee.account.watch(state, config);
+      if (state !== null) this.referee.trims.watch(state);
       const status = process.paused ? null : (handle?.status() ?? null);
       if (status !== null) this.referee.saw(status);
     }

@@ -7,6 +7,7 @@ import { LeadersChecker } from './checkers/leaders.ts';
 import { MembershipsChecker } from './checkers/memberships.ts';
 import { ProgressChecker } from './checkers/progress.ts';
 import { type DurableView, SyncedChecker } from './checkers/synced.ts';
+import { TrimChecker } from './checkers/trims.ts';
 import { Violation } from './checkers/violation.ts';
 import type { SimDisk } from './disk.ts';
 import { DurableProbe } from './durable-probe.ts';
@@ -23,6 +24,7 @@ export class GroupReferee {
   readonly progress = new ProgressChecker();
   readonly committed = new CommittedChecker();
   readonly memberships: MembershipsChecker;
+  readonly trims = new TrimChecker((violation) => this.#scheduler.fail(violation));
   readonly account = new AccountChecker((violation) => this.#scheduler.fail(violation));
   /** The highest commit index that any replica has reported. */
   committedIndex = 0;

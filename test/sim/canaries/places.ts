@@ -9,7 +9,7 @@ export const PLACE_CANARIES: readonly Canary[] = [
   {
     name: 'the offsets of a merged place are lost',
     breaks: 'after a trim, each queue begins with a message that the log has',
-    caughtBy: ['lost', 'not live', 'readers disagree', 'offset gap'],
+    caughtBy: ['trimmed away'],
     workloads: ['places'],
     groupSizes: [1],
     plant: () =>
