@@ -99,7 +99,7 @@ export class Server implements ServerView {
     this.#io = { ...io, net: io.net.withHints?.(announced) ?? io.net };
     this.#options = options;
     this.#event = options.onEvent ?? (() => undefined);
-    this.#diskUse = new DiskUse(io.clock, io.disk, config.dataDir);
+    this.#diskUse = new DiskUse(io.clock, io.disk, config.dataDir, () => this.#recovered?.log.endPosition ?? 0);
     this.#descriptors = descriptorShares(io.descriptorLimit, config.maxConnections);
     this.#directory = new DataDirectory(config, io, this.#event);
     this.ended = new Promise((resolve) => {
@@ -376,6 +376,7 @@ export class Server implements ServerView {
       health: () => ({
         ...(this.#replica?.health() ?? { belowReserve: this.#recovered?.log.diskFull ?? false, priority: this.#config.leaderPriority }),
         ...this.#diskUse.read(),
+        diskPosition: this.#diskUse.position,
         logStart: state.startPosition(),
       }),
       formed: () => {

@@ -3,7 +3,7 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { type PlainCommand, traitsOf } from '../state/commands.ts';
-import { type DiskRules, FULLEST_DISK_RULES, MAJORITY_RULES, majorityFreeBytes, majorityUsedPercent } from './disk-rules.ts';
+import { type DiskRules, FULLEST_DISK_RULES, MAJORITY_RULES, majorityFreeBytes, majorityUsedPercent, type Volume } from './disk-rules.ts';
 import { DISK_THRESHOLDS } from './disk-thresholds.ts';
 
 /** The disks of the group's replicas. */
@@ -16,8 +16,8 @@ export interface DiskWatermark {
   readonly segmentBytes?: number;
   /** Space on the leader's disk. If it rejects with a DiskError, nothing is trimmed because of that disk. */
   space(): Promise<DiskSpace>;
-  /** Space on the disks of the other voters, as far as they reported it recently. */
-  others?(): readonly DiskSpace[];
+  /** Space on the disks of the other voters, as far as they reported it recently. `position`: the end of their log then. */
+  others?(): readonly (DiskSpace & { readonly position?: number | undefined })[];
   /** Default: as many as there are known disks. */
   voters?(): number;
   /** Where the log's files begin on this replica. They are removed some time after the log was trimmed, on a full disk perhaps later. */
@@ -164,7 +164,10 @@ export class DiskGuard implements Deadline, Lifecycle {
     const isFreeing = (filesBegin?.() ?? state.startPosition()) < state.startPosition();
     const own = await space().catch((error: unknown) => void metrics.event('disk space unknown', { error: String(error) }));
     if (!leadership.ready) return NO_PRESSURE;
-    const spaces = [...(others?.() ?? []), ...(own === undefined ? [] : [own])];
+    const spaces = (others?.() ?? []).map(({ freeBytes, totalBytes, position = state.endPosition }): Volume => {
+      return { freeBytes, totalBytes, grownBytes: Math.max(0, state.endPosition - Math.max(position, state.startPosition())) };
+    });
+    if (own !== undefined) spaces.push({ ...own, grownBytes: 0 });
     const volumes = { spaces, minority: Math.floor((voters?.() ?? spaces.length) / 2), reserveBytes };
     const stage = this.#stage;
     this.usedPercent = majorityUsedPercent(volumes);

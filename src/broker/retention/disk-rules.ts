@@ -1,9 +1,14 @@
 import type { DiskSpace } from '../../io/disk.ts';
 import { DISK_THRESHOLDS, majorityIsFull, usablePart, usedPercent } from './disk-thresholds.ts';
 
+export interface Volume extends DiskSpace {
+  /** The log has grown by this much since the replica measured its disk. In a peak, a second can use up a small reserve. */
+  readonly grownBytes: number;
+}
+
 /** One measurement of a group's disks. */
 export interface Volumes {
-  readonly spaces: readonly DiskSpace[];
+  readonly spaces: readonly Volume[];
   /** Number of voters that a commit can do without. */
   readonly minority: number;
   readonly reserveBytes: number;
@@ -51,9 +56,9 @@ export const FULLEST_DISK_RULES: DiskRules = {
   refusesSends: ({ spaces }, { refusesNow, canTrim, isFreeing }) => (isFreeing ? refusesNow : canTrim && majorityIsFull(spaces)),
 };
 
-/** Free space on the fullest disk that a commit needs. */
+/** Free space on the fullest disk that a commit needs, once it has the whole log. */
 export function majorityFreeBytes({ spaces, minority }: Volumes): number {
-  const values = spaces.map(({ freeBytes }) => freeBytes);
+  const values = spaces.map(({ freeBytes, grownBytes }) => Math.max(0, freeBytes - grownBytes));
   return ofMajority(values, minority) ?? Number.POSITIVE_INFINITY;
 }
 

@@ -78,9 +78,11 @@ export class HandOvers {
     return handOver;
   }
 
-  /** Disk space of the other voters, as far as they reported it recently. */
-  disks(): DiskSpace[] {
-    return this.#candidates().flatMap(({ health }) => health?.disk ?? []);
+  /** Disk space of the other voters, as far as they reported it recently. `position`: the end of their log then. */
+  disks(): (DiskSpace & { readonly position: number | undefined })[] {
+    return this.#candidates().flatMap(({ health }) =>
+      health?.disk === undefined ? [] : { ...health.disk, position: health.diskPosition },
+    );
   }
 
   /** Voters that are in sync. */

@@ -22,6 +22,8 @@ export interface PeerHealth {
   readonly priority: number;
   /** Missing: an older release, or not known. */
   readonly disk?: DiskSpace;
+  /** End of its log when `disk` was measured. Missing: an older release. */
+  readonly diskPosition?: number;
   /** It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older release. */
   readonly isApplying?: boolean;
   /** Start of the log after the trims that it has applied. Missing: an older release. */

@@ -21,6 +21,7 @@ const wireHealth = map({
   belowReserve: bool,
   priority: u16,
   disk: optional(map({ freeBytes: u53, totalBytes: u53 })),
+  diskPosition: optional(u53),
   isApplying: optional(bool),
   logStart: optional(u53),
   isDuplicate: optional(bool),

@@ -8,10 +8,14 @@ export class DiskUse {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #disk: Pick<Disk, 'space'>;
   readonly #directory: string;
+  readonly #logEnd: () => number;
   #known: DiskSpace | null = null;
   #askedMs = Number.NEGATIVE_INFINITY;
+  /** End of the log when the known values were asked for. */
+  position = 0;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string, logEnd: () => number) {
+    this.#logEnd = logEnd;
     this.#clock = clock;
     this.#disk = disk;
     this.#directory = directory;
@@ -22,9 +26,11 @@ export class DiskUse {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#askedMs >= INTERVAL_MS) {
       this.#askedMs = nowMs;
+      const position = this.#logEnd();
       this.#disk.space(this.#directory).then(
         (space) => {
           this.#known = space;
+          this.position = position;
         },
         () => {
           this.#known = null;

@@ -44,6 +44,14 @@ test('a large backlog is named from 70 % on, stops sends at 90 % of the usable s
   expect([await traffic(disks, 3), await disks.read(), disks.drops]).toEqual([3, [0, 1, 2], []]);
 });
 
+test('a peak between two reports of smaller followers stops at their reserve', async () => {
+  const disks = new SmallDisks();
+  disks.place('forgotten', 0, 2);
+  disks.foreign = [0, 14.5, 14.5];
+  disks.delayReports();
+  expect(await traffic(disks, 10)).toBe(6);
+});
+
 test('one old job that pins the log is named', async () => {
   const disks = new SmallDisks();
   disks.fill(16, 'jobs');

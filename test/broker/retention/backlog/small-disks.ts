@@ -19,6 +19,8 @@ const VOLUME = 22 * SEGMENT;
 export class SmallDisks {
   /** Segments' worth of other files on each disk; the first is the leader's. */
   foreign = [0, 0, 0];
+  /** The followers' last reports, if they have sent none since. */
+  #reports: (DiskSpace & { readonly position: number })[] | null = null;
   readonly broker: BrokerHarness;
   readonly session: FakeSession;
   readonly state: BrokerStateMachine;
@@ -31,7 +33,7 @@ export class SmallDisks {
       reserveBytes: 2 * SEGMENT,
       segmentBytes: SEGMENT,
       space,
-      others: () => [this.#disk(1), this.#disk(2)],
+      others: () => this.#reports ?? [this.#disk(1), this.#disk(2)],
     };
     this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });
     this.state = this.broker.machine;
@@ -42,6 +44,10 @@ export class SmallDisks {
   #disk(replica: number): DiskSpace {
     const logBytes = this.broker.replica.diskBytes(this.state.startPosition(), this.state.endPosition);
     return { totalBytes: VOLUME, freeBytes: VOLUME - logBytes - (this.foreign[replica] as number) * SEGMENT };
+  }
+
+  delayReports(): void {
+    this.#reports = [1, 2].map((replica) => ({ ...this.#disk(replica), position: this.state.endPosition }));
   }
 
   get deletedSegments(): number {
