@@ -14,6 +14,7 @@ import { DERIVED_CANARIES } from './canaries/derived.ts';
 import { DISK_CANARIES } from './canaries/disk.ts';
 import { EXPIRY_CANARIES } from './canaries/expiry.ts';
 import { EXTENDED_RETENTION_CANARIES } from './canaries/extended-retention.ts';
+import { FULL_DISK_CANARIES } from './canaries/full-disks.ts';
 import { LOCK_CANARIES } from './canaries/locks.ts';
 import { MEMBERSHIP_CANARIES } from './canaries/membership.ts';
 import { PLACE_CANARIES } from './canaries/places.ts';
@@ -47,6 +48,7 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   DISK_CANARIES,
   COMPRESSION_CANARIES,
   SCENARIO_CANARIES,
+  FULL_DISK_CANARIES,
   RAFT_CANARIES,
   MEMBERSHIP_CANARIES,
   BROKER_CANARIES,

@@ -1,0 +1,50 @@
+import { BacklogExpiry } from '../../../src/broker/retention/backlog/expiry.ts';
+import { DiskGuard } from '../../../src/broker/retention/disk-guard.ts';
+import type { Cost } from '../../../src/broker/retention/plan.ts';
+import { TrimCosts } from '../../../src/broker/retention/trim-costs.ts';
+import type { PlainCommand } from '../../../src/broker/state/commands.ts';
+import { fillDisks } from '../full-disks.ts';
+import { SEGMENT_BYTES } from '../small-disks.ts';
+import { type Canary, patch } from './canary.ts';
+
+export const FULL_DISK_CANARIES: readonly Canary[] = [
+  {
+    name: 'expired messages of a stopped group pin the log',
+    breaks: 'a full disk is never final: messages that no consumer would get are no backlog',
+    caughtBy: ['full for good'],
+    scenario: (seed) => fillDisks(seed, ['expired', 'expired', 'expired', 'expired']),
+    plant: () => patch(BacklogExpiry.prototype, 'skipBefore', () => () => Promise.resolve(false)),
+  },
+  {
+    name: 'workers stop at one free segment',
+    breaks: 'a full disk is never final: consuming leads out of it',
+    caughtBy: ['full for good'],
+    scenario: (seed) => fillDisks(seed, ['peak']),
+    plant: () =>
+      patch(
+        DiskGuard.prototype,
+        'admits',
+        (original) =>
+          function (this: DiskGuard, command: PlainCommand) {
+            // The room for copies is half of the free space.
+            return original.call(this, command) && (command.type !== 'popTake' || 2 * this.roomBytes >= SEGMENT_BYTES);
+          },
+      ),
+  },
+  {
+    name: 'relocated timers use up the rows that only a trim frees',
+    breaks: 'a full disk is never final: delayed messages do not stop retention',
+    caughtBy: ['full for good'],
+    scenario: (seed) => fillDisks(seed, ['reminders']),
+    plant: () =>
+      patch(
+        TrimCosts.prototype,
+        'measure',
+        (original) =>
+          async function (this: TrimCosts, ...args: never[]) {
+            const cost = (await original.apply(this, args)) as Cost;
+            return { ...cost, hasRows: cost.waitingBytes === 0 };
+          },
+      ),
+  },
+];
