@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest';
 import type { QueueLag } from '../../src/client/admin/backlog.ts';
-import { backlogFindings, policyAdvice, policyFindings, unreadAdvice, unreadFindings } from '../../src/dashboard/backlog-findings.ts';
+import {
+  backlogFindings,
+  policyAdvice,
+  policyFindings,
+  trimFindings,
+  unreadAdvice,
+  unreadFindings,
+} from '../../src/dashboard/backlog-findings.ts';
 import type { ClusterDiagnosis } from '../../src/dashboard/diagnosis.ts';
 import { retentionFindings } from '../../src/dashboard/findings.ts';
 import type { BacklogStatus } from '../../src/protocol/operations/backlogs.ts';
@@ -29,6 +36,15 @@ test('drops are added up over broker groups, and a backlog that pins the disks g
     expect.stringMatching(/^Broker group b .* offset 7 in queue 3 of t/),
     expect.stringContaining('1,200 messages of t'),
   ]);
+});
+
+test('the reason why retention frees no space is a finding, unless its backlog has one', () => {
+  const old = [{ group: 'g', topic: 't', messages: 1, ageMs: 9, pinsDisk: true }];
+  const remedies = (reason: string): string[] => {
+    const diagnosis = { extended: [], backlog: { policies: [], drops: [], old }, retentionWait: { reason, cause: 'the cause' } };
+    return trimFindings({ retention: new Map([['a', diagnosis]]) }).map(({ remedy }) => remedy);
+  };
+  expect([remedies('delayedMessages'), remedies('backlog')]).toEqual([[expect.stringMatching(/^Broker group a .*: the cause\./)], []]);
 });
 
 test('a kept backlog is about to be lost only near a limit that an operator has set', () => {

@@ -30,6 +30,8 @@ export class Observations implements Lifecycle {
   unreadTopics: readonly UnreadTopic[] = [];
   /** Why the last check of retention did not trim the log; null: it did, or there was none. */
   retentionWait: Wait | null = null;
+  /** At their last measurement, the disks had no room for pops. */
+  disksStopWorkers = false;
   /** Expired messages that consumers have skipped. */
   expired = new WeakMap<GroupState, number>();
   /** Messages that a group's tags or expression have skipped. */
@@ -51,6 +53,7 @@ export class Observations implements Lifecycle {
     for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.skipped]) each.clear();
     this.oldBacklogs = [];
     this.retentionWait = null;
+    this.disksStopWorkers = false;
     this.unreadTopics = [];
     this.expired = new WeakMap();
     this.filtered = new WeakMap();

@@ -116,8 +116,9 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     `${here(context)} has no room for more uncommitted requests (${context.limits.maxPendingCommands} commands, or the setting maxUncommittedBytes), or is handing over its leadership; try again. \`ledgermq cluster status\` shows followers that lag`,
   DISK_FULL: (context) => {
     const [backlog] = context.observations.oldBacklogs;
+    const workers = context.observations.disksStopWorkers ? '. Workers have no room either, so they wait until space is freed' : '';
     if (backlog?.pinsDisk === true)
-      return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog)}. Larger disks help, too`;
+      return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog)}. Larger disks help, too${workers}`;
     const wait = context.observations.retentionWait;
     if (wait !== null && wait.reason !== 'withinLimits')
       return `the disks of broker group ${context.state.brokerName} are full, and ${waitText(wait)}. Larger disks help, too`;

@@ -46,11 +46,9 @@ const MEASURED_SHARE = 1 / 16;
  * Measures the disks of all replicas at the leader, and decides what may still be written. Freeing space needs a committed trim and a
  * snapshot. So the leader refuses more and more as the disks fill, and a majority always has room for the way out.
  *
- * | free space of the reserve | refused                                                                  |
- * | ------------------------- | ------------------------------------------------------------------------ |
- * | all of it                 | sends                                                                    |
- * | less than half            | commands of `new` work, and of `due` work unless a trim waits for it     |
- * | less than an eighth       | commands of `running` work; the rest is for operators' commands and trims |
+ *  - In the reserve: sends.
+ *  - In its second half: commands of `new` work, and of `due` work unless a trim waits for it (`../state/command.ts`).
+ *  - In its last eighth: commands of `running` work. The rest is for operators' commands and trims.
  *
  * Workers write mostly padding, which is compressed away when their segment is sealed. So all work goes on to the end of the open segment
  * if an eighth of the reserve is left then. Stopping earlier would keep the padding on the disks for ever.
@@ -102,7 +100,7 @@ export class DiskGuard implements Deadline, Lifecycle {
 
   /** Space for the copies of the shortest trim. It leaves a quarter of the reserve, for the trim and its snapshot. */
   get stepRoomBytes(): number {
-    return Math.max(this.roomBytes, this.#freeBytes - (this.#watermark?.reserveBytes ?? 0) / 4);
+    return Math.max(this.roomBytes, this.#freeBytes - this.#reserveBytes / 4);
   }
 
   /** Refuses sends that would take the space of these copies. */
@@ -116,12 +114,19 @@ export class DiskGuard implements Deadline, Lifecycle {
   }
 
   admits(command: PlainCommand): boolean {
-    const reserveBytes = this.#watermark?.reserveBytes ?? 0;
-    const { backlogPolicies, endPosition } = this.#context.state;
-    if (this.#freeBytes >= reserveBytes / 2 || endPosition <= this.#fillableEnd || !backlogPolicies.keepsAny) return true;
+    if (this.#admitsAll) return true;
     const { work } = traitsOf(command);
     if (work === 'due') return this.#trimAwaitsDelivery;
-    return work === undefined || (work === 'running' && this.#freeBytes >= reserveBytes / 8);
+    return work === undefined || (work === 'running' && this.#freeBytes >= this.#reserveBytes / 8);
+  }
+
+  get #admitsAll(): boolean {
+    const { backlogPolicies, endPosition } = this.#context.state;
+    return this.#freeBytes >= this.#reserveBytes / 2 || endPosition <= this.#fillableEnd || !backlogPolicies.keepsAny;
+  }
+
+  get #reserveBytes(): number {
+    return this.#watermark?.reserveBytes ?? 0;
   }
 
   becameReady(): void {
@@ -157,7 +162,7 @@ export class DiskGuard implements Deadline, Lifecycle {
 
   /** @param isStuck retention had its chance to free space, and did not. Otherwise a refusal begins only at the reserve */
   async #measure(isStuck: boolean): Promise<DiskPressure> {
-    const { deadlines, leadership, metrics, state } = this.#context;
+    const { deadlines, leadership, metrics, observations, state } = this.#context;
     if (this.#watermark === null) return NO_PRESSURE;
     const { percent, reserveBytes = 0, segmentBytes, space, others, voters, filesBegin } = this.#watermark;
     // While the files of the last trim exist, further trims would remove more and more messages from a disk that stays full.
@@ -175,6 +180,7 @@ export class DiskGuard implements Deadline, Lifecycle {
     const segmentEnd = segmentBytes === undefined ? Number.POSITIVE_INFINITY : Math.ceil(state.endPosition / segmentBytes) * segmentBytes;
     this.#fillableEnd = this.#freeBytes - (segmentEnd - state.endPosition) >= reserveBytes / 8 ? segmentEnd : 0;
     this.#measureAt = state.endPosition + this.#freeBytes * MEASURED_SHARE;
+    observations.disksStopWorkers = !this.#admitsAll;
 
     const { rules, refusesSends: refusesNow } = this;
     const byThresholds = percent === null && (rules.guardsReserve || state.setting('diskThresholds') === 1);

@@ -15,6 +15,8 @@ async function traffic(disks: SmallDisks, segments: number): Promise<number> {
   return segments;
 }
 
+const lastRefusal = ({ session }: SmallDisks): string | undefined => [...session.details.values()].at(-1);
+
 /** Fills segments with jobs that wait for a month. */
 function remind(disks: SmallDisks, segments: number): void {
   const deferral = { flag: BatchFlag.delayMs, delay: 30 * DAY };
@@ -111,7 +113,7 @@ test('delayed messages that fill the disks are named', async () => {
   for (let checks = 0; checks < 2; checks++) await disks.check();
   const cause = expect.stringMatching(/too many delayed messages.* for jobs\b/);
   expect([disks.fill(1), (await disks.ask(Op.diagnose, {})).retentionWait]).toEqual([false, { reason: 'delayedMessages', cause }]);
-  expect(disks.broker.events.filter((name) => name === 'retention waits')).toHaveLength(1);
+  expect([lastRefusal(disks), disks.broker.events.filter((name) => name === 'retention waits').length]).toEqual([cause, 1]);
 });
 
 /** A forgotten group pins the log, and other files take the disks into the second half of their reserve. */
@@ -166,6 +168,7 @@ test('a refused pop of a group with a rate limit writes nothing into the reserve
   await exhaust(disks);
   const { endPosition } = disks.state;
   expect([await disks.pop(), disks.state.endPosition]).toEqual(['DISK_FULL', endPosition]);
+  expect(lastRefusal(disks)).toMatch(/group forgotten .* Workers have no room either/);
 });
 
 test.each([
