@@ -9,8 +9,14 @@ import type { TestCluster } from './test-cluster.ts';
 const HEALTHY_MS = 10_000;
 const ROUND_MS = 250;
 const ASK_MS = 60_000;
-/** The answers of RocketMQ's protocols that are no errors. Each classic producer asks for the route of a template topic. */
-const ORDINARY = /code="(OK|SUCCESS|MESSAGE_NOT_FOUND|PULL_NOT_FOUND|PULL_RETRY_IMMEDIATELY)"|Topic",code="TOPIC_NOT_EXIST"/;
+/** The answers of RocketMQ's protocols that are no errors. */
+const ORDINARY = [
+  /code="(OK|SUCCESS|MESSAGE_NOT_FOUND|PULL_NOT_FOUND|PULL_RETRY_IMMEDIATELY)"/,
+  // Each classic producer asks for the route of a template topic.
+  /method="getRouteInfoByTopic",code="TOPIC_NOT_EXIST"/,
+  // With this, a gateway asks a client whose calls a proxy spreads for its settings.
+  /method="Heartbeat",code="UNRECOGNIZED_CLIENT_TYPE"/,
+];
 /** These judge the machine, which the tests share. */
 const OF_THE_MACHINE = ['sendSlow', 'diskHigh', 'replicaBehind'];
 
@@ -29,7 +35,8 @@ async function refusalsOf({ local }: TestCluster): Promise<string[]> {
 async function gatewayErrorsOf({ local }: TestCluster): Promise<string[]> {
   const pages = await Promise.all(local.replicas.map(({ adminUrl }) => httpGet(`${adminUrl}/metrics`, ASK_MS)));
   const lines = pages.flatMap((page) => page?.text.split('\n') ?? []);
-  return lines.filter((line) => line.startsWith('ledgermq_rocketmq_call_milliseconds_count') && !ORDINARY.test(line));
+  const calls = lines.filter((line) => line.startsWith('ledgermq_rocketmq_call_milliseconds_count'));
+  return calls.filter((line) => !ORDINARY.some((pattern) => pattern.test(line)));
 }
 
 /** Without those of a replica's start, which are about its settings. */

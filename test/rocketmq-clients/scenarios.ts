@@ -1,6 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { complaintsOf, keepBusy } from '../e2e/complaints.ts';
 import { TestCluster, until } from '../e2e/test-cluster.ts';
+import { IS_FULL } from '../tiers.ts';
 import { type Consume, Driver, type Outgoing, type Received, type Sent } from './driver.ts';
 import { type Example, runExample } from './example.ts';
 import { MAX_DELIVERIES, MIXED_ORDER_TOPIC, MIXED_TOPIC, MixedLoad } from './mixed-load.ts';
@@ -14,8 +16,23 @@ const TEST_MS = 400_000;
 /** RocketMQ's gRPC port of a broker is this much above its own port. */
 const GRPC_PORT = 4;
 
-const NORMAL = ['many', 'kill', 'fields', 'delay', 'tags', 'sql', 'transactions', 'retries', 'dead', 'settings', 'recall', MIXED_TOPIC];
-const ORDERED = ['order', 'settings-order', MIXED_ORDER_TOPIC];
+const NORMAL = [
+  'healthy',
+  'outage',
+  'many',
+  'kill',
+  'fields',
+  'delay',
+  'tags',
+  'sql',
+  'transactions',
+  'retries',
+  'dead',
+  'settings',
+  'recall',
+  MIXED_TOPIC,
+];
+const ORDERED = ['healthy-order', 'outage-order', 'order', 'settings-order', MIXED_ORDER_TOPIC];
 /** The checks of a transaction must not run out while its producer connects again. */
 const SETTINGS = { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_000, transactionCheckMax: 1_000 };
 
@@ -53,6 +70,8 @@ export const QUICK: Extent = { brokers: [1], messages: 1_000 };
 
 const LEADER = 2;
 const PAUSE_MS = 100;
+/** Longer than the timeouts of the drivers, so that they meet silence as well as errors. */
+const OUTAGE_MS = 25_000;
 /** Sends in progress when there are many. */
 const SENDERS = 32;
 
@@ -137,7 +156,28 @@ export function describeClient(
   };
   const arrived = (received: readonly Received[], body: string) => until(`${body} arrives`, () => bodies(received).includes(body), WAIT_MS);
 
-  // The first two tests run alone: they would take the cores from the other scenarios.
+  // The first test, because the cluster remembers the faults that others cause.
+  const isQuiet = async (): Promise<void> => {
+    const { send, consume, stop } = through(1);
+    const consumers = [
+      ['healthy', 'push'],
+      ['healthy', 'simple'],
+      ['healthy-order', 'push'],
+    ] as const;
+    const received = await Promise.all(consumers.map(([topic, kind]) => consume(topic, { client: `${topic}-${kind}`, kind })));
+    const last = { body: 'last' };
+    await keepBusy(async () => {
+      await send('healthy', [{ body: 'plain' }, { body: 'committed', transaction: 'commit', properties: { outcome: 'commit' } }]);
+      await send('healthy-order', [{ body: 'ordered', group: 'customer' }]);
+    });
+    await Promise.all([send('healthy', [last]), send('healthy-order', [{ ...last, group: 'customer' }])]);
+    for (const each of received) await arrived(each, last.body);
+    await Promise.all(consumers.map(([topic, kind]) => stop(`${topic}-${kind}`)));
+    expect(await complaintsOf(cluster)).toEqual([]);
+  };
+  if (brokers.length > 1) test('healthy traffic leaves no refusal, warning or finding', isQuiet);
+
+  // The next two tests run alone: they would take the cores from the other scenarios.
   test(`${messages} messages arrive, each once`, async () => {
     const expected = numbers(messages);
     const shares = brokers.map(async (broker, at) => {
@@ -340,6 +380,32 @@ export function describeClient(
     await Promise.all(running);
     await Promise.all(loads.map((load) => load.check(untilNone)));
   });
+
+  const survivesOutage = async (): Promise<void> => {
+    const { send, consume, stop } = through(1);
+    const names = ['outage', 'outage-order'];
+    const all = numbers(20);
+    const admin = cluster.client().admin();
+    for (const name of names) await admin.setGroupSettings(named(name, 1), { maxAttempts: 3, retryDelaysMs: [1_000] });
+    await send(
+      'outage',
+      all.map((body) => ({ body })),
+    );
+    await send(
+      'outage-order',
+      all.map((body) => ({ body, group: `customer-${body}` })),
+    );
+    const received = await Promise.all(names.map((name) => consume(name, { failures: MAX_DELIVERIES })));
+    await until('handlers fail', () => received.every(({ length }) => length > 0), WAIT_MS);
+    await cluster.whileAlone(new Map([['a', 1]]), () => sleep(OUTAGE_MS));
+    await cluster.local.waitLeader();
+    for (const name of names) {
+      const letters = await consume(name, { client: `${name}-letters`, topic: `%DLQ%${named(name, 1)}` });
+      await untilNone(`all of ${name} are dead letters`, () => all.filter((body) => !bodies(letters).includes(body)));
+      await Promise.all([stop(name), stop(`${name}-letters`)]);
+    }
+  };
+  if (IS_FULL && brokers.length > 1) test('messages whose handlers fail while a majority is frozen end as dead letters', survivesOutage);
 
   const failsOver = async (): Promise<void> => {
     const endpoints = [1, 2, 3].map(endpointOf).join(';');

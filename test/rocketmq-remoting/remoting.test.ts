@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, test, vi } from 'vitest';
+import { describeHealthy, describeOutage } from './account.ts';
 import { type Language, programOf, type RemotingDriver, startDriver } from './commands.ts';
 import { Load, OrderlyPair } from './failover.ts';
 import { describeLogins } from './logins.ts';
@@ -29,6 +30,9 @@ afterAll(async () => {
   await stage?.stop();
 });
 
+const allClients = (): Client[] => LANGUAGES.map((language) => ({ language, stage, driver: driverOf(language) }));
+
+describeHealthy(() => stage, allClients);
 describe.concurrent.each(LANGUAGES)('%s', (language) => {
   const clientOf = (): Client => ({ language, stage, driver: driverOf(language) });
   describeSends(clientOf);
@@ -39,6 +43,7 @@ describe.concurrent('Spring Boot', () => describeSpring(() => driverOf('spring')
 describe.concurrent('with logins', () => describeLogins(LANGUAGES, driverOf));
 // Not beside the others: mqadmin waits only 5 s for a response.
 describe('java5', () => describeMqadmin(() => ({ language: 'java5', stage, driver: driverOf('java5') })));
+describeOutage(() => stage, allClients);
 
 describe('while the leaders are killed', () => {
   const loads = new Map<string, Load[]>();

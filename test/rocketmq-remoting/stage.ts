@@ -27,9 +27,11 @@ export const sorted = (texts: readonly string[]): string[] => texts.toSorted((a,
 export const numbers = (count: number, prefix = ''): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 const portOf = (address: string): number => Number(address.split(':')[1]);
 
-export async function untilAll(received: readonly { readonly body: string }[], wanted: readonly string[]): Promise<void> {
+type Bodies = readonly { readonly body: string }[];
+
+export async function untilAll(received: Bodies | (() => Bodies), wanted: readonly string[]): Promise<void> {
   const missing = (): string[] => {
-    const got = new Set(bodies(received));
+    const got = new Set(bodies(typeof received === 'function' ? received() : received));
     return wanted.filter((body) => !got.has(body));
   };
   await until('all messages are received', () => missing().length === 0, WAIT_MS).catch((error: Error) => {
