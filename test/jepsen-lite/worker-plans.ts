@@ -13,6 +13,7 @@ const COUNTS: Readonly<Record<string, number>> = {
   transactions: 1,
   delay: 1,
   dedup: 1,
+  jobkeys: 1,
   priorities: 1,
   rebalance: 1,
   metadata: 1,

@@ -8,6 +8,7 @@ import { AccountWorkload } from './workloads/account.ts';
 import { DedupWorkload } from './workloads/dedup.ts';
 import { DelayWorkload } from './workloads/delay.ts';
 import { FifoWorkload } from './workloads/fifo.ts';
+import { JobKeysWorkload } from './workloads/job-keys.ts';
 import { type Counts, Lane } from './workloads/lane.ts';
 import { MetadataWorkload } from './workloads/metadata.ts';
 import { OffsetsWorkload } from './workloads/offsets.ts';
@@ -33,6 +34,7 @@ const WORKLOADS: Readonly<Record<string, new (stage: Stage) => Workload>> = {
   transactions: TransactionsWorkload,
   delay: DelayWorkload,
   dedup: DedupWorkload,
+  jobkeys: JobKeysWorkload,
   priorities: PrioritiesWorkload,
   rebalance: RebalanceWorkload,
   metadata: MetadataWorkload,

@@ -15,6 +15,7 @@ import { DISK_CANARIES } from './canaries/disk.ts';
 import { EXPIRY_CANARIES } from './canaries/expiry.ts';
 import { EXTENDED_RETENTION_CANARIES } from './canaries/extended-retention.ts';
 import { FULL_DISK_CANARIES } from './canaries/full-disks.ts';
+import { JOB_KEY_CANARIES } from './canaries/job-keys.ts';
 import { LOCK_CANARIES } from './canaries/locks.ts';
 import { MEMBERSHIP_CANARIES } from './canaries/membership.ts';
 import { PLACE_CANARIES } from './canaries/places.ts';
@@ -56,6 +57,7 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   BY_KEY_CANARIES,
   PRIORITY_CANARIES,
   DEDUP_CANARIES,
+  JOB_KEY_CANARIES,
   REPEAT_CANARIES,
   RELAY_CANARIES,
   RETRY_CANARIES,

@@ -9,6 +9,7 @@ import { makeDedup } from './workloads/dedup.ts';
 import { makeDelay } from './workloads/delay.ts';
 import { makeExpiry } from './workloads/expiry.ts';
 import { makeExtendedRetention } from './workloads/extended-retention.ts';
+import { makeJobKeys } from './workloads/job-keys.ts';
 import { makeLocks } from './workloads/locks.ts';
 import { makeLogins } from './workloads/logins.ts';
 import { makeOrderly } from './workloads/orderly.ts';
@@ -63,6 +64,7 @@ export const WORKLOADS = {
   expiry: makeExpiry,
   locks: makeLocks,
   backlog: makeBacklog,
+  jobkeys: makeJobKeys,
 } as const satisfies Record<string, MakeWorkload>;
 export type WorkloadName = keyof typeof WORKLOADS;
 const MAKERS: Readonly<Record<WorkloadName, MakeWorkload>> = WORKLOADS;

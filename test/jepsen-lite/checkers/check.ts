@@ -6,6 +6,7 @@ import { DuplicatedChecker } from './duplicated.ts';
 import { EarlyChecker } from './early.ts';
 import { FabricatedChecker } from './fabricated.ts';
 import { HalfMessageChecker } from './half-message.ts';
+import { JobKeysChecker } from './job-keys.ts';
 import { LockHoldersChecker } from './lock-holders.ts';
 import { LostChecker } from './lost.ts';
 import { OffsetBackChecker } from './offset-back.ts';
@@ -88,6 +89,7 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
     new HalfMessageChecker(),
     new EarlyChecker(),
     new DedupChecker(),
+    new JobKeysChecker(),
     new SchedulesChecker(),
     new PriorityChecker(windows),
     new StalledChecker(),

@@ -1,0 +1,94 @@
+import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
+import type { Io } from '../../../src/io/io.ts';
+import { Property } from '../../../src/protocol/properties.ts';
+import type { Stage } from '../actors.ts';
+import { JobKeyReferee } from '../checkers/job-keys.ts';
+import { Violation } from '../checkers/violation.ts';
+import { Prng } from '../prng.ts';
+import { clientOf, ensureTopic, finishing, insist, type Retained, sleep, unlessLedgerError, type Workload } from './workload.ts';
+
+const QUEUE = 'keyed-jobs';
+const QUEUES = 2;
+/** Of each kind. A large burst has more, so that its batches mix free keys with taken ones. */
+const KEYS = 5;
+const LARGE_BURST = 30;
+const KEYS_OF_LARGE_BURST = 40;
+const DELAYS_MS = [0, 0, 0, 200, 3_000];
+
+interface Shared {
+  readonly referee: JobKeyReferee;
+  added: number;
+}
+
+async function open(io: Io, stage: Stage) {
+  const client = clientOf(io, stage);
+  await ensureTopic(io, client, QUEUE, QUEUES);
+  const queue = client.jobs(QUEUE);
+  await insist(io, () => queue.register());
+  return { queue, prng: new Prng(io.random.u32()) };
+}
+
+async function add(io: Io, stage: Stage, shared: Shared): Promise<void> {
+  const { queue, prng } = await open(io, stage);
+  const { referee } = shared;
+  const addOne = async (keys: number, delayMs: number): Promise<void> => {
+    const dedupUntil = prng.pick(['finished', 'started'] as const);
+    const [id, dedupKey] = [String(shared.added++), `${dedupUntil}-${prng.between(1, keys)}`];
+    referee.adding(id, dedupKey, dedupUntil);
+    const { msgId, duplicate = false } = await queue.add(id, { dedupKey, dedupUntil, delayMs });
+    referee.added(id, duplicate);
+    if (duplicate || dedupUntil === 'started' || !prng.chance(0.15)) return;
+    await sleep(io, prng.exponential(200));
+    referee.removing(id);
+    await queue.remove(msgId);
+  };
+  while (stage.open) {
+    const [burst, delayMs] = [prng.pick([1, 1, 1, 6, LARGE_BURST]), prng.pick(DELAYS_MS)];
+    for (let i = 0; i < burst; i++)
+      void addOne(burst === LARGE_BURST ? KEYS_OF_LARGE_BURST : KEYS, delayMs)
+        .catch(unlessLedgerError)
+        .finally(stage.begin());
+    await sleep(io, prng.exponential(500));
+  }
+}
+
+async function work(io: Io, stage: Stage, { referee }: Shared): Promise<void> {
+  const { queue, prng } = await open(io, stage);
+  const options = { invisibleMs: 2_000, maxAttempts: 0xffff, retryBackoffBaseMs: 300, retryBackoffCapMs: 1_000, onError: () => {} };
+  await insist(io, () =>
+    queue.work(async (job) => {
+      const [id, letter] = [job.text(), job.property(Property.retriedLetter)];
+      referee.began(id, letter, `${job.brokerName}/${job.queueId}@${job.offset}`);
+      await sleep(io, stage.open ? prng.exponential(300) : 1);
+      if (stage.open && prng.chance(0.2)) throw new Error('once more');
+      referee.ended(id, letter);
+      if (stage.open && prng.chance(0.25)) throw new NonRetryableError('given up');
+    }, options),
+  );
+  await new Promise<void>(() => {});
+}
+
+/** Two calls at a time, so that they meet at the same letters. */
+async function retry(io: Io, stage: Stage): Promise<void> {
+  const { queue, prng } = await open(io, stage);
+  while (stage.open) {
+    const settled = stage.begin();
+    const one = prng.chance(0.5) ? queue.retryAll() : queue.retry({ dedupKey: `finished-${prng.between(1, KEYS)}` });
+    await Promise.all([one, queue.retryAll()].map((call) => call.catch(unlessLedgerError)));
+    settled();
+    await sleep(io, prng.exponential(1_500));
+  }
+}
+
+export function makeJobKeys(_prng: Prng, brokerNames: readonly string[]): Workload {
+  const shared = { referee: new JobKeyReferee(), added: 0 };
+  const queues = brokerNames.flatMap((brokerName) => Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })));
+  const unfinished = (retained: Retained): string | null => {
+    // A job that retention has dropped never ends, and frees its key.
+    if (!queues.every((queue) => retained({ ...queue, topic: QUEUE, offset: 0 }, QUEUE))) return null;
+    const [violation] = shared.referee.violations();
+    if (violation !== undefined) throw new Violation('job keys', violation);
+    return shared.referee.owed()[0] ?? null;
+  };
+  return { actors: [add, add, work, work, retry].map((actor) => (io, stage) => actor(io, stage, shared)), ...finishing({ unfinished }) };
+}
