@@ -4,6 +4,7 @@ import { Property } from '../../../src/protocol/properties.ts';
 import type { Stage } from '../actors.ts';
 import { JobKeyReferee } from '../checkers/job-keys.ts';
 import { Violation } from '../checkers/violation.ts';
+import { decodeBody, encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { clientOf, ensureTopic, finishing, insist, type Retained, sleep, unlessLedgerError, type Workload } from './workload.ts';
 
@@ -15,9 +16,9 @@ const LARGE_BURST = 30;
 const KEYS_OF_LARGE_BURST = 40;
 const DELAYS_MS = [0, 0, 0, 200, 3_000];
 
-interface Shared {
-  readonly referee: JobKeyReferee;
-  added: number;
+function idOf(body: Uint8Array): string {
+  const { producer, n } = decodeBody(body);
+  return `${producer}:${n}`;
 }
 
 async function open(io: Io, stage: Stage) {
@@ -28,14 +29,17 @@ async function open(io: Io, stage: Stage) {
   return { queue, prng: new Prng(io.random.u32()) };
 }
 
-async function add(io: Io, stage: Stage, shared: Shared): Promise<void> {
+async function add(io: Io, stage: Stage, referee: JobKeyReferee): Promise<void> {
   const { queue, prng } = await open(io, stage);
-  const { referee } = shared;
+  const producer = stage.nextProducer();
+  let n = 0;
   const addOne = async (keys: number, delayMs: number): Promise<void> => {
     const dedupUntil = prng.pick(['finished', 'started'] as const);
-    const [id, dedupKey] = [String(shared.added++), `${dedupUntil}-${prng.between(1, keys)}`];
+    stage.referee.fabricated.sent(producer, n);
+    const body = encodeBody(producer, 0, n++, 0);
+    const [id, dedupKey] = [idOf(body), `${dedupUntil}-${prng.between(1, keys)}`];
     referee.adding(id, dedupKey, dedupUntil);
-    const { msgId, duplicate = false } = await queue.add(id, { dedupKey, dedupUntil, delayMs });
+    const { msgId, duplicate = false } = await queue.add(body, { dedupKey, dedupUntil, delayMs });
     referee.added(id, duplicate);
     if (duplicate || dedupUntil === 'started' || !prng.chance(0.15)) return;
     await sleep(io, prng.exponential(200));
@@ -52,12 +56,12 @@ async function add(io: Io, stage: Stage, shared: Shared): Promise<void> {
   }
 }
 
-async function work(io: Io, stage: Stage, { referee }: Shared): Promise<void> {
+async function work(io: Io, stage: Stage, referee: JobKeyReferee): Promise<void> {
   const { queue, prng } = await open(io, stage);
   const options = { invisibleMs: 2_000, maxAttempts: 0xffff, retryBackoffBaseMs: 300, retryBackoffCapMs: 1_000, onError: () => {} };
   await insist(io, () =>
     queue.work(async (job) => {
-      const [id, letter] = [job.text(), job.property(Property.retriedLetter)];
+      const [id, letter] = [idOf(job.body), job.property(Property.retriedLetter)];
       referee.began(id, letter, `${job.brokerName}/${job.queueId}@${job.offset}`);
       await sleep(io, stage.open ? prng.exponential(300) : 1);
       if (stage.open && prng.chance(0.2)) throw new Error('once more');
@@ -81,14 +85,14 @@ async function retry(io: Io, stage: Stage): Promise<void> {
 }
 
 export function makeJobKeys(_prng: Prng, brokerNames: readonly string[]): Workload {
-  const shared = { referee: new JobKeyReferee(), added: 0 };
+  const referee = new JobKeyReferee();
   const queues = brokerNames.flatMap((brokerName) => Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })));
   const unfinished = (retained: Retained): string | null => {
     // A job that retention has dropped never ends, and frees its key.
     if (!queues.every((queue) => retained({ ...queue, topic: QUEUE, offset: 0 }, QUEUE))) return null;
-    const [violation] = shared.referee.violations();
+    const [violation] = referee.violations();
     if (violation !== undefined) throw new Violation('job keys', violation);
-    return shared.referee.owed()[0] ?? null;
+    return referee.owed()[0] ?? null;
   };
-  return { actors: [add, add, work, work, retry].map((actor) => (io, stage) => actor(io, stage, shared)), ...finishing({ unfinished }) };
+  return { actors: [add, add, work, work, retry].map((actor) => (io, stage) => actor(io, stage, referee)), ...finishing({ unfinished }) };
 }
