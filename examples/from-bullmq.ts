@@ -20,7 +20,7 @@ await mails.add({ to: 'bob@down.example' }, { tag: 'invoice', priority: PRIORITY
 await mails.add({ to: 'cy@example.com' }, { tag: 'password-reset', priority: PRIORITY.urgent });
 
 // BullMQ: await queue.add('receipt', { to }, { priority: PRIORITY.normal, jobId: `receipt-${orderId}` });
-const receipt = { tag: 'receipt', priority: PRIORITY.normal, dedupKey: `receipt-${Date.now()}` };
+const receipt = { tag: 'receipt', priority: PRIORITY.normal, dedupKey: `receipt-${Date.now()}`, dedupUntil: 'finished' } as const;
 for (const notice of [1, 2]) {
   const { duplicate } = await mails.add({ to: 'di@busy.example' }, receipt);
   console.log(`payment notice ${notice}: ${duplicate ? 'a duplicate' : 'receipt queued'}`);

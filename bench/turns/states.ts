@@ -1,5 +1,7 @@
+import { atOnce, NO_LIMIT } from '../../src/base/task.ts';
 /** Builds large states quickly, mostly without entries. Tests use these functions, too. */
 
+import { emptyRow, JobKeyRows } from '../../src/broker/dedup/job-key-rows.ts';
 import { STICKY } from '../../src/broker/groups/assignment/types.ts';
 import { GroupState } from '../../src/broker/groups/state.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
@@ -125,6 +127,15 @@ function fillDedupKeys({ dedupKeys }: BrokerStateMachine, size: Size): void {
   dedupKeys.unpack([[1, 0, new Uint8Array(rows.buffer)]]);
 }
 
+/** The keys of delayed jobs in the first topic, each in a batch of its own. */
+function fillJobKeys({ jobKeys }: BrokerStateMachine, size: Size): void {
+  const rows = new JobKeyRows();
+  const job = { ...emptyRow(), topicId: 1, untilMs: Number.POSITIVE_INFINITY, expiresAtMs: Number.POSITIVE_INFINITY, messageIndex: 0 };
+  const [digest, id] = [new Uint32Array(4), new Uint8Array(16)];
+  for (let i = 0; i < size.of(StateLimits.maxJobKeys); i++) rows.add(digest.fill(i), id, { ...job, place: 4_096 * i });
+  jobKeys.unpack([[[1, 0, ['jobs', rows.size]]], atOnce(rows.copy(NO_LIMIT))]);
+}
+
 /** Each topic gets an extended retention, and each queue some retained batches of 100 bytes. @param maxBytes quota of a topic */
 export function fillRetained(state: BrokerStateMachine, size: Size, maxBytes: number): void {
   for (const { name } of state.topics.public()) state.retentions.unpack([[name, StateLimits.maxExtendedRetentionMs, maxBytes]]);
@@ -164,6 +175,7 @@ export function largeState(size: Size): BrokerStateMachine {
   fillTransactions(state, NOW_MS, size.of(StateLimits.maxHalfMessages));
   fillRelocated(state, size);
   fillDedupKeys(state, size);
+  fillJobKeys(state, size);
   addLargeUsers(state.users, size.of(StateLimits.maxUsers));
   return state;
 }

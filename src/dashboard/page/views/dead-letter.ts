@@ -12,7 +12,7 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
   const { group, letter, reason, origin, content } = answer;
   const [draft, setDraft] = useState<Fields | null>(null);
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
-  const command = `ledgermq dlq replay ${shellWord(group)} ${letter.msgId} --own-group-only`;
+  const command = `ledgermq dlq retry ${shellWord(group)} ${letter.msgId}`;
   const facts: Facts = [
     ['Id', h('span', { class: 'mono' }, letter.msgId)],
     ['Topic', letter.topic === null ? 'deleted' : h(NameLink, { page: 'topics', name: letter.topic })],

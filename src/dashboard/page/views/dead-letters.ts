@@ -99,7 +99,7 @@ function GroupDeadLetters({ answer, place, refresh, notify, group }: ViewProps<'
             label: selected.size > 0 ? `Replay ${formatCount(selected.size)}…` : isFiltered ? 'Replay all that match…' : 'Replay all…',
             action: 'replay',
             answer,
-            command: `ledgermq dlq replay ${shellWord(group)} --all --not-replayed --own-group-only`,
+            command: `ledgermq dlq retry ${shellWord(group)} --all`,
             dialog: (onClose) =>
               h(ReplayDialog, {
                 group,
