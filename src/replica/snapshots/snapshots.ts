@@ -264,9 +264,10 @@ export class Snapshots {
    * Its state then refers to deleted segments, as after an installed snapshot. It cannot serve as a leader before it has applied that trim.
    */
   async #makeRoom(): Promise<void> {
-    const { log, store } = this.#ports;
+    const { log, store, appliedPosition } = this.#ports;
     if (!log.diskFull && !this.#noSpace && !this.#cannotReceive) return;
-    const limit = Math.min(this.#leaderStart + BLOCK_BYTES, log.syncedPosition);
+    // A replay that rebuilds the derived files is behind the snapshots, and still reads its segments.
+    const limit = Math.min(this.#leaderStart + BLOCK_BYTES, log.syncedPosition, appliedPosition());
     const head = store.list().findLast(({ position }) => this.#isHead(position) && position <= limit);
     if (head !== undefined && head.position > log.start.position) await this.#deleteBefore(head);
   }

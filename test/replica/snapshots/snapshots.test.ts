@@ -116,6 +116,40 @@ test('a snapshot waits for at most one write of the derived files, however long 
   await during(clock, snapshots.stop());
 });
 
+test.each([
+  ['a full disk deletes what the leader has trimmed', { diskFull: true, appliedSegments: 9, receives: false }, 3],
+  ['a full disk keeps what it has yet to apply', { diskFull: true, appliedSegments: 2, receives: false }, 2],
+  ['no room for a large snapshot deletes it, too', { diskFull: false, appliedSegments: 9, receives: true }, 3],
+  ['room waits for the entry of the trim', { diskFull: false, appliedSegments: 9, receives: false }, 0],
+])('a follower with %s', async (_, { diskFull, appliedSegments, receives }, deletedSegments) => {
+  const clock = new ManualClock();
+  const SEGMENT = 1 << 20;
+  const nothing = async () => undefined;
+  const heads = [1, 2, 3, 4].map((segment) => ({ position: segment * SEGMENT + 4096 }));
+  const log = {
+    start: { position: 4096 },
+    diskFull,
+    syncedPosition: 10 * SEGMENT,
+    trimTo: async (base: number) => (log.start = { position: base + 4096 }),
+  };
+  const snapshots = new Snapshots({
+    clock,
+    log,
+    store: { newest: () => undefined, list: () => heads, removeBefore: nothing, endTrim: nothing },
+    stateMachine: { startPosition: () => 0 },
+    derived: { flush: nothing, trimBefore: nothing },
+    segmentBytes: SEGMENT,
+    appliedPosition: () => appliedSegments * SEGMENT + 8192,
+    startTrimmed: () => undefined,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  snapshots.leaderBeginsAt(3 * SEGMENT);
+  if (receives) snapshots.receivingFailed();
+  await clock.run(1_000);
+  await snapshots.stop();
+  expect(log.start.position).toBe(deletedSegments * SEGMENT + 4096);
+});
+
 test.each(['segments', 'indexes', 'snapshots'])('the files of a trim count as present while its %s are deleted', async (slow) => {
   const clock = new ManualClock();
   const START = 1 << 20;
