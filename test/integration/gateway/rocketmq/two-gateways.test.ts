@@ -195,6 +195,23 @@ test('messages are renewed for a consumer whose heartbeats all reach the other g
   expect(await b.ack(slow)).toBe(Code.OK);
 });
 
+test('one answer has the messages of all queues, and each queue is renewed, returned and acknowledged by itself', async () => {
+  await native.admin().createTopic(name, { queues: 3 });
+  for (const queueId of [0, 1, 2]) await native.producer().send({ topic: name, body: `${queueId}`, queue: { topic: name, brokerName: 'a', queueId } });
+  expect(await b.receive({ attemptId: 'lost' })).toHaveLength(3);
+  const got = await a.receive({ attemptId: 'lost' });
+  while (got.length < 3) got.push(...(await a.receive()));
+  expect(got.map(({ text, attempt }) => `${text}: ${attempt}`).sort()).toEqual(['0: 1', '1: 1', '2: 1']);
+  for (const message of got) expect(await a.ack(message)).toBe(Code.OK);
+
+  for (const queueId of [0, 1, 2]) await native.producer().send({ topic: name, body: `${queueId}`, queue: { topic: name, brokerName: 'a', queueId } });
+  const [first] = await a.receive();
+  expect(await a.ack(first)).toBe(Code.OK);
+  await a.clock.run(RENEWAL_MS / 2);
+  await a.ask('heartbeat', {});
+  expect(await a.renewalsIn(RENEWAL_MS / 2)).toEqual([...RENEWED, ...RENEWED]);
+});
+
 test('only the first heartbeat of a client whose stream ends at the other gateway is refused', async () => {
   const codes = [(await b.ask('heartbeat', {})).status?.code, (await b.ask('heartbeat', {})).status?.code];
   expect(codes).toEqual([Code.UNRECOGNIZED_CLIENT_TYPE, Code.OK]);
