@@ -3,8 +3,14 @@ import { MAX_POP_RECEIPTS, type PopRangeFields, type PopReceiptFields, receiptEx
 import { Op } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 
-/** Unanswered requests from which on urgent acknowledgements wait, too. The others wait for any unanswered request. */
-const MAX_REQUESTS = 4;
+/**
+ * What an acknowledgement frees for other messages: a queue or a key in `order`, or a `place` under a limit. With it, the number of
+ * unanswered requests from which on it waits. A place is unused for as long as that takes, whereas other keys go on meanwhile.
+ */
+const MAX_REQUESTS = { nothing: 1, order: 4, place: 16 } as const;
+export type Freed = keyof typeof MAX_REQUESTS;
+/** The same for one that a program awaits. */
+const MAX_AWAITED_REQUESTS = 4;
 
 /** Called once for each message. The error is RECEIPT_EXPIRED, or that of the request: the message may be delivered again. */
 export type AckListener = (error: LedgerError | null) => void;
@@ -18,8 +24,8 @@ export type AckListener = (error: LedgerError | null) => void;
 export class PopAcks {
   /** The broker group serves popAckRanges. */
   hasRanges = false;
-  /** An acknowledgement frees a queue, a key or a place under a limit, so all are urgent. */
-  freesOthers = false;
+  /** Unless they free nothing, all are urgent. */
+  frees: Freed = 'nothing';
   readonly #core: ClientCore;
   readonly #group: string;
   readonly #topic: string;
@@ -58,8 +64,9 @@ export class PopAcks {
 
   /** Sends the acknowledgements that need not wait for an earlier request. */
   send(): void {
-    const isUrgent = this.#isUrgent || this.freesOthers || this.#isClosing;
-    while (this.#receipts.length > 0 && this.#requests.size < (isUrgent ? MAX_REQUESTS : 1)) {
+    const isUrgent = this.#isUrgent || this.frees !== 'nothing' || this.#isClosing;
+    const maxRequests = Math.max(MAX_REQUESTS[this.frees], isUrgent ? MAX_AWAITED_REQUESTS : 0);
+    while (this.#receipts.length > 0 && this.#requests.size < maxRequests) {
       const request = this.#request(isUrgent).then(() => {
         this.#requests.delete(request);
         this.send();

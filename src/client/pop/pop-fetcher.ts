@@ -9,6 +9,8 @@ import { PoppedMessage } from './popped-message.ts';
 
 /** Unanswered pops of one source: one for each write group that a leader has in flight, and one for its open group. */
 const MAX_POPS = 4;
+/** The same for a backlog under a limit. Nothing is fetched ahead then, so each handler that ends must pop at once. */
+const MAX_LIMITED_POPS = 16;
 /** A pop that gets all it asked for indicates a backlog. A pop for one message would always do so. */
 const MIN_SHARE = 2;
 /** A pop keeps handlers from other sources for at most this time: its broker group may be down. */
@@ -112,9 +114,10 @@ export class PopFetcher {
     }
   }
 
-  #mayPop({ flow, pops, isResting }: Feed): boolean {
+  #mayPop({ source, flow, pops, isResting }: Feed): boolean {
     const { ordered } = this.#settings;
-    if (isResting || pops >= (flow === 'idle' || ordered ? 1 : MAX_POPS)) return false;
+    const maxPops = flow === 'backlog' && source.receipts.acks.frees === 'place' ? MAX_LIMITED_POPS : MAX_POPS;
+    if (isResting || pops >= (flow === 'idle' || ordered ? 1 : maxPops)) return false;
     return (ordered ? this.#handlers.freeHandlers : this.#handlers.wanted) > this.#claimed;
   }
 

@@ -122,7 +122,8 @@ export class PopSource {
     const { acks } = this.receipts;
     const { controls } = body;
     acks.hasRanges = body.hasRanges === true;
-    acks.freesOthers = this.#request.ordered || this.#isByKey || controls?.isLimited === true || controls?.order !== undefined;
+    const isOrdered = this.#request.ordered || this.#isByKey || controls?.order !== undefined;
+    acks.frees = controls?.isLimited === true ? 'place' : isOrdered ? 'order' : 'nothing';
     const popped: PoppedMessage[] = [];
     let at = 0;
     for (const delivery of [body, ...(body.more ?? [])]) {

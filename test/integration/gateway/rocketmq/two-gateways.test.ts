@@ -197,14 +197,16 @@ test('messages are renewed for a consumer whose heartbeats all reach the other g
 
 test('one answer has the messages of all queues, and each queue is renewed, returned and acknowledged by itself', async () => {
   await native.admin().createTopic(name, { queues: 3 });
-  for (const queueId of [0, 1, 2]) await native.producer().send({ topic: name, body: `${queueId}`, queue: { topic: name, brokerName: 'a', queueId } });
+  for (const queueId of [0, 1, 2])
+    await native.producer().send({ topic: name, body: `${queueId}`, queue: { topic: name, brokerName: 'a', queueId } });
   expect(await b.receive({ attemptId: 'lost' })).toHaveLength(3);
   const got = await a.receive({ attemptId: 'lost' });
   while (got.length < 3) got.push(...(await a.receive()));
   expect(got.map(({ text, attempt }) => `${text}: ${attempt}`).sort()).toEqual(['0: 1', '1: 1', '2: 1']);
   for (const message of got) expect(await a.ack(message)).toBe(Code.OK);
 
-  for (const queueId of [0, 1, 2]) await native.producer().send({ topic: name, body: `${queueId}`, queue: { topic: name, brokerName: 'a', queueId } });
+  for (const queueId of [0, 1, 2])
+    await native.producer().send({ topic: name, body: `${queueId}`, queue: { topic: name, brokerName: 'a', queueId } });
   const [first] = await a.receive();
   expect(await a.ack(first)).toBe(Code.OK);
   await a.clock.run(RENEWAL_MS / 2);
