@@ -11,9 +11,11 @@ interface Holdings {
   open: number;
   /** By queueKey(): the last reservation of new messages. The next take begins at its cursor. */
   readonly queues: Map<number, Reservation>;
-  /** Ids of reserved checkpoints, and of those among them of which some messages stay visible. */
-  readonly checkpoints: Set<number>;
-  readonly splitting: Set<number>;
+  /**
+   * By queueKey(): the ids of reserved checkpoints, each with whether some of its messages stay visible. A pop's checkpoints in several
+   * queues have the same id.
+   */
+  readonly checkpoints: Map<number, Map<number, boolean>>;
 }
 
 /** All that one attempt keeps from other pops until its entry is applied or has failed. */
@@ -45,13 +47,11 @@ export class Reservation {
 
   /** @param isSplit only some of its messages are delivered */
   holdCheckpoint({ id }: Checkpoint, isSplit = false): void {
-    const { checkpoints, splitting } = this.#holdings;
-    checkpoints.add(id);
-    if (isSplit) splitting.add(id);
-    this.onRelease(() => {
-      checkpoints.delete(id);
-      splitting.delete(id);
-    });
+    const { checkpoints } = this.#holdings;
+    const key = keyOf(this.queue);
+    const ofQueue = checkpoints.get(key) ?? new Map<number, boolean>();
+    checkpoints.set(key, ofQueue.set(id, isSplit));
+    this.onRelease(() => ofQueue.delete(id));
   }
 
   /** For something that is held elsewhere, such as a share of a limit. */
@@ -80,7 +80,7 @@ export class Reservations {
 
   /** @returns a reservation that holds nothing yet. The caller must release it */
   open(group: string, queue: QueueState): Reservation {
-    const holdings = this.#byGroup.get(group) ?? { open: 0, queues: new Map(), checkpoints: new Set(), splitting: new Set() };
+    const holdings = this.#byGroup.get(group) ?? { open: 0, queues: new Map(), checkpoints: new Map() };
     if (holdings.open++ === 0) this.#byGroup.set(group, holdings);
     const reservation = new Reservation(group, queue, holdings);
     reservation.onRelease(() => {
@@ -98,13 +98,13 @@ export class Reservations {
     return this.#byGroup.get(group)?.queues.get(keyOf(queue))?.cursor;
   }
 
-  checkpoints(group: string): Skipped {
-    return this.#byGroup.get(group)?.checkpoints ?? NO_IDS;
+  checkpoints(group: string, queue: QueueState): Skipped {
+    return this.#byGroup.get(group)?.checkpoints.get(keyOf(queue)) ?? NO_IDS;
   }
 
   /** Ids of the reserved checkpoints of which some messages stay visible. */
-  splitting(group: string): ReadonlySet<number> {
-    return this.#byGroup.get(group)?.splitting ?? NO_IDS;
+  splitting(group: string, queue: QueueState): number[] {
+    return [...(this.#byGroup.get(group)?.checkpoints.get(keyOf(queue)) ?? [])].flatMap(([id, isSplit]) => (isSplit ? [id] : []));
   }
 
   /** An operator has moved the group, so its pending takes will be fenced. */

@@ -172,8 +172,7 @@ export class PopSearch {
   #isAboutToFree(group: string, queue: QueueState): boolean {
     if (this.#reservations.cursor(group, queue) === WHOLE_QUEUE) return true;
     const checkpoints = this.#state.pop.queue(group, queue.topic.id, queue.queueId)?.checkpoints;
-    for (const id of this.#reservations.splitting(group)) if (checkpoints?.has(id)) return true;
-    return false;
+    return this.#reservations.splitting(group, queue).some((id) => checkpoints?.has(id));
   }
 
   #findDue(search: Search, first: number): PopSource | null {
@@ -217,12 +216,12 @@ export class PopSearch {
     return committed > from && (popped?.checkpoints.size ?? 0) === 0;
   }
 
-  #skipped({ minOffset }: QueueState, popped: PopQueue, { request, withoutSuspects, logTimeMs }: Search): Skipped {
+  #skipped(queue: QueueState, popped: PopQueue, { request, withoutSuspects, logTimeMs }: Search): Skipped {
     const { group, checkpoints } = popped;
-    const reserved = this.#reservations.checkpoints(group);
+    const reserved = this.#reservations.checkpoints(group, queue);
     if (!withoutSuspects && request.byKey === undefined) return reserved;
     const waitsForKey = (checkpoint: Checkpoint): boolean =>
-      request.byKey !== undefined && checkpoint.left > 0 && (KeyIndex.of(popped)?.firstsIn(checkpoint, minOffset) ?? 0) === 0;
+      request.byKey !== undefined && checkpoint.left > 0 && (KeyIndex.of(popped)?.firstsIn(checkpoint, queue.minOffset) ?? 0) === 0;
     const isWithheld = (checkpoint: Checkpoint): boolean =>
       checkpoint.invisibleUntilMs <= logTimeMs && ((withoutSuspects && mayBeSuspect(checkpoint)) || waitsForKey(checkpoint));
     return { has: (id) => reserved.has(id) || isWithheld(checkpoints.get(id) as Checkpoint) };

@@ -98,6 +98,16 @@ describe('stored messages', () => {
     expect([await pop(), await pop(), await pop()]).toEqual([['2@0'], ['1@0'], ['0@0']]);
   });
 
+  test('the queues of an expired answer come again side by side, before a lower priority', async () => {
+    const { broker, worker, pop } = withPriorities([0, 1, 1]);
+    await pop();
+    broker.pass(INVISIBLE_MS);
+    broker.fill(1, 0);
+    const ids = [broker.beginPop(worker, MANY), broker.beginPop(worker, MANY)];
+    broker.replica.settle();
+    expect(ids.map((id) => placesOf(worker.answers.get(id) as PopResponse))).toEqual([['2@0'], ['1@0']]);
+  });
+
   test('a concurrency limit counts over all queues', async () => {
     const { broker, pop } = brokerWith([2, 2, 2]);
     broker.limitConcurrency(3);
