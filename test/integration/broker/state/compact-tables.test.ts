@@ -113,7 +113,8 @@ test('relocated batches: copies, moves, trims and restores give the lookups, dig
           dropped += before - pair.model.relocated.size;
         } else pair.exchange();
         return pair.compare(({ relocated }) => [
-          relocated.freeBatchRows,
+          // The model has the earlier name.
+          'capacity' in relocated ? relocated.capacity : relocated.freeBatchRows,
           Array.from(positions, (at) => [relocated.placeOf(at), relocated.nameAt(at), relocated.baseOf(at), relocated.isMoved(at)]),
         ]);
       });
