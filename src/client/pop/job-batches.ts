@@ -87,7 +87,7 @@ export class JobBatches {
     void call()
       .catch((reason: unknown) => batch.map((): Result => ({ status: 'rejected', reason })))
       .then((results) => {
-        settle(batch, results, { ...context });
+        settle(batch, results, context);
         this.#ended(batch);
       });
   }
