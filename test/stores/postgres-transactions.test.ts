@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import {
   idempotentInOwnTransaction,
   idempotentInTransaction,
@@ -148,6 +148,23 @@ describe('the outcomes', () => {
     expect(onError).not.toHaveBeenCalled();
   });
 
+  test('do not make serializable transactions conflict, and neither do the marks', async () => {
+    // Without an index, as the planner reads a small table.
+    const options = '-c default_transaction_isolation=serializable -c enable_indexscan=off -c enable_bitmapscan=off';
+    const strict = new pg.Pool({ host: postgres.host, user: 'postgres', options });
+    onTestFinished(() => strict.end());
+    const [outcomes, marks] = [new PostgresOutcomes(strict), new PostgresMarks(strict)];
+    const allBegun = Promise.withResolvers<void>();
+    let begun = 0;
+    const work = async (tx: PostgresClient): Promise<void> => {
+      await tx.query('SELECT 1');
+      if (++begun === 4) allBegun.resolve();
+      await allBegun.promise;
+    };
+    const results = await Promise.all(['s1', 's2'].flatMap((key) => [outcomes.commit(key, work), marks.once('g', key, work)]));
+    expect(results).toEqual([true, true, true, true]);
+  });
+
   test('a send prunes the old ones', async () => {
     await pool.query(
       "INSERT INTO ledgermq_outcomes SELECT 'aged' || n, 'commit', now() - (n + 0.5) * interval '1 day' FROM generate_series(0, 2500) n",
@@ -193,9 +210,32 @@ describe('the marks', () => {
     expect([await marks.once('g', 'a', async () => {}), await marks.has('g', 'a')]).toEqual([true, true]);
   });
 
-  test('fail work that has rolled their transaction back', async () => {
-    const work = async (tx: PostgresClient): Promise<void> => void (await tx.query('ROLLBACK'));
-    await expect(new PostgresMarks(pool).once('g', 'undone', work)).rejects.toThrow('has rolled back');
+  describe.each(['consumer', 'popConsumer'] as const)('of a %s', (kind) => {
+    test.each([
+      ['COMMIT; SELECT 1/0', /has committed .* division by zero/],
+      ['ROLLBACK', /has rolled back/],
+    ])('make a dead letter at once if the handler runs %s', async (statements, reason) => {
+      const topic = await newTopic();
+      const work = vi.fn((_message: unknown, tx: PostgresClient) => tx.query(statements));
+      const handler = idempotentInTransaction({ store: new PostgresMarks(pool) }, work);
+      const onError = vi.fn();
+      await client.producer().send({ topic, body: '' });
+      await using consumer = client[kind]({ group: topic, topic, handler, onError, retryBackoffBaseMs: 1 });
+      await consumer.start();
+      await expect.poll(async () => (await client.admin().deadLetters(topic).list()).letters).toHaveLength(1);
+      expect(work).toHaveBeenCalledOnce();
+      expect(String(onError.mock.calls[0]?.[0])).toMatch(reason);
+    });
+  });
+
+  test('pass on the error of work that has not committed, although another attempt has', async () => {
+    const marks = new PostgresMarks(pool);
+    const work = async (tx: PostgresClient): Promise<void> => {
+      await tx.query('ROLLBACK');
+      await marks.once('g', 'overtaken', async () => {});
+      await tx.query('SELECT 1/0');
+    };
+    await expect(marks.once('g', 'overtaken', work)).rejects.toMatchObject({ code: '22012' });
   });
 
   test('keep a retry from waiting behind an attempt that hangs in its own transaction', async () => {

@@ -150,19 +150,24 @@ export class PostgresTransactions<C extends PostgresClient> {
   }
 }
 
+/** For the RETURNING clause that inserts a store's row: a flag for isRolledBack(), which lasts until the transaction ends. */
+export const FLAG_TRANSACTION = "set_config('ledgermq.transaction', 'open', true)";
+
 /**
- * Fails if the work has run ROLLBACK, which has removed the store's row. A COMMIT would succeed all the same.
- * @param select finds that row
+ * Whether the work has run ROLLBACK, which has removed the store's row. A COMMIT would succeed all the same.
+ * @param select finds that row. It runs only if the work has ended the transaction: serializable ones that read the table would conflict
  */
-export async function assertNotRolledBack(client: PostgresClient, select: string, values: unknown[]): Promise<void> {
-  const { rowCount } = await client.query(select, values).catch((error: unknown) => {
+export async function isRolledBack(client: PostgresClient, select: string, values: unknown[]): Promise<boolean> {
+  const text = `SELECT WHERE CASE current_setting('ledgermq.transaction', true) WHEN 'open' THEN true ELSE EXISTS (${select}) END`;
+  const { rowCount } = await client.query(text, values).catch((error: unknown) => {
     throw sqlStateOf(error) === IN_FAILED_TRANSACTION ? failedStatement() : error;
   });
-  if (rowCount === 1) return;
-  throw new LedgerError(
-    'BAD_REQUEST',
-    'the work has rolled back the transaction that it was given, so its later statements were committed on their own: do not end that transaction, or use sendInOwnTransaction() or idempotentInOwnTransaction()',
-  );
+  return rowCount !== 1;
+}
+
+/** @param instead the function for work with a transaction of its own */
+export function rolledBackText(instead: string): string {
+  return `the work has rolled back the transaction that it was given, so its later statements were committed on their own: do not end that transaction, or use ${instead}`;
 }
 
 function failedStatement(): LedgerError {

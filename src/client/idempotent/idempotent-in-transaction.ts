@@ -81,5 +81,5 @@ export function idempotentInTransaction<Tx, Done>(
 function refuse(message: ReceivedMessage, context: ConsumeContext, returned: unknown): void {
   const failure = failureOf(returned);
   if (failure !== null) throw failure;
-  if (isRefused(message, context)) throw new Refused();
+  if (isRefused(message, context)) throw new Refused('the handler has rejected its message');
 }

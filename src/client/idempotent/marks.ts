@@ -38,7 +38,8 @@ export interface TransactionalMarkStore<Tx, Done> {
   readonly isSynchronous?: boolean;
   /**
    * @param signal when it is aborted, the transaction is rolled back and its connection is released, without waiting for the work
-   * @returns false when the mark existed: the work was not run. @throws any error of the work, after a rollback
+   * @returns false when the mark existed: the work was not run. @throws any error of the work, after a rollback; NonRetryableError if
+   * the work has ended the transaction itself
    */
   once(group: string, key: string, work: (tx: Tx) => Done, signal?: AbortSignal): Promise<boolean>;
 }

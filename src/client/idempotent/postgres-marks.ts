@@ -1,14 +1,18 @@
 import { postgresText } from '../databases/literals.ts';
 import {
-  assertNotRolledBack,
+  FLAG_TRANSACTION,
+  isRolledBack,
   POSTGRES_OPTIONS,
   type PostgresClient,
   type PostgresOptions,
   type PostgresPool,
   PostgresTransactions,
+  rolledBackText,
 } from '../databases/postgres.ts';
 import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
+import { NonRetryableError } from '../non-retryable-error.ts';
 import { amount } from '../options/field.ts';
+import { thrownText } from '../thrown.ts';
 import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';
 
 /** Names a transaction at the server. The process id alone is not enough, because a connection pooler gives the process to others. */
@@ -52,8 +56,9 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
   }
 
   async once(group: string, key: string, work: (client: C) => Promise<void>, signal?: AbortSignal): Promise<boolean> {
-    const insert = `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING ${BACKEND}`;
+    const insert = `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING ${BACKEND}, ${FLAG_TRANSACTION}`;
     let backend: Backend | undefined;
+    let hasReturned = false;
     try {
       return await this.#transactions.run(async (client) => {
         const inserted: { readonly rowCount: number | null; readonly rows?: Backend[] } = await client.query(insert, [group, key]);
@@ -61,15 +66,25 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
         backend = inserted.rows?.[0];
         signal?.throwIfAborted();
         await work(client);
+        hasReturned = true;
         signal?.throwIfAborted();
-        await assertNotRolledBack(client, this.#select, [group, key]);
+        // Each further attempt would repeat the statements that followed the rollback.
+        if (await isRolledBack(client, this.#select, [group, key]))
+          throw new NonRetryableError(rolledBackText('idempotentInOwnTransaction()'));
         return true;
       }, signal);
     } catch (error) {
+      if (backend === undefined) throw error;
       // The server notices a closed connection only after its statement, and would keep the locks until then. The pool may have ended.
-      if (signal?.aborted && backend !== undefined) await this.#transactions.change(TERMINATE, [backend.pid, backend.began]).catch(() => 0);
+      if (signal?.aborted) await this.#transactions.change(TERMINATE, [backend.pid, backend.began]).catch(() => 0);
+      else if (!hasReturned && (await this.#isCommittedBy(backend, group, key))) throw failedAfterCommit(error);
       throw error;
     }
+  }
+
+  /** A mark has the time at which its transaction began, which tells it from that of another attempt. */
+  #isCommittedBy({ began }: Backend, group: string, key: string): Promise<boolean> {
+    return this.#transactions.finds(`${this.#select} AND extract(epoch FROM done_at)::text = $3`, [group, key, began]).catch(() => false);
   }
 
   statement(group: string, key: string): string {
@@ -98,4 +113,10 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
     amount(0).read(olderThanMs, 'olderThanMs');
     return this.#transactions.change(`DELETE FROM ${this.#table} WHERE done_at < now() - $1 * interval '1 millisecond'`, [olderThanMs]);
   }
+}
+
+/** A retry would be skipped as a duplicate, although a part of the work is missing. */
+function failedAfterCommit(cause: unknown): NonRetryableError {
+  const text = `the work has committed the transaction that it was given, and failed afterwards (${thrownText(cause)}). Its message counts as done, so finish the work by hand. Do not end that transaction, or use idempotentInOwnTransaction()`;
+  return new NonRetryableError(text, { cause });
 }

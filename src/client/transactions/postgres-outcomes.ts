@@ -1,12 +1,15 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import { insertBeforeWork } from '../databases/insert-before-work.ts';
 import { postgresText } from '../databases/literals.ts';
 import {
-  assertNotRolledBack,
+  FLAG_TRANSACTION,
+  isRolledBack,
   POSTGRES_OPTIONS,
   type PostgresClient,
   type PostgresOptions,
   type PostgresPool,
   PostgresTransactions,
+  rolledBackText,
 } from '../databases/postgres.ts';
 import { quotedTableName } from '../databases/table-name.ts';
 import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
@@ -43,8 +46,9 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
 
   commit(msgId: string, work: (client: C) => unknown): Promise<boolean> {
     return this.#transactions.run(async (client) => {
-      const isRecorded = await insertBeforeWork(client, this.statement(msgId), () => work(client));
-      if (isRecorded) await assertNotRolledBack(client, this.#select, [msgId, 'commit']);
+      const isRecorded = await insertBeforeWork(client, `${this.statement(msgId)} RETURNING ${FLAG_TRANSACTION}`, () => work(client));
+      if (isRecorded && (await isRolledBack(client, this.#select, [msgId, 'commit'])))
+        throw new LedgerError('BAD_REQUEST', rolledBackText('sendInOwnTransaction()'));
       return isRecorded;
     });
   }
