@@ -197,7 +197,9 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     return refusal !== null;
   }
 
-  #describe({ topicId, transaction, messageId, producerGroup, queueId, storedMs, nextCheckMs, checks }: HalfMessage): HalfDescription {
+  #describe(half: HalfMessage): HalfDescription {
+    const { topicId, transaction, messageId, producerGroup, queueId, storedMs, checks } = half;
+    const nextCheckMs = this.#checks.nextCheckMs(half);
     const topic = this.#topicName(topicId);
     return { transaction, messageId, producerGroup, topic, queueId, storedMs, nextCheckMs, checks };
   }

@@ -126,6 +126,14 @@ export class TransactionChecks {
     this.#context.deadlines.set(deadline, Math.max(atLeastMs, nextCheckMs - this.#context.replica.logTimeMs()));
   }
 
+  /** Log time of the next check. The state has only that of the next one that counts, which is in the past while checks are repeated. */
+  nextCheckMs({ transaction, nextCheckMs }: HalfMessage): number {
+    const { clock, replica } = this.#context;
+    const deadline = this.#deadlines.get(transaction);
+    if (deadline === undefined || nextCheckMs > replica.logTimeMs()) return nextCheckMs;
+    return replica.logTimeMs() + Math.max(0, Math.ceil(deadline.dueMs - clock.monotonicMs()));
+  }
+
   ended({ transaction, producerGroup }: HalfMessage): void {
     const deadline = this.#deadlines.get(transaction);
     // Without a deadline of its own, it was never checked.

@@ -17,7 +17,7 @@ export interface PendingTransaction {
   readonly queueId: number;
   /** Time at which the half message was stored (log time), ms since 1970. */
   readonly storedMs: number;
-  /** Time of the next check (log time), ms since 1970. It is in the past while checks do not count, as without a producer. */
+  /** Time of the next check (log time), ms since 1970. */
   readonly nextCheckMs: number;
   /** Time since the half message was stored, in log time, ms. */
   readonly ageMs: number;

@@ -241,6 +241,15 @@ describe('checks', () => {
       expect(broker.end(half, 'commit')).toBe(0);
     });
 
+    test('are listed with the time of their repetition', () => {
+      const broker = new TransactionBroker({}, settings);
+      broker.half();
+      passChecks(broker, 10);
+      broker.pass(400);
+      const { halves, logTimeMs } = broker.harness.ask(broker.session, Op.transactionList, { producerGroup: '', after: -1, limit: 1 });
+      expect(halves).toMatchObject([{ checks: 1, nextCheckMs: logTimeMs + 600 }]);
+    });
+
     test('are repeated for 7 days while one member waits for the outcome', () => {
       const broker = new TransactionBroker({}, settings);
       const member = broker.harness.session();
