@@ -1,5 +1,5 @@
 import type { Clock } from '../io/clock.ts';
-import { asLedgerError, LedgerError } from '../protocol/errors.ts';
+import { asLedgerError, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { checkUserProperties, type PropertyList } from '../protocol/properties.ts';
 import { abandonmentOf } from './consuming/abandonment.ts';
 import { failureOf } from './consuming/handler-result.ts';
@@ -74,13 +74,18 @@ export class Tracing {
     return new SendTrace(span, properties, () => this.#start('store', SpanKind.client, topic, {}, context), this.#warn);
   }
 
+  /** Warns that an entry of the trace context does not travel with its message. */
+  leftOut(code: ErrorCode, reason: string): void {
+    this.#warn(new LedgerError(code, `a message is sent without one entry of its trace context: ${JSON.stringify(reason)}`));
+  }
+
   #isAllowed([name, value]: readonly [string, string]): boolean {
     try {
       checkUserProperties([[name, text.read(value, 'the value of a property')]]);
       return true;
     } catch (error) {
       const { code, detail } = asLedgerError(error);
-      this.#warn(new LedgerError(code, `a message is sent without one entry of its trace context: ${JSON.stringify(detail)}`));
+      this.leftOut(code, detail);
       return false;
     }
   }

@@ -278,6 +278,7 @@ describe('tracing that fails', () => {
 
   test.each([
     ['a long name', { ['k'.repeat(300)]: 'v' }, 'a property name has 300 bytes'],
+    ['a value that does not fit', { large: 'x'.repeat(40_000) }, 'no space for large'],
     ['a reserved name', { TAGS: 'v' }, 'TAGS is reserved'],
     ['a separator', { user: 'a\u0001b' }, 'control characters'],
     ['a value that is no string', { user: null }, 'must be a string'],
@@ -286,10 +287,6 @@ describe('tracing that fails', () => {
       names: ['traceparent', 'tenant'],
       warnings: [expect.stringContaining(warning)],
     });
-  });
-
-  test('baggage that is too large for the message does not take the trace with it', async () => {
-    expect((await passOne(injecting({ large: 'x'.repeat(40_000), tenant: 'a' }))).names).toEqual(['traceparent', 'tenant']);
   });
 
   test('a propagator that throws fails neither the send nor the handler', async () => {

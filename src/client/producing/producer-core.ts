@@ -286,7 +286,9 @@ export class ProducerCore {
     pending.trace = tracing.send(message, pending.body.length);
     for (const property of pending.trace.properties) {
       properties.push(property);
-      if (checkMessage(pending, this.#limits) !== null) properties.pop();
+      if (checkMessage(pending, this.#limits) === null) continue;
+      properties.pop();
+      tracing.leftOut('MESSAGE_TOO_LARGE', `no space for ${property[0]}`);
     }
   }
 
