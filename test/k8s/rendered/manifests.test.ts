@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { beforeAll, describe, expect, test } from 'vitest';
+import { join, relative } from 'node:path';
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { unknownVariables } from '../../../src/config/variables.ts';
 import { CONFIG_KEYS, environmentOf, flagOf, resolveConfig } from '../../../src/config.ts';
 import {
@@ -256,6 +256,16 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
       expect(container(set).volumeMounts?.find(({ name }) => name === 'data')?.mountPath).toBe(settingsOf(set)['LEDGERMQ_DATA_DIR']);
     }
   });
+});
+
+test('the component for OpenShift leaves the ids of user and group to the cluster', async () => {
+  const overlay = mkdtempSync(join(tmpdir(), 'ledgermq-overlay-'));
+  onTestFinished(() => rmSync(overlay, { recursive: true }));
+  const k8s = relative(realpathSync(overlay), join(ROOT, 'k8s'));
+  const kustomization = { resources: [`${k8s}/overlays/secure`], components: [`${k8s}/components/openshift`] };
+  writeFileSync(join(overlay, 'kustomization.yaml'), JSON.stringify(kustomization));
+  const fields = (await objectsOf(overlay)).filter(isStatefulSet).map(({ spec }) => Object.keys(spec.template.spec.securityContext ?? {}));
+  expect(fields).toEqual(new Array(3).fill(['fsGroupChangePolicy', 'runAsNonRoot', 'seccompProfile']));
 });
 
 /** Runs the container's command with a fake program that prints its arguments, and resolves these like the broker. */
