@@ -79,9 +79,9 @@ async function useJobQueue(endpoints: readonly string[], topic: string): Promise
   const queue = client.jobs(topic);
   const ran: string[] = [];
   await queue.addMany([{ body: 'a' }, { body: 'b' }]);
+  await expect(queue.register()).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
   await queue.work({ batchHandler: (jobs) => void ran.push(...jobs.map((job) => job.text())) });
   await until(`the jobs of ${topic} have run`, () => ran.length === 2);
-  await expect(queue.register()).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
   expect(warnings).toEqual([expect.stringContaining(`job queue ${topic} is not registered: FEATURE_LEVEL`)]);
 }
 
