@@ -297,8 +297,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       const queue = this.queue(group, topicId, queueId);
       const checkpoint = queue?.checkpoints.get(id);
       const expiredBefore = expired.length;
-      for (let offset = from; offset < from + count; offset++, position++)
-        if (queue === undefined || !this.#ack(queue, checkpoint, offset)) expired.push(position);
+      for (let i = 0; i < count; i++, position++)
+        if (queue === undefined || !this.#ack(queue, checkpoint, from + i)) expired.push(position);
       if (queue !== undefined && expired.length - expiredBefore < count) touched.add(queue);
     }
     for (const queue of touched) this.#moved(queue);

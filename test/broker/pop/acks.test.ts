@@ -27,6 +27,11 @@ test('a range ends exactly its messages, and each has its own result', async () 
   expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [0, 1]))).toEqual({ expired: [0] });
 });
 
+test('a range that ends beyond the largest offset has expired receipts', async () => {
+  const { broker, worker, popped } = await holding(1);
+  expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [Number.MAX_SAFE_INTEGER, 3]))).toEqual({ expired: [0, 1, 2] });
+});
+
 test('ranges have a limit, and need their feature level', async () => {
   const { broker, worker, popped } = await holding(1, FEATURE_LEVELS.v9);
   expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [0, MAX_POP_RECEIPTS], [0, 1]))).toBe('BAD_REQUEST');
