@@ -22,6 +22,9 @@ export class Arrivals {
   /** In log order. */
   #batches: Batch[] = [];
   readonly #byTopic = new Map<TopicState, Map<QueueState, Size>>();
+  /** Index of the last batch that the forecast leaves out, for topics with priorities. */
+  #missed = new WeakMap<TopicState, number>();
+  #appliedIndex = 0;
 
   has(topic: TopicState): boolean {
     return this.#byTopic.has(topic);
@@ -42,7 +45,17 @@ export class Arrivals {
     this.#batches.push(batch);
   }
 
+  /** Notes a batch that is left out. Until it is applied, a take could overtake it with messages of a lower priority. */
+  miss(topic: TopicState, index: number): void {
+    if (topic.priorities > 0) this.#missed.set(topic, index);
+  }
+
+  mayOvertake(topic: TopicState): boolean {
+    return (this.#missed.get(topic) ?? 0) > this.#appliedIndex;
+  }
+
   applied(appliedIndex: number): void {
+    this.#appliedIndex = appliedIndex;
     let count = 0;
     for (const { index, queue, messages, bytes } of this.#batches) {
       if (index > appliedIndex) break;
@@ -76,5 +89,6 @@ export class Arrivals {
   clear(): void {
     this.#batches = [];
     this.#byTopic.clear();
+    this.#missed = new WeakMap();
   }
 }

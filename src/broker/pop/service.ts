@@ -406,10 +406,13 @@ export class PopService implements Lifecycle {
     session.respond(Op.popEnd, requestId, {});
   }
 
-  /** A batch was proposed that apply is expected to store. Costs two look-ups if no pop waits for its topic. */
-  batchProposed(queue: QueueState, index: number, batch: Uint8Array): void {
+  /** Costs two look-ups if no pop waits for the topic. @param batch null: only apply can tell which of its messages are stored */
+  batchProposed(queue: QueueState, index: number, batch: Uint8Array | null): void {
     const { topic } = queue;
-    if (!this.#parked.hasAny(topic.id) && !this.#arrivals.has(topic)) return;
+    if (batch === null || (!this.#parked.hasAny(topic.id) && !this.#arrivals.has(topic))) {
+      this.#arrivals.miss(topic, index);
+      return;
+    }
     this.#arrivals.add({ index, queue, messages: batchCount(batch, 0), bytes: batch.length });
     if (this.#growing.size === 0) this.#context.replica.beforeGroupCloses(() => this.#takeAhead());
     this.#growing.add(topic);
@@ -417,7 +420,7 @@ export class PopService implements Lifecycle {
 
   /** A take in the same write group as its messages saves a waiting consumer one round of consensus. */
   #takeAhead(): void {
-    const topics = [...this.#growing];
+    const topics = [...this.#growing].filter((topic) => !this.#arrivals.mayOvertake(topic));
     this.#growing.clear();
     let left = MAX_AHEAD.pops;
     for (const topic of topics) {

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { FEATURE_LEVELS } from '../../../src/broker/settings/feature-level.ts';
+import { dedupProperties } from '../../../src/protocol/dedup.ts';
 import type { PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { tagHash } from '../../../src/protocol/tag-hash.ts';
@@ -170,6 +171,26 @@ describe('messages whose sends are not committed', () => {
   test('the highest priority goes first', async () => {
     const sends: [number, Uint8Array][] = [0, 2, 1].map((queueId) => [queueId, batchOf(1)]);
     expect(await afterOneGroup(withPriorities([0, 0, 0]), [{ maxMessages: 2 }], sends)).toEqual([['2@0', '1@0']]);
+  });
+
+  test('a higher priority that was sent before the pop came is not overtaken', async () => {
+    const { broker, worker, pop } = withPriorities([0, 0]);
+    await pop();
+    broker.send(worker, 'T', 1, batchOf(1));
+    const id = broker.beginPop(worker, { ...WAITING, maxMessages: 1 });
+    broker.send(worker, 'T', 0, batchOf(1));
+    expect(placesOf(await broker.answer(worker, id))).toEqual(['1@0']);
+  });
+
+  test('nor is one with a deduplication key', async () => {
+    const { broker, worker, pop } = withPriorities([0, 0]);
+    await pop();
+    const id = broker.beginPop(worker, { ...WAITING, maxMessages: 1 });
+    const batch = makeBatch({ properties: [dedupProperties('key', 1_000)] });
+    const parts = [{ topic: 'T', queueId: 1, sizeBytes: batch.length }];
+    broker.request(worker, Op.sendDeduplicated, { oneWay: false, replication: 0, parts }, batch);
+    broker.send(worker, 'T', 0, batchOf(1));
+    expect(placesOf(await broker.answer(worker, id))).toEqual(['1@0']);
   });
 
   test('a concurrency limit holds', async () => {
