@@ -115,7 +115,7 @@ export class Salvage {
     const command = decodeCommand(delivery.command, before.newestFeatureLevel);
     // Copied half messages have no outcome, and the last state has the units of retained ones.
     if (command.type === 'halvesCarry' || (command.type === 'keep' && entry.index <= this.#last.appliedIndex)) return;
-    const timers = command.type === 'timersCarry' || command.type === 'delayLevelCarry' ? command.units : [];
+    const timers = 'units' in command ? command.units : [];
     for (const [at, reference] of delivery.references.entries()) {
       const { topicId, queueId } = command.type === 'keep' ? command : reference;
       const place = { topic: nameOf(topicId), queueId, baseOffset: 0, timeMs: entry.logTimeMs };
