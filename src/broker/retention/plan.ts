@@ -240,7 +240,10 @@ function planFor(facts: Facts, goal: Goal): Plan {
   const reach = bestReach(allowed, goal.position, log.diskBytesBefore(goal.position));
   if (reach === null) return waitFor('backlog', goal.position);
   const far = reaches.findLast(({ position }) => position > reach.position && position <= horizon);
-  return planCopies(facts, reach.position > goal.position ? { ...goal, cause: 'disk' } : goal, reach, far ?? null);
+  const result = planCopies(facts, reach.position > goal.position ? { ...goal, cause: 'disk' } : goal, reach, far ?? null);
+  if (result.kind !== 'wait' || result.reason !== 'delayedMessages' || horizon <= reach.position) return result;
+  // If a backlog blocks most of the way to the horizon, it is the cause: without it, the copies of the delayed messages would pay.
+  return (far ?? reach).freedBytes < MAX_COPIED_SHARE * log.diskBytesBefore(horizon) ? waitFor('backlog', goal.position) : result;
 }
 
 /** The first reach that frees the wanted space, else the one that gains the most; null if the copies pay for none. */

@@ -237,18 +237,18 @@ export class RetentionService implements Deadline, Lifecycle {
         .then((reason) => this.#end(pass, reason === null ? next : waitFor(reason, next.wantedPosition), next.isOfConsumed));
     } else {
       const wanted = goalsOf(facts)[0]?.position ?? pass.startPosition;
-      this.#answer(pass, facts, next, wanted).then(
+      this.#answer(pass, facts, next).then(
         (answered) => this.#plan(pass, answered),
         (error: unknown) => this.#end(pass, waitFor(this.#reasonOf(pass, error, wanted), wanted)),
       );
     }
   }
 
-  /** @param wanted the place of the first goal */
-  async #answer(pass: Pass, facts: Facts, question: Question, wanted: number): Promise<Facts> {
+  async #answer(pass: Pass, facts: Facts, question: Question): Promise<Facts> {
     const { backlogCosts, expiry, trimCosts } = this.#parts;
     if (question.kind === 'cost') return { ...facts, costs: [...facts.costs, await trimCosts.measure(question, question.backlogUnits)] };
-    if (await expiry.skipBefore(wanted, pass.kept)) await this.#context.scheduler.run(this.#findBacklogs(pass), { priority: 'background' });
+    if (await expiry.skipBefore(question.upTo, pass.kept))
+      await this.#context.scheduler.run(this.#findBacklogs(pass), { priority: 'background' });
     return { ...facts, reaches: (await backlogCosts.survey(pass.kept, question.upTo, facts.disks.roomBytes)).reaches };
   }
 

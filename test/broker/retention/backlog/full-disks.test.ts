@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { PopReceipt } from '../../../../src/broker/pop/commands.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { Property } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { makeBatch } from '../../../support/fake-broker.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
@@ -114,6 +115,25 @@ test('delayed messages that fill the disks are named', async () => {
   const cause = expect.stringMatching(/too many delayed messages.* for jobs\b/);
   expect([disks.fill(1), (await disks.ask(Op.diagnose, {})).retentionWait]).toEqual([false, { reason: 'delayedMessages', cause }]);
   expect([lastRefusal(disks), disks.broker.events.filter((name) => name === 'retention waits').length]).toEqual([cause, 1]);
+});
+
+test('a backlog behind a few delayed messages is named as the cause', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v10 });
+  disks.place('forgotten', 0, 2);
+  remind(disks, 1);
+  disks.fill(18);
+  for (let checks = 0; checks < 2; checks++) await disks.check();
+  expect([disks.fill(1), disks.broker.broker.gauges.retentionWait]).toEqual([false, 'backlog']);
+});
+
+test('expired messages behind delayed ones do not keep the disks full', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v10 });
+  disks.place('stopped', 0, 2);
+  remind(disks, 4);
+  const properties = [[[Property.expiresAtMs, String(disks.broker.replica.logTimeMs())] as const]];
+  for (let i = 0; i < 4 * 15; i++) disks.broker.sent(disks.session, 'clicks', 0, makeBatch({ bodyBytes: 14_000, properties }));
+  for (let checks = 0; checks < 8; checks++) await disks.check();
+  expect([disks.fill(1), disks.drops, disks.state.timers.wheel.pending]).toEqual([true, [], 16]);
 });
 
 /** A forgotten group pins the log, and other files take the disks into the second half of their reserve. */
