@@ -1,8 +1,12 @@
 /**
  * Decides where the log is trimmed, or why it is not. plan() is pure: `service.ts` measures its facts and carries out its result.
  *
+ * A trim deletes the log before a *place*, which is the start of a segment (`state.ts`). A *backlog* is what a consumer group has not
+ * finished, and it is *kept* unless its policy is `drop` (`backlog/backlogs.ts`).
+ *
  *  1. Goals. Four things ask for a trim: `retentionBytes`, age, disks above 85 %, and disks above 75 %. The last deletes only consumed
- *     messages. Limits that an operator has set are *forced*: they also delete a kept backlog.
+ *     messages. It waits for the archive, and so does age. `retentionBytes` and `retentionDiskPercent`, which replaces both percentages,
+ *     are *forced*: only they delete a kept backlog.
  *  2. Backlogs. A small backlog is copied to the log's head. The trim stops before a large one.
  *  3. Other copies. Delayed messages, open transactions, recent deliveries and extended retentions may need the removed part, too. Their
  *     copies must *pay*, which is to take at most half of the space that is freed, and they must *fit* on the disks.
