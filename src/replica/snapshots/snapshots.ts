@@ -74,6 +74,8 @@ export class Snapshots {
   #lastPosition: number;
   /** applyMs() when the newest saved snapshot was taken, and the time needed to pack and save it. */
   #last = { applyMs: 0, tookMs: 0 };
+  /** The derived files are on stable storage up to this position. */
+  #derivedSynced = 0;
   #trimAsked: number;
   /** The log's start before the trim that is deleting files now. */
   #trimmingFrom: number | null = null;
@@ -155,6 +157,7 @@ export class Snapshots {
   restart(position: number): void {
     this.#unsaved = null;
     this.#cannotReceive = false;
+    this.#derivedSynced = 0;
     this.#lastPosition = position;
     this.#trimAsked = position;
     this.#savedStart = this.#ports.stateMachine.startPosition();
@@ -216,7 +219,7 @@ export class Snapshots {
   }
 
   async #save({ index, logTimeMs, headPosition, state, stateDigest, mayBeginAt }: Taken): Promise<boolean> {
-    const { log, store, derived } = this.#ports;
+    const { log, store } = this.#ports;
     // Committed entries may be ahead of the own disk, when a majority without this replica has stored them.
     while (log.durableIndex < index) {
       if (this.#stopped || this.#givesWay || log.poisoned !== null) return false;
@@ -236,14 +239,30 @@ export class Snapshots {
     // saves a state there.
     if (headPosition === null && this.#isHead(boundary.position)) return false;
     const position = headPosition ?? boundary.position;
-    await derived.flush(position);
-    await derived.sync();
+    await this.#syncDerived(position);
     await store.save({ index, term: boundary.term, position, logTimeMs, previousChecksum: boundary.previousChecksum, stateDigest }, state);
     this.#lastPosition = Math.max(this.#lastPosition, position);
     if (headPosition !== null) await log.summarizeSegments(headPosition);
     // The files can begin behind the state's start, and at a place that is merged later.
     await store.removeBefore(position, (one) => this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES)));
     return true;
+  }
+
+  /**
+   * Syncs the derived files at least up to `position`. It goes as far as it can, so that the snapshots that wait behind this one need no
+   * sync of their own. With thousands of queues, they would otherwise fall further and further behind the log.
+   */
+  async #syncDerived(position: number): Promise<void> {
+    if (position <= this.#derivedSynced) return;
+    const end = Math.max(position, this.#flushableEnd);
+    await this.#ports.derived.flush(end);
+    await this.#ports.derived.sync();
+    this.#derivedSynced = end;
+  }
+
+  /** Durable entries may not be applied yet, and a file that is being rebuilt must not claim them. */
+  get #flushableEnd(): number {
+    return Math.min(this.#ports.log.syncedPosition, this.#ports.appliedPosition());
   }
 
   #isHead(position: number): boolean {
@@ -298,13 +317,12 @@ export class Snapshots {
   }
 
   async #flush(): Promise<void> {
-    const { derived, log, stateMachine, appliedPosition, onEvent } = this.#ports;
+    const { derived, log, stateMachine, onEvent } = this.#ports;
     // Trims come first, because on a full disk the write fails. This one is retried if its head snapshot did not exist yet.
     const start = stateMachine.startPosition();
     if (start > log.start.position) await this.#trim(start);
     await this.#makeRoom();
-    // Durable entries may not be applied yet, and a file that is being rebuilt must not claim them.
-    await derived.flush(Math.min(log.syncedPosition, appliedPosition()));
+    await derived.flush(this.#flushableEnd);
     if (this.#noSpace) onEvent('derived files written again', {});
     this.#noSpace = false;
     this.#saveStartWhenIdle();

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { DiskError } from '../../../src/io/disk.ts';
+import { sleep } from '../../../src/io/waits.ts';
 import { Snapshots, type SnapshotsPorts } from '../../../src/replica/snapshots/snapshots.ts';
 import { countingScheduler } from '../../support/counting-scheduler.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
@@ -39,6 +40,7 @@ test('a state is packed over several turns, and saved with the digest that it ha
     derived,
     segmentBytes: 1 << 20,
     intervalBytes: 1,
+    appliedPosition: () => 8192,
     failed: expect.unreachable,
   };
   const snapshots = new Snapshots({ ...ports, applyMs: () => 0 } as unknown as SnapshotsPorts);
@@ -113,6 +115,41 @@ test('a snapshot waits for at most one write of the derived files, however long 
   snapshots.advanced(1, 0, 8192);
   await clock.run(5_000);
   expect(steps).toEqual(['flush', 'flush', 'save']);
+  await during(clock, snapshots.stop());
+});
+
+test('snapshots keep up although a sync of the derived files takes longer than a segment', async () => {
+  const clock = new ManualClock();
+  const SEGMENT = 1 << 20;
+  const nothing = async () => undefined;
+  const files = { flushed: 0, synced: 0 };
+  let [applied, saved] = [0, 0];
+  const save = ({ position }: { position: number }): void => {
+    expect(position).toBeLessThanOrEqual(files.synced);
+    saved++;
+  };
+  const boundaryAt = (index: number) => ({ index, term: 1, position: index * SEGMENT, previousChecksum: 0 });
+  const end = 100 * SEGMENT;
+  const snapshots = new Snapshots({
+    clock,
+    log: { start: { position: 0 }, durableIndex: 100, durablePosition: end, syncedPosition: end, boundaryAt, summarizeSegments: nothing },
+    store: { newest: () => undefined, list: () => [], save, removeBefore: nothing },
+    stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
+    derived: {
+      flush: async (position: number) => (files.flushed = position),
+      sync: () => sleep(clock, 2_000).then(() => (files.synced = files.flushed)),
+    },
+    segmentBytes: SEGMENT,
+    appliedPosition: () => applied,
+    applyMs: () => 0,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  for (let segment = 1; segment <= 30; segment++) {
+    snapshots.segmentStarts(segment, 0, segment * SEGMENT);
+    applied = segment * SEGMENT + 8192;
+    await clock.run(1_000);
+    expect(segment - saved).toBeLessThanOrEqual(4);
+  }
   await during(clock, snapshots.stop());
 });
 
