@@ -5,6 +5,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import { type PlainCommand, traitsOf } from '../state/commands.ts';
 import { type DiskRules, FULLEST_DISK_RULES, MAJORITY_RULES, majorityFreeBytes, majorityUsedPercent, type Volume } from './disk-rules.ts';
 import { DISK_THRESHOLDS } from './disk-thresholds.ts';
+import type { DiskPressure } from './plan.ts';
 
 /** The disks of the group's replicas. */
 export interface DiskWatermark {
@@ -24,17 +25,6 @@ export interface DiskWatermark {
   filesBegin?(): number;
 }
 
-/** The space that retention has to free; 0 = none. */
-export interface DiskPressure {
-  /** By deleting consumed messages. */
-  readonly consumedBytes: number;
-  /** By deleting any messages but a kept backlog. */
-  readonly dueBytes: number;
-  /** An operator has set the threshold for `dueBytes`, so it also deletes a kept backlog. */
-  readonly isLimit: boolean;
-  /** The files of the last trim still exist, so the need for space is not known. */
-  readonly isFreeing: boolean;
-}
 export const NO_PRESSURE: DiskPressure = { consumedBytes: 0, dueBytes: 0, isLimit: false, isFreeing: false };
 
 /** Time between measurements while sends are refused. */

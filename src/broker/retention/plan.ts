@@ -16,7 +16,6 @@
 
 import type { DropCause } from '../../protocol/operations/backlogs.ts';
 import type { TrimReason } from './commands.ts';
-import type { DiskPressure } from './disk-guard.ts';
 
 /** Maximum share of the freed space that copies may take again. */
 export const MAX_COPIED_SHARE = 0.5;
@@ -62,6 +61,18 @@ export interface Limits {
   readonly retentionBytes: number;
   /** The group was restored less than `retentionMs` ago, so age deletes nothing yet. */
   readonly isAgeSuspended: boolean;
+}
+
+/** The space that retention has to free; 0 = none. */
+export interface DiskPressure {
+  /** By deleting consumed messages. */
+  readonly consumedBytes: number;
+  /** By deleting any messages but a kept backlog. */
+  readonly dueBytes: number;
+  /** An operator has set the threshold for `dueBytes`, so it also deletes a kept backlog. */
+  readonly isLimit: boolean;
+  /** The files of the last trim still exist, so the need for space is not known. */
+  readonly isFreeing: boolean;
 }
 
 export interface Disks extends DiskPressure {

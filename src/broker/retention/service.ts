@@ -26,10 +26,11 @@ import type { PlainCommand } from '../state/commands.ts';
 import { type KeptOffsets, NOTHING_KEPT } from './backlog/backlogs.ts';
 import type { CopyCosts } from './backlog/copy-costs.ts';
 import type { BacklogExpiry } from './backlog/expiry.ts';
-import { type DiskGuard, type DiskPressure, NO_PRESSURE } from './disk-guard.ts';
+import { type DiskGuard, NO_PRESSURE } from './disk-guard.ts';
 import { consumedUpTo, DISK_THRESHOLDS } from './disk-thresholds.ts';
 import {
   type Copies,
+  type DiskPressure,
   type Facts,
   goalsOf,
   type Limits,
