@@ -202,7 +202,7 @@ test('one answer has the messages of all queues, and each queue is renewed, retu
   expect(await b.receive({ attemptId: 'lost' })).toHaveLength(3);
   const got = await a.receive({ attemptId: 'lost' });
   while (got.length < 3) got.push(...(await a.receive()));
-  expect(got.map(({ text, attempt }) => `${text}: ${attempt}`).sort()).toEqual(['0: 1', '1: 1', '2: 1']);
+  expect(new Set(got.map(({ text, attempt }) => `${text}: ${attempt}`))).toEqual(new Set(['0: 1', '1: 1', '2: 1']));
   for (const message of got) expect(await a.ack(message)).toBe(Code.OK);
 
   for (const queueId of [0, 1, 2])
