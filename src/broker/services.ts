@@ -9,6 +9,7 @@ import { ClusterAdminService } from './cluster-admin.ts';
 import type { BrokerContext } from './context.ts';
 import { ControlChanges } from './controls/control-changes.ts';
 import { ControlService } from './controls/service.ts';
+import { KeySweeper } from './dedup/key-sweeper.ts';
 import { UniqueSends } from './dedup/unique-sends.ts';
 import { DelayService } from './delay/service.ts';
 import { TimerDelivery } from './delay/timer-delivery.ts';
@@ -99,6 +100,7 @@ export interface Services {
   readonly groupRemoval: GroupRemoval;
   readonly groups: GroupService;
   readonly jobs: JobService;
+  readonly keySweeper: KeySweeper;
   readonly lists: ListQueue;
   readonly locks: LockService;
   readonly messages: MessageGet;
@@ -162,6 +164,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     produce,
     jobs,
     sends: new UniqueSends(context, commands, produce, jobs),
+    keySweeper: new KeySweeper(context, commands),
     commits: new OffsetService(context, commands),
     locks: new LockService(context, commands),
     schedules: new ScheduleService(context, commands, outlook),
@@ -244,6 +247,7 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     resting(services.timers),
     resting(services.scheduleRunner),
     resting(services.transactions),
+    resting(services.keySweeper),
     services.topicReconciler,
     services.userReconciler,
     // After the groups: assignments go out first, because lists and messages may congest a session again.

@@ -8,3 +8,8 @@ export const DEDUP_COMMANDS = {
   /** Frees keys before their windows end. A key that another message has taken since the proposal stays. */
   dedupRelease: command(164, FEATURE_LEVELS.v9, { keys: field<readonly HeldKey[]>() }),
 };
+
+export const JOB_KEY_COMMANDS = {
+  /** Removes some keys of ended jobs. The result is their number. */
+  jobKeysSweep: command(204, FEATURE_LEVELS.v10, {}),
+};

@@ -7,7 +7,7 @@
  *
  * - A delayed job has no offset yet. Its row names its batch, and is told when that is placed, moved within the log, or cancelled.
  * - Nothing reports the end of a job. Apply sweeps instead: it examines a few rows, which the entry's index chooses, and goes on while it
- *   finds ended jobs. The larger their share is, the faster they go.
+ *   finds ended jobs. The larger their share is, the faster they go. It does so before new keys, and at a command (key-sweeper.ts).
  */
 import { isWithinShare, largestShare } from '../../base/fair-share.ts';
 import type { Budget, Task } from '../../base/task.ts';
@@ -32,8 +32,9 @@ import type { BatchGuard, GuardVerdict } from '../produce/guards.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
-import type { LargeStateTable } from '../state/state-table.ts';
+import type { CommandHandler, CommandResult, LargeStateTable } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
+import type { JOB_KEY_COMMANDS } from './commands.ts';
 import { DIGEST_WORDS, digestOf, ID_BYTES, idOf, idText, isRepeated } from './digest.ts';
 import { emptyRow, JobKeyRows } from './job-key-rows.ts';
 import { type Progress, type ProgressSources, progressOf } from './job-progress.ts';
@@ -41,8 +42,10 @@ import { NO_ROW } from './key-table.ts';
 import type { KeyHolder } from './state.ts';
 
 /** A sweep ends after it has met so many unfinished jobs. With two for each new key, at most about a third of the rows are of ended jobs. */
-const MISSES = { perCommand: 4, perMessage: 2, atLimit: 2_048 } as const;
+const MISSES = { perCommand: 512, perMessage: 2, atLimit: 2_048 } as const;
 const MAX_SWEPT_PER_ENTRY = 2_048;
+/** A command is worth it if so many of the sampled rows are of ended jobs. */
+const SAMPLE = { rows: 64, ended: 1 / 16 } as const;
 const TIME = /^\d{1,15}$/;
 
 interface TopicKeys {
@@ -67,7 +70,7 @@ const isTaken = (progress: Progress, until: DedupUntil): boolean =>
   progress === 'pending' || (progress === 'started' && until === 'finished');
 
 /** The table of these keys, and the guard of their batches. As with other keys (state.ts), a batch takes all its keys or none. */
-export class JobKeys implements LargeStateTable, BatchGuard {
+export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof JOB_KEY_COMMANDS> {
   readonly name = 'jobKeys';
   readonly level = FEATURE_LEVELS.v10;
   readonly property = Property.dedupUntil;
@@ -183,11 +186,23 @@ export class JobKeys implements LargeStateTable, BatchGuard {
   /** Called before a guarded batch is applied. */
   makeRoom(entry: AppliedEntry): void {
     if (this.size === 0) return;
-    this.sweep(entry, this.isFullFor(entry.topicId) ? MISSES.atLimit : MISSES.perMessage * batchCount(entry.body, 0));
+    this.#sweep(entry, this.isFullFor(entry.topicId) ? MISSES.atLimit : MISSES.perMessage * batchCount(entry.body, 0));
   }
 
-  /** Called after each command, since commands are what ends jobs. */
-  sweep({ index, logTimeMs }: AppliedEntry, maxMisses: number = MISSES.perCommand): void {
+  handle(_command: unknown, entry: AppliedEntry): CommandResult {
+    const before = this.size;
+    this.#sweep(entry, MISSES.perCommand);
+    return { error: 0, results: [before - this.size] };
+  }
+
+  needsSweep(nowMs: number): boolean {
+    const rows = Math.min(this.size, SAMPLE.rows);
+    let ended = 0;
+    for (let i = 0; i < rows; i++) if (this.#progress(Math.floor((i * this.size) / rows), nowMs) === 'ended') ended++;
+    return ended > SAMPLE.ended * rows;
+  }
+
+  #sweep({ index, logTimeMs }: AppliedEntry, maxMisses: number): void {
     let random = Math.imul(index, 0x9e37_79b1);
     for (let misses = 0, swept = 0; misses < Math.min(maxMisses, 2 * this.size) && swept < MAX_SWEPT_PER_ENTRY; ) {
       random = (Math.imul(random, 1_664_525) + 1_013_904_223) >>> 0;

@@ -6,7 +6,7 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import { USER_COMMANDS } from '../access/commands.ts';
 import { ARCHIVE_COMMANDS } from '../archive/commands.ts';
 import { CONTROL_COMMANDS } from '../controls/commands.ts';
-import { DEDUP_COMMANDS } from '../dedup/commands.ts';
+import { DEDUP_COMMANDS, JOB_KEY_COMMANDS } from '../dedup/commands.ts';
 import { DELAY_COMMANDS } from '../delay/commands.ts';
 import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/commands.ts';
 import { BEGINNING_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
@@ -53,6 +53,7 @@ const COMMANDS = {
   ...QUOTA_COMMANDS,
   ...DELAY_COMMANDS,
   ...DEDUP_COMMANDS,
+  ...JOB_KEY_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...POP_COMMANDS,
   ...WORKER_COMMANDS,

@@ -12,7 +12,7 @@ import { ARCHIVE_COMMANDS } from '../archive/commands.ts';
 import { ArchiveState } from '../archive/state.ts';
 import { CONTROL_COMMANDS } from '../controls/commands.ts';
 import { GroupControls } from '../controls/state.ts';
-import { DEDUP_COMMANDS } from '../dedup/commands.ts';
+import { DEDUP_COMMANDS, JOB_KEY_COMMANDS } from '../dedup/commands.ts';
 import { JobKeys } from '../dedup/job-keys.ts';
 import { DedupKeys } from '../dedup/state.ts';
 import { DELAY_COMMANDS } from '../delay/commands.ts';
@@ -268,7 +268,7 @@ export class BrokerStateMachine implements StateMachine {
   #addDedupKeys(): void {
     this.#add(this.dedupKeys, DEDUP_COMMANDS, this.dedupKeys);
     this.guards.add(this.dedupKeys);
-    this.#added.push(this.jobKeys);
+    this.#add(this.jobKeys, JOB_KEY_COMMANDS, this.jobKeys);
     this.guards.addOverriding(new RetryGuard(this));
     this.guards.addOverriding(this.jobKeys);
   }
@@ -524,7 +524,6 @@ export class BrokerStateMachine implements StateMachine {
       this.#commandDone(index, error, results);
     } else this.#applyPlain(command, entry);
     this.groupCommands.used(command, entry.logTimeMs);
-    this.jobKeys.sweep(entry);
   }
 
   #applyPlain(command: PlainCommand, entry: AppliedEntry): void {

@@ -174,10 +174,24 @@ describe('the table', () => {
     queue.ask(queue.client, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
     expect([fill(queue, 'a'), queue.detail]).toEqual([400, expect.stringContaining('400 of at most 500 unfinished jobs')]);
     await queue.finishAll();
-    expect(queue.machine.jobKeys.size).toBe(0);
     expect([fill(queue, 'b'), fill(queue, 'c', 'U')]).toEqual([400, 80]);
     queue.ask(queue.client, Op.topicDelete, { topic: 'T' });
     expect(fill(queue, 'd', 'U')).toBe(320);
+  });
+
+  test('is swept after a backlog has ended in a few entries, and then writes nothing more', async () => {
+    const queue = new Queue();
+    for (let at = 0; at < 3_000; at += 30) queue.add(Array.from({ length: 30 }, (_, i) => keyed(`k${at + i}`)));
+    for (let pops = 0; pops < 3; pops++) queue.ack(queue.client, await queue.pop(queue.client, { maxMessages: 1_000 }));
+    const idle = (): number => {
+      for (let second = 0; second < 5; second++) {
+        queue.pass(1_000);
+        queue.replica.settle();
+      }
+      return queue.machine.appliedIndex;
+    };
+    expect(idle()).toBe(idle());
+    expect(queue.machine.jobKeys.size).toBe(0);
   });
 
   test('has room for a limited number of groups in a topic', () => {
