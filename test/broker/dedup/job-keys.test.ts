@@ -13,8 +13,8 @@ import { Property, type PropertyList } from '../../../src/protocol/properties.ts
 import { BatchFlag } from '../../../src/protocol/record-batch.ts';
 import { type BatchOptions, makeBatch } from '../../support/fake-broker.ts';
 import { INVISIBLE_MS, PopBroker } from '../../support/pop-broker.ts';
+import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
 
-const DAY = 24 * 3_600_000;
 const idOf = (low: number): string => `0102030405060708${low.toString(16).toUpperCase().padStart(16, '0')}`;
 const keyed = (key: string, until: DedupUntil = 'finished', group = 'g'): PropertyList => [
   [Property.dedupKey, key],
@@ -134,6 +134,26 @@ describe('a key that follows its job', () => {
     queue.pass(1_000);
     queue.ack(queue.client, await queue.pop(queue.client, { maxMessages: 1, waitMs: 1_000 }));
     expect(keys.map((key) => queue.holder(key))).toEqual([undefined, undefined, idOf(12)]);
+  });
+
+  test('follows a delayed job that retention moves within the log', async () => {
+    const disks = new SmallDisks();
+    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v10 });
+    const batch = makeBatch({ properties: [keyed('k')], deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } });
+    const request = { oneWay: false, replication: 0, parts: [{ topic: 'jobs', queueId: 0, sizeBytes: batch.length }] };
+    disks.broker.request(disks.session, Op.sendJobs, request, batch);
+    for (const move of [1, 2]) {
+      disks.fill(3);
+      await disks.check(4);
+      expect(disks.deletedSegments).toBeGreaterThan(3 * (move - 1));
+    }
+    await disks.check(23);
+    const holder = async () => (await disks.ask(Op.dedupKeyGet, { topic: 'jobs', key: 'k' })).stored?.msgId;
+    const { checkpoint } = await disks.pop();
+    expect(await holder()).toBe(idOf(0));
+    await disks.ask(Op.popAck, { group: 'g', topic: 'jobs', receipts: [{ queueId: 0, checkpoint, offset: 0 }] });
+    expect(await holder()).toBeUndefined();
+    disks.expectSameElsewhere();
   });
 
   test('costs one entry and no read when it is used again', async () => {
