@@ -215,18 +215,18 @@ test('a replay into a forbidden topic names the missing permission', async () =>
 }, 60_000);
 
 test('a retry runs a dead letter once, which then no longer counts as dead', async () => {
-  await using broker = await OneBroker.start(() => ({}));
-  await using client = new LedgerClient({ endpoints: broker.endpoint });
+  const { page, client } = await secured();
   await client.admin().createTopic('orders', { queues: 1 });
   await client.jobs('orders').addMany([{ body: 'a' }, { body: 'b' }]);
   for (const popped of await client.popConsumer({ group: 'orders', topic: 'orders' }).pop(2, 30_000)) await popped.deadLetter();
-  const page = new Page(broker);
+  const cookie = await sessionOf(page, 'admin', 'top secret');
   const retry = async (replays: number) =>
-    (await page.post('act', { act: 'replay', group: 'orders', letters: [{ brokerName: 'a', offset: 0, replays }], retry: true })).json;
+    (await page.post('act', { act: 'replay', group: 'orders', letters: [{ brokerName: 'a', offset: 0, replays }], retry: true }, cookie))
+      .json;
   expect(await retry(0)).toMatchObject({ replayed: [{ to: { topic: 'orders', offset: 2 } }], refused: [] });
   expect(await retry(1)).toMatchObject({ replayed: [], refused: [{ code: 'CHANGED' }] });
   await expect
-    .poll(async () => (await page.ask('deadLetters')).json['groups'], { timeout: 30_000 })
+    .poll(async () => (await page.ask('deadLetters', { headers: { cookie } })).json['groups'], { timeout: 30_000 })
     .toEqual([{ group: 'orders', deadLetters: 1 }]);
 }, 60_000);
 
