@@ -485,7 +485,7 @@ describe('what is still needed is relocated to the log’s head', () => {
     let compared = 0;
     const counted = (base: number) => ({ valueOf: () => ++compared && base });
     const relocated = new RelocatedBatches({
-      segments: { startPosition: segments * SEGMENT, starts: [] },
+      segments: { startPosition: segments * SEGMENT, bases: [] },
       featureLevel: () => FEATURE_LEVELS.v4,
     } as unknown as RelocatedBatchesPorts);
     const places = Array.from({ length: names }, (_, i) => [i * 10 * SEGMENT + 1, (segments + 9) * SEGMENT + i, 0]);
