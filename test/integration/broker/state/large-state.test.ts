@@ -239,7 +239,8 @@ describe('beside the first release', () => {
     for (const { relocated, retained, timers, transactions } of [pair.today, pair.released]) {
       relocated.unpack([bytesOf(positions.map((at) => [at, 2 * at, 5])), [4_096], [8_192, 1], bytesOf([positions])]);
       retained.unpack([1, 0].map((queueId) => [65_536 + queueId, bytesOf(positions.map((at, i) => [i, 1, at, at, 100, 0, 5]))]));
-      timers.cancelled.unpack(positions.map((at) => [at, [0, 3]]));
+      // As in a log, the entries lie further apart than they have messages.
+      timers.cancelled.unpack(positions.map((at) => [128 * at, [0, 3]]));
       const halves = bytesOf(positions.map((at) => [at, at, 100, 1, 0, 0, at % 2, 5, 0, 6]));
       transactions.unpack([[halves, ['p', 'q'], 'a'.repeat(32 * positions.length)], bytesOf(positions.map((at) => [at, 1, 5, 0, 0]))]);
     }
