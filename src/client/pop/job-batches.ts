@@ -57,15 +57,22 @@ export class JobBatches {
     return entry.promise;
   }
 
-  /** Returns the gathered jobs, without counting an attempt. */
-  giveBack(): void {
-    for (const { job, resolve } of this.#take()) resolve(job.giveBack());
+  /** Returns the gathered jobs of some topics, without counting an attempt. */
+  giveBack(isReturned: (topic: string) => boolean): void {
+    const returned = this.#gathered.filter(({ job }) => isReturned(job.queue.topic));
+    this.#gathered = this.#gathered.filter(({ job }) => !isReturned(job.queue.topic));
+    if (this.#gathered.length === 0) this.#clearTimer();
+    for (const { job, resolve } of returned) resolve(job.giveBack());
   }
 
   #take(): Entry[] {
+    this.#clearTimer();
+    return this.#gathered.splice(0);
+  }
+
+  #clearTimer(): void {
     if (this.#timer !== null) this.#clock.clearTimer(this.#timer);
     this.#timer = null;
-    return this.#gathered.splice(0);
   }
 
   /** The batch gets the context of its first job, whose time is over first. */
@@ -119,12 +126,14 @@ function settle(batch: readonly Entry[], results: readonly Result[], asked: JobC
 
 /** A list from Promise.allSettled() has a result for each job. Any other value is the result of all. */
 function resultsOf(returned: unknown, jobs: number): readonly Result[] {
-  if (!Array.isArray(returned) || !returned.every(isResult) || !returned.some(({ status }) => status === 'rejected'))
+  const results: readonly Result[] = Array.isArray(returned) && returned.every(isResult) ? returned : [];
+  if (results.length === jobs) return results;
+  // A list of another length is about other work. It matters only if it has a failure, which no job can be blamed for.
+  if (results.every(({ status }) => status === 'fulfilled'))
     return Array.from({ length: jobs }, () => ({ status: 'fulfilled', value: returned }));
-  if (returned.length === jobs) return returned;
   throw new LedgerError(
     'BAD_REQUEST',
-    `batchHandler returned ${returned.length} results for ${jobs} jobs: return one for each, in their order`,
+    `batchHandler returned ${results.length} results for ${jobs} jobs: return one for each, in their order`,
   );
 }
 

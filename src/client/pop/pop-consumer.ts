@@ -162,7 +162,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
    */
   pause(topics?: Topics): void {
     this.#pauses.set(topics, true);
-    this.#handlers.giveBackWaiting((topic) => this.#pauses.has(topic));
+    this.#giveBackWaiting((topic) => this.#pauses.has(topic));
   }
   /** Continues after pause(). @param topics default: all */
   resume(topics?: Topics): void {
@@ -190,7 +190,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#endRouteListener?.();
     for (const source of this.#allSources()) source.receipts.acks.close();
     this.#handlers.close();
-    this.#batches?.giveBack();
+    this.#batches?.giveBack(() => true);
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
     await this.#endPops();
     await this.#core.within(this.#handlers.idle(), this.#settings.releaseTimeoutMs);
@@ -207,10 +207,15 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   /** @internal Called by the client when a broker pushes the controls of a group. Brokers deliver nothing after a pause, so it needs no state. */
   controlsPushed(_brokerName: string, { group, controls }: ControlsPush): void {
     if (group !== this.#settings.group || controls?.isPaused !== true) return;
-    const giveBack = (): void => this.#handlers.giveBackWaiting(() => true);
+    const giveBack = (): void => this.#giveBackWaiting(() => true);
     giveBack();
     // The messages of an answer that arrived just before this push have not reached the handlers yet.
     this.#core.io.clock.defer(giveBack);
+  }
+
+  #giveBackWaiting(isReturned: (topic: string) => boolean): void {
+    this.#handlers.giveBackWaiting(isReturned);
+    this.#batches?.giveBack(isReturned);
   }
 
   /** Makes dead letters of the messages that do not match their schema. If that fails, they come again. @returns the others */

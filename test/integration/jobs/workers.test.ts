@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { defineTopic, type JobContext, type JobQueue, type LedgerClient, type LedgerError } from '../../../src/index.ts';
+import { defineTopic, type JobContext, type JobQueue, type LedgerClient, type LedgerError, type PopConsumer } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;
@@ -152,6 +152,8 @@ describe('a batchHandler', () => {
   test.each<[string, (bodies: string[], context: JobContext) => unknown, string]>([
     ['throws', () => Promise.reject(new Error('no')), '012'],
     ['returns single results', (bodies) => Promise.allSettled(bodies.map(failing)), '1'],
+    ['asks for one retry', (bodies) => Promise.allSettled(bodies.map((body) => body === '1' && 'RECONSUME_LATER')), '1'],
+    ['returns other work that has succeeded', () => Promise.allSettled([failing('0')]), ''],
     ['returns too few results', () => Promise.allSettled([failing('1')]), '012'],
     ['returns rows with a status', (bodies) => bodies.map((id) => ({ id, status: 'rejected' })), ''],
     ['sets ackIndex', (_, context) => Object.assign(context, { ackIndex: 0 }), '12'],
@@ -184,17 +186,22 @@ describe('a batchHandler', () => {
     }),
   );
 
-  test(
-    'does not get the jobs that were gathered at close(), and they lose no attempt',
+  test.each<[string, (worker: PopConsumer, mails: JobQueue) => unknown]>([
+    ['close()', (worker) => worker.close()],
+    ['pause()', (worker) => worker.pause()],
+    ['a pause of the queue', (_, mails) => mails.pause({ forMs: 4_000 })],
+  ])('does not get the jobs that were gathered at %s, and they lose no attempt', (_, stop) =>
     scenario(async (cluster, mails) => {
       const attempts: number[] = [];
       await mails.addMany(numbered(3));
       const worker = await mails.work({ batchHandler: () => void attempts.push(-1), batchWaitMs: 3_000 });
       await cluster.sleep(1_000);
+      await stop(worker, mails);
+      await cluster.sleep(3_000);
       await worker.close();
       await mails.work((_, { attempt }) => void attempts.push(attempt));
       await cluster.sleep(5_000);
       expect(attempts).toEqual([1, 1, 1]);
-    }),
+    })(),
   );
 });
