@@ -44,9 +44,8 @@ export interface JobQueuePorts {
 }
 
 /**
- * A queue of jobs: a topic, and the consumer group of its workers. It exists from the first add() or work() on, and needs no
- * closing. `Body` is what add() takes, and `Data` what a
- * handler gets as `job.data`.
+ * A queue of jobs: a topic, and the consumer group of its workers. It exists from the first add() or work() on, and needs no closing.
+ * `Body` is what add() takes, and `Data` what a handler gets as `job.data`.
  */
 export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   /** The name of the topic. */
@@ -105,7 +104,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   /**
    * Starts a worker. It waits until a broker answers.
    * @param handler a function, an object with a function for each tag, or options with a `batchHandler`
-   * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, AUTHENTICATION_FAILED
+   * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, AUTHENTICATION_FAILED, NO_PERMISSION
    */
   work(handler: JobHandler<Data, Reply>, options?: WorkOptions<Data>): Promise<PopConsumer<Data, Reply>>;
   work(options: BatchWorkOptions<Data, Reply>): Promise<PopConsumer<Data, Reply>>;
@@ -117,7 +116,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
     const place = { group: this.group, topic: this.#topic, consumeFromWhere: this.#from };
     const worker = this.#ports.worker({ ...workerOptions(handler, options), ...place } as PopConsumerOptions<TypedTopic>);
     try {
-      await worker.startAfter(() => this.#registration.ensure());
+      await worker.startAfter(() => this.#registration.ensureForWorker());
     } catch (error) {
       await worker.close();
       throw error;

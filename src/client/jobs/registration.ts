@@ -1,6 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
+import { Op } from '../../protocol/operations.ts';
 import { type FailedGroup, groupsOf } from '../admin/every-group.ts';
 import type { ClientCore } from '../client-core.ts';
 import { PRODUCER_DEFAULTS } from '../options.ts';
@@ -36,6 +37,7 @@ export class Registration {
   #attempt: Promise<readonly FailedGroup[]> | null = null;
   #held: Held[] = [];
   #releasing: Promise<void> | null = null;
+  #mayWork = false;
   readonly #warned = new Set<string>();
 
   constructor(core: ClientCore, names: QueueNames) {
@@ -65,9 +67,21 @@ export class Registration {
   }
 
   /** Makes sure of the topic and the group. Broker groups that miss it cause a warning. @throws LedgerError as attempt() */
-  async ensure(): Promise<void> {
+  async #ensure(): Promise<void> {
     if (this.#route === null) this.#warn(await this.attempt());
     else this.#refresh(this.#route);
+  }
+
+  /** Makes sure of the queue before a worker starts. @throws LedgerError as attempt(); NO_PERMISSION if the user may not consume it */
+  async ensureForWorker(): Promise<void> {
+    await this.#ensure();
+    if (this.#mayWork) return;
+    const { topic, group } = this.#names;
+    // A pop would take a job. Ending pops needs the same permissions, and any broker answers it at once.
+    await this.#core.askAny(Op.popEnd, { group, topic }).catch((error: LedgerError) => {
+      if (error.code === 'NO_PERMISSION') throw error;
+    });
+    this.#mayWork = true;
   }
 
   /** @returns the broker groups that missed it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND; another one if no broker group answers */
@@ -79,8 +93,8 @@ export class Registration {
   }
 
   async #register(): Promise<readonly FailedGroup[]> {
-    const { io, requestTimeoutMs, router } = this.#core;
-    const { route } = await router.findToSend(this.#names.topic, requestTimeoutMs);
+    const { io, requestTimeoutMs } = this.#core;
+    const route = await this.#findRoute();
     const brokerNames = route.placement.map(({ brokerName }) => brokerName);
     if (route.topicId !== (this.#route ?? route).topicId) this.#firstBrokers = new Set();
     const first = this.#firstBrokers ?? new Set(brokerNames);
@@ -101,10 +115,21 @@ export class Registration {
     return failed;
   }
 
+  async #findRoute(): Promise<TopicRoute> {
+    const { topic, group } = this.#names;
+    try {
+      return (await this.#core.router.findToSend(topic, this.#core.requestTimeoutMs)).route;
+    } catch (error) {
+      if (!(error instanceof LedgerError) || error.code !== 'TOPIC_NOT_FOUND') throw error;
+      const remedy = `Check the name, or create the queue with \`ledgermq topic create ${topic} --workers ${group}\``;
+      throw new LedgerError(error.code, `${error.detail}, and these brokers create none on first use. ${remedy}`);
+    }
+  }
+
   async #release(): Promise<void> {
     while (this.#held.length > 0) {
       try {
-        await this.ensure();
+        await this.#ensure();
         for (const { run } of this.#held.splice(0)) run();
       } catch (error) {
         const nowMs = isUnreached(error) ? this.#core.io.clock.monotonicMs() : Number.POSITIVE_INFINITY;

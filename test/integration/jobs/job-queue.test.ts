@@ -204,5 +204,7 @@ test('wrong arguments are refused with their remedy', () =>
       ['setSchedule', ['digest', { everyMs: 1_000, message: {} }], 'job must be an object'],
     ];
     for (const [method, given, text] of calls) await expect(mails[method]?.(...given)).rejects.toThrow(text);
-    await expect(app.jobs('mials').work(handler)).rejects.toMatchObject({ code: 'TOPIC_NOT_FOUND' });
+    const missing = { code: 'TOPIC_NOT_FOUND', message: expect.stringContaining('`ledgermq topic create mials --workers mials`') };
+    await expect(app.jobs('mials').work(handler)).rejects.toMatchObject(missing);
+    await expect(app.jobs('mials').add('x')).rejects.toMatchObject(missing);
   }));

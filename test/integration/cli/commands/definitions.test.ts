@@ -172,9 +172,7 @@ test('operators register job queues, also for a user who may only send', SLOW, a
   await using sender = new LedgerClient({ ...where, credentials: { user: 'web', password: 'second' }, logger });
   for (const queue of ['mails', 'texts', 'texts']) await sender.jobs(queue).add('hello');
   expect(warnings).toEqual([expect.stringContaining('ledgermq topic create texts --workers texts')]);
-  const refused = Promise.withResolvers<unknown>();
-  await sender.jobs('mails').work(() => {}, { onError: refused.resolve });
-  expect(await refused.promise).toMatchObject({ code: 'NO_PERMISSION' });
+  for (const queue of ['mails', 'texts']) await expect(sender.jobs(queue).work(() => {})).rejects.toMatchObject({ code: 'NO_PERMISSION' });
   await using stranger = new LedgerClient({ ...where, credentials: { user: 'web', password: 'wrong' }, logger: false });
   await expect(stranger.jobs('texts').work(() => {})).rejects.toMatchObject({ code: 'AUTHENTICATION_FAILED' });
 
