@@ -307,6 +307,6 @@ test('a trim searches many relocated batches in steps, and has the same effect w
   for (const machine of [prepared, direct]) machine.apply(entry);
   const { relocated } = prepared;
   expect([relocated.size, relocated.nameAt(position - 1), relocated.nameAt(position)?.name]).toEqual([8_100, undefined, 2_000]);
-  expect([StateLimits.maxRelocatedBatches - relocated.freeBatchRows - relocated.size, relocated.isMoved(position + 1)]).toEqual([1, true]);
+  expect([StateLimits.maxRelocatedBatches - relocated.freeUnitRows, relocated.isMoved(position + 1)]).toEqual([1, true]);
   expect(same(prepared.snapshot(), direct.snapshot())).toBe(true);
 });

@@ -21,7 +21,8 @@ beforeEach(() => {
 function state(): BrokerStateMachine {
   const queue = { topic: { id: 1 }, queueId: 0, nextOffset: stored, minOffset: 0 };
   const topic = { id: 1, name: 'orders', queues: [queue] };
-  const group = { name: 'billing', offsets: new Map([[queueKey(1, 0), committed]]), owned: new Map(), members: new Map([['worker', {}]]) };
+  const offsets = new Map([[queueKey(1, 0), committed]]);
+  const group = { name: 'billing', offsets, owned: new Map(), members: new Map([['worker', {}]]), plan: { strategy: 'sticky' } };
   const pop = { queuesOf: () => undefined };
   return { topics: { public: () => [topic], queue: () => queue }, groups: { all: () => [group] }, pop } as unknown as BrokerStateMachine;
 }
