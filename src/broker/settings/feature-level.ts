@@ -54,7 +54,12 @@ export const FEATURE_LEVELS = {
    * archive overwrites no object.
    */
   v9: 9,
-  /** Not released yet: new formats go here. */
+  /**
+   * Not released yet: new formats go here. A pop takes from several queues, and acknowledgements are ranges. Groups of workers are
+   * registered, and their beginnings noted. Keys can follow their job, and dead letters can be retried or removed. Each topic has a
+   * share of the cancellations. A message can be sent back after its commit. The log has a bounded number of places for trims. Timers
+   * are relocated without rows, and expired messages leave a backlog before a trim.
+   */
   v10: 10,
 } as const;
 
