@@ -52,6 +52,11 @@ export class KnownConsumer {
   isPresent(nowMs: number): boolean {
     return nowMs < this.presentUntilMs && this.session?.closed !== true;
   }
+
+  /** A worker says when it closes. Until then it may pop again, however long it has been paused. */
+  get isOpenWorker(): boolean {
+    return this.kind === 'handler' && this.topics.size > 0 && this.session?.closed === false;
+  }
 }
 
 /**
@@ -147,13 +152,20 @@ export class ConsumerRegistry {
     return [...(this.#byGroup.get(group)?.values() ?? [])].filter((consumer) => consumer.isPresent(nowMs));
   }
 
+  /** Like of(), with the workers that are connected but silent. */
+  withPaused(group: string): KnownConsumer[] {
+    const nowMs = this.#clock.monotonicMs();
+    return [...(this.#byGroup.get(group)?.values() ?? [])].filter((consumer) => consumer.isPresent(nowMs) || consumer.isOpenWorker);
+  }
+
   /** Forgets the consumers that are gone, unless that was done a short time ago. */
   sweep(): void {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#sweepMs) return;
     this.#sweepMs = nowMs + POLL_GAP_MS;
     for (const [group, consumers] of this.#byGroup) {
-      for (const [key, consumer] of consumers) if (!consumer.isPresent(nowMs) && consumers.delete(key)) this.#size--;
+      for (const [key, consumer] of consumers)
+        if (!consumer.isPresent(nowMs) && !consumer.isOpenWorker && consumers.delete(key)) this.#size--;
       if (consumers.size === 0) this.#byGroup.delete(group);
     }
   }

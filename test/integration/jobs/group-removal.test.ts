@@ -26,6 +26,21 @@ test.each(Object.entries(REMOVALS))('%s is refused beside an idle worker, and wo
   }),
 );
 
+test.each(Object.entries(REMOVALS))('%s is refused beside a paused worker, until it has closed', (_, remove) =>
+  simulate(1, ['a'], async ({ client, sleep }) => {
+    const [admin, app] = [client().admin(), client()];
+    await admin.createTopic('T');
+    const worker = await app.jobs('T', { group: 'g' }).work(() => {});
+    await sleep(1_000);
+    worker.pause();
+    await sleep(100_000);
+    await expect(remove(admin)).rejects.toMatchObject({ code: 'GROUP_IN_USE' });
+    await app.close();
+    await sleep(1_000);
+    await remove(admin);
+  }),
+);
+
 test.each(Object.entries(REMOVALS))('%s is refused for a script only while its pop() waits', (_, remove) =>
   simulate(1, ['a'], async ({ client, sleep }) => {
     const app = client();
