@@ -157,14 +157,17 @@ export class Registration {
 
   /** Once for each cause. */
   #warn(failed: readonly Pick<FailedGroup, 'error'>[]): void {
-    const { topic, group } = this.#names;
+    const { topic, group, consumeFromWhere } = this.#names;
+    const isLast = consumeFromWhere === 'last';
     for (const { error } of failed) {
       // A broker group learns of a new topic within moments.
       if (this.#warned.has(error.code) || error.code === 'TOPIC_NOT_FOUND') continue;
       this.#warned.add(error.code);
-      const effect = `Until a worker of group ${group} has run, retention may delete waiting jobs`;
-      const remedy =
-        error.code === 'NO_PERMISSION' ? `. An operator can register it: \`ledgermq topic create ${topic} --workers ${group}\`` : '';
+      const effect = isLast
+        ? `If group ${group} is new, it skips the jobs that are added until it is registered`
+        : `Until a worker of group ${group} has run, retention may delete waiting jobs`;
+      const command = `ledgermq topic create ${topic} --workers ${group}${isLast ? ' --from last' : ''}`;
+      const remedy = error.code === 'NO_PERMISSION' ? `. An operator can register it: \`${command}\`` : '';
       this.#core.warnings.warn(
         `registration of ${topic} ${error.code}`,
         () => `job queue ${topic} is not registered: ${error.message}. ${effect}${remedy}`,

@@ -89,6 +89,15 @@ test('jobs are added while a broker group is down, and a later one registers the
     expect(await app.admin().describeGroup('mails')).toHaveLength(2);
   }));
 
+test('a group that is to begin at the end warns that it skips jobs until it is registered', () =>
+  simulate(1, ['a', 'b'], async (cluster) => {
+    const app = await withTopic(cluster);
+    await cluster.sleep(2_000);
+    cluster.kill('b');
+    await app.jobs('mails', { consumeFromWhere: 'last' }).add('a');
+    expect(cluster.warnings).toEqual([expect.stringContaining('skips the jobs')]);
+  }));
+
 test('jobs that wait for the registration keep their order, and close() stores them', () =>
   simulate(1, ['a'], async (cluster) => {
     await withTopic(cluster);
