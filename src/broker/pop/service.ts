@@ -429,7 +429,8 @@ export class PopService implements Lifecycle {
           const source = this.#sourceAhead(pop, topic);
           if (source === null || !this.#parked.release(pop)) break;
           this.#attempt(pop, source);
-          if (--left === 0) return;
+          // An attempt that has ended already was refused by the replica, and the next one would be, too.
+          if (pop.state !== 'attempting' || --left === 0) return;
         }
       }
     }

@@ -440,7 +440,8 @@ describe('pop', () => {
     };
     broker.replica.commit();
     broker.clock.runDeferred();
-    expect(proposed).toBe(sessions.length);
+    // One more has tried to take the message in its send's write group.
+    expect(proposed).toBe(sessions.length + 1);
     expect(sessions.every((session, i) => session.answers.get(parked[i] as number) === 'BUSY')).toBe(true);
   });
 
