@@ -182,7 +182,8 @@ export function groupProblems(
   });
   const dying = groups.filter(({ newDeadLetters }) => newDeadLetters > 0).slice(0, MAX_LISTED);
   const dead = dying.map(({ group }): Finding => {
-    const remedy = 'Look at the reason of the last failure, mend the consumer, then replay the messages.';
+    const remedy =
+      'Look at the reason of the last failure, mend the consumer, then retry the letters, for example with `ledgermq dlq retry`.';
     const link = { page: 'deadLetters', name: group } as const;
     return { kind: 'deadLetters', severity: 'warning', title: 'New dead letters', object: group, link, remedy };
   });
