@@ -59,6 +59,8 @@ export class DeadJobs {
       if (outcome instanceof LedgerError) refused.push({ msgId, error: outcome });
       else if (outcome !== null) retried++;
     }
+    // A mistyped group has no dead letters either. This throws GROUP_NOT_FOUND for it.
+    if (retried === 0 && refused.length === 0) await this.#admin.describeGroup(this.#letters.group);
     return { retried, refused };
   }
 

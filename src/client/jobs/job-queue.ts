@@ -163,19 +163,20 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
 
   /** Stops all workers of the group from getting jobs. Running handlers finish. @param options `forMs`; default: until resume() */
   pause(options: PauseOptions = {}): Promise<void> {
-    return this.#ports.admin.pauseGroup(this.group, options);
+    return this.#registered(() => this.#ports.admin.pauseGroup(this.group, options));
   }
 
   /** Ends a pause, also one from backOff(). */
   resume(): Promise<void> {
-    return this.#ports.admin.resumeGroup(this.group);
+    return this.#registered(() => this.#ports.admin.resumeGroup(this.group));
   }
 
   /** Limits all workers together, and replaces an earlier limit. @param limit `{ messages, perMs, concurrency }`; null removes it */
   limit(limit: GroupLimit | null): Promise<void> {
     const { admin } = this.#ports;
-    if (limit === null) return admin.removeGroupLimit(this.group, this.name);
-    return this.#registration.after(this.#timeoutMs, () => admin.limitGroup(this.group, this.name, limit));
+    return this.#registered(() =>
+      limit === null ? admin.removeGroupLimit(this.group, this.name) : admin.limitGroup(this.group, this.name, limit),
+    );
   }
 
   /**
@@ -186,7 +187,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
     if (typeof schedule?.job !== 'object') throw refused('job', 'an object with the body of the job', schedule?.job);
     const { job, ...times } = schedule;
     const definition = { ...times, message: { ...job, topic: this.#topic } } as ScheduleDefinition;
-    return this.#registration.after(this.#timeoutMs, () => this.#ports.admin.setSchedule(name, definition));
+    return this.#registered(() => this.#ports.admin.setSchedule(name, definition));
   }
 
   /** Lists the schedules of the queue. @throws LedgerError if a broker group does not answer */
@@ -202,6 +203,11 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   }
 
   #send(message: AnyMessage): Promise<SendResult> {
-    return this.#registration.after(this.#timeoutMs, () => this.#producer.send(message));
+    return this.#registered(() => this.#producer.send(message));
+  }
+
+  /** Brokers accept a send or a control for any group. The registration notices a mistyped one. */
+  #registered<T>(action: () => Promise<T>): Promise<T> {
+    return this.#registration.after(this.#timeoutMs, action);
   }
 }

@@ -44,6 +44,9 @@ describe.each(ONE_AND_TWO)('with the broker groups %j', (brokerNames) => {
       const refusal = { code: 'SECOND_GROUP', message: expect.stringContaining('workers (mails)') };
       await expect(mistyped.work(() => {})).rejects.toMatchObject(refusal);
       await expect(mistyped.add('b')).rejects.toMatchObject(refusal);
+      await expect(mistyped.pause()).rejects.toMatchObject(refusal);
+      await expect(mistyped.resume()).rejects.toMatchObject(refusal);
+      await expect(mistyped.retryAll()).rejects.toMatchObject({ code: 'GROUP_NOT_FOUND' });
       expect(await app.admin().groups()).toMatchObject([{ group: 'mails', lag: 0 }]);
     }));
 
