@@ -174,11 +174,11 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   /**
    * Removes files whose units are all before `position`. A slow queue would take months to fill its newest file, and each start reads that
-   * file. So it is sealed when most of its units are before `position`.
+   * file. So it is sealed when half of its units are before `position`, as after a relocation of its timers.
    */
   async trimBefore(position: number): Promise<void> {
     for (let second = this.files.secondFileStart; second !== undefined; second = this.files.secondFileStart) {
-      if ((await this.#fieldAt(second, QueueUnit.position)) > position) return;
+      if ((await this.#fieldAt(second - 1, QueueUnit.position)) >= position) return;
       await this.files.removeOldestFile();
       this.#firstOffset = await this.#fieldAt(second, QueueUnit.baseOffset);
       this.#cursors = null;
@@ -189,7 +189,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
       this.clear(files);
       return await files.removeOldestFile();
     }
-    this.#halfPosition = await this.#fieldAt(Math.floor((files.first + files.end) / 2), QueueUnit.position);
+    this.#halfPosition = await this.#fieldAt(Math.floor((files.first + files.end - 1) / 2), QueueUnit.position);
     if (this.#halfPosition < position) files.sealNewest();
   }
 

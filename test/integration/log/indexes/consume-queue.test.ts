@@ -82,6 +82,12 @@ async function readAll(queue: ConsumeQueue, fromOffset = 0, step = 7): Promise<E
   }
 }
 
+/** In the files of queue 0. A file's header counts as one. */
+function unitsOnDisk(root: string): number {
+  const directory = join(root, TOPIC, '0');
+  return readdirSync(directory).reduce((sum, name) => sum + readFileSync(join(directory, name)).length / UNIT, 0);
+}
+
 function setup(more: Partial<ConsumeQueuesOptions> = {}): {
   open: (again?: Partial<ConsumeQueuesOptions>) => Promise<ConsumeQueues>;
   unread: (again?: Partial<ConsumeQueuesOptions>) => Promise<ConsumeQueues>;
@@ -406,9 +412,6 @@ describe('ConsumeQueue', () => {
 
   test('a queue that never fills a file keeps about its retained units on disk, and none when all are deleted', async () => {
     const { open, root } = setup();
-    const directory = join(root, TOPIC, '0');
-    const unitsOnDisk = (): number =>
-      readdirSync(directory).reduce((sum, name) => sum + readFileSync(join(directory, name)).length / UNIT, 0);
     const [step, retained] = [50, 200];
     const whole = makeLog(2_010);
     const log = whole.slice(0, 2_000);
@@ -417,7 +420,7 @@ describe('ConsumeQueue', () => {
       apply(store, log.slice(end - step, end));
       await store.flush(endOf(log));
       await store.trimBefore((log[Math.max(0, end - retained)] as Entry).position);
-      expect(unitsOnDisk()).toBeLessThan(3.5 * retained);
+      expect(unitsOnDisk(root)).toBeLessThan(3.5 * retained);
     }
     const minOffset = (log.at(-retained) as Entry).baseOffset;
     const nextOffset = (whole[log.length] as Entry).baseOffset;
@@ -428,10 +431,30 @@ describe('ConsumeQueue', () => {
     const overtaken = readAll(store.queue(TOPIC, 1, 0), minOffset);
     await store.trimBefore(endOf(log));
     await overtaken;
-    expect(unitsOnDisk()).toBe(0);
+    expect(unitsOnDisk(root)).toBe(0);
     apply(store, whole.slice(log.length));
     await store.flush(endOf(whole));
     for (const each of [store, await open()]) expect(await readAll(each.queue(TOPIC, 1, 0), nextOffset)).toEqual(whole.slice(log.length));
+  });
+
+  test('a queue whose units are all written again before each trim, as those of relocated timers, keeps at most one dead copy', async () => {
+    const { open, root } = setup({ unitsPerFile: 65_536 });
+    const [timers, copies] = [200, 6];
+    const log = makeLog(timers * copies);
+    const store = await open();
+    for (let from = 0; from < log.length; from += timers) {
+      const copy = log.slice(from, from + timers);
+      const [first, last] = [copy[0] as Entry, copy.at(-1) as Entry];
+      apply(store, copy);
+      await store.flush(endOf(copy));
+      // The log begins between the two copies.
+      await store.trimBefore(first.position - 1);
+      expect(unitsOnDisk(root)).toBeLessThan(2.1 * timers);
+      for (const queue of [store.queue(TOPIC, 1, 0), (await open()).queue(TOPIC, 1, 0)]) {
+        expect(queue.restore(first.baseOffset, last.baseOffset + last.count)).toBe(true);
+        expect(await readAll(queue, first.baseOffset)).toEqual(copy);
+      }
+    }
   });
 
   test('whole files before the log start go; the rest is served', async () => {
