@@ -681,6 +681,8 @@ export class Replica implements ReplicaApi {
     }
     this.#role = { role: change.role, term: change.term, leader: change.leader };
     this.#ports.onEvent('role', { role: change.role, term: change.term, leader: change.leader });
+    // The leader guards this replica's disk, which a peak could fill before the next keep-alive.
+    if (change.role !== 'leader' && change.leader !== 0) this.#ports.links.reportHealth(change.leader);
     if (led && change.role !== 'leader') {
       this.#noopDue = false;
       this.#proposer.reset();

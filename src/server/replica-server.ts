@@ -99,7 +99,7 @@ export class Server implements ServerView {
     this.#io = { ...io, net: io.net.withHints?.(announced) ?? io.net };
     this.#options = options;
     this.#event = options.onEvent ?? (() => undefined);
-    this.#diskUse = new DiskUse(io.clock, io.disk, config.dataDir, () => this.#recovered?.log.endPosition ?? 0);
+    this.#diskUse = new DiskUse(io.clock, io.disk, config.dataDir, () => this.#recovered?.log.endPosition);
     this.#descriptors = descriptorShares(io.descriptorLimit, config.maxConnections);
     this.#directory = new DataDirectory(config, io, this.#event);
     this.ended = new Promise((resolve) => {
@@ -347,6 +347,8 @@ export class Server implements ServerView {
 
   async #meetPeers(): Promise<void> {
     this.#state = 'forming';
+    // The first report to a leader must have the disk already.
+    this.#diskUse.refresh();
     this.#gossip = await this.#startGossip();
     if (this.#state !== 'forming') return;
     await this.#linkUp();
@@ -375,8 +377,7 @@ export class Server implements ServerView {
       featureLevels: () => state,
       health: () => ({
         ...(this.#replica?.health() ?? { belowReserve: this.#recovered?.log.diskFull ?? false, priority: this.#config.leaderPriority }),
-        ...this.#diskUse.read(),
-        diskPosition: this.#diskUse.position,
+        ...this.#diskUse.report(),
         logStart: state.startPosition(),
       }),
       formed: () => {

@@ -43,8 +43,6 @@ class Run {
       await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
       await insist(io, () => client.admin().resetOffsets(topic, topic, 'first'));
     }
-    // A simulated peak can fill the disks before the replicas have first reported them.
-    await sleep(io, 3_000);
   }
 
   async load(client: LedgerClient, io: Io, load: Load): Promise<void> {
@@ -118,6 +116,15 @@ const producerOf = (client: LedgerClient): ReturnType<LedgerClient['producer']> 
 function refusalOf(error: unknown): string {
   if (error instanceof LedgerError) return error.message;
   throw error;
+}
+
+/** @returns the log's size in segments when a peak that follows the group's start is refused */
+export async function peakAtStart(seed: number, volumes: readonly number[]): Promise<number> {
+  const group = new SmallDisks(seed, volumes);
+  const run = new Run(new Prng(seed));
+  await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+  await group.act('peak', PHASE_MS, (client, io) => run.load(client, io, 'peak'));
+  return group.state.endPosition / SEGMENT_BYTES;
 }
 
 /** @param chosen in place of the drawn loads @throws Violation */

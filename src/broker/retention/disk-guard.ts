@@ -163,13 +163,16 @@ export class DiskGuard implements Deadline, Lifecycle {
       return { freeBytes, totalBytes, grownBytes: Math.max(0, state.endPosition - Math.max(position, state.startPosition())) };
     });
     if (own !== undefined) spaces.push({ ...own, grownBytes: 0 });
-    const volumes = { spaces, minority: Math.floor((voters?.() ?? spaces.length) / 2), reserveBytes };
+    const voterCount = voters?.() ?? spaces.length;
+    const volumes = { spaces, minority: Math.floor(voterCount / 2), reserveBytes };
     const stage = this.#stage;
     this.usedPercent = majorityUsedPercent(volumes);
     this.#freeBytes = Math.min(majorityFreeBytes(volumes), own?.freeBytes ?? Number.POSITIVE_INFINITY);
     const segmentEnd = segmentBytes === undefined ? Number.POSITIVE_INFINITY : Math.ceil(state.endPosition / segmentBytes) * segmentBytes;
     this.#fillableEnd = this.#freeBytes - (segmentEnd - state.endPosition) >= reserveBytes / 8 ? segmentEnd : 0;
-    this.#measureAt = state.endPosition + this.#freeBytes * MEASURED_SHARE;
+    // A disk that has not been reported yet may be much smaller than the known ones.
+    const unknownBytes = spaces.length < voterCount && reserveBytes > 0 ? reserveBytes : Number.POSITIVE_INFINITY;
+    this.#measureAt = state.endPosition + Math.min(this.#freeBytes, unknownBytes) * MEASURED_SHARE;
     observations.disksStopWorkers = !this.#admitsAll;
 
     const { rules, refusesSends: refusesNow } = this;

@@ -22,7 +22,7 @@ export interface PeerHealth {
   readonly priority: number;
   /** Missing: an older release, or not known. */
   readonly disk?: DiskSpace;
-  /** End of its log when `disk` was measured. Missing: an older release. */
+  /** End of its log when `disk` was measured. Missing: an older release, or the log was not recovered yet. */
   readonly diskPosition?: number;
   /** It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older release. */
   readonly isApplying?: boolean;

@@ -182,6 +182,11 @@ export class PeerLinks {
     await this.#listener?.close();
   }
 
+  /** Reports this replica's health to a peer now, ahead of the next keep-alive. */
+  reportHealth(peer: ReplicaId): void {
+    this.#outbound.get(peer)?.sendKeepAlive(this.#options.health?.() ?? null);
+  }
+
   /** Sets the group's other members. Removed members are not dialled again; their open links stay. */
   setPeers(peers: readonly PeerAddress[]): void {
     const ids = new Set(peers.map(({ replicaId }) => replicaId));
@@ -422,6 +427,7 @@ export class PeerLinks {
     if (old !== undefined) this.handlers?.onLost(link.peerId, false);
     links.set(link.peerId, link);
     old?.destroy();
+    if (links === this.#outbound) this.reportHealth(link.peerId);
   }
 
   /** Whether the link leads to the process that was last reached under its id, or none was reached yet. */

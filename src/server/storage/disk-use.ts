@@ -1,20 +1,22 @@
 import type { Clock } from '../../io/clock.ts';
-import type { Disk, DiskSpace } from '../../io/disk.ts';
+import type { Disk } from '../../io/disk.ts';
+import type { PeerHealth } from '../../replica/leadership/leadership.ts';
 
 const INTERVAL_MS = 1_000;
+
+type DiskReport = Pick<PeerHealth, 'disk' | 'diskPosition'>;
 
 /** Disk use of this replica. Each keep-alive reports it to the peers, so that the leader knows the disks of the whole group. */
 export class DiskUse {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #disk: Pick<Disk, 'space'>;
   readonly #directory: string;
-  readonly #logEnd: () => number;
-  #known: DiskSpace | null = null;
+  readonly #logEnd: () => number | undefined;
+  #known: DiskReport = {};
   #askedMs = Number.NEGATIVE_INFINITY;
-  /** End of the log when the known values were asked for. */
-  position = 0;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string, logEnd: () => number) {
+  /** @param logEnd undefined until the log is recovered */
+  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string, logEnd: () => number | undefined) {
     this.#logEnd = logEnd;
     this.#clock = clock;
     this.#disk = disk;
@@ -22,21 +24,27 @@ export class DiskUse {
   }
 
   /** Returns the last known values and refreshes them in the background, so a disk that hangs never blocks the caller. */
-  read(): { readonly disk?: DiskSpace } {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#askedMs >= INTERVAL_MS) {
-      this.#askedMs = nowMs;
-      const position = this.#logEnd();
-      this.#disk.space(this.#directory).then(
-        (space) => {
-          this.#known = space;
-          this.position = position;
-        },
-        () => {
-          this.#known = null;
-        },
-      );
-    }
-    return this.#known === null ? {} : { disk: this.#known };
+  report(): DiskReport {
+    if (this.#clock.monotonicMs() - this.#askedMs >= INTERVAL_MS) this.refresh();
+    return this.#known;
+  }
+
+  /** Like report(), without the log's end. */
+  read(): Pick<DiskReport, 'disk'> {
+    const { disk } = this.report();
+    return disk === undefined ? {} : { disk };
+  }
+
+  refresh(): void {
+    this.#askedMs = this.#clock.monotonicMs();
+    const diskPosition = this.#logEnd();
+    this.#disk.space(this.#directory).then(
+      (disk) => {
+        this.#known = diskPosition === undefined ? { disk } : { disk, diskPosition };
+      },
+      () => {
+        this.#known = {};
+      },
+    );
   }
 }

@@ -55,6 +55,18 @@ test('a peak between two reports of smaller followers stops at their reserve', a
   expect(await traffic(disks, 10)).toBe(6);
 });
 
+test('the first reports of the followers count at once, however large the disk of the leader is', async () => {
+  const disks = new SmallDisks();
+  disks.place('forgotten', 0, 2);
+  disks.foreign = [-1_000, 14.5, 14.5];
+  disks.withholdReports();
+  await disks.check();
+  disks.delayReports();
+  let taken = 0;
+  for (; taken < 10 && disks.fill(1); taken++) await disks.settle();
+  expect(taken).toBe(6);
+});
+
 test('one old job that pins the log is named', async () => {
   const disks = new SmallDisks();
   disks.fill(16, 'jobs');

@@ -33,6 +33,7 @@ export class SmallDisks {
       reserveBytes: 2 * SEGMENT,
       segmentBytes: SEGMENT,
       space,
+      voters: () => 3,
       others: () => this.#reports ?? [this.#disk(1), this.#disk(2)],
     };
     this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });
@@ -48,6 +49,11 @@ export class SmallDisks {
 
   delayReports(): void {
     this.#reports = [1, 2].map((replica) => ({ ...this.#disk(replica), position: this.state.endPosition }));
+  }
+
+  /** The followers have not reported their disks yet, until delayReports(). */
+  withholdReports(): void {
+    this.#reports = [];
   }
 
   get deletedSegments(): number {
