@@ -84,12 +84,21 @@ async function retry(io: Io, stage: Stage): Promise<void> {
   }
 }
 
+/** Whether one of the deleted jobs of a queue was reported as dropped. The others were finished, or are still owed. */
+function hasDropped(retained: Retained, queue: { readonly brokerName: string; readonly queueId: number }): boolean {
+  for (let offset = 0; ; offset++) {
+    const place = { ...queue, topic: QUEUE, offset };
+    if (retained(place)) return false;
+    if (!retained(place, QUEUE)) return true;
+  }
+}
+
 export function makeJobKeys(_prng: Prng, brokerNames: readonly string[]): Workload {
   const referee = new JobKeyReferee();
   const queues = brokerNames.flatMap((brokerName) => Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })));
   const unfinished = (retained: Retained): string | null => {
     // A job that retention has dropped never ends, and frees its key.
-    if (!queues.every((queue) => retained({ ...queue, topic: QUEUE, offset: 0 }, QUEUE))) return null;
+    if (queues.some((queue) => hasDropped(retained, queue))) return null;
     const [violation] = referee.violations();
     if (violation !== undefined) throw new Violation('job keys', violation);
     return referee.owed()[0] ?? null;
