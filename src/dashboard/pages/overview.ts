@@ -52,7 +52,8 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const known = all.map((group) => ({
     ...group,
     oldestMs: group.lag === 0 ? 0 : backlogs.oldestMs(group.group),
-    newDeadLetters: deaths.get(group.group) ?? 0,
+    // Retried and removed letters stay in their topic.
+    newDeadLetters: Math.min(deaths.get(group.group) ?? 0, group.deadLetters),
   }));
   const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
   const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);

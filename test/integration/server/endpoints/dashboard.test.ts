@@ -228,6 +228,10 @@ test('a retry runs a dead letter once, which then no longer counts as dead', asy
   await expect
     .poll(async () => (await page.ask('deadLetters', { headers: { cookie } })).json['groups'], { timeout: 30_000 })
     .toEqual([{ group: 'orders', deadLetters: 1 }]);
+  const findings = async () => JSON.stringify((await page.ask('overview', { headers: { cookie } })).json['problems']);
+  expect(await findings()).toContain('New dead letters');
+  await client.jobs('orders').retryAll();
+  await expect.poll(findings).not.toContain('New dead letters');
 }, 60_000);
 
 test('a setting switches the pages off', async () => {
