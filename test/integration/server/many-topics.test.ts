@@ -16,6 +16,8 @@ test('a replica that starts with many topics opens its client port when all of t
     const producer = client.producer({ compressType: 'none' });
     for (let i = 0; i < 7; i++) await producer.send({ topic: 't0', body: new Uint8Array(3 * 2 ** 20) });
   }
+  // A stop does not wait for a snapshot that is being saved.
+  await expect.poll(() => first.server.recovered?.snapshots.savedCount).toBeGreaterThan(0);
   await first.server.stop();
 
   const io = nodeIo();

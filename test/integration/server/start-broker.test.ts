@@ -70,6 +70,8 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     expect((await broker.ended).message).toContain(settings.dataDir);
     expect(warning).toHaveBeenCalledWith(expect.stringContaining('the broker stopped after a failure'), 'LedgerWarning');
     await broker.stop();
+    // The broker may have made a folder there before it noticed.
+    rmSync(settings.dataDir, { recursive: true, force: true });
     await using again = await startBroker(settings);
     expect(again.endpoint).toBe(broker.endpoint);
   });
