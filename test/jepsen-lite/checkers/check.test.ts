@@ -122,7 +122,7 @@ describe('the verdict', () => {
     const judged = (runs: readonly ReadRun[]) => {
       const steps = [
         ['send', { topic: 't', runs: [['s/-', 0, 2, queue, 0]] }],
-        ['pop', { queue, runs }],
+        ['pop', { polls: [{ queue, runs }] }],
         ['read', { queue, from: 2, next: 2, min: 2, max: 2, final: true, runs: [] }],
       ] as const;
       const lines = steps.flatMap(([f, value]) => ['invoke', 'ok'].map((type) => ({ process: 1, f, type, value })));

@@ -25,18 +25,12 @@ export class Deliveries implements Checker {
 
   operation({ f, type, completed }: Operation): void {
     if (completed === null) return;
-    if (f === 'poll' && type === 'ok') this.#poll(completed);
-    if (f === 'pop' && type === 'ok') this.#pop(completed);
+    if ((f === 'poll' || f === 'pop') && type === 'ok') this.#poll(completed);
     if (f === 'drain') this.#drain(type, completed);
   }
 
   end(): readonly [] {
     return [];
-  }
-
-  #pop(line: HistoryLine): void {
-    const { group, queue, runs } = line.value as { group: string; queue: string; runs: readonly ReadRun[] };
-    if (runs.length > 0) this.#poll({ ...line, value: { group, polls: [{ queue, runs }] } });
   }
 
   #poll(line: HistoryLine): void {

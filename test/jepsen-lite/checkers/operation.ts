@@ -19,10 +19,8 @@ export interface Shown {
 /** @returns the messages that this operation received, by `poll`, `pop` or `read`; nothing unless it succeeded */
 export function shownBy({ f, type, completed }: Operation): readonly Shown[] {
   if (completed === null || type !== 'ok') return [];
-  if (f === 'poll') return (completed.value as { polls: readonly Shown[] }).polls;
-  const shown = completed.value as Shown;
-  // An empty pop names no queue.
-  return f === 'read' || (f === 'pop' && shown.runs.length > 0) ? [shown] : [];
+  if (f === 'poll' || f === 'pop') return (completed.value as { polls: readonly Shown[] }).polls;
+  return f === 'read' ? [completed.value as Shown] : [];
 }
 
 /** A violation of a guarantee. */

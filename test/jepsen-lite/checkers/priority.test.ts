@@ -11,7 +11,7 @@ const sent = (priority: number, queueId = priority): Step => [
   'ok',
   { topic: 't', priority, runs: [['s/-', 0, 1, `t/a/${queueId}`, 0]] },
 ];
-const popped = (priority: number): Step => ['pop', 'ok', { queue: `t/a/${priority}`, runs: [[0, 1, 's/-', 0]] }];
+const popped = (priority: number): Step => ['pop', 'ok', { polls: [{ queue: `t/a/${priority}`, runs: [[0, 1, 's/-', 0]] }] }];
 const UNANSWERED: Step = ['pop', 'info', {}];
 
 test.each<[string, readonly Step[], readonly RegExp[]]>([

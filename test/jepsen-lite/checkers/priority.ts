@@ -58,11 +58,12 @@ export class PriorityChecker implements Checker {
   }
 
   #popped(invoked: HistoryLine, line: HistoryLine): void {
-    const { queue, runs } = line.value as Shown;
-    const offsets = runs.flatMap(([offset, count]) => Array.from({ length: count }, (_, at) => offset + at));
+    const places = (line.value as { polls: readonly Shown[] }).polls.flatMap(({ queue, runs }) =>
+      runs.flatMap(([offset, count]) => Array.from({ length: count }, (_, at) => placeOf(queue, offset + at))),
+    );
     this.#pops++;
-    for (const offset of offsets) {
-      const fault = this.#order.delivered(placeOf(queue, offset), invoked.index, line);
+    for (const place of places) {
+      const fault = this.#order.delivered(place, invoked.index, line);
       if (fault !== null && !this.#mayBeRepairing(fault.note.time)) this.#findings.add(fault.text, fault.note.index, line.index);
     }
   }

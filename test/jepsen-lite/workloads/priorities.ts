@@ -90,7 +90,9 @@ export class PrioritiesWorkload implements Workload {
           if (got === 0) this.#sentSinceEmpty = 0;
           // A message whose acknowledgement fails comes again, and is not free for certain before that.
           await Promise.allSettled(popped.map(({ ack }) => ack()));
-          return { type: 'ok', value: { ...said, queue: popped[0] ? queueName(popped[0].queue) : '', runs: runsOf(popped) } };
+          const byQueue = Map.groupBy(popped, ({ queue }) => queueName(queue));
+          const polls = Array.from(byQueue, ([queue, messages]) => ({ queue, runs: runsOf(messages) }));
+          return { type: 'ok', value: { ...said, polls } };
         } catch (error) {
           return { type: 'info', value: said, error: codeOf(error) };
         }
