@@ -121,6 +121,8 @@ export class PullService implements Lifecycle {
     const group = state.groups.named(request.group);
     if (group === undefined) return request.member === '' ? queue : 'UNKNOWN_MEMBER';
     if (isResetPending(group, queueKey(topic.id, request.queueId))) return 'FENCED';
+    // A gateway knows a classic client only between its first heartbeat and its farewell. Broadcasting queues have no owner to protect.
+    if (request.member === '' && group.plan.strategy === 'broadcasting') return queue;
     return ownership(group, request.member, topic.id, request.queueId, request.epoch) ?? queue;
   }
 

@@ -214,3 +214,10 @@ describe('a commit backwards', () => {
     expect([broker.commit('', 4, true), broker.commit('', 2, true), stored(broker)]).toEqual([0, ERRORS.FEATURE_LEVEL.number, 4]);
   });
 });
+
+test('a gateway may pull for a broadcasting client that it does not know yet, or any more', () => {
+  const broker = new Broker();
+  const join = { group: 'g', member: 'm', topics: ['T'], strategy: 'broadcasting', sessionTimeoutMs: 10_000 } as const;
+  broker.ask(broker.gateway, Op.groupJoin, join);
+  expect(broker.pulled('')).toMatchObject({ nextOffset: 5 });
+});
