@@ -1,40 +1,102 @@
 /**
  * Makes `dist/`, which users install: `npm run build`.
  *
- * `dist/` has the layout of `src/`, so paths between modules hold in both. Its modules are CommonJS, which Jest and every bundler load
- * without settings. `import` reaches the same modules through a `.mjs` file for each entry point, so a process has each class only once.
- * Libraries stay outside, as dependencies. Only the dashboard's page is a bundle. The comments are only in the types, where editors show
- * them.
+ * Node spends more time on finding and opening small files than on their code, so modules are joined into bundles. Each module is in one
+ * bundle only, and `import` reaches the same bundles through a `.mjs` file for each entry point. So a process has each class only once.
+ * The bundles are CommonJS, which Jest and every bundler load without settings. Libraries stay outside, except in the dashboard's page.
+ *
+ * Stack traces need no source maps: code is not minified, names stay, and a comment names the source of each module. Other
+ * comments are only in the types, where editors show them.
  */
 import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
-import { build } from 'rolldown';
+import { basename, dirname, join, relative, resolve, sep } from 'node:path';
+import { build, type ChunkingContext, type PreRenderedChunk } from 'rolldown';
 import manifest from './package.json' with { type: 'json' };
 import { bundlePage } from './src/dashboard/http/bundle.ts';
+import { PROGRAMS } from './src/io/node/programs.ts';
 
 /** The `exports` of package.json. */
 const ENTRY_POINTS = ['index', 'server', 'testing', 'nestjs'];
-/** The command line and the threads: no module imports them. */
-const PROGRAMS = ['src/cli/main.ts', ...globSync('src/**/worker.ts')];
+
+/** The path of a module below `src`, without its extension. */
+const nameOf = (id: string): string => relative('src', id).replaceAll(sep, '/').replace(/\.ts$/, '');
+
+function loadedWith(file: string, graph: ChunkingContext): Set<string> {
+  const ids = new Set([resolve(file)]);
+  for (const id of ids) for (const imported of graph.getModuleInfo(id)?.importedIds ?? []) ids.add(imported);
+  return ids;
+}
+
+/**
+ * Rolldown joins modules that are always loaded together. Each command uses other pieces of the client, which would leave that in many
+ * files. So the client's modules get one bundle for each folder of `src`. These folders are layers, so their bundles form no cycle.
+ */
+function clientModules(graph: ChunkingContext): Set<string> {
+  const ids = loadedWith('src/index.ts', graph);
+  ids.delete(resolve('src/index.ts'));
+  // The command line checks Node's version before it loads a library.
+  for (const id of loadedWith('src/cli/program.ts', graph)) ids.delete(id);
+  // A broker would load the whole client for a few functions.
+  for (const id of loadedWith('src/server/start-server.ts', graph)) if (nameOf(id).startsWith('client/')) ids.delete(id);
+  return ids;
+}
+
+function bundleNames(): (id: string, graph: ChunkingContext) => string | null {
+  let ofClient: Set<string> | undefined;
+  return (id, graph) => {
+    ofClient ??= clientModules(graph);
+    const name = nameOf(id);
+    if (name === 'io/node/programs') return name;
+    return ofClient.has(id) ? `${name.split('/')[0]}/bundle` : null;
+  };
+}
+
+/** Bundles export through getters, which V8 often cannot inline. Values do the same, because no module exports a `let`. */
+const withoutGetters = (code: string): string =>
+  code.replace(
+    /^Object\.defineProperty\(exports, ['"]([\w$]+)['"], \{\s*enumerable: true,\s*get: function ?\(\) \{\s*return ([\w$]+);\s*\}\s*\}\);/gm,
+    'exports.$1 = $2;',
+  );
+
+/** A bundle without a given name gets the path of its last module, which usually imports the others. */
+function fileOf({ name, moduleIds }: PreRenderedChunk): string {
+  const last = moduleIds.findLast((id) => id.endsWith('.ts'));
+  return `${name.includes('/') || last === undefined ? name : nameOf(last)}.js`;
+}
 
 async function writeModules(): Promise<void> {
   const page = await bundlePage();
   const pageScript = `export const pageScript = async () => ${JSON.stringify(page.code)};`;
   const { output } = await build({
-    input: [...ENTRY_POINTS.map((name) => `src/${name}.ts`), ...PROGRAMS],
+    input: Object.fromEntries([...ENTRY_POINTS, ...Object.values(PROGRAMS)].map((name) => [name, `src/${name}.ts`])),
+    preserveEntrySignatures: 'allow-extension',
     platform: 'node',
     external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).map((name) => new RegExp(`^${name}(/|$)`)),
-    plugins: [{ name: 'page-script', load: (id) => (basename(id) === 'page-script.ts' ? pageScript : null) }],
+    plugins: [
+      { name: 'page-script', load: (id) => (basename(id) === 'page-script.ts' ? pageScript : null) },
+      { name: 'plain-exports', renderChunk: withoutGetters },
+    ],
     // The client runs on Node 22, which does not know `await using`.
     transform: { target: 'node22' },
+    // Warnings fail the build, and this one would come on a slow machine.
+    checks: { bundlerTimings: false },
     onLog: (level, log, next) => next(level === 'warn' ? 'error' : level, log),
-    output: { dir: 'dist', format: 'cjs', strict: true, comments: false, preserveModules: true, preserveModulesRoot: 'src' },
+    output: {
+      dir: 'dist',
+      format: 'cjs',
+      strict: true,
+      comments: false,
+      minify: false,
+      keepNames: true,
+      chunkFileNames: fileOf,
+      codeSplitting: { includeDependenciesRecursively: false, groups: [{ name: bundleNames(), debugName: 'bundleNames' }] },
+    },
   });
   writeFileSync('dist/LICENSES.md', `# Libraries in the dashboard's page\n\n${page.licences}`);
   writeFileSync('dist/package.json', '{ "type": "commonjs" }\n');
   for (const file of output) {
-    if (file.type !== 'chunk' || !ENTRY_POINTS.includes(file.name)) continue;
+    if (file.type !== 'chunk' || !file.isEntry || !ENTRY_POINTS.includes(file.name)) continue;
     writeFileSync(`dist/${file.name}.mjs`, `export { ${file.exports.join(', ')} } from './${file.fileName}';\n`);
     writeFileSync(`dist/${file.name}.d.mts`, `export * from './${file.fileName}';\n`);
   }

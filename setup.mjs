@@ -2,7 +2,7 @@
  * The logic behind the npm scripts that set up a checkout. It runs before anything is installed, so it is JavaScript for any Node.
  *
  *   node setup.mjs is-installed   exits with 1 if `npm ci` must run
- *   node setup.mjs prepare        builds `dist/` when npm installs the package from a git URL
+ *   node setup.mjs prepare        builds `dist/` when npm or Yarn 1 installs the package from a git URL
  *
  * It leaves `npm ci` to the shell: Windows cannot replace node_modules while the pinned Node in it runs.
  */
@@ -16,9 +16,10 @@ function isInstalled() {
   return isLinked || installed?.mtimeMs >= statSync('package-lock.json').mtimeMs;
 }
 
-/** npm does not run `prepack` for a git URL. It runs `npm install` in a clone, and packs what is there. `npm ci` builds nothing. */
+/** npm and Yarn 1 do not run `prepack` for a git URL. They install in a clone, and pack what is there. `npm ci` builds nothing. */
 function prepare() {
-  const needsBuild = process.env.npm_command === 'install' && !existsSync('dist');
+  const { npm_command: command, npm_config_user_agent: agent = '' } = process.env;
+  const needsBuild = (command === 'install' || agent.startsWith('yarn/')) && !existsSync('dist');
   if (needsBuild && existsSync('node_modules/rolldown')) execSync('npm run -s build', { stdio: 'inherit' });
 }
 

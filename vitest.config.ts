@@ -48,7 +48,7 @@ export default defineConfig({
       },
       tier('smoke'),
       ...(withIntegration ? [tier('integration')] : []),
-      ...(withSystem ? [tier('system'), tier('clients', false)] : []),
+      ...(withSystem ? [tier('system'), tier('application'), tier('clients', false)] : []),
       ...(namesTier ? [tier('kubernetes')] : []),
     ],
     // Node runs the source itself. Vite's runner would put a getter before each call into another module.

@@ -24,7 +24,8 @@ function latencyOf(line: number): number {
 /** `ledgermq` is the stream. */
 function signOf(peer: string): string {
   if (peer.startsWith('ledgermq')) return peer === 'ledgermq' ? 'S' : 'W';
-  return peer.endsWith('-synced') ? peer.charAt(0).toUpperCase() : peer.charAt(0);
+  const letter = peer.startsWith('nats-go') ? 'g' : peer.charAt(0);
+  return peer.endsWith('-synced') ? letter.toUpperCase() : letter;
 }
 
 /** Latency over rate, as a Markdown table and a plot of the medians. Empty with fewer than two rates. */

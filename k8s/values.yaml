@@ -28,8 +28,9 @@ initialReplicas: 0
 # Unconsumed messages are kept, and full volumes refuse sends. `backlogPolicy: drop` deletes the oldest instead.
 settings: {}
 
-# Sections of a definitions file (docs/reference/rules.md#definitions-file), which a Job applies after each installation and upgrade.
-# It deletes nothing. Such as { topics: [{ name: mails }], jobQueues: [{ topic: mails }] }.
+# Sections of a definitions file (docs/reference/rules.md#definitions-file), such as
+# { topics: [{ name: mails }], jobQueues: [{ topic: mails }] }. A Job applies them whenever they change, and deletes nothing.
+# It gets users' passwords from `extra`: the mount that has a passwordFile, and envFrom if a user has a passwordVariable.
 definitions: {}
 
 # Kubernetes allows no change of these after the installation. docs/operations/kubernetes.md#volumes has the way around it.

@@ -100,6 +100,12 @@ export const SETTINGS = {
     default: 'on',
     text: "on: RocketMQ's own clients can connect, with or without TLS: the classic ones (remoting) to port P+3, those for gRPC to P+4.",
   },
+  httpJobs: {
+    kind: 'choice',
+    choices: ['on', 'off'],
+    default: 'on',
+    text: 'on: programs can add, look up and remove jobs with HTTP requests to the client port, under /v1/queues/.',
+  },
   remotingAddresses: {
     kind: 'text',
     pattern: REMOTING_ADDRESSES,

@@ -41,6 +41,7 @@ export type { FailedGroup, GroupOutcome } from './client/admin/every-group.ts';
 export type { GroupControlsList } from './client/admin/group-controls.ts';
 export type {
   BusyKey,
+  Fairness,
   GroupControls,
   GroupLimit,
   GroupLimitUse,
@@ -48,8 +49,17 @@ export type {
   KeyLimit,
   PauseOptions,
 } from './client/admin/group-controls-types.ts';
-export type { JobCounts, JobFilter, JobPage, JobQuery, ListedJob, StartedRetries } from './client/admin/job-list-types.ts';
-export type { JobId, JobStates } from './client/admin/jobs.ts';
+export type {
+  JobCounts,
+  JobFilter,
+  JobPage,
+  JobQuery,
+  ListedJob,
+  RemoveAllOptions,
+  RemovedJobs,
+  StartedRetries,
+} from './client/admin/job-list-types.ts';
+export type { JobId, JobStates, RemoveOptions } from './client/admin/jobs.ts';
 export type { MessageQuery, MessageQueryResult, SearchedGroup, SearchStatus } from './client/admin/message-search.ts';
 export type { DelayedList, GroupDetails, GroupList, TopicList, TransactionList } from './client/admin/partial-lists.ts';
 export type { GroupQuota, QuotaLimits, QuotaSubject } from './client/admin/quotas.ts';
@@ -91,17 +101,21 @@ export { PostgresMarks } from './client/idempotent/postgres-marks.ts';
 export { type RedisCommands, RedisMarks, type RedisScripts } from './client/idempotent/redis-marks.ts';
 export { SqliteMarks, type SqliteMarksOptions } from './client/idempotent/sqlite-marks.ts';
 export type { RetriedJobs, RetryAllOptions } from './client/jobs/dead-jobs.ts';
+export type { FoundJob } from './client/jobs/found-job.ts';
 export type {
   AddOptions,
   BatchWorkOptions,
   JobBody,
   JobQueueOptions,
   JobSchedule,
+  JobTimes,
   NewJob,
+  ScheduledJob,
   WorkOptions,
 } from './client/jobs/job-options.ts';
 export { JobQueue } from './client/jobs/job-queue.ts';
 export { PartlyAddedError } from './client/jobs/partly-added-error.ts';
+export type { KindHandler, KindHandlers, NewTaggedJob, TaggedJob, TaggedJobQueue } from './client/jobs/tagged-queue.ts';
 export { type ConnectOptions, LedgerClient } from './client/ledger-client.ts';
 export type { ReceivedMessage } from './client/message.ts';
 export type { MessageQueue } from './client/message-queue.ts';
@@ -126,17 +140,25 @@ export {
   type JobHandlers,
   POP_CONSUMER_DEFAULTS,
   type PopConsumerOptions,
+  type TagHandlers,
 } from './client/pop/pop-settings.ts';
 export { PoppedMessage } from './client/pop/popped-message.ts';
+export type { TagOptions } from './client/pop/tag-options.ts';
 export { Producer } from './client/producing/producer.ts';
 export { selectByOrderingKeyHash } from './client/producing/selector.ts';
 export type { RequestOptions } from './client/replies/requests.ts';
+export type { JobState, JobWait } from './client/results/job-state.ts';
+export type { ResultOptions } from './client/results/result-options.ts';
+export type { AddedJob, JobOutcome, WaitOptions } from './client/results/types.ts';
 export {
   DatabaseProducer,
   type DatabaseProducerOptions,
   type DatabaseSendResult,
   type OwnTransactionResult,
   type PrepareMessage,
+  type PrepareMessageOrJob,
+  type QueueMessage,
+  type TaggedQueueMessage,
 } from './client/transactions/database-producer.ts';
 export type { OutcomeStore } from './client/transactions/outcome-store.ts';
 export { PostgresOutcomes } from './client/transactions/postgres-outcomes.ts';
@@ -151,6 +173,7 @@ export {
   type TransactionSendResult,
 } from './client/transactions/transaction-producer.ts';
 export { type BodyIssue, InvalidBodyError } from './client/typed/json-body.ts';
+export { defineJobs, type JobKind, type JobKinds, type TaggedJobs } from './client/typed/tagged-jobs.ts';
 export {
   type BodyOf,
   type DataOf,
@@ -202,5 +225,4 @@ export type { ScheduleOccurrence } from './protocol/occurrence.ts';
 export type { BacklogPolicy } from './protocol/operations/backlogs.ts';
 export type { GroupOrder, GroupSettings } from './protocol/operations/group-controls.ts';
 export type { ListedState } from './protocol/operations/job-lists.ts';
-export type { JobState } from './protocol/operations/jobs.ts';
 export type { MissedPolicy } from './protocol/operations/schedules.ts';

@@ -47,7 +47,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        tier: [system, chaos]
+        tier: [system, application, chaos]
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory '*'

@@ -5,12 +5,15 @@ rivals=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 project=$(cd "$rivals/../.." && pwd)
 PATH=$project/node_modules/.bin:$PATH
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ledgermq
-export SECONDS_EACH=${SECONDS_EACH:-10} WARMUP=${WARMUP:-3} JAVA_WARMUP=${JAVA_WARMUP:-30}
-export BACKLOG=${BACKLOG:-500000} JOBS=${JOBS:-100000} RETENTION_MIB=${RETENTION_MIB:-2048}
+export SECONDS_EACH=${SECONDS_EACH:-10} WARMUP=${WARMUP:-15} JAVA_WARMUP=${JAVA_WARMUP:-30}
+export BACKLOG=${BACKLOG:-500000} JOBS=${JOBS:-100000} OLD_JOBS=${OLD_JOBS:-20000} RETENTION_MIB=${RETENTION_MIB:-2048}
+# The flags that `ledgermq bench` gives itself.
+heavy_client=(--initial-old-space-size=256 --max-semi-space-size=32)
 
 mkdir -p "${BENCH_DIR:=${TMPDIR:-/tmp}}"
 data=$(mktemp -d "$(cd "$BENCH_DIR" && pwd)/ledgermq-compare-XXXXXX")
 servers=()
+slowly=()
 load=
 
 stop_servers() {
@@ -32,7 +35,7 @@ trap 'exit 143' TERM HUP
 
 # serve NAME COMMAND…: starts a server, with its output in NAME.log.
 serve() {
-  "${@:2}" >"$data/$1.log" 2>&1 </dev/null &
+  ${slowly[@]+"${slowly[@]}"} "${@:2}" >"$data/$1.log" 2>&1 </dev/null &
   servers+=($!)
 }
 
@@ -90,4 +93,46 @@ need() {
 # is_current TARGET SOURCE…: whether the target exists and no source is newer.
 is_current() {
   [ -e "$1" ] && [ -z "$(find "${@:2}" -newer "$1")" ]
+}
+
+# node_clients DIRECTORY PACKAGE…: installs the packages once, and lets require() find them.
+node_clients() {
+  need npm
+  export NODE_PATH=$1/node_modules
+  [ ! -e "$1/complete" ] || return 0
+  mkdir -p "$1"
+  npm install --prefix "$1" --no-audit --no-fund "${@:2}" >&2
+  touch "$1/complete"
+}
+
+# place_servers SYNC_CALLS 'CLIENT_PORT…' 'PEER_PORT…': sets `host`, on which servers listen. They are always reached at 127.0.0.1.
+# In the row jobs-distant, a proxy adds 1 ms to a round trip between peers, and strace adds 1 ms to each of these system calls.
+place_servers() {
+  local port delays=()
+  host=127.0.0.1
+  [[ " ${rows[*]} " == *" jobs-distant "* ]] || return 0
+  [ ${#rows[@]} -eq 1 ] || fail 'jobs-distant slows the servers down, so it cannot be combined with other rows'
+  need go strace
+  is_current "$cache/delay" "$rivals/jobs/delay.go" || { go build -o "$cache/delay" "$rivals/jobs/delay.go" && touch "$cache/delay"; }
+  for port in $2; do delays+=("$port=0"); done
+  for port in $3; do delays+=("$port=1ms"); done
+  serve delay "$cache/delay" "${delays[@]}"
+  until_logged delay listening
+  host=127.0.0.2
+  slowly=(strace -D -f -qq --seccomp-bpf -o /dev/null -e "trace=$1" -e signal=none -e "inject=$1:delay_exit=1000")
+}
+
+# measure_jobs ROW APPLICATION…
+measure_jobs() {
+  run_load node "$rivals/jobs/measure.ts" "$1" "${servers[*]}" "${@:2}"
+}
+
+# node_row ROW BROKER ADDRESS PEER: measures the row through the broker's Node client.
+node_row() {
+  if [[ $1 == jobs* ]]; then
+    measure_jobs "$1" node "$rivals/jobs/application.ts" "$2" "$3"
+  else
+    run_load node "${heavy_client[@]}" "$rivals/node/load.ts" --row "$1" --broker "$2" --address "$3" --peer "$4" \
+      --warmup "$WARMUP" --seconds "$SECONDS_EACH" --jobs "$JOBS" --backlog "$BACKLOG"
+  fi
 }

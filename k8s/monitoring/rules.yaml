@@ -385,7 +385,8 @@ groups:
           summary: 'The quota of {{ $labels.kind }} {{ $labels.name }} has been rejecting requests for 15 minutes'
           runbook_url: docs/operations/alerts.md#ledgermqquotathrottling
       - alert: LedgerMQConnectionsRefused
-        expr: sum by (namespace, cluster, node_id, reason) (rate(ledgermq_gateway_connections_refused_total[5m])) > 0
+        # A broker that starts or stops answers NOT_READY, and the client goes to another one.
+        expr: sum by (namespace, cluster, node_id, reason) (rate(ledgermq_gateway_connections_refused_total{reason!="NOT_READY"}[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -410,17 +411,25 @@ groups:
   - name: ledgermq-messages
     rules:
       - alert: LedgerMQConsumerLag
-        # Age of the oldest message that is not committed.
-        expr: max by (namespace, cluster, consumer_group, topic) (rocketmq_consumer_lag_latency_milliseconds) / 1000 > 300
+        # A stream is judged by the age of its oldest message that is not committed. A job queue is judged by its leader.
+        expr: >-
+          max by (namespace, cluster, consumer_group, topic) (
+            rocketmq_consumer_lag_latency_milliseconds
+            unless on (namespace, cluster, node_id, consumer_group, topic) ledgermq_job_queue_trouble_seconds
+          ) / 1000 > 300
+          or label_replace(max by (namespace, cluster, consumer_group, topic) (ledgermq_job_queue_trouble_seconds), "kind", "jobs", "", "") > 300
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Consumer group {{ $labels.consumer_group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}'
+          summary: '{{ if $labels.kind }}Job queue {{ $labels.consumer_group }} has been in trouble for {{ $value | humanizeDuration }}{{ else }}Consumer group {{ $labels.consumer_group }} is {{ $value | humanizeDuration }} behind{{ end }} in {{ $labels.topic }}'
           runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
       - alert: LedgerMQConsumersGone
-        # Pop consumers are not members, so they are recognized by the messages that they get.
+        # Pop consumers are not members, so they are recognized by the messages that they get. Jobs that cannot run need no worker.
         expr: >-
-          sum by (namespace, cluster, consumer_group) (rocketmq_consumer_lag_messages{consumer_group!~"%BROADCAST%.*"}) > 0
+          sum by (namespace, cluster, consumer_group) (
+            rocketmq_consumer_lag_messages{consumer_group!~"%BROADCAST%.*"}
+            unless on (namespace, cluster, node_id, consumer_group, topic) ledgermq_job_queue_runnable_jobs == 0
+          ) > 0
           unless on (namespace, cluster, consumer_group) sum by (namespace, cluster, consumer_group) (rocketmq_consumer_connections) > 0
           unless on (namespace, cluster, consumer_group) sum by (namespace, cluster, consumer_group) (rate(rocketmq_messages_out_total[2m])) > 0
         for: 10m

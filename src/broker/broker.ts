@@ -24,6 +24,7 @@ import { Deadlines } from './deadlines.ts';
 import { Observations } from './diagnosis/observations.ts';
 import type { GroupService } from './groups/service.ts';
 import { Dispatcher } from './handlers.ts';
+import type { WatchedQueue } from './jobs/health/watch.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import type { BrokerLimits } from './limits.ts';
 import type { ConsumerRegistry } from './pop/consumer-registry.ts';
@@ -172,7 +173,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#options = options;
     const report: ReportEvent = (name, fields) => metrics.event(name, fields);
     const { mode = 'open', admin = () => null, decoyKey = NO_KEY, signingKey = null, random = null } = options.access ?? {};
-    const accounts = new Accounts(state.users, admin, decoyKey, signingKey);
+    const accounts = new Accounts(state.users, admin, decoyKey, signingKey, options.access?.originKeys);
     this.access = new Access(mode, accounts, clock, report);
     const quotas = new QuotaMeters(clock, state.quotas, state.topics);
     const { access } = this;
@@ -232,6 +233,11 @@ export class Broker implements RequestHandler, ApplyListener {
       const listed = this.#services.controls.describe(group);
       if (listed !== null) yield listed;
     }
+  }
+
+  /** The job queues that this replica has judged as the leader. */
+  jobQueues(): Iterable<WatchedQueue> {
+    return this.#services.jobHealth.watch.all();
   }
 
   /** Quotas and their current use on this replica. */

@@ -94,7 +94,7 @@ function messageHandlers(services: Services, context: BrokerContext): Pick<Handl
 }
 
 /** Requests about jobs and their queues. */
-function jobHandlers({ jobs, jobLists }: Services, { metrics }: BrokerContext): Pick<Handlers, JobOperation> {
+function jobHandlers({ jobs, jobLists, jobHealth }: Services, { metrics }: BrokerContext): Pick<Handlers, JobOperation> {
   return {
     jobState: (session, id, body) => answer(session, id, jobs.state(session, body), (found) => session.respond(Op.jobState, id, found)),
     jobRemove: (session, id, body) =>
@@ -105,10 +105,23 @@ function jobHandlers({ jobs, jobLists }: Services, { metrics }: BrokerContext): 
       }),
     jobQueueRegister: (session, id, body) =>
       answer(session, id, jobs.registration.register(session, body), (done) => session.respond(Op.jobQueueRegister, id, done)),
+    jobQueueMark: (session, id, body) => answer(session, id, jobs.notes.mark(body), () => session.respond(Op.jobQueueMark, id, {})),
+    jobNote: (session, id, body) => answer(session, id, jobs.notes.read(body), (note) => session.respond(Op.jobNote, id, note)),
+    jobOutcomes: (session, id, body) =>
+      answer(session, id, jobs.notes.outcomes.of(body), (ends) => session.respond(Op.jobOutcomes, id, ends)),
     jobQueueList: (session, id, { from }) => jobs.registration.list(session, id, from),
+    jobQueueHealth: (session, id, body) => jobHealth.list(session, id, body),
+    jobFailures: (session, id, body) => answer(session, id, jobs.failures(body), (found) => session.respond(Op.jobFailures, id, found)),
     jobList: (session, id, body) =>
       answer(session, id, jobLists.list(body), ({ response, bodies }) => session.respond(Op.jobList, id, response, bodies)),
     jobCount: (session, id, body) => answer(session, id, jobLists.count(body), (counts) => session.respond(Op.jobCount, id, counts)),
+    jobRemoveAll: (session, id, body) =>
+      answer(session, id, jobLists.removeAll(session, body), (done) => {
+        const { topic, group, isTrial } = body;
+        if (done.removed > 0 && !isTrial)
+          metrics.event('jobs remove', { topic, group, jobs: done.removed, requestId: id, ...requester(session) });
+        session.respond(Op.jobRemoveAll, id, done);
+      }),
     jobRun: (session, id, body, key) =>
       answer(session, id, jobs.run(body, key), (isStarted) => {
         const { topic, group, id: msgId } = body;
@@ -156,6 +169,7 @@ function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation>
     groupBackOff: (session, id, body, key) => controls.backOff(session, id, body, key),
     groupLimit: (session, id, body, key) => controls.limit(session, id, body, key),
     groupFairLimit: (session, id, body, key) => controls.fairLimit(session, id, body, key),
+    groupFair: (session, id, body, key) => controls.fair(session, id, body, key),
     groupControls: (session, id, body) => controls.list(session, id, body),
     groupKeys: (session, id, body) => pops.busiestKeys.list(session, id, body),
     sendBack: (session, id, body, key) => sendBacks.sendBack(session, id, body, key),
@@ -170,6 +184,7 @@ function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation>
     },
     popAck: (session, id, body, key) => pops.acks.single(session, id, body, key),
     popAckRanges: (session, id, body, key) => pops.acks.ranges(session, id, body, key),
+    popNotes: (session, id, body, key) => services.jobs.notes.write(session, id, body, key),
     popChange: (session, id, body, key) => pops.receipts.change(session, id, body, key),
     popBackOff: (session, id, body, key) => pops.receipts.backOff(session, id, body, key),
     popDeadLetter: (session, id, body, key) => pops.receipts.deadLetter(session, id, body, key),

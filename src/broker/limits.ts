@@ -51,7 +51,7 @@ export const StateLimits = {
   maxSentBack: 1_000_000,
   /** Dead letters that are marked as replayed or removed, over all groups; beyond, marking fails with TOO_MANY. */
   maxReplayMarks: 1_000_000,
-  /** Reasons of dead letters, over all groups; beyond, the oldest is dropped. ≈ 400 bytes each, 1 KB at most. */
+  /** Reasons of dead letters below feature level 11, over all groups; beyond, the oldest is dropped. ≈ 400 bytes each, 1 KB at most. */
   maxDeadLetterReasons: 20_000,
   producerExpiryMs: 24 * 3_600_000,
   /** Half messages of all producer groups; a group may hold as many as are still free, beyond: TOO_MANY. ≈ 250 bytes each. */
@@ -77,8 +77,12 @@ export const StateLimits = {
   maxCancelledMessagesSinceV10: 1_250_000,
   /** Removed jobs that the cursors of their groups have not passed. */
   maxRemovedJobs: 10_000,
+  /** The same from feature level 11 on, in runs of consecutive jobs of a queue, 16 bytes each. */
+  maxRemovedRuns: 500_000,
   /** Pairs of group and queue in which the group began behind stored messages; beyond, the skipped jobs show as finished. */
   maxGroupBeginnings: 20_000,
+  /** Groups of one topic that have jobs with `keepResult` or `after`. */
+  maxMarkedGroups: 16,
   /**
    * Copied batches that references in queues point at, and moved timers whose old units are not trimmed yet, ≈ 50 bytes each; beyond,
    * nothing more is copied, and the log is not trimmed.
@@ -127,6 +131,8 @@ export const StateLimits = {
   maxPopKeys: 262_144,
   /** Waiting retries of one ordering key in a fair group; beyond, the key starts no new job. */
   maxKeyRetries: 1_000,
+  /** The same for its postponed jobs. */
+  maxKeyPostponed: 20_000,
 } as const;
 
 /** Largest delayed batch of which single messages can be cancelled: the remaining ones need a reference each, in one entry. */

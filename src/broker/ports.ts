@@ -1,6 +1,7 @@
 import type { ConsumeQueue } from '../log/indexes/consume-queue-types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import type { HistoryResponse } from '../protocol/operations/history.ts';
+import type { NoteKind } from '../protocol/operations/notes.ts';
 import type { RaftStatus, VerifyChainRequest, VerifyChainResponse } from '../protocol/operations/replicas.ts';
 import type { RequestBody } from '../protocol/operations.ts';
 import type { AppliedEntry } from '../replica/types.ts';
@@ -114,6 +115,8 @@ export interface BrokerMetrics {
   jobsRetried(group: string, messages: number): void;
   /** Popped messages were acknowledged or have failed, `handlingMs` after their delivery. */
   jobsHandled(group: string, messages: number, handlingMs: number): void;
+  /** Workers have stored results or progress. */
+  notesWritten(kind: NoteKind, notes: number): void;
   /** Bytes of batches that a pull's filter left out: they were not sent. */
   filteredOut(topic: string, group: string, bytes: number): void;
   /** Bytes of pulls that came from segment files, not from the hot tail. */
@@ -159,6 +162,7 @@ export const NO_METRICS: BrokerMetrics = {
   jobsStarted: () => {},
   jobsRetried: () => {},
   jobsHandled: () => {},
+  notesWritten: () => {},
   filteredOut: () => {},
   coldReadBytes: () => {},
   damagedRead: () => {},

@@ -20,6 +20,7 @@ import { GroupAdminService } from './groups/group-admin.ts';
 import { GroupRemoval } from './groups/group-removal.ts';
 import { LockService } from './groups/lock-service.ts';
 import { GroupService } from './groups/service.ts';
+import { HealthService } from './jobs/health/service.ts';
 import { JobListService } from './jobs/lists/service.ts';
 import { presentWorkers } from './jobs/present-workers.ts';
 import { type JobParts, JobService } from './jobs/service.ts';
@@ -100,6 +101,7 @@ export interface Services {
   readonly groupAdmin: GroupAdminService;
   readonly groupRemoval: GroupRemoval;
   readonly groups: GroupService;
+  readonly jobHealth: HealthService;
   readonly jobLists: JobListService;
   readonly jobs: JobService;
   readonly keySweeper: KeySweeper;
@@ -150,8 +152,9 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const produce = new ProduceService(
     context,
     () => disks.refusesSends,
-    (queue, index, batch) => pops.batchProposed(queue, index, batch),
+    (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
+  const ofJobs = createJobs({ context, commands, reader, entries, ids, delays, pops, refusesSends: () => disks.refusesSends }, produce);
   return {
     commands,
     groups,
@@ -163,12 +166,12 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     timers,
     delays,
     produce,
-    ...createJobs({ context, commands, reader, entries, ids, delays, pops }, produce),
+    ...ofJobs,
     keySweeper: new KeySweeper(context, commands),
     commits: new OffsetService(context, commands),
     locks: new LockService(context, commands),
     schedules: new ScheduleService(context, commands, outlook),
-    scheduleRunner: new ScheduleRunner(context, commands, outlook),
+    scheduleRunner: new ScheduleRunner(context, commands, outlook, (...job) => ofJobs.jobs.hasEnded(...job)),
     controls: new ControlService(context, commands, pops.gate),
     controlChanges: new ControlChanges(context, commands, {
       members: (group) => groups.sessionsOf(group),
@@ -202,12 +205,16 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   };
 }
 
-function createJobs(parts: JobParts, produce: ProduceService): Pick<Services, 'jobs' | 'sends' | 'delayedCounts' | 'jobLists'> {
+function createJobs(
+  parts: JobParts,
+  produce: ProduceService,
+): Pick<Services, 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
   const { context, commands, reader, entries, pops } = parts;
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
-  const jobLists = new JobListService({ context, reader, entries, delayedCounts, consumers: pops.registry });
-  return { jobs, sends: new UniqueSends(context, commands, produce, jobs), delayedCounts, jobLists };
+  const jobLists = new JobListService({ context, reader, entries, delayedCounts, commands: parts.commands, pops, notes: jobs.notes });
+  const jobHealth = new HealthService({ context, pops }, delayedCounts);
+  return { jobs, sends: new UniqueSends(context, commands, produce, jobs), delayedCounts, jobLists, jobHealth };
 }
 
 function createRetention(
@@ -218,6 +225,7 @@ function createRetention(
   archive: RetentionParts['archive'],
 ): Pick<Services, 'relocation' | 'retention' | 'backlogWatch'> {
   const references = new WaitingReferences(context, reader);
+  context.state.retained.runs.readEntry = (position, sizeBytes) => reader.command(position, sizeBytes);
   const relocation = new RelocationService(context, commands, references);
   const expiry = new BacklogExpiry(context, commands, reader);
   const costs = { backlogCosts: new CopyCosts(context, references), trimCosts: new TrimCosts(context, references) };
@@ -251,6 +259,7 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     services.relocation,
     resting(services.retention),
     services.backlogWatch,
+    services.jobHealth.watch,
     resting(services.timers),
     resting(services.scheduleRunner),
     resting(services.transactions),
@@ -261,5 +270,6 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     services.lists,
     services.pulls,
     services.pops,
+    services.jobs.notes,
   ].filter((service) => service !== null);
 }

@@ -6,7 +6,7 @@ import type { RequestKey } from '../protocol/request-key.ts';
 import { backoffMs } from './backoff.ts';
 import type { Connections } from './connections.ts';
 import { DeadlineTimer } from './deadline-timer.ts';
-import { ANSWER_GRACE_MS, type ClientIo, type Link } from './link.ts';
+import { ANSWER_GRACE_MS, type ClientIo, type Deadline, type Link } from './link.ts';
 import { RequestKeys } from './request-keys.ts';
 import { ROUTE_WAIT_MS, type Router } from './router.ts';
 import { Sleeps } from './sleeps.ts';
@@ -27,6 +27,11 @@ export interface LeaderRequestOptions {
   readonly sent?: Uint8Array;
   /** An error that is not retried, although another attempt might help: the caller knows that it would not. */
   readonly final?: ErrorCode;
+  /**
+   * Asked each time that `timeoutMs` has passed. true: the request gets that time again. An unanswered attempt stays open then: repeating it
+   * would add to the load of a slow leader, whose answers would all come too late.
+   */
+  readonly goesOn?: () => boolean;
 }
 
 /** Sends requests as promises and retries them at the current leader. Shared by consumers, transaction producers and the admin API. */
@@ -40,6 +45,8 @@ export class ClientCore {
   readonly warnings: Warnings;
   /** Called with each consumer and transaction producer that has closed, so that the client drops its reference to it. */
   onClosed: (closed: object) => void = () => undefined;
+  /** Called with the name of each topic and consumer group that this client has deleted. */
+  onDeleted: (name: string) => void = () => undefined;
   /** Sends the reply to a request, with its reserved properties. Set by LedgerClient, which has the producers. */
   sendReply: (reply: Message, properties: PropertyList) => Promise<unknown> = () => Promise.reject(new LedgerError('CLOSED'));
   readonly #sleeps: Sleeps;
@@ -90,7 +97,7 @@ export class ClientCore {
     link: Link,
     op: O,
     body: Requests[O],
-    timeoutMs: number,
+    deadline: number | Deadline,
     sent?: Uint8Array,
     key: RequestKey | null = null,
   ): Promise<Reply<O>> {
@@ -99,7 +106,7 @@ export class ClientCore {
         if (error !== null) reject(error);
         else resolve({ body: answer as Responses[O], raw });
       };
-      link.request(op, body, timeoutMs, answered, sent, 0, key);
+      link.request(op, body, deadline, answered, sent, 0, key);
     });
   }
 
@@ -128,15 +135,24 @@ export class ClientCore {
     op: O,
     body: Requests[O],
     timeoutMs: number,
-    { sent, final }: LeaderRequestOptions,
+    { sent, final, goesOn }: LeaderRequestOptions,
     key: RequestKey | null,
   ): Promise<Reply<O>> {
     checkRequest(op, body);
     const { clock, random } = this.io;
-    const deadlineAt = clock.monotonicMs() + timeoutMs;
+    let deadlineAt = clock.monotonicMs() + timeoutMs;
     let failure: LedgerError | null = null;
+    const extension = (): number => {
+      if (goesOn?.() !== true) return 0;
+      // Another replica may lead by now.
+      this.router.suspect();
+      deadlineAt = clock.monotonicMs() + timeoutMs;
+      return timeoutMs;
+    };
     for (let attempt = 0; ; attempt++) {
-      const leftMs = deadlineAt - clock.monotonicMs();
+      const nowMs = clock.monotonicMs();
+      if (nowMs >= deadlineAt && goesOn?.() === true) deadlineAt = nowMs + timeoutMs;
+      const leftMs = deadlineAt - nowMs;
       if (this.#sleeps.closed) throw new LedgerError('CLOSED');
       if (leftMs <= 0) throw failure ?? this.router.noLeader(brokerName);
       const link = this.router.leader(brokerName);
@@ -144,7 +160,7 @@ export class ClientCore {
       let stale = false;
       if (link?.ready) {
         try {
-          const answer = this.ask(link, op, withWaitLimit(body, leftMs), leftMs, sent, key);
+          const answer = this.ask(link, op, withWaitLimit(body, leftMs), { ms: leftMs, extension }, sent, key);
           return await (operationOf(op)?.changesLeader ? answer : this.#whileLeading(brokerName, link, answer));
         } catch (error) {
           failure = withEarlier(error as LedgerError, failure);

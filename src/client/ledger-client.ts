@@ -5,15 +5,20 @@ import type { Assignment } from '../protocol/operations/groups.ts';
 import type { TransactionCheckPush } from '../protocol/operations/transactions.ts';
 import { PushKind } from '../protocol/operations.ts';
 import { Admin } from './admin/admin.ts';
+import { assertApplied, topicsOf } from './admin/topic-admin.ts';
+import { DEFAULT_TOPIC } from './admin/topic-plan.ts';
 import { closingFor, outsideCallbacks } from './callbacks.ts';
 import type { ClientCore } from './client-core.ts';
 import { Consumer } from './consuming/consumer.ts';
 import { PullConsumer } from './consuming/pull-consumer.ts';
+import { AddOrder } from './jobs/add-order.ts';
 import type { JobBody, JobQueueOptions } from './jobs/job-options.ts';
 import { JobQueue, type JobQueuePorts } from './jobs/job-queue.ts';
 import { Registration } from './jobs/registration.ts';
+import type { TaggedJobQueue } from './jobs/tagged-queue.ts';
 import type { Link } from './link.ts';
-import { type MemberPush, openCore } from './open-core.ts';
+import type { Origin } from './login.ts';
+import { type CoreEvents, type MemberPush, openCore } from './open-core.ts';
 import { milliseconds } from './options/field.ts';
 import { Shape } from './options/shape.ts';
 import type { ClientOptions, ConsumerOptions, ProducerOptions } from './options.ts';
@@ -25,7 +30,8 @@ import { Requests } from './replies/requests.ts';
 import type { Router } from './router.ts';
 import { DatabaseProducer, type DatabaseProducerOptions } from './transactions/database-producer.ts';
 import { TransactionProducer, type TransactionProducerOptions } from './transactions/transaction-producer.ts';
-import type { BodyOf, DataOf, ReplyBodyOf, TypedTopic } from './typed/typed-topic.ts';
+import { isTaggedJobs, type TaggedJobs } from './typed/tagged-jobs.ts';
+import type { BodyOf, DataOf, ReplyBodyOf, ReplyDataOf, TypedTopic } from './typed/typed-topic.ts';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 /** Age of the client from which it warns that no broker answers. Brokers that start together with it need some time. */
@@ -64,11 +70,12 @@ export class LedgerClient {
   #closing: Promise<void> | null = null;
 
   /** @throws LedgerError BAD_REQUEST if an endpoint is not a ws:// address or an option is not allowed */
-  constructor(options: ClientOptions = {}) {
-    this.#core = openCore(options, AGENT, {
-      onRefused: () => this.#unreached(),
-      onPush: (link, kind, body) => this.#pushed(link, kind, body),
-    });
+  constructor(options?: ClientOptions);
+  /** @internal For a broker that serves HTTP requests. See openCore(). */
+  constructor(options: ClientOptions, agent: string, origin: Origin | undefined);
+  constructor(options: ClientOptions = {}, agent: string = AGENT, origin?: Origin) {
+    const events: CoreEvents = { onRefused: () => this.#unreached(), onPush: (link, kind, body) => this.#pushed(link, kind, body) };
+    this.#core = openCore(options, agent, events, origin);
     const { io, router, clientId, tracing } = this.#core;
     this.clientId = clientId;
     this.#router = router;
@@ -81,11 +88,15 @@ export class LedgerClient {
     this.#core.onClosed = (closed) => {
       for (const all of [this.#transactionProducers, this.#consumers] as Set<object>[]) all.delete(closed);
     };
-    router.makeTopic = async (topic) => void (await new Admin(this.#core).createTopic(topic));
+    this.#core.onDeleted = (name) => {
+      for (const each of this.#registrations.values()) if (each.names.topic === name || each.names.group === name) each.deleted();
+    };
+    router.makeTopic = (topic) => this.#makeTopic(topic);
     const jobProducer = this.producer();
     this.#jobPorts = {
       core: this.#core,
       admin: this.admin(),
+      order: new AddOrder(this.#core),
       producer: (given) => (given === undefined ? jobProducer : this.producer(given)),
       registration: (names) => {
         const key = `${names.topic} ${names.group} ${names.consumeFromWhere}`;
@@ -95,6 +106,16 @@ export class LedgerClient {
       },
       worker: (given) => this.popConsumer(given),
     };
+  }
+
+  /** @internal For the module for NestJS, which waits and warns as the client does. */
+  get core(): Pick<ClientCore, 'sleep' | 'warnings'> {
+    return this.#core;
+  }
+
+  /** @internal Whether any broker has accepted the login, and has not closed the connection since. */
+  get isConnected(): boolean {
+    return this.#core.connections.all.some(({ ready }) => ready);
   }
 
   /**
@@ -115,12 +136,14 @@ export class LedgerClient {
 
   /**
    * Returns a queue of jobs, to add them, to work on them and to look them up.
-   * @param topic its name, or a result of defineTopic() @throws LedgerError BAD_NAME, BAD_REQUEST
+   * @param topic its name, or a result of defineTopic() or defineJobs() @throws LedgerError BAD_NAME, BAD_REQUEST
    */
-  jobs<T extends TypedTopic>(topic: T, options?: JobQueueOptions): JobQueue<BodyOf<T>, DataOf<T>, ReplyBodyOf<T>>;
+  jobs<T extends TypedTopic>(topic: T, options?: JobQueueOptions): JobQueue<BodyOf<T>, DataOf<T>, ReplyBodyOf<T>, ReplyDataOf<T>>;
   jobs<Data = unknown>(topic: string, options?: JobQueueOptions): JobQueue<Data & JobBody, Data>;
+  jobs<Kinds>(topic: TaggedJobs<Kinds>, options?: JobQueueOptions): TaggedJobQueue<Kinds>;
   jobs(topic: string | TypedTopic, options?: JobQueueOptions): JobQueue;
-  jobs(topic: string | TypedTopic, options: JobQueueOptions = {}): JobQueue {
+  jobs(given: string | TypedTopic | TaggedJobs, options: JobQueueOptions = {}): object {
+    const topic = isTaggedJobs(given) ? given.queue : given;
     this.#assertOpen();
     return new JobQueue(this.#jobPorts, topic, options);
   }
@@ -199,7 +222,9 @@ export class LedgerClient {
     this.#state = this.#consumers.size > 0 ? 'draining' : 'closed';
     await Promise.all([...this.#consumers].map((consumer) => consumer.close()));
     this.#state = 'closed';
-    // Jobs that wait for their registration count as sends that have begun.
+    // Jobs that wait in a bulk or for their registration count as sends that have begun.
+    const { turns } = this.#jobPorts.order;
+    if (turns.length > 0) await Promise.all(turns);
     const held = [...this.#registrations.values()].flatMap(({ releasing }) => releasing ?? []);
     if (held.length > 0) await Promise.all(held);
     this.#requests.close();
@@ -209,6 +234,12 @@ export class LedgerClient {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Whichever call needs a job queue first, a schedule or another producer, it lives in one broker group. */
+  async #makeTopic(topic: string): Promise<void> {
+    const isJobQueue = [...this.#registrations.values()].some(({ names }) => names.topic === topic);
+    assertApplied(await topicsOf(this.#core).create(topic, DEFAULT_TOPIC, isJobQueue ? 'home' : 'all'));
   }
 
   #pushed(link: Link, kind: MemberPush, body: unknown): void {

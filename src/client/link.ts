@@ -69,7 +69,15 @@ export type ResponseCallback<O extends RequestOp> = (error: LedgerError | null, 
 interface Pending {
   readonly op: RequestOp;
   readonly answer: (error: LedgerError | null, body: unknown, raw: Uint8Array) => void;
-  readonly deadlineAt: number;
+  deadlineAt: number;
+  readonly extension: Deadline['extension'] | undefined;
+}
+
+/** The time for an answer, if it can be extended. */
+export interface Deadline {
+  readonly ms: number;
+  /** Asked when the time is over. @returns further ms; 0 ends the request */
+  extension(): number;
 }
 
 /** A broker holds a long poll for its wait time; the answer may take this much longer. */
@@ -209,14 +217,14 @@ export class Link {
 
   /**
    * Sends one request now.
-   * @param deadlineMs how long the answer may take; then DEADLINE_EXCEEDED
+   * @param deadline how long the answer may take, in ms; then DEADLINE_EXCEEDED
    * @param raw record batches behind `headroomBytes` free bytes (encodeFrame()); not to be used for another frame
    * @param key the same for each attempt (RequestKeys)
    */
   request<O extends RequestOp>(
     op: O,
     body: Requests[O],
-    deadlineMs: number,
+    deadline: number | Deadline,
     answer: ResponseCallback<O>,
     raw?: Uint8Array,
     headroomBytes?: number,
@@ -235,7 +243,7 @@ export class Link {
       answer(new LedgerError('BUSY', detail), null, NO_BYTES);
       return;
     }
-    this.#sendRequest(op, body, deadlineMs, answer as Pending['answer'], raw, headroomBytes, key);
+    this.#sendRequest(op, body, deadline, answer as Pending['answer'], raw, headroomBytes, key);
   }
 
   /** Sends a request that is never answered (one-way sends). @returns whether the socket took it */
@@ -370,15 +378,16 @@ export class Link {
   #sendRequest<O extends RequestOp>(
     op: O,
     body: Requests[O],
-    deadlineMs: number,
+    deadline: number | Deadline,
     answer: Pending['answer'],
     raw?: Uint8Array,
     headroomBytes?: number,
     key: RequestKey | null = null,
   ): void {
     const requestId = this.#takeRequestId();
+    const deadlineMs = typeof deadline === 'number' ? deadline : deadline.ms;
     const deadlineAt = this.#io.clock.monotonicMs() + deadlineMs;
-    this.#pending.set(requestId, { op, answer, deadlineAt });
+    this.#pending.set(requestId, { op, answer, deadlineAt, extension: typeof deadline === 'number' ? undefined : deadline.extension });
     if (op === Op.pull) this.#pendingPulls++;
     if (deadlineAt < this.#sweepAt) this.#armSweep(deadlineAt);
     this.#connection?.send(encodeRequest(op, requestId, Math.min(Math.ceil(deadlineMs), MAX_DEADLINE_MS), body, raw, headroomBytes, key));
@@ -511,6 +520,7 @@ export class Link {
     const late: Pending[] = [];
     let next = Number.POSITIVE_INFINITY;
     for (const [requestId, pending] of this.#pending) {
+      if (pending.deadlineAt <= now) pending.deadlineAt = now + (pending.extension?.() ?? 0);
       if (pending.deadlineAt <= now) {
         this.#forget(requestId, pending);
         late.push(pending);

@@ -1,4 +1,5 @@
 import { type InspectOptions, inspect } from 'node:util';
+import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { decompressBodies } from '../protocol/body-codecs.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { OCCURRENCE_PROPERTY, type ScheduleOccurrence, scheduleOccurrenceOf } from '../protocol/occurrence.ts';
@@ -29,6 +30,8 @@ export interface MessageRecipient {
   /** @throws InvalidBodyError */
   dataOf(message: ReceivedMessage): unknown;
   reply(request: ReceivedMessage, body: unknown): Promise<boolean>;
+  /** Checks the replies and results of a typed topic. */
+  replySchemaOf(topic: string): StandardSchemaV1 | undefined;
   /** Tells the sender of a request that no reply will come. Does nothing for other messages. */
   giveUp(request: ReceivedMessage, reason: unknown): void;
 }

@@ -34,8 +34,12 @@ export class Recipient implements MessageRecipient {
     throw new InvalidBodyError(`the body from ${message.topic}`, [{ message: 'this consumer has no schema for the topic' }]);
   }
 
+  replySchemaOf(topic: string): TypedTopic['replySchema'] {
+    return this.#topics?.get(topic)?.replySchema;
+  }
+
   async reply(request: ReceivedMessage, body: unknown): Promise<boolean> {
-    const schema = this.#topics?.get(request.topic)?.replySchema;
+    const schema = this.replySchemaOf(request.topic);
     const encoded = schema === undefined ? plainBodyOf(body) : checkedJsonOf(schema, body, `the reply to ${request.topic}`);
     return this.#send(request, encoded, []);
   }

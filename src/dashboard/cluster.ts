@@ -38,7 +38,7 @@ export function clusterOf(core: ClientCore, endpoints: readonly string[]): Clust
     admin: new Admin(core),
     messages: new PullConsumer(core),
     send: (message) => sendOne(core, message),
-    brokerNames: () => core.router.findBrokerNames(ANSWER_MS),
+    brokerNames: groupsOf(core, ANSWER_MS).brokerNames,
     askLeader: impatient(groupsOf(core), core.io.clock).askLeader,
     replicas: async () => replicasOf(core, await core.router.findBrokers(ANSWER_MS), clusterStatusAt),
   };

@@ -1,6 +1,6 @@
 import { LedgerError } from '../protocol/errors.ts';
-import type { FailedGroup } from './action-api.ts';
-import type { Failure } from './api.ts';
+import type { FailedGroup } from './api/actions.ts';
+import type { Failure } from './api/common.ts';
 
 /** An answer of the dashboard that says why a request is not executed. */
 export class Refusal extends Error {

@@ -1,4 +1,4 @@
-import type { Rows } from './api.ts';
+import type { Rows } from './api/common.ts';
 import { badRequest } from './refusal.ts';
 
 export const PAGE_ROWS = 50;

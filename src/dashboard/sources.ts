@@ -1,6 +1,6 @@
 import type { FailedGroup as SilentGroup } from '../client/admin/every-group.ts';
 import { ACTION_NAMES } from './actions/action-shapes.ts';
-import type { PageBase } from './api.ts';
+import type { PageBase } from './api/common.ts';
 import type { Cluster } from './cluster.ts';
 import type { ClusterDiagnosis } from './diagnosis/diagnosis.ts';
 import { visibleEvidence } from './diagnosis/evidence.ts';

@@ -4,6 +4,7 @@ import type { Logins, OpenLogin } from '../broker/access/logins.ts';
 import type { RequestHandler } from '../broker/session.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import type { FrameConnection, FrameHandlers, Listener, Net, SocketRefusal } from '../io/net.ts';
+import type { HttpRoutes } from '../io/node/http-routes.ts';
 import type { Scheduler } from '../io/scheduler.ts';
 import { untilBeat, within } from '../io/waits.ts';
 import { ERRORS, type ErrorCode, LedgerError } from '../protocol/errors.ts';
@@ -35,6 +36,7 @@ export interface NativeGatewayOptions {
   readonly clientAddress?: ((socket: FrameConnection) => string) | undefined;
   /** See SocketBounds. */
   readonly isReady?: () => boolean;
+  readonly httpRoutes?: HttpRoutes | undefined;
   /** Called when a client was rejected or disconnected, for log and metrics. */
   readonly onRefused?: (code: ErrorCode, address: string, detail: string) => void;
 }
@@ -115,6 +117,7 @@ export class NativeGateway {
       handshakeMs: helloTimeoutMs,
       onRefused: gateway.#onSocketRefused,
       isReady: options.isReady,
+      httpRoutes: options.httpRoutes,
     });
     gateway.#armIdleTimer();
     gateway.#armBufferTimer();

@@ -1,3 +1,5 @@
+import type { HttpRoutes } from './node/http-routes.ts';
+
 /** A byte stream between two replicas. No callback is called after onClose. */
 export interface StreamConnection {
   readonly remoteAddress: string;
@@ -87,6 +89,8 @@ export interface SocketBounds {
   readonly onRefused: (reason: SocketRefusal, address: string) => void;
   /** The answer to the HTTP check of a load balancer. Default: ready. */
   readonly isReady?: (() => boolean) | undefined;
+  /** Default: each request without an upgrade is taken for such a check. */
+  readonly httpRoutes?: HttpRoutes | undefined;
 }
 
 /** Certificate and private key of a port, as PEM texts. */

@@ -201,6 +201,26 @@ export const METRICS = {
     'Time from a pop until the consumer acknowledges the message, or reports its failure (leader).',
   ),
   ledgermq_consumer_retries_total: counter('messages', ['consumer_group'], 'Messages that were popped for a further attempt (leader).'),
+  ledgermq_job_queue_trouble_seconds: gauge(
+    'seconds',
+    ['consumer_group', 'topic'],
+    'How long a job queue has been in trouble; 0 if it is healthy (leader).',
+  ),
+  ledgermq_job_queue_trouble: gauge(
+    'boolean',
+    ['consumer_group', 'topic', 'cause'],
+    '1 for a job queue in trouble, with its cause (leader).',
+  ),
+  ledgermq_job_queue_runnable_jobs: gauge(
+    'messages',
+    ['consumer_group', 'topic'],
+    'Jobs that are due, and that no pause or limit holds back; read every 10 s (leader).',
+  ),
+  ledgermq_job_notes_total: counter(
+    'notes',
+    ['kind'],
+    'Notes that workers have stored: a `result`, `progress`, or the state of a `wait` for other jobs (leader).',
+  ),
   ledgermq_consumer_blocked_keys: gauge(
     'keys',
     LAG,

@@ -109,6 +109,9 @@ export const EVENTS = {
   'dashboard login failed': 'warn',
   'dashboard ended': 'error',
 
+  // Jobs over HTTP.
+  'http jobs ended': 'error',
+
   // Gateway for RocketMQ's own clients.
   'rocketmq port closed': 'warn',
   'rocketmq gateway started': 'info',
@@ -130,6 +133,7 @@ export const EVENTS = {
   'log cut': 'info',
   'retention waits': 'info',
   'log not carried on': 'warn',
+  'start of the log given up': 'warn',
   'no room for extended retention': 'warn',
   'unconsumed messages deleted': 'warn',
   'backlog older than retention': 'warn',
@@ -153,6 +157,7 @@ export const EVENTS = {
   'dead letter remove': 'info',
   'delayed message cancel': 'info',
   'job remove': 'info',
+  'jobs remove': 'info',
   'job run': 'info',
   'job retries run': 'info',
   'job queue register': 'info',
@@ -161,8 +166,11 @@ export const EVENTS = {
   'consumer group pause': 'info',
   'consumer group resume': 'info',
   'consumer group limit': 'info',
+  'consumer group fairness': 'info',
+  'fairness replaced': 'warn',
   'fairness switched off': 'warn',
   'schedule change': 'info',
+  'schedule skip': 'info',
   'transaction ended by hand': 'info',
   'transfer asked for': 'info',
   'replica add asked for': 'info',
@@ -214,6 +222,8 @@ export const EXPLANATIONS: Readonly<Partial<Record<EventName, string>>> = {
   'log cut proposed': 'Retention proposed to delete the log before this position.',
   'log cut': 'Retention relocated the messages that are still needed, and trimmed the log before this position.',
   'retention waits': 'Retention cannot delete the oldest segments now. Logged when the reason changes.',
+  'start of the log given up':
+    'This replica had deleted its oldest segments on a full disk before `raft recover`. Their delayed messages and open transactions are lost, and `ledgermq retention drops` lists the lost backlogs.',
   'log not carried on': 'Messages that are still needed could not be relocated, so the log was not trimmed at this position.',
   'messages taken again': 'The disks have enough space again, and sends are accepted.',
   'delivery waits': 'Messages that are due could not be delivered to their queues. The leader will retry.',

@@ -16,7 +16,7 @@ export type OnMessageOptions<T extends TypedTopic = never> = Omit<PopConsumerOpt
 const HANDLERS = ['handler', 'handlers', 'batchHandler'] as const;
 
 /** Options of `@OnJob()`: the group as in client.jobs(), and the options of work(). */
-export interface OnJobOptions<Data = unknown> extends Omit<JobQueueOptions, 'producer'>, WorkOptions<Data> {
+export interface OnJobOptions<Data = unknown> extends Omit<JobQueueOptions, 'producer' | 'keepResult'>, WorkOptions<Data> {
   /** The method gets only the jobs with this tag. The methods of a queue share one worker, and so its options. Default: all jobs. */
   readonly tag?: string;
 }
@@ -34,9 +34,14 @@ const SELECTING = ['topics', 'subscriptions', 'filter', 'sql'] as const;
 /** Options of `@OnSchedule()`: those of a schedule, and those of a pop consumer. */
 export type OnScheduleOptions<T extends TypedTopic = never> = (CronTimes | IntervalTimes) &
   Omit<ScheduleOptions, 'message'> &
-  Omit<OnMessageOptions<T>, (typeof SELECTING)[number] | 'topic'> & {
+  Omit<OnMessageOptions<T>, (typeof SELECTING)[number] | 'topic' | 'group'> & {
     /** The topic in which the schedule stores its messages. */
     readonly topic: string | T;
+    /**
+     * A group for this method alone, or one whose worker it shares with other methods that have `@OnJob()` or `@OnSchedule()`.
+     * Default: the group of the topic's job queue.
+     */
+    readonly group?: string;
     /** Fields of these messages. The default body is `{}`, and the tag is the name of the schedule. */
     readonly message?: Omit<ScheduledMessage, 'topic' | 'tag' | 'body'> & {
       readonly body?: [T] extends [never] ? ScheduledMessage['body'] : BodyOf<T>;
@@ -46,7 +51,7 @@ export type OnScheduleOptions<T extends TypedTopic = never> = (CronTimes | Inter
 const SCHEDULE_OPTIONS = new Shape<Record<string, unknown>>(
   'options of @OnSchedule()',
   { ...POP_CONSUMER_OPTIONS.fields, ...SCHEDULE.fields, message: asGiven('an object like { body }') },
-  { required: ['topic', 'group'], known: { pattern: 'cron', tz: 'timeZone', every: 'everyMs', body: 'message: { body }' } },
+  { required: ['topic'], known: { pattern: 'cron', tz: 'timeZone', every: 'everyMs', body: 'message: { body }' } },
 );
 
 /** A decorator for methods that take the messages of `T`. */
@@ -61,9 +66,10 @@ export type HandlerDecorator<T extends TypedTopic = never> = <
 /** What one decorator has asked for. */
 export interface Declaration {
   readonly consumer: PopConsumerOptions;
-  /** Set for `@OnJob()`. `consumer` then has only its topic and group. */
+  /** Set for a method of a job queue. Of `consumer`, only topic and group apply then. */
   readonly job?: JobDeclaration;
-  readonly schedule?: { readonly name: string; readonly definition: ScheduleDefinition };
+  /** `asJob` applies if other methods have the same topic and group. */
+  readonly schedule?: { readonly name: string; readonly definition: ScheduleDefinition; readonly asJob: JobDeclaration };
 }
 
 /** By prototype and name, not by function: other decorators may replace the function. */
@@ -108,7 +114,7 @@ export function OnMessage<T extends TypedTopic = never>(options: OnMessageOption
  * Sets a schedule at the start of the application, and makes a method the handler of its messages. However many instances run, each
  * occurrence is one message. Removing the method does not remove the schedule: use `ledgermq schedule remove`.
  *
- *     @OnSchedule('nightly', { cron: '0 5 * * *', topic: 'cleanup', group: 'cleaner' })
+ *     @OnSchedule('nightly', { cron: '0 5 * * *', topic: 'cleanup' })
  *     async clean() {}
  *
  * @throws LedgerError BAD_REQUEST, BAD_NAME, INVALID_BODY
@@ -134,7 +140,10 @@ function scheduled(name: string, given: unknown): Declaration {
     Object.fromEntries(Object.entries(options).filter(([field]) => field in shape.fields));
   const definition = { ...among(SCHEDULE), message: { body: {}, ...fields, topic: options['topic'], tag: name } } as ScheduleDefinition;
   wireDefinition(definition);
-  return { consumer: consumerOptions({ ...among(POP_CONSUMER_OPTIONS), filter: name }), schedule: { name, definition } };
+  const { topic, ...ofWorker } = among(POP_CONSUMER_OPTIONS) as OnJobOptions & { readonly topic: string | TypedTopic };
+  const consumer = consumerOptions({ ...ofWorker, topic, group: ofWorker.group ?? nameOf(topic), filter: name });
+  const asJob = { topic, tag: name, options: ofWorker };
+  return { consumer, schedule: { name, definition, asJob }, ...(ofWorker.group === undefined && { job: asJob }) };
 }
 
 function consumerOptions(given: unknown): PopConsumerOptions {

@@ -31,16 +31,25 @@ export function decoratedMethods(modules: ModulesContainer): DecoratedMethod[] {
       for (const declaration of declarations) methods.push({ ...declaration, name, call });
     }
   }
-  refuseRivals(methods);
-  return methods;
+  const joined = methods.map((method) => withSharedWorker(method, methods));
+  refuseRivals(joined);
+  return joined;
 }
 
-/** Equal for the methods with `@OnJob()` that share a worker. */
-export const queueOf = ({ consumer }: DecoratedMethod): string => `${consumer.topic} ${consumer.group}`;
+/** A schedule that is alone in its group keeps a consumer that skips other tags. A queue's worker would wait for their handlers. */
+function withSharedWorker(method: DecoratedMethod, all: readonly DecoratedMethod[]): DecoratedMethod {
+  const shares = (other: DecoratedMethod): boolean =>
+    other !== method && (other.job ?? other.schedule) !== undefined && queueOf(other) === queueOf(method);
+  return method.schedule !== undefined && all.some(shares) ? { ...method, job: method.schedule.asJob } : method;
+}
+
+/** Equal for the methods that share a worker. */
+export const queueOf = ({ consumer }: DecoratedMethod): string => `${consumer.topic && nameOf(consumer.topic)} ${consumer.group}`;
 
 /** @throws LedgerError BAD_REQUEST if two methods want the same */
 function refuseRivals(methods: readonly DecoratedMethod[]): void {
   const tagged = new Set<string>();
+  const withOnJob = new Set(methods.filter(({ job, schedule }) => job !== undefined && schedule === undefined).map(queueOf));
   const owners = new Map<string, DecoratedMethod>();
   const claim = (method: DecoratedMethod, what: string, remedy: string): void => {
     const owner = owners.get(what) ?? method;
@@ -52,10 +61,11 @@ function refuseRivals(methods: readonly DecoratedMethod[]): void {
     const { group, topic, topics = [], subscriptions = [] } = method.consumer;
     const all = [...(topic === undefined ? [] : [topic]), ...topics, ...subscriptions.map((each) => each.topic)].map(nameOf);
     const tag = method.job?.tag;
-    // The methods for the tags of a queue are one consumer.
-    const isFirst = tag === undefined || !tagged.has(queueOf(method));
+    // The methods for the tags of a queue are one consumer. A schedule also joins a method that takes all other jobs.
+    const joins = method.schedule !== undefined && withOnJob.has(queueOf(method));
+    const isFirst = !joins && (tag === undefined || !tagged.has(queueOf(method)));
     if (tag !== undefined) {
-      tagged.add(queueOf(method));
+      if (!joins) tagged.add(queueOf(method));
       claim(method, `handle tag ${tag} of topic ${all[0]} in group ${group}`, 'give each its own tag');
     }
     for (const name of isFirst ? all : [])

@@ -11,10 +11,9 @@ import { LedgerClient } from '../client/ledger-client.ts';
 import { asGiven, callable, flag, refused } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import type { ClientOptions } from '../client/options.ts';
-import type { TypedTopic } from '../client/typed/typed-topic.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { decoratedMethods } from './discovery.ts';
-import { jobsProvider, jobsToken } from './job-queues.ts';
+import { jobsProvider, jobsToken, type QueueName } from './job-queues.ts';
 import { Workers } from './workers.ts';
 
 /** Options of LedgerModule.forRoot(). */
@@ -139,7 +138,7 @@ export class LedgerModule {
   }
 
   /** Import it where `@InjectJobs(topic)` is used. @param options those of client.jobs() @throws LedgerError BAD_REQUEST */
-  static forJobs(topic: string | TypedTopic, options: JobQueueOptions = {}): DynamicModule {
+  static forJobs(topic: QueueName, options: JobQueueOptions = {}): DynamicModule {
     // A class for each call: Nest 10 merges dynamic modules of one class that differ only in what their factories enclose.
     class LedgerJobsModule {}
     return { module: LedgerJobsModule, providers: [jobsProvider(topic, options)], exports: [jobsToken(topic)] };

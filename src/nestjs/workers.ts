@@ -1,11 +1,14 @@
+import type { ScheduleDefinition } from '../client/admin/schedule-types.ts';
 import { abandonmentOf } from '../client/consuming/abandonment.ts';
 import { isPromiseLike } from '../client/consuming/handler-result.ts';
 import type { LedgerClient } from '../client/ledger-client.ts';
 import { withDefaults } from '../client/options.ts';
 import type { PopConsumer } from '../client/pop/pop-consumer.ts';
+import type { PoppedMessage } from '../client/pop/popped-message.ts';
+import { isUnreached, UNREACHED_PAUSE_MS } from '../client/pop/waiting-start.ts';
 import { isTypedTopic } from '../client/typed/typed-topic.ts';
 import type { ConsumeContext, Handler, HandlerResult } from '../client/types.ts';
-import { LedgerError } from '../protocol/errors.ts';
+import { asLedgerError, LedgerError } from '../protocol/errors.ts';
 import { type JobDeclaration, naming, type OnJobOptions } from './decorators.ts';
 import { type DecoratedMethod, queueOf } from './discovery.ts';
 
@@ -14,45 +17,102 @@ interface Subscribable {
   subscribe(observer: { next(value: unknown): void; error(error: unknown): void; complete(): void }): { unsubscribe(): void };
 }
 
+/** A pop consumer of one or more methods. */
+interface Worker {
+  /** Of its methods. */
+  readonly name: string;
+  /** As the application has given it. */
+  readonly waitsForBrokers: boolean | undefined;
+  readonly schedules: readonly { readonly method: string; readonly name: string; readonly definition: ScheduleDefinition }[];
+  /** May be repeated after a failure. */
+  start(): Promise<PopConsumer>;
+}
+
+/** Pause after a refusal in the background. An operator may create the topic or grant the permission meanwhile. */
+const REFUSED_PAUSE_MS = 10_000;
+
 /** The pop consumers of an application's decorated methods. */
 export class Workers {
   readonly #client: LedgerClient;
   readonly #consumers: PopConsumer[] = [];
+  #isStopped = false;
 
   constructor(client: LedgerClient) {
     this.#client = client;
   }
 
-  /** @throws LedgerError with the name of the method */
+  /**
+   * Resolves when each worker runs, or has found no broker. It then starts in the background, because the application has other work.
+   * @throws LedgerError with the name of the method
+   */
   async start(methods: readonly DecoratedMethod[]): Promise<void> {
-    const plain = methods.filter(({ job }) => job === undefined);
-    const queues = [
-      ...Map.groupBy(
-        methods.filter(({ job }) => job !== undefined),
-        queueOf,
-      ).values(),
-    ].map(queueWorker);
-    await forEach(plain, async (method) =>
-      this.#consumers.push(this.#client.popConsumer({ ...method.consumer, handler: handlerOf(method) })),
-    );
-    await forEach(plain, async (_method, at) => this.#consumers[at]?.start());
-    await forEach(queues, async ({ start }) => this.#consumers.push(await start(this.#client)));
-    // Last, because a new group may begin at the end of its topic.
-    await forEach(plain, async ({ schedule }) => schedule && this.#client.admin().setSchedule(schedule.name, schedule.definition));
+    const ofQueues = methods.filter(({ job }) => job !== undefined);
+    const workers = [
+      ...methods.filter(({ job }) => job === undefined).map((method) => plainWorker(this.#client, method)),
+      ...[...Map.groupBy(ofQueues, queueOf).values()].map((shared) => queueWorker(this.#client, shared)),
+    ];
+    await Promise.all(workers.map((worker) => this.#start(worker)));
   }
 
   /** Resolves when the handlers have finished, or after their releaseTimeoutMs. Safe to repeat. */
   async stop(): Promise<void> {
+    this.#isStopped = true;
     await Promise.all(this.#consumers.map((consumer) => consumer.close()));
+  }
+
+  async #start({ name, waitsForBrokers, schedules, start }: Worker): Promise<void> {
+    let consumer: PopConsumer | undefined;
+    const attempt = async (): Promise<void> => {
+      if (consumer === undefined) {
+        consumer = await named(name, start());
+        this.#consumers.push(consumer);
+      }
+      if (this.#isStopped) return consumer.close();
+      // After the consumer, because a new group may begin at the end of its topic.
+      for (const each of schedules) await named(each.method, this.#client.admin().setSchedule(each.name, each.definition));
+    };
+    try {
+      await attempt();
+    } catch (error) {
+      if (!isUnreached(error) || waitsForBrokers === false) throw error;
+      void this.#repeat(name, attempt, error as LedgerError);
+    }
+  }
+
+  async #repeat(name: string, attempt: () => Promise<void>, first: LedgerError): Promise<void> {
+    const { core } = this.#client;
+    for (let error: LedgerError | null = first; error !== null; error = await attempt().then(() => null, asLedgerError)) {
+      if (this.#isStopped || error.code === 'CLOSED') return;
+      const { code, message } = error;
+      core.warnings.warn(`start of ${name} ${code}`, () => `${message}. Its start is repeated in the background`);
+      await core.sleep(isUnreached(error) ? UNREACHED_PAUSE_MS : REFUSED_PAUSE_MS);
+      if (this.#isStopped) return;
+    }
   }
 }
 
 function handlerOf({ call }: DecoratedMethod): Handler {
-  return (popped, context) => completed(call(popped, context), context);
+  return (popped, context) => completed(call(popped, context), context, (popped as PoppedMessage).keepsResult);
+}
+
+function plainWorker(client: LedgerClient, method: DecoratedMethod): Worker {
+  const { name, schedule } = method;
+  const options = { ...method.consumer, handler: handlerOf(method) };
+  const start = async (): Promise<PopConsumer> => {
+    const consumer = client.popConsumer(options);
+    try {
+      await consumer.start();
+    } catch (error) {
+      await consumer.close();
+      throw error;
+    }
+    return consumer;
+  };
+  return { name, waitsForBrokers: options.waitsForBrokers, schedules: schedule ? [{ ...schedule, method: name }] : [], start };
 }
 
 /** One worker for the methods of a job queue. @throws LedgerError BAD_REQUEST if they give an option different values */
-function queueWorker(methods: readonly DecoratedMethod[]): { readonly name: string; start(client: LedgerClient): Promise<PopConsumer> } {
+function queueWorker(client: LedgerClient, methods: readonly DecoratedMethod[]): Worker {
   const jobs = methods.map((method) => ({ ...(method.job as JobDeclaration), name: method.name, handler: handlerOf(method) }));
   const merged: OnJobOptions = Object.assign({}, ...jobs.map(({ options }) => withDefaults({}, options)));
   const name = jobs.map((job) => job.name).join(', ');
@@ -60,32 +120,45 @@ function queueWorker(methods: readonly DecoratedMethod[]): { readonly name: stri
   const conflict = given.find(([option, value]) => Reflect.get(merged, option) !== value)?.[0];
   if (conflict !== undefined)
     throw new LedgerError('BAD_REQUEST', `${name} share a worker, but differ in ${conflict}: give it to one of them`);
-  const { group, consumeFromWhere, ...options } = merged;
-  const { topic, tag, handler } = jobs.find((job) => isTypedTopic(job.topic)) ?? (jobs[0] as (typeof jobs)[number]);
-  const start = (client: LedgerClient): Promise<PopConsumer> => {
+  const { group, consumeFromWhere, waitsForBrokers, ...rest } = merged;
+  const options = { ...rest, waitsForBrokers: waitsForBrokers ?? false };
+  const { topic } = jobs.find((job) => isTypedTopic(job.topic)) ?? (jobs[0] as JobDeclaration);
+  const byTag = new Map(jobs.map(({ tag, handler }) => [tag, handler]));
+  const others = byTag.get(undefined);
+  const start = async (): Promise<PopConsumer> => {
     const queue = client.jobs(topic, { ...(group !== undefined && { group }), ...(consumeFromWhere && { consumeFromWhere }) });
-    return tag === undefined
-      ? queue.work(handler, options)
-      : queue.work(Object.fromEntries(jobs.map((job) => [job.tag as string, job.handler])), options);
+    return others === undefined
+      ? queue.work(Object.fromEntries(byTag), options)
+      : queue.work((job, context) => (byTag.get(job.tag) ?? others)(job, context), options);
   };
-  return { name, start };
+  const schedules = methods.flatMap(({ name: method, schedule }) => {
+    if (schedule === undefined) return [];
+    // The worker checks all jobs against the schema of the queue, so the body of a schedule must match it.
+    const definition = { ...schedule.definition, message: { ...schedule.definition.message, topic } } as ScheduleDefinition;
+    return [{ method, name: schedule.name, definition }];
+  });
+  return { name, waitsForBrokers, schedules, start };
 }
 
-async function forEach<M extends { readonly name: string }>(
-  methods: readonly M[],
-  work: (method: M, at: number) => Promise<unknown>,
-): Promise<void> {
-  await Promise.all(methods.map((method, at) => work(method, at).catch((error: unknown) => Promise.reject(naming(method.name, error)))));
+function named<T>(method: string, work: Promise<T>): Promise<T> {
+  return work.catch((error: unknown) => Promise.reject(naming(method, error)));
 }
 
-/** Subscribes to an observable, also to one that a promise gives. Otherwise its work would never run, and the message would count as done. */
-function completed(result: unknown, context: ConsumeContext): HandlerResult {
-  if (isPromiseLike(result)) return result.then((value) => completed(value, context));
+/**
+ * Subscribes to an observable, also to one that a promise gives. Otherwise its work would never run, and the message would count as done.
+ * @param keepsResult its last value is the result of the job
+ */
+function completed(result: unknown, context: ConsumeContext, keepsResult: boolean): HandlerResult {
+  if (isPromiseLike(result)) return result.then((value) => completed(value, context, keepsResult));
   if (!isSubscribable(result)) return result as HandlerResult;
-  return new Promise<void>((complete, error) => {
+  return new Promise<unknown>((resolve, error) => {
     const abandonment = abandonmentOf(context);
     abandonment.throwIfAborted();
-    const subscription = result.subscribe({ next: () => undefined, error, complete });
+    let last: unknown;
+    const next = (value: unknown): void => {
+      if (keepsResult) last = value;
+    };
+    const subscription = result.subscribe({ next, error, complete: () => resolve(last) });
     abandonment.addEventListener('abort', () => {
       error(abandonment.reason);
       subscription.unsubscribe();

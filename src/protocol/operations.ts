@@ -19,6 +19,7 @@ import {
   controlsPush,
   groupBackOff,
   groupControls,
+  groupFair,
   groupFairLimit,
   groupKeys,
   groupLimit,
@@ -45,9 +46,11 @@ import {
   groupUnlock,
 } from './operations/groups.ts';
 import { history } from './operations/history.ts';
-import { jobCount, jobList } from './operations/job-lists.ts';
-import { jobQueueList, jobQueueRegister, jobRemove, jobRetriesRun, jobRun, jobState } from './operations/jobs.ts';
+import { jobQueueHealth } from './operations/job-health.ts';
+import { jobCount, jobList, jobRemoveAll } from './operations/job-lists.ts';
+import { jobFailures, jobQueueList, jobQueueRegister, jobRemove, jobRetriesRun, jobRun, jobState } from './operations/jobs.ts';
 import { keyTopics, messageGet, messageQuery } from './operations/messages.ts';
+import { jobNote, jobOutcomes, jobQueueMark, popNotes } from './operations/notes.ts';
 import { offsetCommit, offsetFetch, queueRange } from './operations/offsets.ts';
 import { type BodyCodec, codecOf, type Operation } from './operations/operation.ts';
 import { pop, popAck, popAckRanges, popBackOff, popChange, popDeadLetter, popEnd, popHeartbeat, popRenew } from './operations/pops.ts';
@@ -106,10 +109,17 @@ export const OPERATIONS = {
   jobRemove,
   jobQueueRegister,
   jobQueueList,
+  jobQueueHealth,
+  jobFailures,
   jobList,
   jobCount,
   jobRun,
   jobRetriesRun,
+  jobRemoveAll,
+  jobNote,
+  jobOutcomes,
+  jobQueueMark,
+  popNotes,
   pull,
   offsetCommit,
   offsetFetch,
@@ -188,6 +198,7 @@ export const OPERATIONS = {
   groupBackOff,
   groupLimit,
   groupFairLimit,
+  groupFair,
   groupControls,
   groupKeys,
   scheduleSet,

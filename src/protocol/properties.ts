@@ -51,6 +51,10 @@ export const Property = {
   dedupUntil: '__RMQ.TRANSIENT.DEDUP_UNTIL',
   /** In the retry of a dead letter: its offset among those of `onlyGroup` (letter-retry.ts). */
   retriedLetter: '__RMQ.TRANSIENT.RETRIED_LETTER',
+  /** The group whose workers store the result of the job. */
+  keepResult: '__RMQ.TRANSIENT.KEEP_RESULT',
+  /** The jobs that must end before that group runs this one (src/client/results/after-list.ts). */
+  after: '__RMQ.TRANSIENT.AFTER',
   /** In the replay of a dead letter: the consumers of all other groups skip it. */
   onlyGroup: '__RMQ.TRANSIENT.ONLY_GROUP',
 } as const;

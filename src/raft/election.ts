@@ -23,7 +23,7 @@ export class Election {
   readonly #votes = new Float64Array(MAX_REPLICAS + 1);
   #deadlineMs = Number.POSITIVE_INFINITY;
   #heardLeaderMs = Number.NEGATIVE_INFINITY;
-  /** The last leader's connection was reset, and no leader was heard since. */
+  /** The last leader's connection was reset or the group is new, and no leader was heard since. */
   #suspected = false;
   /** Start of the apply backlog; infinity: all committed entries are applied. */
   #backlogSinceMs = Number.POSITIVE_INFINITY;

@@ -75,12 +75,13 @@ export class Leader {
 
   /**
    * @returns why the leader must step down, or 'ok'. 'quorumSilent': no quorum answered for an election timeout. 'diskStuck': this
-   * replica's disk completed none of its pending writes for as long, which delays all clients.
+   * replica's disk completed none of its pending writes for as long, which delays all clients. The only voter has no successor, so it stays.
    */
   tick(): 'ok' | 'quorumSilent' | 'diskStuck' {
-    const { nowMs, config, storedIndex, log } = this.#core;
+    const { nowMs, config, storedIndex, log, quorum } = this.#core;
     if (!this.quorumFresh(nowMs)) return 'quorumSilent';
-    if (storedIndex === log.lastIndex || storedIndex !== this.#storedSeen) {
+    const isOnlyVoter = quorum.voters.length === 1 && quorum.isVoter(config.id);
+    if (isOnlyVoter || storedIndex === log.lastIndex || storedIndex !== this.#storedSeen) {
       this.#storedSeen = storedIndex;
       this.#storedSeenMs = nowMs;
     } else if (nowMs - this.#storedSeenMs >= config.electionTimeoutMs) {

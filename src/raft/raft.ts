@@ -57,7 +57,7 @@ import type {
  *     call `installFailed`. At the leader a snapshotRequest starts the transfer; ignore one that repeats a transfer in progress.
  * 11. Call `peerReset` when the connection to a peer broke or cannot send: the leader then treats messages in flight as lost.
  * 12. Call `stepDown` when the disk failed, and never report unwritten data as stored. (A leader whose disk only stalls for an
- *     election timeout steps down by itself, and does not campaign before its disk has caught up.)
+ *     election timeout steps down by itself, and does not campaign before its disk has caught up. The only voter stays.)
  *
  * ## The loop
  *
@@ -250,6 +250,10 @@ export class Raft implements RaftCore {
     this.#follower.connectionLost();
     this.#core.leader = 0;
     this.#election.leaderSuspected(id);
+  }
+
+  hastenFirstElection(): void {
+    if (this.#core.term === 0) this.#election.leaderSuspected(0);
   }
 
   stepDown(): void {

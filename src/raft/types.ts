@@ -262,6 +262,8 @@ export interface RaftCore {
   transferLeadership(to: ReplicaId): boolean;
   /** The connection to `id` was reset. A follower suspects that its leader died; a leader treats messages in flight as lost. */
   peerReset(id: ReplicaId): void;
+  /** Call it after the first tick. A new group has no leader to wait for, so it elects one as quickly as after a reset. */
+  hastenFirstElection(): void;
   /** For a failed disk or a drain: hands leadership to the voter with the longest matching log. No campaign until allowCampaign(). */
   stepDown(): void;
   allowCampaign(): void;

@@ -48,7 +48,7 @@ export async function readMarks(disk: Disk, directory: string): Promise<Director
   return { meta, durablePosition, appliedPosition, copies, isEndUnknown: isRecorded && end === null };
 }
 
-/** Chooses between the two files like a replica's start. */
+/** If both files have a record, the segments agree with `last-write`. */
 async function readRecords(disk: Disk, directory: string): Promise<Recorded> {
   const last = readLastWrite(await readPart(disk, `${directory}/${LAST_WRITE_NAME}`, 0, LAST_WRITE_FILE_BYTES));
   return last.end !== null ? last : readRing(await readPart(disk, `${directory}/${RING_NAME}`, 0, RING_BYTES));

@@ -1,5 +1,5 @@
 import { readU16, readU32 } from '../base/bytes.ts';
-import { isIntactBatchEntry } from '../broker/pull/reader.ts';
+import { isIntactBatchEntry } from '../broker/pull/intact-entries.ts';
 import { type DeliveryReference, decodeReference, REFERENCE_BYTES, WHOLE_BATCH } from '../broker/references/delivery.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { ReceivedBatch } from '../client/message.ts';

@@ -1,4 +1,7 @@
+import { isIntactEntry } from '../broker/pull/intact-entries.ts';
 import { decodeReference, REFERENCE_BYTES } from '../broker/references/delivery.ts';
+import type { RetainedUnit } from '../broker/retention/extended/retained-unit.ts';
+import { batchesIn, batchesOf } from '../broker/retention/extended/runs.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import type { TopicState } from '../broker/topics/state.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
@@ -77,7 +80,7 @@ export class TopicMessages {
   readonly #isWanted = ({ id }: TopicState): boolean => id === this.#incarnation.topicId;
 }
 
-/** Messages from before the source's start that a longer retention has copied into it. Their units are part of the state. */
+/** Messages from before the source's start that retention has copied into it. Their units are part of the state. */
 export async function* retainedMessages(
   source: LogSource,
   batches: StoredBatches,
@@ -92,7 +95,8 @@ export async function* retainedMessages(
   for (const topic of state.topics.all().filter(isWanted)) {
     for (const { queueId, retained, logMinOffset } of topic.queues) {
       const inLog = first === null ? logMinOffset : (first.topics.queue(topic.id, queueId)?.nextOffset ?? 0);
-      for (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of retained?.units ?? []) {
+      const units = (retained?.units ?? []).filter(({ baseOffset }) => baseOffset < inLog);
+      for await (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of eachBatch(source, batches, units)) {
         if (baseOffset >= inLog || !isInRange(timeMs)) continue;
         const bytes = await source.read(referencePosition, REFERENCE_BYTES);
         const reference = bytes === null ? null : decodeReference(bytes, 0);
@@ -101,5 +105,19 @@ export async function* retainedMessages(
         if (batch !== null) yield { batch, cursor: [RETAINED, topic.id * 2 ** 16 + queueId, baseOffset] };
       }
     }
+  }
+}
+
+/** Replaces each run by the units of its batches. */
+async function* eachBatch(source: LogSource, batches: StoredBatches, units: readonly RetainedUnit[]): AsyncGenerator<RetainedUnit> {
+  for (const unit of units) {
+    const { run } = unit;
+    if (run === undefined) {
+      yield unit;
+      continue;
+    }
+    const entry = await source.read(run.position, run.sizeBytes);
+    if (entry !== null && isIntactEntry(entry, run.position)) yield* batchesOf(unit, batchesIn(entry, run));
+    else batches.lostMessages += unit.count;
   }
 }

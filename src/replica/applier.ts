@@ -23,6 +23,8 @@ export interface ApplierPorts {
   readonly segmentBytes: number;
   /** The next entry to apply is the first of a segment: the current state belongs in the snapshot at that segment's head. */
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void;
+  /** Asked before segmentStarts(). If it returns a promise, applying waits for that. */
+  segmentWaits?(): Promise<void> | null;
   /** A run of entries has ended, and the state includes everything up to appliedIndex. */
   advanced(appliedIndex: number): void;
   /** Whether committed entries are left for later turns. */
@@ -57,6 +59,8 @@ export class Applier {
   #stopped = false;
   /** Work of the state machine that the next entry waits for. */
   #preparing: Iterator<void, void> | null = null;
+  /** What the next entry waits for, as the first of a segment. */
+  #waiting: Promise<void> | null = null;
   /** Copies of entries that were read from the files but not applied yet, in reverse order. */
   #left: EntryView[] = [];
 
@@ -160,7 +164,7 @@ export class Applier {
     while (this.#step()) yield;
   }
 
-  /** @returns whether another step must follow. If the next entries are only in the files, their read continues the work */
+  /** @returns whether another step must follow. If the next entries are only in the files or must wait, that continues the work */
   #step(): boolean {
     const { log, scheduler } = this.#ports;
     const { signal } = this.#abort;
@@ -182,12 +186,14 @@ export class Applier {
     if (signal.aborted) return false;
     this.#busy = hasBacklog;
     if (cold) void this.#runCold();
-    return hasBacklog && !cold;
+    void this.#waiting?.then(() => signal.aborted || this.#continue());
+    return hasBacklog && !cold && this.#waiting === null;
   }
 
   #beginStep(): void {
     this.#stepBeganMs = this.#ports.clock.monotonicMs();
     this.#stepIsOver = false;
+    this.#waiting = null;
   }
 
   /** @param before the applied index at the step's begin */
@@ -235,6 +241,9 @@ export class Applier {
     const segment = Math.floor(entry.position / this.#ports.segmentBytes);
     if (!this.#isPrepared(entry)) return false;
     if (segment !== this.#segment) {
+      this.#waiting = this.#ports.segmentWaits?.() ?? null;
+      this.#stepIsOver = this.#waiting !== null;
+      if (this.#stepIsOver) return false;
       this.#ports.segmentStarts(this.#appliedIndex, this.#logTimeMs, segment * this.#ports.segmentBytes);
       this.#segment = segment;
       // A snapshot has begun to copy the state.

@@ -93,13 +93,14 @@ export class Maintenance {
     parts.watchMembership();
   }
 
-  /** A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. */
+  /** A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. The only voter has no successor. */
   #watchDisk(nowMs: number): void {
     const { raft, onEvent } = this.#ports;
     const waitingMs = this.#disk.changed(nowMs);
     if (waitingMs === 0) raft.allowCampaign();
     else if (waitingMs !== null) {
       onEvent('disk stuck', { waitingMs: Math.round(waitingMs) });
+      if (raft.isSingleVoter) return;
       raft.setTime(nowMs);
       this.#parts.endTerm();
       raft.stepDown();

@@ -54,6 +54,8 @@ export interface ReplicaPorts {
   mayChangeMembership?(): boolean;
   /** No downgrade to a release that cannot read compressed segments is possible any more (feature level). */
   mayCompress?(): boolean;
+  /** Entries were applied, or a snapshot from the leader was installed. */
+  onApplied?(): void;
   /**
    * The newest membership in the log has changed. This replica's own writes count only after the promise resolves: damage may
    * hide the membership from the next start, which must still know the other voters. Rejects when the replica must end.

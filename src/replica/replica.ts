@@ -186,8 +186,10 @@ export class Replica implements ReplicaApi {
       },
     };
     if (this.voteFloor > 0) raft.setVoteFloor(this.voteFloor, this.voteFloorTerm);
-    this.#compressCommitted();
+    this.compressCommitted();
     this.#maintenance.ticker.tick();
+    raft.hastenFirstElection();
+    this.#maintenance.ticker.update();
   }
 
   // ---- for the broker (ReplicaApi) -----------------------------------------------------------------------------------
@@ -273,6 +275,10 @@ export class Replica implements ReplicaApi {
     return this.diskFull() && this.#handOvers.hasSuccessorWithRoom();
   }
 
+  othersMayBeginEarlier(): boolean {
+    return this.#handOvers.mayHaveLogBefore(this.startPosition());
+  }
+
   /** See Snapshots.filesBegin. */
   filesBegin(): number {
     return this.#snapshots.filesBegin;
@@ -347,6 +353,7 @@ export class Replica implements ReplicaApi {
     return {
       belowReserve: log.diskFull,
       priority: this.steppedAside ? 0 : leaderPriority,
+      filesStart: log.start.position,
       ...(raft.hasLastingBacklog && { isApplying: true }),
     };
   }
@@ -385,6 +392,7 @@ export class Replica implements ReplicaApi {
 
   /** This replica votes, and has stored and applied a leader's log since this process started: a rollout may go on to the next replica. */
   get caughtUp(): boolean {
+    this.applyCommitted();
     const { isVoter, confirmedIndex } = this.#ports.raft;
     if (isVoter) this.#inStepIndex ??= confirmedIndex;
     return isVoter && this.#inStepIndex !== null && this.appliedIndex() >= this.#inStepIndex;
@@ -532,6 +540,7 @@ export class Replica implements ReplicaApi {
       installed: (boundary) => {
         this.#applier.restart(boundary.index, boundary.position);
         this.#snapshots.restart(boundary.position);
+        ports.onApplied?.();
         this.#driver.run();
       },
       failed: (error) => this.fail(error),
@@ -547,6 +556,7 @@ export class Replica implements ReplicaApi {
         log,
         stateMachine: ports.stateMachine,
         segmentBytes: ports.segmentBytes,
+        segmentWaits: () => this.#snapshots.lag(),
         segmentStarts: (appliedIndex, logTimeMs, basePosition) => {
           ports.stateMachine.onSegmentStart(basePosition);
           this.#snapshots.segmentStarts(appliedIndex, logTimeMs, basePosition);
@@ -611,7 +621,7 @@ export class Replica implements ReplicaApi {
         this.#proposer.committed(commitIndex);
         if (raft.role === 'leader') this.#applier.commit(commitIndex);
         else this.#applier.commitSoon(commitIndex);
-        this.#compressCommitted();
+        this.compressCommitted();
       },
       reads: (reads) => {
         for (const read of reads) this.#barriers.confirmed(read.context, read.index, this.#applier.appliedIndex);
@@ -726,12 +736,18 @@ export class Replica implements ReplicaApi {
 
   #advanced(appliedIndex: number, logTimeMs: number): void {
     this.#barriers.applied(appliedIndex);
-    // An applied entry may have raised the feature level.
-    this.#compressCommitted();
+    this.#ports.onApplied?.();
+    this.compressCommitted();
     if (appliedIndex === this.#ports.raft.commitIndex) this.#snapshots.advanced(appliedIndex, logTimeMs, this.#applier.endPosition);
   }
 
-  #compressCommitted(): void {
+  /** See Snapshots.saveNext(). */
+  saveSnapshot(): Promise<boolean> {
+    return this.#snapshots.saveNext();
+  }
+
+  /** Must also be called when `mayCompress` has become true: an idle group has no other occasion. */
+  compressCommitted(): void {
     const { log, raft, mayCompress } = this.#ports;
     if (!this.#stopped && mayCompress?.() === true) log.compressBefore(raft.commitIndex);
   }

@@ -155,6 +155,8 @@ export interface ReplicaApi extends LogReader {
   diskFull?(): boolean;
   /** This leader's disk is full, and a replica with room will take over. Clients should wait for that as they do for a busy leader. */
   handsOverForSpace?(): boolean;
+  /** Leader only: another voter may have segments that lie before this replica's oldest one. */
+  othersMayBeginEarlier?(): boolean;
   /**
    * Space that the segments in [fromPosition, toPosition) take on this replica's disk, with their snapshots. Pass bases of segments. It can
    * be far less than their length and differs between replicas, so apply must not depend on it.

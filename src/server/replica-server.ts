@@ -252,7 +252,7 @@ export class Server implements ServerView {
 
   /** Rejects new requests, transfers leadership to the best follower, and completes pending answers for up to drainTimeoutMs. */
   async drain(): Promise<void> {
-    const { config, event } = this.#host;
+    const { config, options, event } = this.#host;
     const { replica, broker, gateway, archiver } = this.#parts;
     if (this.#state !== 'running' || replica === undefined) return;
     this.#state = 'draining';
@@ -261,7 +261,7 @@ export class Server implements ServerView {
     if (ledTerm > 0 && replica.membership().voters.length > 1) {
       await replica.transfer(0).catch((error: unknown) => event('leadership not handed over', { error: String(error) }));
     }
-    await this.rocketmq?.drain(replica.membership().voters.length > 2);
+    await Promise.all([this.rocketmq?.drain(replica.membership().voters.length > 2), options.httpJobs?.drain()]);
     broker?.drain();
     await gateway?.drain(config.drainTimeoutMs);
     await archiver?.finish(ledTerm);
@@ -289,6 +289,7 @@ export class Server implements ServerView {
     await quarantineWatch?.stop();
     await gossip?.close();
     if (this.rocketmq?.lingers === false) await this.rocketmq.close();
+    await options.httpJobs?.close();
     await gateway?.close();
     broker?.close();
     await repair?.stop();

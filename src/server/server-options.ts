@@ -6,6 +6,7 @@ import type { ObjectStore } from '../io/object-store.ts';
 import type { IndexFileSizes } from '../log/indexes/index-file.ts';
 import type { HotTailOptions } from '../log/types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
+import type { HttpJobs } from './endpoints/http-jobs/http-jobs.ts';
 
 /** Receives the events of a replica. */
 export type ServerEvents = ReportEvent;
@@ -35,4 +36,6 @@ export interface ServerOptions {
   readonly access?: AccessOptions;
   /** Finds the address of a client behind a proxy. Default: that of the socket. */
   readonly clientAddress?: (socket: FrameConnection) => string;
+  /** Drained and closed with the server. Default: the client port has no routes for jobs. */
+  readonly httpJobs?: HttpJobs;
 }

@@ -7,6 +7,7 @@ import { createLogger, type Logger, logEvent } from '../metrics/logger.ts';
 import { FormationWatch } from './cluster/formation-watch.ts';
 import { reportDescriptors } from './descriptors.ts';
 import { openAdmin } from './endpoints/admin.ts';
+import { HttpJobs } from './endpoints/http-jobs/http-jobs.ts';
 import { clientAddressOf } from './endpoints/proxied-clients.ts';
 import { RocketMqPort } from './endpoints/rocketmq-gateway.ts';
 import { RecentHistory } from './monitoring/recent-history.ts';
@@ -16,6 +17,7 @@ import { Server } from './replica-server.ts';
 import { BrokerAccess } from './security/broker-access.ts';
 import { BrokerTls } from './security/broker-tls.ts';
 import { checkTrust, relayTrust } from './security/broker-trust.ts';
+import { originKeysOf } from './security/origin-keys.ts';
 import { ReadFailed } from './security/setting-file.ts';
 import type { ServerEvents, ServerOptions } from './server-options.ts';
 import { openArchiveStore } from './storage/archive-store.ts';
@@ -53,15 +55,17 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
     tls = await BrokerTls.open(config, io, onEvent).catch(asConfigError);
     const archiveStore = await openArchiveStore(config, io).catch(asConfigError);
     const history = new RecentHistory(io, metrics.broker);
+    const originKeys = originKeysOf(config, config.replicas.length === 1 && config.seeds === '', io.random);
     server = new Server(
       config,
       { ...io, net: netWithTls(io.net, tls, await relayTrust(config, io.disk)) },
       {
         metrics: metrics.broker,
-        access: access.options,
+        access: { ...access.options, originKeys: originKeys.accepted },
         history,
         archiveStore,
         clientAddress: clientAddressOf(config),
+        httpJobs: new HttpJobs(config, io, access.options.signingKey?.originKey ?? originKeys.own, onEvent),
         ...options,
         onEvent,
       },

@@ -1,4 +1,6 @@
 /** The module in this process. Node has no decorator syntax, so they are applied as functions; test/external/package compiles an application. */
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import {
   type DynamicModule,
   type INestApplicationContext,
@@ -11,11 +13,20 @@ import {
   type Type,
 } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { defer, Observable, throwError } from 'rxjs';
+import { defer, Observable, of, throwError } from 'rxjs';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
-import { type ConsumeContext, defineTopic, type JobContext, type JobQueue, LedgerClient, type PoppedMessage } from '../../src/index.ts';
-import { InjectJobs, LedgerModule, OnJob, OnMessage, OnSchedule } from '../../src/nestjs.ts';
+import {
+  type ConsumeContext,
+  defineJobs,
+  defineTopic,
+  type JobContext,
+  type JobQueue,
+  LedgerClient,
+  type PoppedMessage,
+  type TaggedJobQueue,
+} from '../../src/index.ts';
+import { InjectJobs, jobsToken, LedgerModule, OnJob, OnMessage, OnSchedule } from '../../src/nestjs.ts';
 import { startTestBroker, type TestBroker } from '../../src/testing.ts';
 
 const WAIT = { timeout: 30_000, interval: 20 };
@@ -309,6 +320,24 @@ test('an injected queue adds jobs, and the methods for its tags share one worker
   await vi.waitFor(() => expect(seen).toEqual(['welcome ann false', 'receipt ann']), WAIT);
 });
 
+test('the value of a method, or the last one of its observable, is the result of its job', async () => {
+  const Sums = defineJobs<{ part: { result: number }; total: { result: unknown[] } }>('sums');
+  class Adder {
+    part(): Observable<number> {
+      return of(1, 2);
+    }
+    async total(job: PoppedMessage): Promise<unknown[]> {
+      return (await job.earlier()).map(({ result }) => result);
+    }
+  }
+  decorate(Adder, 'part', OnJob(Sums.queue, { tag: 'part' }));
+  decorate(Adder, 'total', OnJob(Sums.queue, { tag: 'total' }));
+  const app = await start({ imports: [ledger(), LedgerModule.forJobs(Sums, { keepResult: true })], providers: [Adder] });
+  const sums = app.get<TaggedJobQueue<{ part: object; total: object }>>(jobsToken(Sums));
+  const total = await sums.add({}, { tag: 'total', after: [await sums.add({}, { tag: 'part' })] });
+  expect((await sums.outcome(total)).result).toEqual([2]);
+});
+
 test.each([
   [{ tag: 'a' }, { tag: 'a' }, 'both handle tag a'],
   [{ tag: 'a' }, {}, 'give each its own tag'],
@@ -322,4 +351,83 @@ test.each([
   decorate(Rivals, 'one', OnJob('rivals', first));
   decorate(Rivals, 'two', OnJob('rivals', second));
   await expect(start({ providers: [Rivals] })).rejects.toThrow(text);
+});
+
+test.each([
+  [{ tag: 'receipt' }, {}],
+  [{ tag: 'receipt', group: 'named' }, { group: 'named' }],
+  [{}, {}],
+])('a schedule shares the queue of a method with %j', async (ofJob, ofSchedule) => {
+  const { topic } = await topicWith();
+  const seen: string[] = [];
+  class Mailer {
+    digest({ tag }: PoppedMessage): void {
+      seen.push(`digest: ${tag}`);
+    }
+    receipt({ tag }: PoppedMessage): void {
+      seen.push(`receipt: ${tag}`);
+    }
+  }
+  decorate(Mailer, 'digest', OnSchedule('daily', { cron: '@daily', startAt: new Date('2999-01-01'), topic, ...ofSchedule }));
+  decorate(Mailer, 'receipt', OnJob(topic, { ...ofJob, concurrency: 1 }));
+  await start({ providers: [Mailer] });
+  await client.admin().runSchedule(topic, 'daily');
+  // The brokers store its message after the answer.
+  await vi.waitFor(() => expect(seen).toHaveLength(1), WAIT);
+  await client.producer().send({ topic, body: {}, tag: 'receipt' });
+  await vi.waitFor(() => expect(seen).toEqual(['digest: daily', 'receipt: receipt']), WAIT);
+});
+
+test("a schedule whose body does not match its queue's schema is refused", async () => {
+  const { topic } = await topicWith();
+  class Mailer {
+    receipt(): void {}
+  }
+  decorate(Mailer, 'receipt', OnJob(defineTopic(topic, z.string())));
+  await expect(start({ providers: [Mailer, scheduledWith({ topic, group: topic })] })).rejects.toThrow('INVALID_BODY: Service.take()');
+});
+
+/** The module for an address that refuses connections until `open()`. */
+async function brokersAway() {
+  let isOpen = false;
+  const server = createServer((socket) => {
+    if (!isOpen) return void socket.destroy();
+    const far = connect(Number(new URL(broker.endpoint).port), '127.0.0.1');
+    for (const each of [socket, far]) each.on('error', () => {});
+    socket.pipe(far).pipe(socket);
+  }).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const warnings: string[] = [];
+  const logger = { warn: (text: string): void => void warnings.push(text) };
+  const endpoints = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const open = (): void => {
+    isOpen = true;
+  };
+  return { imports: [LedgerModule.forRoot({ endpoints, logger, requestTimeoutMs: 500 })], warnings, open };
+}
+
+test('while the brokers are away, the application starts; its workers and schedules follow, and a refusal is logged', async () => {
+  const [jobs, messages, ticks] = [await topicWith('job'), await topicWith('message'), await topicWith()];
+  const seen = new Set<string>();
+  class Service {
+    take({ topic }: PoppedMessage): void {
+      seen.add(topic);
+    }
+  }
+  decorate(Service, 'take', OnJob(jobs.topic));
+  decorate(Service, 'take', OnMessage(messages));
+  decorate(Service, 'take', OnSchedule('tick', { ...ticks, everyMs: 1_000 }));
+  const { imports, warnings, open } = await brokersAway();
+  await start({ imports, providers: [Service, serviceWith({ topic: '%DLQ%missing' })] });
+  expect(warnings).toContainEqual(expect.stringMatching(/NO_ROUTE: Service.take\(\).*repeated in the background/s));
+  open();
+  await vi.waitFor(() => expect(seen).toEqual(new Set([jobs.topic, messages.topic, ticks.topic])), WAIT);
+  await vi.waitFor(() => expect(warnings).toContainEqual(expect.stringContaining('TOPIC_NOT_FOUND: Service.take()')), WAIT);
+  await client.admin().removeSchedule(ticks.topic, 'tick');
+});
+
+test('without brokers, the start fails if a method asks for that', async () => {
+  const { imports } = await brokersAway();
+  await expect(start({ imports, providers: [serviceWith({ waitsForBrokers: false })] })).rejects.toThrow('NO_ROUTE');
 });

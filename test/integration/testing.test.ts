@@ -1,5 +1,7 @@
+import { execFile } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
+import { promisify } from 'node:util';
 import { describe, expect, test, vi } from 'vitest';
 import { LedgerClient } from '../../src/index.ts';
 import { NodeClock } from '../../src/io/node/clock.ts';
@@ -68,3 +70,14 @@ test('a worker or a schedule may be the first use of a topic, and createTopic() 
   await expect(admin.createTopic('cleanup', { queues: 8 })).rejects.toThrow(/TOPIC_EXISTS.*16 queues/);
   await expect(admin.createTopic('cleanup', { messageType: 'normal' })).rejects.toThrow(/TOPIC_EXISTS.*fifo/);
 });
+
+test('it takes a job over HTTP in a program whose options for Node do not fit a thread', async () => {
+  const program = `
+    const { startTestBroker } = await import(process.argv[1]);
+    await using broker = await startTestBroker();
+    const answer = await fetch(broker.endpoint.replace('ws', 'http') + '/v1/queues/mails/jobs', { method: 'POST', body: '{}' });
+    process.stdout.write(String(answer.status));`;
+  const testing = new URL('../../src/testing.ts', import.meta.url).href;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program, testing]);
+  expect(stdout).toBe('201');
+}, 120_000);

@@ -16,6 +16,7 @@ const COUNTS: Readonly<Record<string, number>> = {
   jobkeys: 1,
   priorities: 1,
   tenants: 1,
+  reservations: 1,
   rebalance: 1,
   metadata: 1,
   schedules: 1,

@@ -15,6 +15,7 @@ import { OffsetsWorkload } from './workloads/offsets.ts';
 import { PrioritiesWorkload } from './workloads/priorities.ts';
 import { RebalanceWorkload } from './workloads/rebalance.ts';
 import { RemotingWorkload } from './workloads/remoting.ts';
+import { ReservationsWorkload } from './workloads/reservations.ts';
 import { RocketMqWorkload } from './workloads/rocketmq.ts';
 import { SchedulesWorkload } from './workloads/schedules.ts';
 import { TenantsWorkload } from './workloads/tenants.ts';
@@ -38,6 +39,7 @@ const WORKLOADS: Readonly<Record<string, new (stage: Stage) => Workload>> = {
   jobkeys: JobKeysWorkload,
   priorities: PrioritiesWorkload,
   tenants: TenantsWorkload,
+  reservations: ReservationsWorkload,
   rebalance: RebalanceWorkload,
   metadata: MetadataWorkload,
   schedules: SchedulesWorkload,

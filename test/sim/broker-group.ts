@@ -235,6 +235,7 @@ export class BrokerGroup {
 
   /** Restarts the replicas that may still have damaged derived files: they find the damage at start. */
   startDamaged(): void {
+    this.rot.derived.forgetOlderQueueFiles();
     for (const replica of this.members) if (this.rot.derived.possible(replica.process.disk) !== null) this.#startAgain(replica);
   }
 

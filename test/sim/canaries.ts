@@ -14,6 +14,7 @@ import { DERIVED_CANARIES } from './canaries/derived.ts';
 import { DISK_CANARIES } from './canaries/disk.ts';
 import { EXPIRY_CANARIES } from './canaries/expiry.ts';
 import { EXTENDED_RETENTION_CANARIES } from './canaries/extended-retention.ts';
+import { FLOW_CANARIES } from './canaries/flows.ts';
 import { FULL_DISK_CANARIES } from './canaries/full-disks.ts';
 import { JOB_KEY_CANARIES } from './canaries/job-keys.ts';
 import { JOB_LIST_CANARIES } from './canaries/job-lists.ts';
@@ -29,6 +30,7 @@ import { RELAY_CANARIES } from './canaries/relays.ts';
 import { RELOCATION_CANARIES } from './canaries/relocation.ts';
 import { REPEAT_CANARIES } from './canaries/repeats.ts';
 import { REPLAY_CANARIES } from './canaries/replays.ts';
+import { RESERVATION_CANARIES } from './canaries/reservations.ts';
 import { RESET_CANARIES } from './canaries/resets.ts';
 import { RETRY_CANARIES } from './canaries/retries.ts';
 import { RING_CANARIES } from './canaries/ring.ts';
@@ -58,12 +60,14 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   MEMBERSHIP_CANARIES,
   BROKER_CANARIES,
   POP_CANARIES,
+  RESERVATION_CANARIES,
   BY_KEY_CANARIES,
   TENANT_CANARIES,
   PRIORITY_CANARIES,
   DEDUP_CANARIES,
   JOB_KEY_CANARIES,
   JOB_LIST_CANARIES,
+  FLOW_CANARIES,
   REPEAT_CANARIES,
   RELAY_CANARIES,
   RETRY_CANARIES,

@@ -1,3 +1,4 @@
+import { DAMAGED } from '../../src/log/indexes/damage-mark.ts';
 import type { SimReplica } from './broker-group.ts';
 import type { SimDisk } from './disk.ts';
 import { SECTOR_BYTES } from './disk-image.ts';
@@ -27,7 +28,7 @@ interface Damage {
 export class DerivedRot {
   readonly #prng: Prng;
   /** Recorded damage, except that of outlines: these are rebuilt only by a start that needs them. */
-  readonly #damages: Damage[] = [];
+  #damages: Damage[] = [];
 
   constructor(prng: Prng) {
     this.#prng = prng;
@@ -56,6 +57,15 @@ export class DerivedRot {
       bytes[0] = (bytes[0] as number) ^ bit;
     };
     disk.damage(path, at, flip, 1);
+  }
+
+  /** Call it before the restarts. A start verifies only the newest file of a queue, but rebuilds a queue that a read has marked. */
+  forgetOlderQueueFiles(): void {
+    this.#damages = this.#damages.filter(({ disk, path }) => {
+      const directory = path.slice(0, path.lastIndexOf('/'));
+      const isOlder = path.startsWith('/data/consumequeue/') && disk.paths(directory).some((other) => other > path);
+      return !isOlder || disk.exists(`${directory}/${DAMAGED}`);
+    });
   }
 
   /** A place on this disk that may still be damaged; null if there is none. Later data may equal the damaged byte by chance. */

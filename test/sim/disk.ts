@@ -42,7 +42,7 @@ export class SimDisk {
   readonly #inFlight = new Set<InFlight>();
   readonly #directories = new Set<string>(['/']);
   readonly faults: DiskFaults = { latencyMs: 0.3, frozenUntilUs: 0, errorRate: 0, full: false };
-  readonly capacityBytes: number;
+  capacityBytes: number;
   /** Files that do not count towards the capacity. */
   takesNoSpace = (_path: string): boolean => false;
   watcher: DiskWatcher | null = null;

@@ -1,6 +1,9 @@
 /**
  * Invariant: a full disk is never final. A seed draws small and unequal disks, and what fills them. The operator does only what the refusal
  * of a send advises. Sends must then resume for longer than the disks hold, every replica must return, and no job or reminder may be lost.
+ *
+ * Other seeds check the manual's rule for sizing: while all that must be kept fits into its share of the volume, sends go on without an
+ * operator. They draw volumes from the smallest allowed one on, and backlogs of more single sends than the state has units.
  */
 
 import type { LedgerClient } from '../../src/client/ledger-client.ts';
@@ -10,6 +13,7 @@ import { LedgerError } from '../../src/protocol/errors.ts';
 import { Violation } from './checkers/violation.ts';
 import { Prng } from './prng.ts';
 import { SEGMENT_BYTES, SmallDisks } from './small-disks.ts';
+import { withStateLimits } from './state-limits.ts';
 import { insist, sleep } from './workloads/workload.ts';
 
 /** The first two must never need an operator. A peak comes last, because it fills the disks. */
@@ -21,16 +25,30 @@ const LARGE_PER_SEGMENT = Math.floor(SEGMENT_BYTES / 32_768);
 /** So small that a slow worker writes more to the log than the jobs took. */
 const JOB_BYTES = 2_000;
 const JOBS_PER_BATCH = 16;
-const REMINDER_MS = 30 * 86_400_000;
+/** Dead letters are kept for longer, so none may be deleted meanwhile. */
+const REMINDER_MS = 20 * 86_400_000;
 /** Longest time for which sends may be refused while the operator follows the advice. */
 const PATIENCE_MS = 120_000;
 const PHASE_MS = 600_000;
+/** The same within the rule, where a refusal only waits for copies. */
+const PAUSE_MS = 25_000;
+/** The rule of docs/operations/scaling.md: [segments of the volume at least, the share that may have to be kept]. */
+const KEPT_SHARES = [
+  [5, 1 / 10],
+  [10, 1 / 3],
+  [20, 1 / 2],
+] as const;
+/** The rule counts so much for each message besides its body. */
+const OVERHEAD_BYTES = 400;
+const IMPORT_QUEUES = 4;
+/** The smallest backlog that the rule allows on 10 segments has more single sends. */
+const RETAINED_UNITS = 256;
 
 /** The applications and the operator of one run. */
 class Run {
   readonly #prng: Prng;
   /** Ids of the confirmed messages that no handler has had yet. */
-  readonly owed = { jobs: new Set<string>(), reminders: new Set<string>() };
+  readonly owed = { jobs: new Set<string>(), reminders: new Set<string>(), import: new Set<string>() };
   #hasWorker = false;
 
   constructor(prng: Prng) {
@@ -39,8 +57,8 @@ class Run {
 
   /** Every topic has a group of its own name. */
   async setUp(client: LedgerClient, io: Io): Promise<void> {
-    for (const topic of ['events', 'reminders', 'expired', 'letters', 'forgotten', 'jobs']) {
-      await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+    for (const topic of ['events', 'reminders', 'expired', 'letters', 'forgotten', 'jobs', 'import']) {
+      await insist(io, () => client.admin().createTopic(topic, { queues: topic === 'import' ? IMPORT_QUEUES : 1 }));
       await insist(io, () => client.admin().resetOffsets(topic, topic, 'first'));
     }
   }
@@ -74,15 +92,40 @@ class Run {
     }
   }
 
-  /** Sends events, which their group finishes at once. */
-  async traffic(client: LedgerClient, io: Io, segments: number): Promise<void> {
+  /** Sends so many bytes that must be kept: an import that no worker takes, and perhaps reminders. Events may lie between them. */
+  async keep(client: LedgerClient, io: Io, bytes: number): Promise<void> {
+    const prng = this.#prng;
     const producer = producerOf(client);
+    const [reminderShare, eventShare] = [prng.pick([0, 0.01, 0.5]), prng.pick([0, 0.1, 0.5])];
+    // A send to each queue fills one block of the log, so that no padding has to be kept.
+    const [lanes, bodyBytes] = prng.pick([
+      [1, 3_700],
+      [IMPORT_QUEUES, 800],
+    ] as const);
+    for (let left = Math.floor(bytes / (lanes * (bodyBytes + OVERHEAD_BYTES))); left > 0; left--) {
+      const topic = prng.chance(reminderShare) ? 'reminders' : 'import';
+      await Promise.all(Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes)));
+      if (prng.chance(eventShare / 4)) await this.traffic(client, io, 1 / LARGE_PER_SEGMENT, PAUSE_MS, producer);
+    }
+  }
+
+  async #sendKept(producer: Producer, io: Io, topic: 'reminders' | 'import', bytes: number): Promise<void> {
+    const message = { ...this.#message(topic, bytes), ...(topic === 'reminders' && { delayMs: REMINDER_MS }) };
+    for (const endMs = io.clock.monotonicMs() + PAUSE_MS; ; await sleep(io, 500)) {
+      const sent = await producer.send(message).catch(refusalOf);
+      if (typeof sent !== 'string') return void this.owed[topic].add(sent.msgId);
+      if (io.clock.monotonicMs() > endMs) throw new Violation('full for good', `within the rule: ${sent}`);
+    }
+  }
+
+  /** Sends events, which their group finishes at once. */
+  async traffic(client: LedgerClient, io: Io, segments: number, patienceMs = PATIENCE_MS, producer = producerOf(client)): Promise<void> {
     let takenMs = io.clock.monotonicMs();
     for (let left = segments * LARGE_PER_SEGMENT; left > 0; ) {
       const sent = await producer.send(this.#message('events', LARGE_BYTES)).catch(refusalOf);
-      if (typeof sent === 'string' || left % 4 === 0) await client.admin().resetOffsets('events', 'events', 'last').catch(refusalOf);
+      if (typeof sent === 'string' || left % 4 === 1) await client.admin().resetOffsets('events', 'events', 'last').catch(refusalOf);
       if (typeof sent !== 'string') [left, takenMs] = [left - 1, io.clock.monotonicMs()];
-      else if (io.clock.monotonicMs() - takenMs > PATIENCE_MS) throw new Violation('full for good', sent);
+      else if (io.clock.monotonicMs() - takenMs > patienceMs) throw new Violation('full for good', sent);
       else await this.#follow(client, sent).catch(refusalOf);
       await sleep(io, typeof sent === 'string' ? 500 : 30);
     }
@@ -98,7 +141,7 @@ class Run {
     await client.popConsumer({ group: 'jobs', topic: 'jobs', concurrency: 1, maxMessages: 1, handler, onError: () => {} }).start();
   }
 
-  async finish(client: LedgerClient, io: Io, topic: 'jobs' | 'reminders'): Promise<void> {
+  async finish(client: LedgerClient, io: Io, topic: keyof Run['owed']): Promise<void> {
     const handler = ({ msgId }: { readonly msgId: string }): void => void this.owed[topic].delete(msgId);
     await insist(io, () => client.popConsumer({ group: topic, topic, concurrency: 64, handler, onError: () => {} }).start());
     while (this.owed[topic].size > 0) await sleep(io, 200);
@@ -106,12 +149,15 @@ class Run {
 
   /** Random, so that no compression shrinks it. */
   #message(topic: string, bytes: number): Message {
-    return { topic, body: new Uint8Array(Uint32Array.from({ length: bytes / 4 }, () => this.#prng.u32()).buffer) };
+    const words = new Uint32Array(bytes / 4);
+    for (let at = 0; at < words.length; at++) words[at] = this.#prng.u32();
+    return { topic, body: new Uint8Array(words.buffer) };
   }
 }
 
-const producerOf = (client: LedgerClient): ReturnType<LedgerClient['producer']> =>
-  client.producer({ compressType: 'none', deliveryTimeoutMs: 3_000 });
+type Producer = ReturnType<LedgerClient['producer']>;
+
+const producerOf = (client: LedgerClient): Producer => client.producer({ compressType: 'none', deliveryTimeoutMs: 3_000 });
 
 function refusalOf(error: unknown): string {
   if (error instanceof LedgerError) return error.message;
@@ -127,12 +173,54 @@ export async function peakAtStart(seed: number, volumes: readonly number[]): Pro
   return group.state.endPosition / SEGMENT_BYTES;
 }
 
+/** After a peak, other files take the disks into their reserve. A slow worker must still lead out. @throws Violation */
+export async function workInReserve(seed: number): Promise<void> {
+  const group = new SmallDisks(seed, [12]);
+  const run = new Run(new Prng(seed));
+  await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+  // Behind reminders, the worker has to write more than a segment before a trim pays.
+  for (const load of ['reminders', 'peak'] as const) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
+  await group.act('retention does what it can', PHASE_MS, (_, io) => sleep(io, PAUSE_MS));
+  group.leaveFree(1.8);
+  await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, 1));
+}
+
+/** Seeds of so many kinds follow each other: one for each load, and one for each line of the rule. */
+export const KINDS = LOADS.length + KEPT_SHARES.length;
+
 /** @param chosen in place of the drawn loads @throws Violation */
-export async function fillDisks(seed: number, chosen?: readonly Load[]): Promise<void> {
+export function fillDisks(seed: number, chosen?: readonly Load[]): Promise<void> {
+  const line = (seed % KINDS) - LOADS.length;
+  return chosen === undefined && line >= 0 ? keepWithinRule(seed, line) : overfill(seed, chosen);
+}
+
+/** @param line of KEPT_SHARES @throws Violation */
+export function keepWithinRule(seed: number, line: number): Promise<void> {
+  return withStateLimits({ maxRetainedUnits: RETAINED_UNITS }, async () => {
+    const prng = new Prng(seed);
+    const [least, share] = KEPT_SHARES[line] as (typeof KEPT_SHARES)[number];
+    const size = least + (prng.chance(0.6) ? 0 : prng.between(1, 4));
+    const volumes = prng.chance(0.5) ? [size] : prng.shuffle([size, size, size + prng.between(0, 4)]);
+    const group = new SmallDisks(seed, volumes);
+    const run = new Run(prng.fork());
+    await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+    await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, share * size * SEGMENT_BYTES));
+    for (const round of [1, 2]) {
+      await group.act(`sends go on, round ${round}`, PHASE_MS, (client, io) => run.traffic(client, io, size / 2, PAUSE_MS));
+      // More than the volume holds has been written by now, so the import must have been copied.
+      if (round === 2 && group.state.retained.size === 0) throw new Violation('full for good', 'the import was never copied');
+      if (prng.chance(0.5)) group.restartLeader();
+    }
+    await group.act('the import is done', PHASE_MS, (client, io) => run.finish(client, io, 'import'));
+    await finishReminders(group, run);
+  });
+}
+
+async function overfill(seed: number, chosen?: readonly Load[]): Promise<void> {
   const prng = new Prng(seed);
   const size = prng.between(12, 16);
   const volumes = prng.chance(0.25) ? [size] : prng.shuffle([size, size + prng.between(0, 4), size - prng.between(0, 5)]);
-  const loads = chosen ?? LOADS.filter((_, at) => at === seed % LOADS.length || prng.chance(0.3));
+  const loads = chosen ?? LOADS.filter((_, at) => at === seed % KINDS || prng.chance(0.3));
   const group = new SmallDisks(seed, volumes);
   const run = new Run(prng.fork());
   await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
@@ -140,6 +228,10 @@ export async function fillDisks(seed: number, chosen?: readonly Load[]): Promise
   if (prng.chance(0.5)) group.restartLeader();
   await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, size + 4));
   await group.act('all jobs are done', PHASE_MS, (client, io) => run.finish(client, io, 'jobs'));
+  await finishReminders(group, run);
+}
+
+async function finishReminders(group: SmallDisks, run: Run): Promise<void> {
   await group.allCatchUp(PATIENCE_MS);
   if (run.owed.reminders.size === 0) return;
   await group.skip(REMINDER_MS);

@@ -4,13 +4,15 @@ export interface LinkFaults {
   cut: boolean;
   /** Mean of the added one-way delay, ms. */
   delayMs: number;
+  /** Constant one-way delay of streams, ms. */
+  distanceMs: number;
   /** Share of lost packets. In a stream, each loss delays all later data by a retransmission timeout. */
   lossRate: number;
   /** Share of datagrams that arrive twice. Streams are not affected. */
   duplicateRate: number;
 }
 
-const HEALTHY: Readonly<LinkFaults> = { cut: false, delayMs: 0, lossRate: 0, duplicateRate: 0 };
+const HEALTHY: Readonly<LinkFaults> = { cut: false, delayMs: 0, distanceMs: 0, lossRate: 0, duplicateRate: 0 };
 
 /** All directed links between the machines of a world, by name. They are healthy at first. */
 export class Links {

@@ -114,7 +114,7 @@ export class Pipe {
 
   #arrivalUs(sizeBytes: number, leavesInUs: number): number {
     const link = this.#link;
-    let delayUs = leavesInUs + BASE_DELAY_US + this.#prng.exponential(20) + sizeBytes / BYTES_PER_US;
+    let delayUs = leavesInUs + BASE_DELAY_US + link.distanceMs * 1000 + this.#prng.exponential(20) + sizeBytes / BYTES_PER_US;
     if (link.delayMs > 0) delayUs += this.#prng.exponential(link.delayMs * 1000);
     for (let lost = link.lossRate, wait = RETRANSMIT_US; lost > 0 && wait < 4_000_000 && this.#prng.chance(lost); wait *= 2)
       delayUs += wait;

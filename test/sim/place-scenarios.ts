@@ -11,7 +11,12 @@ const SEGMENTS = '/data/commitlog';
 const LIMITS = { maxTrimPlaces: 3 };
 const SETTINGS = { retentionBytes: 9 * SEGMENT_BYTES };
 
-const filesBegin = (world: ArchiveWorld): number => (world.leader(ONE).replica?.filesBegin() ?? 0) - BLOCK_BYTES;
+/** filesBegin() alone leaves out the files that stay because the snapshot at the new start is lost. */
+function filesBegin(world: ArchiveWorld): number {
+  const { replica } = world.leader(ONE);
+  return Math.min(replica?.filesBegin() ?? 0, replica?.startPosition() ?? 0) - BLOCK_BYTES;
+}
+
 const isTrimmed = (world: ArchiveWorld): boolean => filesBegin(world) > 0 && filesBegin(world) === stateOf(world, ONE).startPosition();
 
 /** The replica keeps few snapshots and its files follow the trims, while the archive can restore every time. */

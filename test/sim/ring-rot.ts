@@ -52,6 +52,12 @@ export function loseOlderCopies(disk: SimDisk): void {
   for (const { offset } of recordsOn(disk).slice(0, -1)) disk.damage(RING, offset, (bytes) => bytes.fill(0), SECTOR_BYTES);
 }
 
+/** The number of writes that a stopped replica has only in its ring. The log must be within its first segment. */
+export function onlyInRing(disk: SimDisk): number {
+  const segment = `/data/commitlog/${'0'.repeat(20)}`;
+  return recordsOn(disk).filter(({ position, copy }) => Buffer.compare(disk.peek(segment, position, copy.length), copy) !== 0).length;
+}
+
 export function recordsOn(disk: SimDisk): RingRecord[] {
   const bytes = new Uint8Array(RING_BYTES);
   bytes.set(disk.visibleBytes(RING) ?? []);

@@ -11,7 +11,7 @@ import { positionOfSnapshot, snapshotPaths } from './durable-probe.ts';
 import type { GroupReferee } from './group-referee.ts';
 import { groupHeaderAt } from './log-image.ts';
 import type { Prng } from './prng.ts';
-import { RING, strikeRing } from './ring-rot.ts';
+import { loseOlderCopies, RING, strikeRing } from './ring-rot.ts';
 
 const LOG = '/data/commitlog';
 /** Probability that a sector in a damaged part of the log becomes unreadable. */
@@ -25,6 +25,8 @@ type RotKind = (typeof ROT_KINDS)[number];
 const END_KINDS = ['cut', 'cut', 'cut in a group', 'zeroed', 'one block', 'file gone', 'meta.json too'] as const;
 /** Probability that the end is lost by damage to the ring. */
 const RING_RATE = 0.4;
+/** Probability that the ring is damaged together with the segment. Otherwise it restores most ends, and no vote floor is needed. */
+const NO_COPIES_RATE = 0.6;
 const META = '/data/meta.json';
 
 /** Damaged bytes of one file, with their original contents. */
@@ -111,6 +113,8 @@ export class Rot {
         path,
         kind === 'file gone' ? 0 : first.position + (kind === 'cut in a group' ? this.#prng.between(1, BLOCK_BYTES - 1) : 0),
       );
+    const losesCopies = disk.exists(RING) && this.#prng.chance(NO_COPIES_RATE);
+    if (losesCopies) loseOlderCopies(disk);
     if (kind === 'meta.json too') disk.shorten(META, this.#prng.between(0, disk.visibleSize(META) - 3));
     return this.#note({
       replicaId: victim.id,
@@ -118,7 +122,7 @@ export class Rot {
       path,
       position: first.position,
       original,
-      what: `end of the log: ${kind}`,
+      what: `end of the log: ${kind}${losesCopies ? ', without copies' : ''}`,
       ofLog: true,
     });
   }

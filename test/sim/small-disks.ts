@@ -93,6 +93,11 @@ export class SmallDisks {
     return this.until('every replica returns', limitMs, () => this.#members.every(isBack));
   }
 
+  /** Other files take all but so many segments of each disk. */
+  leaveFree(segments: number): void {
+    for (const { disk } of this.#members.map(({ process }) => process)) disk.capacityBytes = disk.usedBytes() + segments * SEGMENT_BYTES;
+  }
+
   restartLeader(): void {
     const leader = this.#leader;
     if (leader === undefined) return;

@@ -9,6 +9,7 @@ import { makeDedup } from './workloads/dedup.ts';
 import { makeDelay } from './workloads/delay.ts';
 import { makeExpiry } from './workloads/expiry.ts';
 import { makeExtendedRetention } from './workloads/extended-retention.ts';
+import { makeFlows } from './workloads/flows.ts';
 import { makeJobKeys } from './workloads/job-keys.ts';
 import { makeJobLists } from './workloads/job-lists.ts';
 import { makeLocks } from './workloads/locks.ts';
@@ -23,6 +24,7 @@ import { makeQuotas } from './workloads/quotas.ts';
 import { makeRelays } from './workloads/relays.ts';
 import { makeRepeats } from './workloads/repeats.ts';
 import { makeReplays } from './workloads/replays.ts';
+import { makeReservations } from './workloads/reservations.ts';
 import { makeResets } from './workloads/resets.ts';
 import { makeRetries } from './workloads/retries.ts';
 import { makeReuse } from './workloads/reuse.ts';
@@ -37,6 +39,7 @@ import type { MakeWorkload, Workload } from './workloads/workload.ts';
 /** Workloads that test one feature each, by name. */
 export const WORKLOADS = {
   pop: makePop,
+  reservations: makeReservations,
   retries: makeRetries,
   broadcasting: makeBroadcasting,
   orderly: makeOrderly,
@@ -69,6 +72,7 @@ export const WORKLOADS = {
   jobkeys: makeJobKeys,
   joblists: makeJobLists,
   tenants: makeTenants,
+  flows: makeFlows,
 } as const satisfies Record<string, MakeWorkload>;
 export type WorkloadName = keyof typeof WORKLOADS;
 const MAKERS: Readonly<Record<WorkloadName, MakeWorkload>> = WORKLOADS;

@@ -19,6 +19,8 @@ export const TIER_FOLDERS = {
     'test/jepsen-lite/browser',
     'test/jepsen-lite/harness',
   ],
+  /** One whole application on nine brokers behind nginx. It fills two cores, so it runs alone. */
+  application: ['test/external/application'],
   /** RocketMQ's own clients, from their registries. Each file fills two cores, and the clients have deadlines, so it runs alone. */
   clients: ['test/external/rocketmq-clients', 'test/external/rocketmq-remoting'],
   /** These need kubectl and Helm, and the scenarios a cluster. `test/external/k8s/cluster.sh test` provides all three. */

@@ -40,8 +40,12 @@ const EDGES = [
   'src/dashboard/http/http.ts',
   'src/dashboard/thread/',
   'src/server/endpoints/dashboard.ts',
+  'src/server/endpoints/http-jobs/',
   'src/server/process/',
-  'src/dashboard/page/',
+  'src/gateway/requests/',
+  'src/gateway/young-generation.ts',
+  'src/gateway/http-jobs/worker.ts',
+  'src/dashboard/browser/',
   'src/gateway/rocketmq/thread.ts',
   'src/gateway/rocketmq/worker.ts',
   'src/gateway/rocketmq/grpc/definition/generate.ts',
@@ -139,6 +143,10 @@ describe('tidy', () => {
       )
       .map((file) => file.path);
     expect(offending).toEqual([]);
+  });
+
+  test('no module exports a `let`, because the bundles of the package export values', () => {
+    expect(files.filter(({ text }) => /^export let /m.test(text)).map(({ path }) => path)).toEqual([]);
   });
 
   test('replicated state imports no service and no clock', () => {

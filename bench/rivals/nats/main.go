@@ -24,8 +24,8 @@ const (
 
 var (
 	peer        = flag.String("peer", "nats", "name in the output")
-	row         = flag.String("row", "", "sync-N, async-N, e2e-N, size-N, consume or pop")
-	warmup      = flag.Duration("warmup", 3*time.Second, "time to send before the measurement begins")
+	row         = flag.String("row", "", "sync-N, async-N, e2e-N, size-N, consume, pop or jobs")
+	warmup      = flag.Duration("warmup", 15*time.Second, "time to send before the measurement begins")
 	duration    = flag.Duration("duration", 10*time.Second, "duration of the measurement of sends")
 	backlog     = flag.Int("backlog", 500_000, "messages of the row consume")
 	jobs        = flag.Int("jobs", 100_000, "messages of the row pop")
@@ -36,6 +36,10 @@ var (
 func main() {
 	log.SetFlags(0)
 	flag.Parse()
+	if *row == "jobs" {
+		runApplication(flag.Arg(0))
+		return
+	}
 	admin := connect(flag.Arg(0))
 	stream := createStream(admin)
 	// Like LedgerMQ's client, the load talks to the leader. Another server would add a hop.
@@ -62,7 +66,7 @@ func main() {
 	case "pop":
 		result = drain(clients[0], *jobs, jetstream.AckExplicitPolicy)
 	default:
-		log.Fatalf("-row %q: use sync-N, async-N, e2e-N, size-N, consume or pop", *row)
+		log.Fatalf("-row %q: use sync-N, async-N, e2e-N, size-N, consume, pop or jobs", *row)
 	}
 	if result != nil {
 		fmt.Println(result.line(*peer, mode))

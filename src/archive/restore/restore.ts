@@ -5,15 +5,7 @@ import { DiskError } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
 import { LogRefused } from '../../log/errors.ts';
 import { HardStateFile } from '../../log/metadata/hard-state.ts';
-import {
-  META_COPY_NAME,
-  META_FORMAT_VERSION,
-  NOT_DATA,
-  RESTORE_NOTE_NAME,
-  readText,
-  replaceMeta,
-  writeText,
-} from '../../log/metadata/meta.ts';
+import { META_COPY_NAME, NOT_DATA, RESTORE_NOTE_NAME, readText, replaceMeta, writeText } from '../../log/metadata/meta.ts';
 import { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
 import type { LogBoundary } from '../../log/types.ts';
 import { NOTHING_STORED } from '../../replica/durable-state.ts';
@@ -104,7 +96,7 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
   const term = Math.max(source.term, log.lastTerm) + MISSED_TERMS;
   await hardState.save({ ...NOTHING_STORED, term, durableEndPosition: log.endPosition }).finally(() => hardState.close());
   const identity = { clusterId, brokerName, replicaId, incarnation };
-  await replaceMeta(disk, dataDir, { formatVersion: META_FORMAT_VERSION, ...identity, formedWith: { [replicaId]: incarnation } });
+  await replaceMeta(disk, dataDir, { formatVersion: RESTORED_LEVEL, ...identity, formedWith: { [replicaId]: incarnation } });
   await disk.remove(`${dataDir}/${RESTORE_NOTE_NAME}`);
   return restored;
 }

@@ -1,6 +1,6 @@
-import { extname, join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import type { Clock } from '../../io/clock.ts';
+import { programFile } from '../../io/node/programs.ts';
 import { bucketOf, type ObjectStore, type StoreAddress, StoreError } from '../../io/object-store.ts';
 import type { ArchiveKeys } from '../keys.ts';
 
@@ -85,7 +85,7 @@ export class ThreadStore implements ObjectStore {
   }
 
   #start(): Worker {
-    const program = join(import.meta.dirname, `worker${extname(import.meta.filename)}`);
+    const program = programFile('archive');
     const worker = new Worker(program, { workerData: this.#data, name: 'archive' });
     worker.on('message', (answer: Answer) => this.#waiting.get(answer.id)?.(answer));
     worker.on('error', (error: Error) => this.#failAll(`the archive's thread failed: ${error.message}`));

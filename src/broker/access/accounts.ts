@@ -41,6 +41,7 @@ export class Accounts {
   readonly #admin: () => UserRecord | null;
   readonly #decoyKey: Uint8Array;
   readonly #signingKey: SigningKey | null;
+  readonly #originKeys: readonly string[];
   /** By the user's name. Opening a password takes a key exchange, and a gateway asks for each of its users every few seconds. */
   readonly #opened = new RecentValues<string, OpenedPasswords>(StateLimits.maxUsers);
 
@@ -49,8 +50,16 @@ export class Accounts {
    *   a forgotten password nor a wrong record locks the administrator out
    * @param decoyKey the same secret at all brokers, for the salts of users that do not exist
    * @param signingKey for the passwords of RocketMQ's clients; null: these clients cannot log in
+   * @param originKeys see AccessOptions
    */
-  constructor(users: UserTable, admin: () => UserRecord | null, decoyKey: Uint8Array, signingKey: SigningKey | null = null) {
+  constructor(
+    users: UserTable,
+    admin: () => UserRecord | null,
+    decoyKey: Uint8Array,
+    signingKey: SigningKey | null = null,
+    originKeys: readonly string[] = [],
+  ) {
+    this.#originKeys = signingKey === null ? originKeys : [signingKey.originKey, ...originKeys];
     this.#signingKey = signingKey;
     this.#users = users;
     this.#admin = admin;
@@ -69,7 +78,7 @@ export class Accounts {
 
   /** Whether a broker says that its client has this address. */
   provesOrigin({ address, proof }: { readonly address: string; readonly proof: string }, clientFirst: string): boolean {
-    return this.#signingKey !== null && isProven(this.#signingKey.originKey, address, clientFirst, proof);
+    return this.#originKeys.some((key) => isProven(key, address, clientFirst, proof));
   }
 
   /** Whether the user comes from this broker's configuration, so that stored records do not matter. */

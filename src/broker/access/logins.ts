@@ -40,6 +40,8 @@ export interface AccessOptions {
   readonly admin: () => UserRecord | null;
   readonly decoyKey: Uint8Array;
   readonly signingKey?: SigningKey | null;
+  /** With these keys, as with that of `signingKey`, a broker proves the address of a client for which it logs in. */
+  readonly originKeys?: readonly string[];
 }
 
 /** For a broker without other replicas and groups: its users are always the newest. */
@@ -124,7 +126,7 @@ export class Logins {
     if (!this.#accounts.provesOrigin(origin, data))
       throw new LedgerError(
         'BAD_REQUEST',
-        `another broker logs in for a client, but has another signingKeyFile than this one: give all brokers the same file`,
+        `another broker logs in for a client, but has another signingKeyFile than this one: give all brokers the same file, and the same peerSecret`,
       );
     return { ...connection, address: origin.address, origin: origin.address };
   }

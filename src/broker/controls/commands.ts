@@ -5,6 +5,9 @@ import { command, field, flag, number, text } from '../state/command.ts';
 /** A group, and the fields of a TopicLimit. */
 const LIMIT_FIELDS = { group: text, topic: text, messages: number, perMs: number, concurrency: number, part: number, parts: number };
 
+/** In `groupFair`: the limit of a key stays as it is. */
+export const UNCHANGED = -1;
+
 export const CONTROL_COMMANDS = {
   /** Replaces all settings of the group. 0, an empty list and '' stand for settings that are not set. */
   groupSettingsSet: command(180, FEATURE_LEVELS.v8, {
@@ -27,7 +30,20 @@ export const CONTROL_COMMANDS = {
   groupLimit: command(183, FEATURE_LEVELS.v8, LIMIT_FIELDS),
   /** The same, and the group is fair on the topic. The added fields are those of a KeyLimit. */
   groupFairLimit: command(185, FEATURE_LEVELS.v10, { ...LIMIT_FIELDS, keyConcurrency: number, keyMessages: number, keyPerMs: number }),
-  /** Charges a delivery to the group's rate. It precedes the delivery in the log, so no delivery is committed without it. */
+  /** Switches fairness on or off, and keeps the rest of the limit. `groupLimit` does not end such fairness. */
+  groupFair: command(186, FEATURE_LEVELS.v11, {
+    group: text,
+    topic: text,
+    parts: number,
+    isFair: flag,
+    keyConcurrency: number,
+    keyMessages: number,
+    keyPerMs: number,
+  }),
+  /**
+   * Charges a delivery to the group's rate. It precedes the delivery in the log, so no delivery is committed without it. From feature
+   * level 11 on, −1 is a refund.
+   */
   groupRateCharge: command(
     184,
     FEATURE_LEVELS.v8,

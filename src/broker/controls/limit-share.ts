@@ -1,5 +1,8 @@
 import type { TopicLimit } from '../../protocol/operations/group-controls.ts';
 
+/** A limit in the replicated state. `keepsFairness`: `groupFair` has set its `perKey`, so `groupLimit` leaves that alone. */
+export type GroupLimit = TopicLimit & { readonly keepsFairness?: true };
+
 /** The allowance of this time may be delivered at once, and at least one message. */
 const BURST_MS = 100;
 
@@ -8,12 +11,12 @@ const BURST_MS = 100;
  * the debt, and each millisecond of log time removes `messages`.
  */
 export class LimitShare {
-  readonly limit: TopicLimit;
+  readonly limit: GroupLimit;
   #debt: number;
   /** Log time at which #debt was right. */
   #chargedMs: number;
 
-  constructor(limit: TopicLimit, debt = 0, chargedMs = 0) {
+  constructor(limit: GroupLimit, debt = 0, chargedMs = 0) {
     this.limit = limit;
     this.#debt = debt;
     this.#chargedMs = chargedMs;
@@ -59,6 +62,11 @@ export class LimitShare {
     return Math.ceil(this.#debtAt(logTimeMs) / this.limit.messages);
   }
 
+  /** Whether a charge of this age may be taken back. A later refund would be a second allowance: the rate has renewed the first by then. */
+  mayRefund(ageMs: number): boolean {
+    return this.hasRate && ageMs < Math.max(this.intervalMs, BURST_MS);
+  }
+
   charge(messages: number, logTimeMs: number): void {
     if (!this.hasRate) return;
     this.#debt = this.#debtAt(logTimeMs) + messages * this.#cost;
@@ -70,7 +78,7 @@ export class LimitShare {
    * rate begins as full as this one is. With the same debt in messages, a much lower rate would stop the group for many of its periods.
    * @param keepsLevel false below feature level 9, where another rate begins without debt
    */
-  changedTo(limit: TopicLimit, logTimeMs: number, keepsLevel: boolean): LimitShare {
+  changedTo(limit: GroupLimit, logTimeMs: number, keepsLevel: boolean): LimitShare {
     const next = new LimitShare(limit);
     if (limit.messages === this.limit.messages && next.#cost === this.#cost) return new LimitShare(limit, ...this.bucket);
     if (!keepsLevel || !next.hasRate) return next;

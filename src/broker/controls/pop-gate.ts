@@ -1,8 +1,10 @@
 import type { LimitUse } from '../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
+import { KeyIndex } from '../pop/by-key/key-index.ts';
 import { inOrder, type ServedRequest } from '../pop/by-key/pop-order.ts';
 import type { Checkpoint } from '../pop/checkpoints.ts';
+import type { PopReceipt } from '../pop/commands.ts';
 import type { Reservation } from '../pop/reservations.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { TopicState } from '../topics/state.ts';
@@ -144,6 +146,19 @@ export class PopGate {
   charge({ group, topic, messages: permitted }: Permit, messages: number): void {
     if (messages === 0 || !this.limitsRate(group, topic)) return;
     this.#commands.propose({ type: 'groupRateCharge', group, topic, messages: Math.min(messages, permitted) }, () => undefined);
+  }
+
+  /** Takes back the charges for a job that waits for others. Call it just before its return is proposed. */
+  refund(topic: string, [group, topicId, queueId, id, offset]: PopReceipt): void {
+    const { replica, state } = this.#context;
+    const popped = state.pop.queue(group, topicId, queueId);
+    const checkpoint = popped?.checkpoints.get(id);
+    if (checkpoint === undefined || !state.notes.isMarked(group, topicId)) return;
+    const ageMs = replica.logTimeMs() - checkpoint.delivery.sinceMs;
+    const bucket = KeyIndex.of(popped)?.bucketAt(offset);
+    if (bucket?.mayRefund(ageMs) === true) bucket.charge(-1, replica.logTimeMs());
+    if (this.#shareOf(group, topic)?.mayRefund(ageMs) === true)
+      this.#commands.propose({ type: 'groupRateCharge', group, topic, messages: -1 }, () => this.#wake(topicId, group));
   }
 
   /** Messages were acknowledged, have failed or were returned, so their places may be free. */

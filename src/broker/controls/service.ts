@@ -1,6 +1,6 @@
 import type { EventFields, EventName } from '../../metrics/events.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
-import { type ListedControls, MAX_KEY_INTERVAL_MS, type TopicLimit } from '../../protocol/operations/group-controls.ts';
+import { type KeyChange, type ListedControls, MAX_KEY_INTERVAL_MS, type TopicLimit } from '../../protocol/operations/group-controls.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import { reportChange } from '../answers.ts';
@@ -11,7 +11,7 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
 import type { CommandsIn } from '../state/command.ts';
-import type { CONTROL_COMMANDS } from './commands.ts';
+import { type CONTROL_COMMANDS, UNCHANGED } from './commands.ts';
 import type { PopGate } from './pop-gate.ts';
 import { packSettings, UNTIL_RESUMED } from './state.ts';
 
@@ -22,7 +22,14 @@ const TOO_MANY = `a broker group keeps settings, pauses or limits of ${StateLimi
 
 /** One request that changes controls. */
 interface Change {
-  readonly op: (typeof Op)['groupSettingsSet' | 'groupPause' | 'groupResume' | 'groupBackOff' | 'groupLimit' | 'groupFairLimit'];
+  readonly op: (typeof Op)[
+    | 'groupSettingsSet'
+    | 'groupPause'
+    | 'groupResume'
+    | 'groupBackOff'
+    | 'groupLimit'
+    | 'groupFairLimit'
+    | 'groupFair'];
   readonly command: CommandsIn<typeof CONTROL_COMMANDS>;
   /** null: consumers may ask for it so often that it is not logged. */
   readonly logged: readonly [event: EventName, fields: EventFields] | null;
@@ -78,24 +85,37 @@ export class ControlService {
   fairLimit(session: Session, requestId: number, request: RequestBody<'groupFairLimit'>, key: RequestKey | null): void {
     const { perKey, ...shared } = request.limit;
     const fields = { ...shared, keyConcurrency: perKey.concurrency, keyMessages: perKey.messages, keyPerMs: perKey.perMs };
-    const fault = shareFault(shared) ?? this.#fairnessFault(request);
+    const fault = shareFault(shared) ?? this.#fairnessFault(shared.topic, perKey);
     const command = { type: 'groupFairLimit', group: request.group, ...fields } as const;
     if (fault !== null) session.refuse(requestId, 'BAD_REQUEST', fault);
     else this.#change(session, requestId, key, { op: Op.groupFairLimit, command, logged: ['consumer group limit', fields] });
   }
 
-  #fairnessFault({ limit: { topic, perKey } }: RequestBody<'groupFairLimit'>): string | null {
+  fair(session: Session, requestId: number, { group, perKey, ...own }: RequestBody<'groupFair'>, key: RequestKey | null): void {
+    const { concurrency = UNCHANGED, rate } = perKey;
+    const fields = { ...own, keyConcurrency: concurrency, keyMessages: rate?.messages ?? UNCHANGED, keyPerMs: rate?.perMs ?? UNCHANGED };
+    const fault = own.isFair ? this.#fairnessFault(own.topic, rate) : null;
+    const command = { type: 'groupFair', group, ...fields } as const;
+    if (fault !== null) session.refuse(requestId, 'BAD_REQUEST', fault);
+    else
+      this.#change(session, requestId, key, {
+        op: Op.groupFair,
+        command,
+        logged: ['consumer group fairness', { ...fields, isFair: String(own.isFair) }],
+      });
+  }
+
+  #fairnessFault(topic: string, rate: KeyChange['rate']): string | null {
     if ((this.#context.state.topics.named(topic)?.priorities ?? 0) > 0)
       return `topic ${topic} has priorities, so its messages have no ordering keys that could take turns: use a topic without priorities`;
-    if (perKey.messages === 0 || perKey.perMs <= perKey.messages * MAX_KEY_INTERVAL_MS) return null;
-    return `the rate for a key must be at least 1 message in ${MAX_KEY_INTERVAL_MS} ms, not ${perKey.messages} in ${perKey.perMs} ms`;
+    if (rate === undefined || rate.messages === 0 || rate.perMs <= rate.messages * MAX_KEY_INTERVAL_MS) return null;
+    return `the rate for a key must be at least 1 message in ${MAX_KEY_INTERVAL_MS} ms, not ${rate.messages} in ${rate.perMs} ms`;
   }
 
   #change(session: Session, requestId: number, key: RequestKey | null, { op, command, logged }: Change): void {
     const context = this.#context;
     const { group } = command;
-    // A program that sets its own limit at each start, perhaps with a client that knows no fairness, undoes what an operator has set.
-    const endsFairness = command.type === 'groupLimit' && this.#gate.isFair(group, command.topic);
+    const undoing = this.#undoing(command);
     const name = nameRefusal(() => checkUserGroupName(group));
     if (name !== null) {
       session.refuse(requestId, name.code, name.detail);
@@ -109,10 +129,19 @@ export class ControlService {
       subject: command,
       cause: (code) => (code === 'TOO_MANY' ? TOO_MANY : code === 'GROUP_MODE_CONFLICT' ? hasMembersText(group) : undefined),
       response: () => {
-        if (endsFairness) reportChange(context, session, requestId, 'fairness switched off', { group, topic: command.topic }, null);
+        if (undoing !== null) reportChange(context, session, requestId, ...undoing, null);
         return op === Op.groupBackOff ? this.#others() : { isKnown: context.state.groups.named(group) !== undefined, ...this.#others() };
       },
     });
+  }
+
+  /** The warning for a program that sets its own limit at each start, and so undoes what an operator has set. */
+  #undoing(command: Change['command']): Change['logged'] {
+    if (command.type !== 'groupLimit' && command.type !== 'groupFairLimit') return null;
+    const { group, topic } = command;
+    const { perKey, keepsFairness = false } = this.#context.state.controls.of(group)?.limits.get(topic)?.limit ?? {};
+    if (command.type === 'groupFairLimit') return keepsFairness ? ['fairness replaced', { group, topic }] : null;
+    return perKey !== undefined && !keepsFairness ? ['fairness switched off', { group, topic }] : null;
   }
 
   #others(): { readonly others?: readonly string[] } {

@@ -3,11 +3,11 @@ import type { ControlsNotice, GroupOrder, GroupSettings, KeyLimit, TopicLimit } 
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
-import type { CommandsIn } from '../state/command.ts';
+import type { CommandIn, CommandsIn } from '../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
-import type { CONTROL_COMMANDS } from './commands.ts';
-import { LimitShare } from './limit-share.ts';
+import { type CONTROL_COMMANDS, UNCHANGED } from './commands.ts';
+import { type GroupLimit, LimitShare } from './limit-share.ts';
 
 /** The end of a pause that has no time. */
 export const UNTIL_RESUMED = Number.MAX_SAFE_INTEGER;
@@ -28,6 +28,7 @@ export interface Controls {
 }
 
 const NONE: Controls = { settings: {}, pause: null, limits: new Map() };
+const UNLIMITED: KeyLimit = { concurrency: 0, messages: 0, perMs: 1_000 };
 
 export interface ControlPorts {
   featureLevel(): number;
@@ -48,6 +49,8 @@ type PackedLimit = readonly [
   chargedMs: number,
   // From feature level 10 on, if the group is fair.
   perKey?: readonly [concurrency: number, messages: number, perMs: number],
+  // From feature level 11 on.
+  keepsFairness?: true,
 ];
 type PackedControls = readonly [
   group: string,
@@ -122,20 +125,22 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
       case 'groupResume':
         return old.pause === null || (command.ifDue && old.pause.untilMs > logTimeMs) ? null : this.#put(group, { ...old, pause: null });
       case 'groupLimit':
-        return this.#limit(group, sharedLimitOf(command), old, logTimeMs);
+        return this.#limit(group, withKeptFairness(sharedLimitOf(command), old.limits.get(command.topic)?.limit), old, logTimeMs);
       case 'groupFairLimit': {
         const perKey = { concurrency: command.keyConcurrency, messages: command.keyMessages, perMs: command.keyPerMs };
         return this.#limit(group, { ...sharedLimitOf(command), perKey }, old, logTimeMs);
       }
+      case 'groupFair':
+        return this.#limit(group, withFairness(command, old.limits.get(command.topic)?.limit), old, logTimeMs);
       case 'groupRateCharge':
         old.limits.get(command.topic)?.charge(command.messages, logTimeMs);
         return null;
     }
   }
 
-  #limit(group: string, limit: TopicLimit, old: Controls, logTimeMs: number): ErrorCode | null {
+  #limit(group: string, limit: GroupLimit, old: Controls, logTimeMs: number): ErrorCode | null {
     const { topic } = limit;
-    if (limit.messages === 0 && limit.concurrency === 0 && limit.perKey === undefined) return this.#put(group, withoutLimit(old, topic));
+    if (isUnbounded(limit) && limit.perKey === undefined) return this.#put(group, withoutLimit(old, topic));
     if (!this.#ports.hasTopic(topic)) return 'TOPIC_NOT_FOUND';
     if (this.#ports.hasMembers(group)) return 'GROUP_MODE_CONFLICT';
     const before = old.limits.get(topic);
@@ -190,6 +195,24 @@ function sharedLimitOf({ topic, messages, perMs, concurrency, part, parts }: Top
   return { topic, messages, perMs, concurrency, part, parts };
 }
 
+/** A request that removes a limit does not know the number of its parts. */
+function withKeptFairness(limit: TopicLimit, before: GroupLimit | undefined): GroupLimit {
+  if (before?.keepsFairness !== true) return limit;
+  return { ...before, ...limit, parts: isUnbounded(limit) ? before.parts : limit.parts };
+}
+
+function withFairness(command: CommandIn<typeof CONTROL_COMMANDS, 'groupFair'>, before: GroupLimit | undefined): GroupLimit {
+  const { topic, parts, isFair, keyConcurrency, keyMessages, keyPerMs } = command;
+  const shared = sharedLimitOf(before === undefined || isUnbounded(before) ? { topic, ...UNLIMITED, part: 0, parts } : before);
+  if (!isFair) return shared;
+  const perKey = {
+    ...(before?.perKey ?? UNLIMITED),
+    ...(keyConcurrency !== UNCHANGED && { concurrency: keyConcurrency }),
+    ...(keyMessages !== UNCHANGED && { messages: keyMessages, perMs: keyPerMs }),
+  };
+  return { ...shared, perKey, keepsFairness: true };
+}
+
 function withoutLimit(controls: Controls, topic: string): Controls {
   const limits = new Map(controls.limits);
   limits.delete(topic);
@@ -204,14 +227,21 @@ function settingsOf([maxAttempts, retryDelaysMs, order]: PackedSettings): GroupS
   return { ...(maxAttempts > 0 && { maxAttempts }), ...(retryDelaysMs.length > 0 && { retryDelaysMs }), ...(order !== '' && { order }) };
 }
 
-function packLimit({ limit: { topic, messages, perMs, concurrency, part, parts, perKey }, bucket }: LimitShare): PackedLimit {
+function packLimit({ limit, bucket }: LimitShare): PackedLimit {
+  const { topic, messages, perMs, concurrency, part, parts, perKey, keepsFairness } = limit;
   const shared = [topic, messages, perMs, concurrency, part, parts, ...bucket] as const;
-  return perKey === undefined ? shared : [...shared, [perKey.concurrency, perKey.messages, perKey.perMs]];
+  if (perKey === undefined) return shared;
+  const fair = [...shared, [perKey.concurrency, perKey.messages, perKey.perMs]] as const;
+  return keepsFairness ? [...fair, true] : fair;
 }
 
-function unpackLimit([topic, messages, perMs, concurrency, part, parts, debt, chargedMs, ofKey]: PackedLimit): LimitShare {
+function unpackLimit([topic, messages, perMs, concurrency, part, parts, debt, chargedMs, ofKey, keepsFairness]: PackedLimit): LimitShare {
   const perKey = ofKey && { perKey: { concurrency: ofKey[0], messages: ofKey[1], perMs: ofKey[2] } };
-  return new LimitShare({ topic, messages, perMs, concurrency, part, parts, ...perKey }, debt, chargedMs);
+  return new LimitShare(
+    { topic, messages, perMs, concurrency, part, parts, ...perKey, ...(keepsFairness && { keepsFairness }) },
+    debt,
+    chargedMs,
+  );
 }
 
 const isUnbounded = (limit: KeyLimit | undefined): boolean => limit?.messages === 0 && limit.concurrency === 0;

@@ -28,7 +28,7 @@ import { Property } from '../../protocol/properties.ts';
 import { batchCount, batchDelay, batchFlags, DEFERRED_FLAGS } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
-import type { BatchGuard, GuardVerdict } from '../produce/guards.ts';
+import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
@@ -107,7 +107,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
 
   // ---- the guard ---------------------------------------------------------------------------------------------------------
 
-  check({ body, topicId, logTimeMs }: AppliedEntry): GuardVerdict {
+  check({ body, topicId, logTimeMs }: GuardedBatch): GuardVerdict {
     const count = batchCount(body, 0);
     let newKeys = 0;
     this.#taken = 0;

@@ -6,7 +6,7 @@ import { Property } from '../../protocol/properties.ts';
 import { batchCount } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
-import type { BatchGuard, GuardVerdict } from '../produce/guards.ts';
+import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
@@ -63,7 +63,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     return this.#size;
   }
 
-  check({ body, topicId, logTimeMs }: AppliedEntry): GuardVerdict {
+  check({ body, topicId, logTimeMs }: GuardedBatch): GuardVerdict {
     const count = batchCount(body, 0);
     const table = this.#topics.get(topicId)?.table;
     this.#taken = 0;

@@ -148,6 +148,21 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.cancelled.unpack(cancelled);
   }
 
+  /** The log begins at `position` now. @param lost set if delayed messages before it were not copied: pairs [bucket, units] of the wheel */
+  trimmed(position: number, lost: readonly number[] | null): void {
+    const { featureLevel, relocated } = this.#ports;
+    // Lost timers cannot be read, so nothing releases their references.
+    if (featureLevel() >= FEATURE_LEVELS.v11) this.referenceCounts.forget((base) => base < position && !relocated.hasNamesIn(base));
+    if (lost === null) return;
+    if (this.wheel.canPass(lost)) this.wheel.drop(lost);
+    if (this.wheel.pending === 0) this.wheel.joinedRetries = 0;
+    for (let level = 1; level <= this.levels.count; level++) {
+      const begin = this.levels.known(level)?.logMinOffset ?? 0;
+      if (begin > this.levels.delivered(level)) this.levels.deliver(level, begin, position - 1);
+    }
+    this.#listener?.onLevelsChanged();
+  }
+
   // ---- new delayed messages, at apply --------------------------------------------------------------------------------------
 
   /** Whether a batch is due already when it is stored. Then it is not delayed at all. */
@@ -460,9 +475,9 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return done;
   }
 
-  /** @returns false if the queue was deleted meanwhile: its delayed messages are dropped */
+  /** @returns false if the queue was deleted meanwhile, or the batch is lost: these messages are dropped */
   #place(reference: DeliveryReference, position: number, logTimeMs: number): boolean {
-    const placed = this.#ports.placeReference(reference, position, logTimeMs) >= 0;
+    const placed = !this.#ports.relocated.isLost(reference.position) && this.#ports.placeReference(reference, position, logTimeMs) >= 0;
     if (placed) this.deliveredMessages += reference.count;
     else this.droppedMessages += reference.count;
     return placed;

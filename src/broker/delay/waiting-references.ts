@@ -12,6 +12,7 @@ import {
   unitAt,
 } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
+import { LogRanges, type Range } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
 import { type DeliveryReference, decodeReference, MAX_REFERENCES, REFERENCE_BYTES, WHOLE_BATCH } from '../references/delivery.ts';
 import type { Cancellations } from './cancellations.ts';
@@ -28,28 +29,19 @@ export interface WaitingUnit {
 /** A batch by the position at which it was stored first, with the size of its entry. */
 export type StoredBatch = Pick<DeliveryReference, 'position' | 'sizeBytes'>;
 
-/** Bytes of the log that are wanted for the i-th item of a list. */
-interface Range {
-  readonly i: number;
-  readonly position: number;
-  readonly sizeBytes: number;
-}
-
-/** Headers that are closer together than this are read from the files at once: one more read costs about as much as so many bytes. */
-const SPAN_GAP_BYTES = 16 * 1024;
-const SPAN_BYTES = 1024 * 1024;
-
 /** Size of the bytes that say what a unit delivers: a reference, or an entry's header. */
 const headBytes = (unit: WaitingUnit): number => (unit.sizeBytes === REFERENCE_BYTES ? REFERENCE_BYTES : ENTRY_HEADER_BYTES);
 
 /** Reads what the units of a waiting queue deliver, and to which queue, at the leader. Only entriesOf() reads bodies. */
 export class WaitingReferences {
+  readonly ranges: LogRanges;
   readonly #context: BrokerContext;
   readonly #reader: Reader;
 
   constructor(context: BrokerContext, reader: Reader) {
     this.#context = context;
     this.#reader = reader;
+    this.ranges = new LogRanges(context, reader);
   }
 
   /**
@@ -69,7 +61,7 @@ export class WaitingReferences {
     const found = (i: number, head: Uint8Array): void => {
       references[i] = this.#reference(units[i] as WaitingUnit, head);
     };
-    return this.#readCold(cold, found).then(() => references);
+    return this.ranges.readCold(cold, found).then(() => references);
   }
 
   /** Null if the bytes are not in memory, or damaged there. of() reports damage when the reference is needed. */
@@ -89,14 +81,14 @@ export class WaitingReferences {
     );
     // A half message has its time in its properties, whose size is in the header.
     const halves: Range[] = [];
-    await this.#readAll(headers, (i, header) => {
+    await this.ranges.read(headers, (i, header) => {
       times[i] = deliverAtOf(header);
       if ((batchFlags(header, 0) & BatchFlag.half) === 0) return;
       const { position: name, sizeBytes: entryBytes } = references[i] as DeliveryReference;
       const sizeBytes = Math.min(unitAt(0, 1) + batchPropertiesBytes(header, 0), entryBytes - ENTRY_HEADER_BYTES);
       halves.push({ i, position: this.#batchAt(name), sizeBytes });
     });
-    await this.#readAll(halves, (i, start) => {
+    await this.ranges.read(halves, (i, start) => {
       times[i] = timeOfDayOf(start);
     });
     return times;
@@ -106,7 +98,7 @@ export class WaitingReferences {
   async firstIdsOf(batches: readonly StoredBatch[]): Promise<number[][]> {
     const ids: number[][] = new Array(batches.length);
     const headers = batches.map(({ position: name }, i) => ({ i, position: this.#batchAt(name), sizeBytes: BATCH_HEADER_BYTES }));
-    await this.#readAll(headers, (i, header) => {
+    await this.ranges.read(headers, (i, header) => {
       const high = batchIdHigh(header, 0);
       ids[i] = [readU32(high, 0), readU32(high, 4), readU32(high, 8), batchIdLow(header, 0)];
     });
@@ -118,7 +110,7 @@ export class WaitingReferences {
     const { relocated } = this.#context.state;
     const ranges = batches.map(({ position: name, sizeBytes }, i) => ({ i, position: relocated.placeOf(name), sizeBytes }));
     const entries: Uint8Array[] = new Array(batches.length);
-    await this.#readAll(ranges, (i, bytes) => {
+    await this.ranges.read(ranges, (i, bytes) => {
       const { position } = ranges[i] as Range;
       entries[i] = this.#reader.asStored(this.#reader.verified(new Uint8Array(bytes), position), position);
     });
@@ -127,34 +119,6 @@ export class WaitingReferences {
 
   #batchAt(name: number): number {
     return this.#context.state.relocated.placeOf(name) + ENTRY_HEADER_BYTES;
-  }
-
-  async #readAll(ranges: readonly Range[], found: (i: number, bytes: Uint8Array) => void): Promise<void> {
-    const cold: Range[] = [];
-    for (const range of ranges) {
-      const bytes = this.#context.replica.readHot(range.position, range.sizeBytes);
-      if (bytes === null) cold.push(range);
-      else found(range.i, bytes);
-    }
-    await this.#readCold(cold, found);
-  }
-
-  /** Reads in log order, and neighbours together. */
-  async #readCold(ranges: Range[], found: (i: number, bytes: Uint8Array) => void): Promise<void> {
-    const at = (i: number): Range => ranges[i] as Range;
-    const end = (i: number): number => at(i).position + at(i).sizeBytes;
-    ranges.sort((a, b) => a.position - b.position);
-    for (let from = 0; from < ranges.length; ) {
-      const start = at(from).position;
-      let to = from + 1;
-      while (to < ranges.length && at(to).position - end(to - 1) <= SPAN_GAP_BYTES && end(to) - start <= SPAN_BYTES) to++;
-      const span = await this.#reader.readBytes(start, end(to - 1) - start);
-      do {
-        found(at(from).i, span.subarray(at(from).position - start, end(from) - start));
-        from++;
-        // The read ends at the end of a segment. Ranges after it are read separately.
-      } while (from < to && end(from) <= start + span.length);
-    }
   }
 
   #reference(unit: WaitingUnit, head: Uint8Array): DeliveryReference {

@@ -13,7 +13,7 @@ const REST_FACTOR = 20;
 /** A count that takes less is not reused, so a program sees the message that it has just sent. */
 const CHEAP_MS = 20;
 
-interface Count {
+export interface DelayedCount {
   readonly byTopicId: ReadonlyMap<number, number>;
   readonly isComplete: boolean;
 }
@@ -22,7 +22,7 @@ interface Count {
 export class DelayedCounts {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
-  #last: Promise<Count> | null = null;
+  #last: Promise<DelayedCount> | null = null;
   #validUntilMs = 0;
 
   constructor(context: BrokerContext, reader: Reader) {
@@ -30,14 +30,17 @@ export class DelayedCounts {
     this.#references = new WaitingReferences(context, reader);
   }
 
-  async of(topic: string): Promise<ResponseBody<'delayCount'>> {
-    const { clock, state } = this.#context;
-    if (this.#last === null || clock.monotonicMs() >= this.#validUntilMs) this.#last = this.#count();
-    const { byTopicId, isComplete } = await this.#last;
-    return { messages: byTopicId.get(state.topics.named(topic)?.id ?? -1) ?? 0, isComplete };
+  all(): Promise<DelayedCount> {
+    if (this.#last === null || this.#context.clock.monotonicMs() >= this.#validUntilMs) this.#last = this.#count();
+    return this.#last;
   }
 
-  async #count(): Promise<Count> {
+  async of(topic: string): Promise<ResponseBody<'delayCount'>> {
+    const { byTopicId, isComplete } = await this.all();
+    return { messages: byTopicId.get(this.#context.state.topics.named(topic)?.id ?? -1) ?? 0, isComplete };
+  }
+
+  async #count(): Promise<DelayedCount> {
     const { clock, leadership, state } = this.#context;
     const beganMs = clock.monotonicMs();
     const byTopicId = new Map<number, number>();

@@ -2,7 +2,7 @@
 
 import type { BrokerContext } from '../context.ts';
 import type { Checkpoint } from '../pop/checkpoints.ts';
-import type { ReadResult } from '../pull/reader.ts';
+import type { ReadResult } from '../pull/pull-result.ts';
 
 type Context = Pick<BrokerContext, 'metrics' | 'replica'>;
 

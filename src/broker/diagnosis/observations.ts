@@ -2,6 +2,7 @@ import type { Clock } from '../../io/clock.ts';
 import type { OldBacklog } from '../../protocol/operations/backlogs.ts';
 import type { HandlerError, UnreadTopic } from '../../protocol/operations/diagnosis.ts';
 import type { GroupState } from '../groups/state.ts';
+import { AttemptTable } from '../jobs/health/attempts.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { SkippedStarts } from '../offsets/skipped-starts.ts';
 import { RefusalTable } from '../refusals/refusal-table.ts';
@@ -21,6 +22,7 @@ const FAILED_QUIET_MS = 600_000;
 export class Observations implements Lifecycle {
   readonly filters: FilterWatch;
   memberFilters = new MemberFilters();
+  attempts: AttemptTable = new AttemptTable();
   readonly refusals: RefusalTable;
   /** By consumer group and topic. */
   readonly handlerErrors: Episodes<Omit<HandlerError, 'agoMs'>>;
@@ -36,6 +38,8 @@ export class Observations implements Lifecycle {
   unreadTopics: readonly UnreadTopic[] = [];
   /** Why the last check of retention did not trim the log; null: it did, or there was none. */
   retentionWait: Wait | null = null;
+  /** Retention is copying messages for a trim. */
+  isRelocating = false;
   /** At their last measurement, the disks had no room for pops. */
   disksStopWorkers = false;
   /** Expired messages that consumers have skipped. */
@@ -59,6 +63,7 @@ export class Observations implements Lifecycle {
   leadershipLost(): void {
     for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.unfair, this.skipped]) each.clear();
     this.memberFilters = new MemberFilters();
+    this.attempts = new AttemptTable();
     this.oldBacklogs = [];
     this.retentionWait = null;
     this.disksStopWorkers = false;

@@ -14,6 +14,7 @@ import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
 import { type GroupState, isSelfAssigned } from '../groups/state.ts';
 import { partlyReadTopics } from '../groups/subscribers.ts';
+import { noteHandlerError } from '../jobs/health/events.ts';
 import { isOutOfRoom } from '../pop/by-key/keyed-pops.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { dropsSeenBy } from '../retention/backlog/service.ts';
@@ -59,6 +60,7 @@ export class DiagnosisService {
 
   handlerFailed(session: Session, requestId: number, { group, topic, reason }: RequestBody<'groupHandlerError'>): void {
     this.#context.observations.handlerErrors.add(`${group} ${topic}`, { group, topic, reason, client: session.clientId });
+    noteHandlerError(this.#context, group, topic, reason);
     session.respond(Op.groupHandlerError, requestId, {});
   }
 

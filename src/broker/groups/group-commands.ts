@@ -3,6 +3,7 @@ import { dlqTopicOf, retryTopicOf } from '../../protocol/names.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { GroupControls } from '../controls/state.ts';
 import type { GroupBeginnings } from '../jobs/beginnings.ts';
+import type { NoteTable } from '../jobs/notes/state.ts';
 import type { WorkerGroups } from '../jobs/worker-groups.ts';
 import { StateLimits } from '../limits.ts';
 import type { PopTable } from '../pop/state.ts';
@@ -26,6 +27,7 @@ export interface GroupCommandPorts {
   readonly pop: PopTable;
   readonly workerGroups: WorkerGroups;
   readonly beginnings: GroupBeginnings;
+  readonly notes: NoteTable;
   readonly controls: GroupControls;
   readonly retries: Retries;
   readonly backlogs: Backlogs;
@@ -172,6 +174,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     const messages = own.reduce((sum, backlog) => sum + backlogs.countBefore(backlog, backlog.queue.nextOffset), 0);
     pop.forgetTopic(name, topic);
     this.#ports.beginnings.dropGroup(name, topicId);
+    this.#ports.notes.dropGroup(name, topicId);
     return resultOf(null, [groups.forgetTopic(group, topic), messages]);
   }
 
@@ -228,6 +231,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     pop.dropGroup(name);
     this.#ports.workerGroups.dropGroup(name);
     this.#ports.beginnings.dropGroup(name);
+    this.#ports.notes.dropGroup(name);
     this.#ports.locks.dropGroup(name);
     groups.delete(name);
     const retry = topics.named(retryTopicOf(name));

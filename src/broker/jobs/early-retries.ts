@@ -2,9 +2,10 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import type { BrokerContext } from '../context.ts';
-import { type Checkpoint, Phase } from '../pop/checkpoints.ts';
+import { type Checkpoint, Phase, type PhaseNumber } from '../pop/checkpoints.ts';
 import type { PopReceipt } from '../pop/commands.ts';
 import type { PopReceipts } from '../pop/pop-receipts.ts';
+import { isPostponed } from '../pop/postponed.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
@@ -18,7 +19,7 @@ const MAX_RUN_MS = 1_000;
 type Chosen = RequestBody<'jobRetriesRun'>['only'];
 
 /**
- * Makes retries due before their time. The command is that of a failure without a delay, so attempts and error stay. It names the
+ * Makes retries and postponed jobs due before their time. The command changes only the time, so attempts and error stay. It names the
  * checkpoint's id, and therefore cannot take a job from a worker that has got it meanwhile.
  */
 export class EarlyRetries {
@@ -50,6 +51,25 @@ export class EarlyRetries {
     if (isEarly && (await this.#start(topic, [[group, topic.id, queueId, waiting.id, offset]], key)) > 0) return true;
     const now = retry();
     return now !== undefined && this.#isDue(now);
+  }
+
+  /**
+   * @param offsets of jobs that workers may have returned for a time
+   * @returns whether it has made any of them due @throws LedgerError of a command
+   */
+  async runPostponed(group: string, { topic, queueId }: QueueState, offsets: readonly number[], key: RequestKey | null): Promise<boolean> {
+    const { replica, state } = this.#context;
+    const receipts = [...new Set(offsets)].flatMap((offset): PopReceipt[] => {
+      const checkpoint = state.pop.queue(group, topic.id, queueId)?.checkpointWith(offset);
+      return checkpoint !== undefined && isPostponed(checkpoint, replica.logTimeMs())
+        ? [[group, topic.id, queueId, checkpoint.id, offset]]
+        : [];
+    });
+    // Only the last command is remembered for the request. So a repeated one does what a lost leader has left undone.
+    const last = receipts.splice(-1);
+    let started = 0;
+    while (receipts.length > 0) started += await this.#start(topic, receipts.splice(0, PIECE), null, Phase.returned);
+    return started + (await this.#start(topic, last, key, Phase.returned)) > 0;
   }
 
   /** @param upTo newestId at the start @param only default: all @throws LedgerError of a command */
@@ -93,13 +113,16 @@ export class EarlyRetries {
   }
 
   /** @param receipts of one group @returns the number of those that were still valid */
-  async #start(topic: TopicState, receipts: readonly PopReceipt[], key: RequestKey | null): Promise<number> {
+  async #start(
+    topic: TopicState,
+    receipts: readonly PopReceipt[],
+    key: RequestKey | null,
+    phase: PhaseNumber = Phase.failed,
+  ): Promise<number> {
     const group = receipts[0]?.[0];
     if (group === undefined) return 0;
     const propose = (receipt: PopReceipt): Promise<ErrorCode | null> =>
-      new Promise((done) =>
-        this.#commands.propose({ type: 'popChangePhase', receipt, invisibleMs: 0, phase: Phase.failed }, done, [], { key }),
-      );
+      new Promise((done) => this.#commands.propose({ type: 'popChangePhase', receipt, invisibleMs: 0, phase }, done, [], { key }));
     const errors = await Promise.all(receipts.map(propose));
     this.#receipts.hastened(topic.name, group);
     const error = errors.find((each) => each !== null && each !== 'RECEIPT_EXPIRED') ?? null;

@@ -1,14 +1,24 @@
 import { assert } from '../../base/assert.ts';
-import { readU32 } from '../../base/bytes.ts';
+import { readU32, readU53 } from '../../base/bytes.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { type JobState, REASON_NOT_RETAINED } from '../../protocol/operations/jobs.ts';
+import { type JobFailure, type JobState, MAX_LISTED_FAILURES, REASON_NOT_RETAINED } from '../../protocol/operations/jobs.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
-import { isIntactEntry, type Reader } from '../pull/reader.ts';
+import { isIntactEntry } from '../pull/intact-entries.ts';
+import { LogRanges } from '../pull/log-ranges.ts';
+import type { Reader } from '../pull/reader.ts';
+import type { Reason } from '../references/stored-reason.ts';
+import { LetterReasons } from '../retries/letter-reasons.ts';
 import { decodeCommand } from '../state/commands.ts';
+import { failureHash } from './failure-hash.ts';
+import type { TracerParts } from './trace.ts';
 
 /** More than any `popFail` entry has, so one read of the files is enough. */
 const MAX_ENTRY_BYTES = 4_096;
+
+export type Failure = Pick<JobState, 'consumer' | 'reason'>;
 
 interface Parts {
   readonly context: BrokerContext;
@@ -20,15 +30,73 @@ interface Parts {
  * position. So they survive a change of leader, and cost a snapshot one number.
  * @param position undefined: no error was reported @throws LedgerError REPAIRING
  */
-export async function failureAt(parts: Parts, position: number | undefined): Promise<Pick<JobState, 'consumer' | 'reason'>> {
+export async function failureAt(parts: Parts, position: number | undefined): Promise<Failure> {
   if (position === undefined) return {};
   const entry = await entryAt(parts, position);
   if (entry === null) return { reason: REASON_NOT_RETAINED };
   const decoded = decodeCommand(entry.subarray(ENTRY_HEADER_BYTES));
   const command = decoded.type === 'once' ? decoded.command : decoded;
   assert(command.type === 'popFail', 'a checkpoint has the position of its failure');
-  return { reason: command.reason, ...(command.member !== '' && { consumer: command.member }) };
+  return failureOf(command);
 }
+
+/** The failed attempts of one job, newest first. The index has only hashes, so each hit is compared. @throws LedgerError REPAIRING */
+export async function failuresOf(
+  { ids, entries }: Pick<TracerParts, 'ids' | 'entries'>,
+  topicId: number,
+  job: RequestBody<'jobFailures'>,
+): Promise<JobFailure[]> {
+  const hash = failureHash(job.group, job.queueId, job.offset);
+  const failures: JobFailure[] = [];
+  for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null && failures.length < MAX_LISTED_FAILURES; ) {
+    const max = MAX_LISTED_FAILURES - failures.length;
+    const { positions, restBefore } = await ids.findKey(topicId, hash, {
+      fromTimeMs: 0,
+      toTimeMs: Number.MAX_SAFE_INTEGER,
+      beforePosition,
+      max,
+    });
+    for (const position of positions) {
+      const entry = await entries.at(position);
+      if (entry?.[Entry.type] !== EntryType.command) continue;
+      const decoded = decodeCommand(entry.subarray(ENTRY_HEADER_BYTES));
+      const command = decoded.type === 'once' ? decoded.command : decoded;
+      if (command.type !== 'popFail') continue;
+      const [group, ofTopic, queueId, , offset] = command.receipt;
+      if (group === job.group && ofTopic === topicId && queueId === job.queueId && offset === job.offset)
+        failures.push({ timeMs: readU53(entry, Entry.logTimeMs), worker: command.member, reason: command.reason });
+    }
+    beforePosition = restBefore;
+  }
+  return failures;
+}
+
+/** Reads the errors of a group's dead letters. Use one object for one request: it keeps what it has read for the next letters. */
+export class LetterFailures {
+  readonly #reasons: LetterReasons;
+  readonly #group: string;
+  readonly #perRead: number;
+  #known: { readonly from: number; readonly to: number; readonly reasons: ReadonlyMap<number, Reason> } | null = null;
+
+  /** @param perRead letters that are read together: the wanted one, and older ones */
+  constructor({ context, reader }: Parts, group: string, perRead = 1) {
+    this.#reasons = new LetterReasons(context, new LogRanges(context, reader));
+    this.#group = group;
+    this.#perRead = perRead;
+  }
+
+  /** @throws LedgerError REPAIRING */
+  async at(offset: number): Promise<Failure> {
+    if (this.#known === null || offset < this.#known.from || offset >= this.#known.to) {
+      const [from, to] = [Math.max(0, offset + 1 - this.#perRead), offset + 1];
+      this.#known = { from, to, reasons: await this.#reasons.between(this.#group, from, to) };
+    }
+    const why = this.#known.reasons.get(offset);
+    return why === undefined ? {} : failureOf(why);
+  }
+}
+
+const failureOf = ({ member, reason }: Reason): Failure => ({ reason, ...(member !== '' && { consumer: member }) });
 
 /** @returns null if retention has deleted it */
 async function entryAt({ context, reader }: Parts, position: number): Promise<Uint8Array | null> {

@@ -8,7 +8,7 @@ import type { BrokerStateMachine } from '../state/state-machine.ts';
 import { type QueueState, queueKey } from '../topics/state.ts';
 import type { Sighting, Trace } from './trace.ts';
 
-/** A state as the tables have it. `failures.ts` exchanges the position for the error. */
+/** A state as the tables have it. `failures.ts` reads the error of a failed attempt or a dead letter. */
 export interface State extends Omit<JobState, 'group'> {
   readonly failurePosition?: number;
 }
@@ -86,18 +86,15 @@ export class JobStates {
 
   /** The state at a place in the group's dead letters. */
   deadLetter(group: string, letter: Pick<Sighting, 'queue' | 'offset' | 'attempts'>): State {
-    const { brokerName, deadLetterReasons, retries } = this.#context.state;
+    const { brokerName, retries } = this.#context.state;
     const offset = letter.offset as number;
     if (offset < letter.queue.minOffset) return { state: 'deadLetter', attempts: letter.attempts };
-    const [why] = deadLetterReasons.of(group, offset, offset + 1);
     const [mark] = retries.marks(group, offset, offset + 1);
     if (mark?.replays === 0) return { state: 'removed' };
     return {
       state: 'deadLetter',
       attempts: letter.attempts,
       letter: { brokerName, offset, replays: mark?.replays ?? 0 },
-      ...(why !== undefined && { reason: why.reason }),
-      ...(why !== undefined && why.member !== '' && { consumer: why.member }),
     };
   }
 }

@@ -23,12 +23,16 @@ export class Readership {
     return workerGroups.has(group) || this.#consumers.of(group).length > 0 || controls.isLimited(group);
   }
 
+  reads(name: string, topic: TopicState): boolean {
+    const group = this.#context.state.groups.named(name);
+    return (group !== undefined && reads(group, topic)) || this.#pops(name, topic);
+  }
+
   /** Every message would seem to wait for a group without offsets, such as a mistyped one. @throws LedgerError GROUP_NOT_FOUND, BAD_NAME */
   checkReads(name: string, topic: TopicState): void {
     checkUserGroupName(name);
-    const { groups, brokerName } = this.#context.state;
-    const group = groups.named(name);
-    if ((group !== undefined && reads(group, topic)) || this.#pops(name, topic)) return;
+    if (this.reads(name, topic)) return;
+    const { brokerName } = this.#context.state;
     const cause = `no consumer group ${JSON.stringify(name)} reads ${topic.name} in broker group ${brokerName}`;
     throw new LedgerError('GROUP_NOT_FOUND', `${cause}: check the name, or start its first consumer. Broadcasting groups have no jobs`);
   }
@@ -40,7 +44,7 @@ export class Readership {
   }
 
   noWorkers(group: string, topic: TopicState): LedgerError {
-    const cause = `consumer group ${group} reads ${topic.name} as a stream, so the brokers cannot list or start its attempts`;
+    const cause = `consumer group ${group} reads ${topic.name} as a stream, so the brokers cannot list, start or remove its jobs`;
     return new LedgerError('GROUP_MODE_CONFLICT', `${cause}: \`ledgermq group describe ${group}\` shows its progress`);
   }
 

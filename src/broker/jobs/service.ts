@@ -1,10 +1,10 @@
+import { sleep } from '../../io/waits.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { parseMessageId } from '../../protocol/message-id.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
-import { isUnfinished, type JobState, MAX_JOB_GROUPS } from '../../protocol/operations/jobs.ts';
+import { isUnfinished, type JobState, MAX_JOB_GROUPS, type NotedState } from '../../protocol/operations/jobs.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
-import { StateLimits } from '../limits.ts';
 import { placeOf } from '../pop/pop-queue.ts';
 import type { PopService } from '../pop/service.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
@@ -12,23 +12,31 @@ import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { EarlyRetries } from './early-retries.ts';
-import { failureAt } from './failures.ts';
+import { failureAt, failuresOf, LetterFailures } from './failures.ts';
 import { JobStates, sightingsFor } from './job-state.ts';
+import { NoteService } from './notes/service.ts';
 import { Readership } from './readership.ts';
 import { WorkerRegistration } from './registration.ts';
+import { tooManyRemoved } from './removal/removals.ts';
+import { restingWith } from './resting-keys.ts';
 import { type Sighting, Tracer, type TracerParts } from './trace.ts';
 
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_RUNNING = 256;
+/** A worker has a job with `after` for a moment whenever it looks at the earlier ones. A removal waits for that, with these pauses. */
+const FIRST_LOOK_MS = 15;
+const LAST_LOOK_MS = 240;
 
 /** These are true also of a group that has not begun yet, or was deleted. */
 const STATES_WITHOUT_READING: ReadonlySet<JobState['state']> = new Set(['delayed', 'removed', 'deadLetter']);
 
 type Job = RequestBody<'jobState'>;
+type Removal = RequestBody<'jobRemove'>;
 
 export interface JobParts extends TracerParts {
   readonly commands: PendingCommands;
   readonly pops: PopService;
+  refusesSends(): boolean;
 }
 
 /**
@@ -48,6 +56,7 @@ export class JobService {
   readonly #retries: EarlyRetries;
   #running = 0;
   readonly registration: WorkerRegistration;
+  readonly notes: NoteService;
 
   constructor(parts: JobParts) {
     this.#parts = parts;
@@ -55,6 +64,7 @@ export class JobService {
     this.#tracer = new Tracer(parts);
     this.#states = new JobStates(parts.context, parts.pops.registry);
     this.#readership = new Readership(parts.context, parts.pops.registry);
+    this.notes = new NoteService({ ...parts, tracer: this.#tracer, states: this.#states, readership: this.#readership });
     this.#retries = new EarlyRetries(parts.context, parts.commands, parts.pops.receipts);
   }
 
@@ -71,14 +81,21 @@ export class JobService {
       );
       if (states === null) return { hasMore: false };
       if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state))) this.#readership.checkReads(group, topic);
-      const explained: JobState[] = [];
+      const explained: NotedState[] = [];
       for (const { failurePosition, ...state } of states) {
         // An error may quote its message.
         const mayRead = access.mayRead(viewer, name);
-        explained.push({ ...state, ...(mayRead && (await failureAt(this.#parts, failurePosition))) });
+        const failure = mayRead && (await failureAt(this.#parts, failurePosition));
+        const ofLetter = state.letter && (await new LetterFailures(this.#parts, state.group).at(state.letter.offset));
+        explained.push({ ...state, ...ofLetter, ...failure, ...(mayRead && (await this.notes.of(topic, id, state))) });
       }
       return { groups: explained, hasMore: groups.length > MAX_JOB_GROUPS };
     });
+  }
+
+  /** @throws LedgerError TOPIC_NOT_FOUND, BUSY, REPAIRING */
+  failures(job: RequestBody<'jobFailures'>): Promise<ResponseBody<'jobFailures'>> {
+    return this.#serve(job.topic, async ({ id }) => ({ failures: await failuresOf(this.#parts, id, job) }));
   }
 
   /** Whether the group will certainly not get the message again by itself. @throws as Tracer.follow() */
@@ -87,19 +104,26 @@ export class JobService {
   }
 
   /** @returns false if the job has ended in another way, or is not here @throws LedgerError JOB_RUNNING, GROUP_MODE_CONFLICT, TOO_MANY */
-  remove(job: Job): Promise<boolean> {
-    return this.#serve(job.topic, (topic) =>
-      this.#remove(topic, job).catch((error: unknown) => {
-        // Its delay has ended since the search, so it is in its queue now.
-        if (error instanceof LedgerError && error.code === 'ALREADY_DELIVERED') return this.#remove(topic, job);
-        throw error;
-      }),
-    );
+  remove(job: Removal): Promise<boolean> {
+    const { clock, state } = this.#parts.context;
+    return this.#serve(job.topic, async (topic) => {
+      for (let waitMs = FIRST_LOOK_MS; ; waitMs *= 2) {
+        try {
+          return await this.#remove(topic, job);
+        } catch (error) {
+          const code = error instanceof LedgerError ? error.code : null;
+          // Its delay has ended since the search, so it is in its queue now.
+          if (code === 'ALREADY_DELIVERED') return this.#remove(topic, job);
+          if (code !== 'JOB_RUNNING' || waitMs > LAST_LOOK_MS || !state.notes.isMarked(job.group, topic.id)) throw error;
+          await sleep(clock, waitMs);
+        }
+      }
+    });
   }
 
-  /** @returns false if the job is neither delayed nor a retry @throws LedgerError GROUP_MODE_CONFLICT, and as DelayService.runEarly() */
+  /** @returns false if the job does not wait for a time @throws LedgerError GROUP_MODE_CONFLICT, and as DelayService.runEarly() */
   run(job: Job, key: RequestKey | null): Promise<boolean> {
-    const { commands, delays } = this.#parts;
+    const { commands, context, delays, reader } = this.#parts;
     return this.#serve(job.topic, async (topic) => {
       const places = commands.answerOf(key) === null ? await this.#placesOf(topic, job) : [];
       // An earlier attempt of this request may also have been applied during the search.
@@ -107,10 +131,20 @@ export class JobService {
       const place = places.find(({ state }) => state === 'retrying' || state === 'delayed');
       if (place === undefined) {
         if (places.length > 0) this.#readership.checkReads(job.group, topic);
-        return false;
+        const { queue, offset = null } = places.find(({ state }) => state === 'waiting') ?? {};
+        if (queue?.topic !== topic || offset === null) return false;
+        const resting = await restingWith(context, reader, job.group, queue, offset);
+        return this.#retries.runPostponed(job.group, queue, [...resting, offset], key);
       }
       if (place.queue.topic !== topic) throw this.#readership.noWorkers(job.group, topic);
-      return place.offset === null ? delays.runEarly(job.id, topic, key) : this.#retries.runOne(job.group, place.queue, place.offset, key);
+      if (place.offset === null) return delays.runEarly(job.id, topic, key);
+      await this.#retries.runPostponed(
+        job.group,
+        place.queue,
+        await restingWith(context, reader, job.group, place.queue, place.offset),
+        null,
+      );
+      return this.#retries.runOne(job.group, place.queue, place.offset, key);
     });
   }
 
@@ -138,9 +172,9 @@ export class JobService {
     );
   }
 
-  async #remove(topic: TopicState, job: Job): Promise<boolean> {
+  async #remove(topic: TopicState, job: Removal): Promise<boolean> {
     const places = await this.#placesOf(topic, job);
-    if (places.some(({ state }) => state === 'inProgress')) throw this.#refusal('JOB_RUNNING', job);
+    if (job.force !== true && places.some(({ state }) => state === 'inProgress')) throw this.#refusal('JOB_RUNNING', job);
     let isRemoved = places.some(({ state }) => state === 'removed');
     for (const { queue, offset } of places.filter(isUnfinished)) {
       if (queue.topic !== topic) throw this.#refusal('GROUP_MODE_CONFLICT', job);
@@ -150,13 +184,13 @@ export class JobService {
     return isRemoved;
   }
 
-  async #removeAt(job: Job, queue: QueueState, offset: number): Promise<boolean> {
+  async #removeAt(job: Removal, queue: QueueState, offset: number): Promise<boolean> {
     const { commands, pops } = this.#parts;
     const { group } = job;
     // Members would get the job nevertheless, and a group without any may just be restarting them.
     if (!this.#readership.isOfWorkers(group)) throw this.#refusal('GROUP_MODE_CONFLICT', job);
     const error = await new Promise<ErrorCode | null>((done) =>
-      commands.propose({ type: 'popRemove', ...placeOf(group, queue), offset }, done),
+      commands.propose({ type: job.force === true ? 'popRevoke' : 'popRemove', ...placeOf(group, queue), offset }, done),
     );
     if (error === 'MESSAGE_NOT_FOUND') return false;
     if (error !== null) throw this.#refusal(error, job);
@@ -169,7 +203,7 @@ export class JobService {
     const { brokerName } = context.state;
     const causes: Partial<Record<ErrorCode, string>> = {
       GROUP_MODE_CONFLICT: `a job can be removed only for a group of workers, and consumer group ${group} is none at broker group ${brokerName}: check the name, or register it with \`ledgermq topic create ${topic} --workers ${group}\``,
-      TOO_MANY: `broker group ${brokerName} keeps at most ${StateLimits.maxRemovedJobs} removed jobs that their groups have not passed, and ${topic} has used up its share: let the workers catch up, or skip the backlog with \`ledgermq group reset-offset\``,
+      TOO_MANY: tooManyRemoved(context.state, topic),
     };
     return code in causes ? new LedgerError(code, causes[code]) : refusalError(context, code, { topic, group, messageId: id });
   }

@@ -2,13 +2,16 @@ import { readU32, readU53 } from '../../base/bytes.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import { LedgerError } from '../../protocol/errors.ts';
+import { halfDelayOf } from '../../protocol/half-delay.ts';
 import type { MessageId } from '../../protocol/message-id.ts';
 import { dlqTopicOf, isDlqTopic, isRetryTopic } from '../../protocol/names.ts';
 import { Property } from '../../protocol/properties.ts';
-import { BATCH_HEADER_BYTES } from '../../protocol/record-batch.ts';
+import { BATCH_HEADER_BYTES, batchFlags } from '../../protocol/record-batch.ts';
+import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { timeOfDayOf } from '../delay/clock-wait.ts';
 import type { DelayService } from '../delay/service.ts';
+import { DELAY_FLAGS } from '../delay/state.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Reader } from '../pull/reader.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
@@ -45,6 +48,12 @@ export interface Trace {
   readonly sightings: readonly Sighting[];
   /** false: its batch has too many references, so sightings may be missing. */
   readonly isComplete: boolean;
+  /** Position of the last entry that stored or replayed it; −1 if the log has only copies that retention has made. */
+  readonly storedPosition: number;
+  /** The group whose workers store its result. */
+  readonly resultGroup: string | undefined;
+  /** It has no place yet, because its transaction has not ended. */
+  readonly isInTransaction: boolean;
 }
 
 /** An entry that has the message: the one that stored it, a replay, or a copy that retention has made. */
@@ -83,13 +92,17 @@ export class Tracer {
    * @throws LedgerError NOT_READY, REPAIRING
    */
   follow<T>(topic: TopicState, id: MessageId, groups: readonly string[], judge: (trace: Trace) => T): Promise<T> {
+    const { halfMessages } = this.#parts.context.state.transactions;
     const look = async (): Promise<T> => {
       const all = await this.#entriesWith(topic, id);
       await this.#readReferences(all);
       for (let looks = 0; looks < MAX_LOOKS; looks++) {
         const sightings: Sighting[] = [];
         for (const stored of all) sightings.push(...(await this.#sightingsOf(stored, groups)));
-        const verdict = judge({ topic, sightings, isComplete: all.every(({ read }) => read.size < MAX_REFERENCES) });
+        const isInTransaction = all.some(({ entry }) => halfMessages.get(readU53(entry, Entry.position)) !== undefined);
+        const isComplete = all.every(({ read }) => read.size < MAX_REFERENCES);
+        if (sightings.length === 0 && isComplete) sightings.push(...all.flatMap((stored) => this.#pastCancellation(stored)));
+        const verdict = judge({ topic, sightings, isComplete, isInTransaction, ...originOf(all) });
         if ((await this.#readReferences(all)) === 0) return verdict;
       }
       throw new LedgerError('NOT_READY', 'the message is retried faster than its state can be read; try again');
@@ -163,6 +176,22 @@ export class Tracer {
     ];
   }
 
+  /**
+   * For a message that is seen nowhere. The state forgets a cancellation at the due time. But while the log has the entry that stored a
+   * delayed message, it also has any delivery of it. So one without a delivery and without a timer was cancelled.
+   */
+  #pastCancellation({ entry, index, references }: Stored): Sighting[] {
+    const batch = entry.subarray(ENTRY_HEADER_BYTES);
+    const queue = this.#parts.delays.queueOf(entry);
+    if (queue === undefined || entry[Entry.type] === EntryType.relocated) return [];
+    const isCommitted = [...references.values()].some(({ topicId }) => topicId === queue.topic.id);
+    const hadTimer = halfDelayOf(batch) === null ? (batchFlags(batch, 0) & DELAY_FLAGS) !== 0 : isCommitted;
+    if (!hadTimer) return [];
+    return [
+      { ...propertiesOf(batch, index), queue, offset: null, timeMs: readU53(entry, Entry.logTimeMs), attempts: 0, isCancelled: true },
+    ];
+  }
+
   /** The queues that a reference may have gone to. That of a popped message's dead letter does not name it: apply has chosen the queue. */
   *#targetsOf({ topicId, queueId, attempts }: DeliveryReference, groups: readonly string[]): Generator<QueueState> {
     const { topics } = this.#parts.context.state;
@@ -184,18 +213,26 @@ async function placeIn(
   // A purged dead letter is found, too. Without it, the job would pass for finished.
   const findsDeleted = isDlqTopic(queue.topic.name);
   const units = await unitAt(queue, position, findsDeleted ? 0 : queue.logMinOffset);
-  const copy = units === null ? queue.retained?.unitOfReference(position) : null;
+  const copy = units === null ? await queue.copyOf(position) : null;
   const [baseOffset, timeMs] = [units?.baseOffset[0] ?? copy?.baseOffset, units?.logTimeMs[0] ?? copy?.logTimeMs];
   if (baseOffset === undefined || timeMs === undefined) return null;
   if (baseOffset + distance < queue.minOffset && !findsDeleted) return null;
   return { queue, offset: baseOffset + distance, timeMs };
 }
 
+function originOf(all: readonly Stored[]): Pick<Trace, 'storedPosition' | 'resultGroup'> {
+  const positions = all.map(({ entry }) => (entry[Entry.type] === EntryType.relocated ? -1 : readU53(entry, Entry.position)));
+  const groups = all.map(({ entry, index }) => propertyOf(entry.subarray(ENTRY_HEADER_BYTES), index, Property.keepResult));
+  return { storedPosition: Math.max(-1, ...positions), resultGroup: groups.find((group) => group !== undefined) };
+}
+
+function propertyOf(batch: Uint8Array, index: number, name: string): string | undefined {
+  const bytes = findMessageProperty(batch, index, name);
+  return bytes === null ? undefined : DECODER.decode(bytes);
+}
+
 function propertiesOf(batch: Uint8Array, index: number): Pick<Sighting, 'expiresAtMs' | 'isReplay' | 'onlyGroup'> {
-  const textOf = (name: string): string | undefined => {
-    const bytes = findMessageProperty(batch, index, name);
-    return bytes === null ? undefined : DECODER.decode(bytes);
-  };
+  const textOf = (name: string): string | undefined => propertyOf(batch, index, name);
   const expires = textOf(Property.expiresAtMs) ?? '';
   return {
     expiresAtMs: /^\d{1,15}$/.test(expires) ? Number(expires) : Number.POSITIVE_INFINITY,

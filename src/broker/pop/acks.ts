@@ -5,6 +5,7 @@ import { refuse } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PopGate } from '../controls/pop-gate.ts';
 import { noteAttemptEnd } from '../diagnosis/job-times.ts';
+import { noteFinished } from '../jobs/health/events.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
@@ -27,12 +28,14 @@ interface Parts {
   readonly parked: ParkedPops;
 }
 
-/** Either form of the request. */
-interface Acks {
+/** Any request that acknowledges. */
+export interface Acks {
   readonly group: string;
   readonly topic: string;
   readonly ranges: readonly PopRange[];
   readonly mayWait: boolean;
+  /** The command needs an entry of its own. */
+  readonly isAlone?: boolean;
   command(topicId: number): PlainCommand;
   respond(results: readonly number[]): void;
 }
@@ -59,7 +62,7 @@ export class PopAcks {
   }
 
   single(session: Session, requestId: number, { group, topic, receipts }: RequestBody<'popAck'>, key: RequestKey | null): void {
-    this.#acknowledge(session, requestId, key, {
+    this.acknowledge(session, requestId, key, {
       group,
       topic,
       ranges: receipts.map(({ queueId, checkpoint, offset }) => [queueId, checkpoint, offset, 1]),
@@ -80,7 +83,7 @@ export class PopAcks {
       return;
     }
     const ranges = request.ranges.map(({ queueId, checkpoint, offset, count }): PopRange => [queueId, checkpoint, offset, count]);
-    this.#acknowledge(session, requestId, key, {
+    this.acknowledge(session, requestId, key, {
       group,
       topic,
       ranges,
@@ -90,7 +93,7 @@ export class PopAcks {
     });
   }
 
-  #acknowledge(session: Session, requestId: number, key: RequestKey | null, acks: Acks): void {
+  acknowledge(session: Session, requestId: number, key: RequestKey | null, acks: Acks): void {
     const { context, commands, gathered, gate, parked } = this.#parts;
     const { group, topic } = acks;
     let isPending = true;
@@ -114,7 +117,7 @@ export class PopAcks {
       return;
     }
     const held = this.#held(acks, topicId);
-    if (!gate.limitsConcurrency(group, topic) && !held.some(({ queue }) => KeyIndex.of(queue) !== null)) {
+    if (acks.isAlone !== true && !gate.limitsConcurrency(group, topic) && !held.some(({ queue }) => KeyIndex.of(queue) !== null)) {
       const isOrdered = context.state.controls.of(group)?.settings.order !== undefined;
       gathered.propose(acks.command(topicId), done, [], { key, mayWait: acks.mayWait && !isOrdered });
       return;
@@ -135,6 +138,7 @@ export class PopAcks {
       if (queue === undefined || checkpoint === undefined) continue;
       const holder = registry.holderOf(checkpoint);
       if (holder !== undefined) holder.acknowledged += count;
+      noteFinished(context, group, topicId, count, holder);
       noteAttemptEnd(context, group, checkpoint, count);
       held.push({ queue, checkpoint, from: Math.max(offset, checkpoint.baseOffset), to: Math.min(offset + count, checkpoint.endOffset) });
     }

@@ -2,7 +2,7 @@ import { popHeadroomBytes } from '../../protocol/frame.ts';
 import type { PopDelivery } from '../../protocol/operations/pops.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
-import type { ReadResult } from '../pull/reader.ts';
+import type { ReadResult } from '../pull/pull-result.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import { inOrder } from './by-key/pop-order.ts';
 import type { Checkpoint } from './checkpoints.ts';
@@ -18,7 +18,12 @@ export function sendNothing({ session, requestId }: OpenPop): void {
 }
 
 /** @param given the checkpoint of the first part; undefined if it has ended while they were read */
-export function sendMessages({ metrics, state }: BrokerContext, pop: OpenPop, parts: readonly Part[], given: Checkpoint | undefined): void {
+export function sendMessages(
+  { clock, metrics, state }: BrokerContext,
+  pop: OpenPop,
+  parts: readonly Part[],
+  given: Checkpoint | undefined,
+): void {
   const { session, requestId, asked } = pop;
   const [first, ...more] = parts.map(
     ({ queue, messages, read }): PopDelivery => ({ queueId: queue.queueId, ...messages, batches: read.batches }),
@@ -35,6 +40,8 @@ export function sendMessages({ metrics, state }: BrokerContext, pop: OpenPop, pa
     ...(hasRanges && { hasRanges }),
     ...(isolate && { isolate }),
     ...(byKey && { byKey }),
+    ...(asked.knowsFlat === true && { isFlat: true }),
+    ...(asked.isTimed === true && { servedInMs: Math.ceil(clock.monotonicMs() - pop.arrivedMs) }),
     ...notice,
   };
   const { raw, headroomBytes, messages } = joined(parts.map(({ read }) => read));

@@ -1,7 +1,7 @@
 import type { QueueState, TopicState } from '../topics/state.ts';
 import type { Room, Take } from './plans.ts';
 
-/** A read covers this many batches at most, and each message may be one. */
+/** Any read covers this many batches, and each message may be one. */
 const MAX_TAKE = 512;
 
 interface Size {
@@ -22,7 +22,7 @@ export class Arrivals {
   /** In log order. */
   #batches: Batch[] = [];
   readonly #byTopic = new Map<TopicState, Map<QueueState, Size>>();
-  /** Index of the last batch that the forecast leaves out, for topics with priorities. */
+  /** Index of the last batch that the forecast leaves out. */
   #missed = new WeakMap<TopicState, number>();
   #appliedIndex = 0;
 
@@ -35,6 +35,11 @@ export class Arrivals {
     return this.#byTopic.get(topic)?.keys() ?? [];
   }
 
+  /** The offset at which a queue is going to end. */
+  endOf(queue: QueueState): number {
+    return queue.nextOffset + (this.#byTopic.get(queue.topic)?.get(queue)?.messages ?? 0);
+  }
+
   add(batch: Batch): void {
     const { queue, messages, bytes } = batch;
     const queues = this.#byTopic.get(queue.topic) ?? new Map<QueueState, Size>();
@@ -45,13 +50,14 @@ export class Arrivals {
     this.#batches.push(batch);
   }
 
-  /** Notes a batch that is left out. Until it is applied, a take could overtake it with messages of a lower priority. */
+  /** Notes a batch that is left out. Until it is applied, a take could overtake it with a lower priority, or out of turn. */
   miss(topic: TopicState, index: number): void {
-    if (topic.priorities > 0) this.#missed.set(topic, index);
+    this.#missed.set(topic, index);
   }
 
-  mayOvertake(topic: TopicState): boolean {
-    return (this.#missed.get(topic) ?? 0) > this.#appliedIndex;
+  /** Whether the forecast has all proposed batches of the topic. */
+  isComplete(topic: TopicState): boolean {
+    return (this.#missed.get(topic) ?? 0) <= this.#appliedIndex;
   }
 
   applied(appliedIndex: number): void {

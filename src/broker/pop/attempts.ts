@@ -3,7 +3,7 @@ import { MAX_POP_MESSAGES, type PopRequest } from '../../protocol/operations/pop
 import type { BrokerContext } from '../context.ts';
 import type { Permit } from '../controls/pop-gate.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { ReadResult } from '../pull/reader.ts';
+import type { ReadResult } from '../pull/pull-result.ts';
 import type { CommandOf, PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import { forgetPops } from './abandoned-pops.ts';
@@ -173,7 +173,8 @@ export class PopAttempts {
   /** Takes messages whose sends are not committed yet. */
   #takeAhead({ pop, reservation, reserve, done }: Attempt, takes: readonly Take[]): void {
     for (const { queue, from, count } of takes) (queue === reservation.queue ? reservation : reserve(queue)).holdUpTo(from + count);
-    this.#parts.deliveries.proposeAhead(pop, takes, done);
+    const { deliveries, keyed } = this.#parts;
+    deliveries.proposeAhead(pop, takes, isKeyed(pop.request) ? keyed.followTakes(pop.request.group, takes, done) : done);
   }
 
   /** Delivers messages that are visible again, or makes dead letters of them (redelivery.ts). @param choice in a fair group */

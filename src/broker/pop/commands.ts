@@ -198,6 +198,8 @@ export const POP_COMMANDS = {
     queueId: number,
     offset: number,
   }),
+  /** The same, even if a consumer has it. */
+  popRevoke: command(252, FEATURE_LEVELS.v11, { group: text, topicId: number, queueId: number, offset: number }),
   /** Ends a checkpoint that has had all its attempts. The references place its messages in the group's dead letters. */
   popBury: command(54, FEATURE_LEVELS.v3, {
     group: text,
@@ -205,7 +207,7 @@ export const POP_COMMANDS = {
     queueId: number,
     checkpoint: number,
   }),
-  /** The same, with the reason of the last attempt and the client that reported it. */
+  /** The same below feature level 11, with the reason of the last attempt and the client that reported it. */
   popBuryFor: command(161, FEATURE_LEVELS.v7, {
     group: text,
     topicId: number,
@@ -213,5 +215,9 @@ export const POP_COMMANDS = {
     checkpoint: number,
     member: text,
     reason: text,
+  }),
+  /** Ends a message that its consumer has given up. The reference places it in the group's dead letters, unless retention has deleted it. */
+  popGiveUp: command(105, FEATURE_LEVELS.v11, {
+    receipt: field<PopReceipt>(),
   }),
 };

@@ -1,5 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import { MAX_LISTED_TOPICS, POP_CONSUMER_SILENCE_MS, type PopConsumerKind, type PopRequest } from '../../protocol/operations/pops.ts';
+import { Streak } from '../jobs/health/attempts.ts';
 import type { Session } from '../session.ts';
 import type { Checkpoint, Delivery } from './checkpoints.ts';
 import type { PopQueue } from './pop-queue.ts';
@@ -29,6 +30,8 @@ export class KnownConsumer {
   delivered = 0;
   acknowledged = 0;
   expired = 0;
+  /** First attempts that have failed since its last acknowledgement. */
+  readonly failures: Streak = new Streak();
   /** The last suspect that it got (redelivery.ts). */
   suspect: { readonly queue: PopQueue; readonly offset: number } | null = null;
   /** The delivery of a suspect is proposed. */
@@ -60,7 +63,7 @@ export class KnownConsumer {
 
 /**
  * The pop consumers of each group, and which of them has each delivery. This is only the leader's memory: a new leader learns of a
- * consumer with its next pop, and of its deliveries when it changes their invisible time.
+ * consumer with its next pop or renewal, and of its deliveries when it renews them.
  */
 export class ConsumerRegistry {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -87,6 +90,15 @@ export class ConsumerRegistry {
     if (consumer.topics.size < MAX_LISTED_TOPICS) consumer.topics.add(topic);
     this.#expect(consumer, consumer.waitMs);
     return consumer;
+  }
+
+  /** Notes a worker's renewal. While all its handlers are busy, that is all that a new leader hears of it. */
+  working(session: Session, group: string, topic: string): void {
+    const known = this.#byGroup.get(group)?.get(session);
+    const consumer = known ?? this.#add(group, session, '');
+    if (known === undefined) [consumer.kind, consumer.poppedMs] = ['handler', this.#clock.monotonicMs()];
+    if (consumer.topics.size < MAX_LISTED_TOPICS) consumer.topics.add(topic);
+    this.#expect(consumer, 0);
   }
 
   /** Notes a delivery. */

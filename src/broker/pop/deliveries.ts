@@ -3,7 +3,7 @@ import type { BrokerContext } from '../context.ts';
 import type { Permit, PopGate } from '../controls/pop-gate.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import { countFiltered } from '../pull/batch-filter.ts';
-import type { ReadResult } from '../pull/reader.ts';
+import type { ReadResult } from '../pull/pull-result.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 import type { QueueState } from '../topics/state.ts';

@@ -27,6 +27,8 @@ const NEXT_STATES: Readonly<Record<PopState, readonly PopState[]>> = {
   closed: [],
 };
 
+const NEVER = (): boolean => false;
+
 /** A pop, from its arrival to its answer. service.ts describes its life. */
 export class OpenPop implements GatedPop {
   readonly session: Session;
@@ -35,7 +37,8 @@ export class OpenPop implements GatedPop {
   request: ServedRequest;
   /** null: the client cannot repeat it for the same answer. */
   readonly key: RequestKey | null;
-  /** Latest time of the answer, monotonic ms. */
+  /** Time of its arrival, and the latest time of the answer, monotonic ms. */
+  readonly arrivedMs: number;
   readonly endMs: number;
   #state: PopState = 'ready';
   /** Set when it first finds its topic. It never gets the messages of a later topic with the same name. */
@@ -44,6 +47,8 @@ export class OpenPop implements GatedPop {
   consumer: KnownConsumer | null = null;
   /** Its last search left out the suspects, because its consumer had one. */
   isWithoutSuspects = false;
+  /** Whether it must wait until its consumer has finished other messages (push-caches.ts). */
+  isSated: () => boolean = NEVER;
   /** The consumer has closed and wants no more messages, or it may not have them any more. */
   isEnded = false;
 
@@ -61,12 +66,13 @@ export class OpenPop implements GatedPop {
   /** Times that it has prepared a queue by reading keys without finding a message. */
   preparations = 0;
 
-  constructor(session: Session, requestId: number, request: PopRequest, endMs: number, key: RequestKey | null = null) {
+  constructor(session: Session, requestId: number, request: PopRequest, arrivedMs: number, endMs: number, key: RequestKey | null = null) {
     this.session = session;
     this.requestId = requestId;
     this.asked = request;
     this.request = request;
     this.key = key;
+    this.arrivedMs = arrivedMs;
     this.endMs = endMs;
   }
 

@@ -206,9 +206,9 @@ export class ParkedPops {
       // If a pop finds nothing, pops with the same request would find nothing either: they stay parked.
       const asked = 3 * pop.request.queueId + (pop.request.byKey === undefined ? Number(pop.request.ordered) : 2);
       // It may have been closed or answered between two steps, or as a consequence of an earlier pop in this loop.
-      const wakes = !served.has(asked) && wanted(pop) && this.release(pop);
+      const wakes = !served.has(asked) && wanted(pop) && !pop.isSated() && this.release(pop);
       if (wakes) this.#resume(pop, true);
-      if (wakes && pop.state === 'parked' && !pop.isWithoutSuspects) served.add(asked);
+      if (wakes && pop.state === 'parked' && !pop.isWithoutSuspects && !pop.isSated()) served.add(asked);
       if (this.#context.scheduler.shouldYield(wakes ? undefined : 1)) yield;
     }
   }

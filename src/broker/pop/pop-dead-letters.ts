@@ -10,6 +10,7 @@ import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import type { Checkpoint } from './checkpoints.ts';
+import type { PopReceipt } from './commands.ts';
 
 /** A checkpoint with more messages waits for a turn of its own. Thousands can be spent at the same time. */
 const MESSAGES_WITHOUT_TURN = 5;
@@ -35,18 +36,43 @@ export class PopDeadLetters {
    * @throws LedgerError FENCED if it has ended meanwhile, REPAIRING, NOT_READY
    */
   async move(group: string, queue: QueueState, checkpoint: Checkpoint, asked?: Asked, report: Report = {}): Promise<void> {
-    const { attempts, reason, member = '' } = report;
+    const { reason, member = '' } = report;
     if (checkpoint.left > MESSAGES_WITHOUT_TURN) await this.#turnFor(group, queue, checkpoint);
-    const references = await deadLetterReferences(queue, checkpoint, this.#reader, attempts);
+    const references = await deadLetterReferences(queue, checkpoint, checkpoint.offsetsLeft(), this.#reader, report);
+    const place = { group, topicId: queue.topic.id, queueId: queue.queueId, checkpoint: checkpoint.id };
+    const { featureLevel } = this.#context.state;
+    const isInCommand = reason !== undefined && featureLevel >= FEATURE_LEVELS.v7 && featureLevel < FEATURE_LEVELS.v11;
+    await this.#commit(
+      isInCommand ? { type: 'popBuryFor', ...place, member, reason } : { type: 'popBury', ...place },
+      references,
+      report,
+      asked,
+    );
+    if (checkpoint.left > 0) this.#note(group, queue, references);
+  }
+
+  /** Makes a dead letter of one message that its consumer has, in one entry. @throws LedgerError RECEIPT_EXPIRED, REPAIRING, NOT_READY */
+  async giveUp(receipt: PopReceipt, queue: QueueState, checkpoint: Checkpoint, asked: Asked, report: Report): Promise<void> {
+    const [group, , , , offset] = receipt;
+    const references = await deadLetterReferences(queue, checkpoint, [offset], this.#reader, report);
+    await this.#commit({ type: 'popGiveUp', receipt }, references, report, asked);
+    this.#note(group, queue, references);
+  }
+
+  async #commit(
+    command: PlainCommand,
+    references: readonly DeliveryReference[],
+    { reason, member = '' }: Report,
+    asked?: Asked,
+  ): Promise<void> {
     if (this.#commands.mayBeTrimmed(references))
       throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
-    const { topic, queueId } = queue;
-    const place = { group, topicId: topic.id, queueId, checkpoint: checkpoint.id };
-    const isKept = reason !== undefined && this.#context.state.featureLevel >= FEATURE_LEVELS.v7;
-    const command: PlainCommand = isKept ? { type: 'popBuryFor', ...place, member, reason } : { type: 'popBury', ...place };
-    await this.#commands.commit(command, references, asked);
-    if (checkpoint.left > 0)
-      this.#context.metrics.event('pop: messages given up', { group, topic: topic.name, messages: references.length });
+    const isStored = reason !== undefined && this.#context.state.featureLevel >= FEATURE_LEVELS.v11;
+    await this.#commands.commit(command, isStored ? references.map((each) => ({ ...each, why: { member, reason } })) : references, asked);
+  }
+
+  #note(group: string, { topic }: QueueState, { length: messages }: readonly DeliveryReference[]): void {
+    this.#context.metrics.event('pop: messages given up', { group, topic: topic.name, messages });
   }
 
   /** @throws LedgerError FENCED, NOT_LEADER, NOT_READY */
@@ -62,21 +88,21 @@ export class PopDeadLetters {
 }
 
 /**
- * A reference for each message of a checkpoint that is retained and not acknowledged. The command that applies the references sets their
+ * A reference for each of these messages of a checkpoint that is retained and not acknowledged. The command that applies the references sets their
  * target queue, and identifies each message by its origin.
- * @param leastAttempts attempts that the consumer counted itself
  * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
  */
 async function deadLetterReferences(
   queue: QueueState,
   checkpoint: Checkpoint,
+  offsets: readonly number[],
   reader: Reader,
-  leastAttempts = 0,
+  { attempts: leastAttempts = 0 }: Report,
 ): Promise<DeliveryReference[]> {
   const references: DeliveryReference[] = [];
   const sources = new MessageReferences(queue, reader);
   const attempts = Math.min(Math.max(checkpoint.attempts + 1, leastAttempts), MAX_ATTEMPTS);
-  for (let offset = checkpoint.firstLeft(); offset < checkpoint.endOffset; offset++) {
+  for (const offset of offsets) {
     const reference = checkpoint.isAcked(offset) ? null : await sources.of(offset);
     if (reference !== null)
       references.push({ ...reference, attempts, originTopicId: queue.topic.id, originQueueId: queue.queueId, originOffset: offset });

@@ -12,6 +12,8 @@ const NO_OFFSETS: ReadonlyRuns = new OffsetRuns();
 
 /** Follows the unfinished messages of a queue during apply. It must not change the state. */
 export interface QueueWatcher {
+  /** A take of messages below this offset keeps the watcher. Any other take shows that the group ignores keys now, and removes it. */
+  readonly expectsTakesTo: number;
   /** The checkpoint has its unacknowledged messages from now on. */
   placed(checkpoint: Checkpoint): void;
   /** The messages that waited below an offset have ended. */

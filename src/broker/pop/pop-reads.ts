@@ -4,8 +4,8 @@ import { popHeadroomBytes } from '../../protocol/frame.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
 import type { BatchFilter, SqlFilters } from '../pull/batch-filter.ts';
-import type { ReadRange } from '../pull/pull-result.ts';
-import type { Reader, ReadResult } from '../pull/reader.ts';
+import type { ReadRange, ReadResult } from '../pull/pull-result.ts';
+import type { Reader } from '../pull/reader.ts';
 import type { QueueState } from '../topics/state.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { OpenPop } from './open-pop.ts';
@@ -69,6 +69,7 @@ export class PopReads {
       maxBytes,
       maxMessages,
       maxExcess: 1,
+      sharesReads: true,
       tagHashes,
       sql,
       session,

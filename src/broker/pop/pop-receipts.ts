@@ -7,12 +7,14 @@ import { refuse, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PopGate } from '../controls/pop-gate.ts';
 import { noteAttemptEnd } from '../diagnosis/job-times.ts';
+import { noteFailed, noteReturned } from '../jobs/health/events.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
+import type { QueueState } from '../topics/state.ts';
 import type { EndState } from './by-key/key.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import { type Checkpoint, Phase } from './checkpoints.ts';
@@ -50,6 +52,7 @@ export class PopReceipts {
   /** A removal frees what an acknowledgement does. */
   removed(topic: string, group: string): void {
     this.#parts.parked.wakeOrdered(topic, group);
+    this.#parts.gate.settled(group, topic);
   }
 
   /** Retries were made due before their time. */
@@ -82,6 +85,7 @@ export class PopReceipts {
     const kept = this.#keeping(session, request);
     const done = (error: ErrorCode | null, _results: readonly number[], index: number): void => {
       if (error === null) kept(context.state.tokens.of(index));
+      if (error === null && isReturn) noteReturned(context, request, context.state.tokens.of(index));
       if (error !== null) refuse(this.#parts.context, session, requestId, error, request);
       else if (isReturn) session.respond(Op.popChange, requestId, { checkpoint: 0, ...(count !== undefined && { count }) });
       else session.respond(Op.popChange, requestId, { checkpoint: context.state.tokens.of(index) });
@@ -101,6 +105,7 @@ export class PopReceipts {
       : this.#changeOf(receipt, request);
     const isFailure = !isReturn && command.type !== 'popChange' && request.state !== 'isolated';
     if (isFailure) this.#noteFailure(receipt);
+    if (isReturn && request.isWaiting === true) this.#parts.gate.refund(topic, receipt);
     if (isFailure) commands.propose(command, this.#ending(receipt, 1, 'retrying', done), [], { key });
     else commands.propose(command, isReturn ? this.#ending(receipt, count ?? 1, 'postponed', done) : done, [], { key });
   }
@@ -122,7 +127,9 @@ export class PopReceipts {
   #noteFailure([group, topicId, queueId, id]: PopReceipt): void {
     const { context } = this.#parts;
     const checkpoint = context.state.pop.queue(group, topicId, queueId)?.checkpoints.get(id);
-    if (checkpoint !== undefined) noteAttemptEnd(context, group, checkpoint, 1);
+    if (checkpoint === undefined) return;
+    noteAttemptEnd(context, group, checkpoint, 1);
+    noteFailed(context, group, topicId, checkpoint, this.#parts.registry.holderOf(checkpoint));
   }
 
   #changeOf(receipt: PopReceipt, { invisibleMs, state: said, reason, member = '' }: PopChangeRequest): PlainCommand {
@@ -153,29 +160,39 @@ export class PopReceipts {
   }
 
   renew(session: Session, requestId: number, request: PopRenewRequest): void {
-    const { context, commands, consumers } = this.#parts;
-    const { group, consumer, invisibleMs, isHeard } = request;
+    const { context, commands, consumers, registry } = this.#parts;
+    const { group, topic, consumer, invisibleMs, isHeard, worker } = request;
     const command = this.#renewal(request);
     const kept = this.#keeping(session, request);
     if (invisibleMs > MAX_INVISIBLE_MS) session.refuse(requestId, 'BAD_REQUEST', tooLongText(invisibleMs));
     else if (typeof command === 'string') refuse(context, session, requestId, command, request);
     else if (!isHeard && !consumers.isAlive(group, consumer)) session.respond(Op.popRenew, requestId, { isRenewed: false });
-    else
+    else {
+      // Not after apply, which could undo a popEnd that follows this request.
+      if (worker === 'open') registry.working(session, group, topic);
       commands.propose(command, (error) => {
-        if (error === null) kept(request.checkpoint);
-        if (error === null) session.respond(Op.popRenew, requestId, { isRenewed: true });
-        else refuse(context, session, requestId, error, request);
+        if (error !== null) return refuse(context, session, requestId, error, request);
+        kept(request.checkpoint);
+        session.respond(Op.popRenew, requestId, { isRenewed: true, ...(worker !== undefined && { lost: this.#lostOf(request) }) });
       });
+    }
+  }
+
+  /** The messages of a renewal that are settled, or were delivered again. */
+  #lostOf({ group, topic, queueId, checkpoint, offsets }: PopRenewRequest): number[] {
+    const { topics, pop } = this.#parts.context.state;
+    const given = pop.queue(group, topics.named(topic)?.id ?? 0, queueId)?.checkpoints.get(checkpoint);
+    return offsets.filter((offset) => given?.contains(offset) !== true || given.isAcked(offset));
   }
 
   /** Most deliveries that are done were acknowledged through another gateway. Their renewal costs no entry. */
-  #renewal({ group, topic, queueId, checkpoint, offsets, invisibleMs, consumer, ageMs }: PopRenewRequest): PlainCommand | ErrorCode {
+  #renewal(request: PopRenewRequest): PlainCommand | ErrorCode {
+    const { group, topic, queueId, checkpoint, offsets, invisibleMs, consumer, ageMs } = request;
     const { context, consumers } = this.#parts;
     const refusal = popRefusal(context, group);
     if (refusal !== null) return refusal;
     const topicId = context.state.topics.named(topic)?.id;
-    const given = topicId === undefined ? undefined : context.state.pop.queue(group, topicId, queueId)?.checkpoints.get(checkpoint);
-    const left = offsets.filter((offset) => given?.contains(offset) === true && !given.isAcked(offset)).length;
+    const left = offsets.length - this.#lostOf(request).length;
     if (topicId === undefined || left === 0) return 'RECEIPT_EXPIRED';
     // An answer that was lost behind a proxy would stay invisible as long as its consumer lives. One settled message shows that it arrived.
     if (left === offsets.length && consumers.mayHaveMissed(group, consumer, ageMs)) return 'RECEIPT_EXPIRED';
@@ -207,25 +224,41 @@ export class PopReceipts {
     return moved;
   }
 
+  async #deadLetter(request: RequestBody<'popDeadLetter'>, key: RequestKey | null): Promise<void> {
+    const { context, deadLetters, gate, parked } = this.#parts;
+    const { group, topic, queueId, offset } = request;
+    const receipt = this.#receipt(group, topic, request);
+    if (typeof receipt === 'string') throw refusalError(context, receipt, request);
+    const queue = context.state.topics.queue(receipt[1], queueId);
+    const checkpoint = context.state.pop.queue(group, receipt[1], queueId)?.checkpoints.get(request.checkpoint);
+    if (queue === undefined || checkpoint?.contains(offset) !== true) throw refusalError(context, 'RECEIPT_EXPIRED', request);
+    this.#noteFailure(receipt);
+    try {
+      if (context.state.featureLevel >= FEATURE_LEVELS.v11) await deadLetters.giveUp(receipt, queue, checkpoint, { key }, request);
+      else await this.#deadLetterInTwoEntries(receipt, queue, request, key);
+    } finally {
+      // Wakes pops that wait for the next message in order, or for this one if it could not be moved.
+      parked.visibleIn(topic, group, 0);
+      gate.settled(group, topic);
+    }
+  }
+
   /**
    * The message gets a checkpoint of its own, which then ends like one that has had all its attempts. If the leader changes in between, the
    * message is delivered again.
    */
-  async #deadLetter(request: RequestBody<'popDeadLetter'>, key: RequestKey | null): Promise<void> {
-    const { context, deadLetters, reservations, parked } = this.#parts;
-    const { group, topic, queueId } = request;
-    const receipt = this.#receipt(group, topic, request);
-    if (typeof receipt === 'string') throw refusalError(context, receipt, request);
-    const queue = context.state.topics.queue(receipt[1], queueId);
-    if (queue === undefined) throw refusalError(context, 'RECEIPT_EXPIRED', request);
-    this.#noteFailure(receipt);
-    const reservation = reservations.open(group, queue);
+  async #deadLetterInTwoEntries(
+    receipt: PopReceipt,
+    queue: QueueState,
+    request: RequestBody<'popDeadLetter'>,
+    key: RequestKey | null,
+  ): Promise<void> {
+    const { deadLetters, reservations } = this.#parts;
+    const reservation = reservations.open(request.group, queue);
     try {
-      await deadLetters.move(group, queue, await this.#separate(receipt, request, reservation), { key }, request);
+      await deadLetters.move(request.group, queue, await this.#separate(receipt, request, reservation), { key }, request);
     } finally {
       reservation.release(false);
-      // Wakes pops that wait for the next message in order, or for this one if it could not be moved.
-      parked.visibleIn(topic, group, 0);
     }
   }
 

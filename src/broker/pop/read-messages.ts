@@ -1,7 +1,7 @@
 import { readU32 } from '../../base/bytes.ts';
 import { findPropertyRange } from '../../protocol/properties.ts';
 import { batchCount, Unit, unitAt } from '../../protocol/record-batch.ts';
-import type { ReadResult } from '../pull/reader.ts';
+import type { ReadResult } from '../pull/pull-result.ts';
 
 const DECODER = new TextDecoder();
 

@@ -1,6 +1,6 @@
 import { Property } from '../../protocol/properties.ts';
 import { type BatchFilter, firstWanted } from '../pull/batch-filter.ts';
-import type { ReadResult } from '../pull/reader.ts';
+import type { ReadResult } from '../pull/pull-result.ts';
 import type { ReadonlyOffsets } from './by-key/sorted-offsets.ts';
 import { messagesOf, type ReadMessage, textOf } from './read-messages.ts';
 

@@ -4,7 +4,7 @@ import type { QueueState, TopicState } from '../topics/state.ts';
 import { queueKey } from '../topics/state.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import { hasTrimmed, type KeyedStep, needsPreparing } from './by-key/keyed-pops.ts';
-import { isKeyed, type ServedRequest } from './by-key/pop-order.ts';
+import { isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
 import { type Bid, byTurn } from './by-key/turns.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { Take } from './plans.ts';
@@ -119,12 +119,12 @@ export class PopSearch {
 
   /**
    * Where a pop can take messages before they are stored: in the queues in which its group has taken all others. There are none unless the
-   * pop would get those messages whatever they contain.
+   * pop would get those messages whatever they contain. A fair group must also ask leavesNoChoice().
    * @param growing the queues for which sends are proposed
    */
   *ahead(topic: TopicState, growing: Iterable<QueueState>, request: ServedRequest, logTimeMs: number): Iterable<Omit<Take, 'count'>> {
     const { group, queueId, ordered, tagHashes, filter } = request;
-    if (ordered || isKeyed(request) || tagHashes.length > 0 || filter !== undefined) return;
+    if (ordered || isLimitedByKey(request) || tagHashes.length > 0 || filter !== undefined) return;
     const search = topic.priorities === 0 ? null : this.#begin(topic, request, logTimeMs, false);
     for (const queue of search?.queues.toReversed() ?? growing) {
       if (search !== null && this.#holdsUpLower(search, queue)) return;
@@ -134,6 +134,21 @@ export class PopSearch {
       const isCaughtUp = from >= queue.nextOffset && from !== WHOLE_QUEUE && (popped?.waiting.size ?? 0) === 0;
       if (isCaughtUp && (queueId < 0 || queueId === queue.queueId)) yield { queue, from };
     }
+  }
+
+  /**
+   * Whether a fair group may take arriving messages without their keys: none can belong to a key that is held back, and no other job of the
+   * queue could start in their place.
+   * @param taken number of them in this queue; may be 0 @param end where the queue is going to end
+   */
+  leavesNoChoice(queue: QueueState, taken: number, end: number, request: ServedRequest, logTimeMs: number): boolean {
+    const { group } = request;
+    const from = this.#reservations.cursor(group, queue) ?? this.#state.pop.cursor(group, queue.topic.id, queue.queueId, queue.minOffset);
+    if (from + taken !== end) return false;
+    const popped = this.#state.pop.queue(group, queue.topic.id, queue.queueId);
+    if (popped === undefined || (taken === 0 && !popped.isPopping())) return true;
+    const index = this.#indexOf(popped, { request, logTimeMs });
+    return !index.hasUnread && !index.hasReady && (taken === 0 || !index.holdsAnyKey);
   }
 
   /** Up to `count` queues in which a fair group has keys to read, from the queue `first` on. */
@@ -213,7 +228,7 @@ export class PopSearch {
     return best === undefined ? null : { group, queue: best.queue, from: 0, step: 'takeTurns', checkpoint: null, bids };
   }
 
-  #indexOf(popped: PopQueue, { request, logTimeMs }: Search): KeyIndex {
+  #indexOf(popped: PopQueue, { request, logTimeMs }: Pick<Search, 'request' | 'logTimeMs'>): KeyIndex {
     const index = KeyIndex.for(popped, request, logTimeMs);
     this.#state.pop.room.noteKeys(popped, index.keys.size);
     return index;

@@ -36,12 +36,13 @@ import { isLongSearch, LongSearches } from './long-searches.ts';
 import { OpenPop, OpenPops } from './open-pop.ts';
 import { type Deliver, type Done, type Outcome, type Park, type Part, RETRY, type Refusal, refusal } from './outcome.ts';
 import { ParkedPops } from './parked-pops.ts';
-import { Room } from './plans.ts';
+import { Room, type Take } from './plans.ts';
 import { PopDeadLetters } from './pop-dead-letters.ts';
 import { placeOf } from './pop-queue.ts';
 import { PopReads } from './pop-reads.ts';
 import { MAX_INVISIBLE_MS, PopReceipts, popRefusal } from './pop-receipts.ts';
 import { PopStarts } from './pop-starts.ts';
+import { PushCaches } from './push-caches.ts';
 import { type Reservation, Reservations } from './reservations.ts';
 import { PopSearch, type PopSource, REST_MS } from './search.ts';
 
@@ -81,6 +82,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  *  1. Check. Leadership, topic and permissions may have changed whenever the pop has waited.
  *  2. Search. The group's pause and limits say how many messages it may get (`controls/pop-gate.ts`), and `search.ts` finds their source.
+ *     In a fair group, a push consumer first finishes most of those that it has (`push-caches.ts`).
  *  3. Attempt. It reserves the messages (`reservations.ts`) and reads them (`attempts.ts`). New messages of further queues fill the answer,
  *     and one entry takes them all (`deliveries.ts`). Some attempts only clear the way: they commit a new group's start, make dead letters,
  *     pass removed jobs, or read ordering keys. `by-key/keyed-pops.ts` explains order by key and fairness.
@@ -96,7 +98,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  *  - Before a write group closes, parked pops take the messages that are on their way to the queues (`#takeAhead()`, `arrivals.ts`). Apply
  *    checks that take like any other. If a send has stored nothing, the take is fenced and the pop searches again. A pop with a filter,
- *    an order, a rate or fairness must see the messages first, so it takes them one round later.
+ *    an order or a rate must see the messages first, so it takes them later. So must a fair group, unless it has nothing to choose.
  *  - A worker keeps several pops open, so one is parked while the others are being served (`client/pop/pop-fetcher.ts`).
  *  - An acknowledgement waits for the next write group. If it frees a key or a place, the next take joins its group instead (`acks.ts`).
  *
@@ -139,6 +141,7 @@ export class PopService implements Lifecycle {
   readonly #growing = new Set<TopicState>();
   readonly #parked: ParkedPops;
   readonly #gatewayConsumers: GatewayConsumers;
+  readonly #pushCaches: PushCaches;
   readonly #sqlFilters: SqlFilters;
   readonly #filterClaims: FilterClaims;
   #isDraining = false;
@@ -159,6 +162,7 @@ export class PopService implements Lifecycle {
     this.#starts = new PopStarts(context, commands);
     this.#parked = new ParkedPops(context, (pop, hasBudget) => this.#check(pop, hasBudget));
     this.#gatewayConsumers = new GatewayConsumers(context.clock);
+    this.#pushCaches = new PushCaches(context.state.pop);
     this.#sqlFilters = new SqlFilters(context.limits.maxSqlFilters);
     this.#filterClaims = new FilterClaims(context.clock);
     this.abandoned = new AbandonedPops(context, commands, reservations);
@@ -201,7 +205,8 @@ export class PopService implements Lifecycle {
       refuseWith(session, requestId, error);
       return;
     }
-    const endMs = clock.monotonicMs() + Math.min(request.waitMs, limits.maxPullWaitMs);
+    const nowMs = clock.monotonicMs();
+    const endMs = nowMs + Math.min(request.waitMs, limits.maxPullWaitMs);
     const conflict = state.topics.named(request.topic) === undefined ? null : this.#filterClaims.claim(session, request, endMs);
     if (conflict !== null) {
       session.refuse(requestId, 'GROUP_MODE_CONFLICT', conflict);
@@ -210,7 +215,7 @@ export class PopService implements Lifecycle {
     observations.filters.asked(request);
     observations.filters.named(request.group, request.tags);
     this.receipts.returnMissed(request, key);
-    const pop = new OpenPop(session, requestId, request, endMs, key);
+    const pop = new OpenPop(session, requestId, request, nowMs, endMs, key);
     this.#open.add(pop);
     const served = this.#open.servedFor(key);
     if (served === undefined) this.#begin(pop);
@@ -261,6 +266,7 @@ export class PopService implements Lifecycle {
     pop.topicId = topic.id;
     if ((topic.perm & Perm.read) === 0) return refusal('NO_PERMISSION');
     if (request.queueId >= topic.queues.length) return refusal('QUEUE_NOT_FOUND');
+    if (request.knowsNotes !== true && state.notes.isMarked(request.group, topic.id)) return lacksNotes(request);
     return isClaimed(state.groups.named(request.group)) ? refusal('GROUP_MODE_CONFLICT') : topic;
   }
 
@@ -279,11 +285,16 @@ export class PopService implements Lifecycle {
     }
     const logTimeMs = this.#context.replica.logTimeMs();
     pop.isWithoutSuspects = this.registry.holdsSuspect(consumer, logTimeMs);
-    const heldUntilMs = this.gate.admit(pop, topic, logTimeMs);
+    if (consumer.kind === 'push') pop.isSated = () => this.#isSated(consumer, group, topic);
+    const heldUntilMs = this.gate.admit(pop, topic, logTimeMs) ?? (pop.isSated() ? Number.POSITIVE_INFINITY : null);
     if (pop.request.perKey !== undefined) this.#lookAhead.popped(topic, pop.request);
     const source = heldUntilMs ?? this.#sources.find(topic, pop.request, logTimeMs, pop.isWithoutSuspects);
     if (typeof source === 'number') this.#act(pop, pop.obstacle ?? { kind: 'park', topic, forMs: source - logTimeMs });
     else this.#attempt(pop, source);
+  }
+
+  #isSated(consumer: KnownConsumer, group: string, { id, name }: TopicState): boolean {
+    return this.gate.isFair(group, name) && this.#pushCaches.isFull(consumer, id, this.#context.replica.logTimeMs());
   }
 
   #attempt(pop: OpenPop, source: PopSource): void {
@@ -355,6 +366,7 @@ export class PopService implements Lifecycle {
     this.#open.close(pop);
     if (recipient !== pop) this.#open.close(recipient);
     this.#gatewayConsumers.answered(request, recipient.key, delivered);
+    if (this.gate.isFair(request.group, request.topic)) this.#pushCaches.delivered(this.#consumerOf(recipient), delivered);
     const [given] = delivered.map(({ group, topicId, queueId, checkpoint: id }, at) => {
       const popped = state.pop.queue(group, topicId, queueId);
       const checkpoint = popped?.checkpoints.get(id);
@@ -417,10 +429,11 @@ export class PopService implements Lifecycle {
     session.respond(Op.popEnd, requestId, {});
   }
 
-  /** Costs two look-ups if no pop waits for the topic. @param batch null: only apply can tell which of its messages are stored */
-  batchProposed(queue: QueueState, index: number, batch: Uint8Array | null): void {
+  /** Costs two look-ups if no pop waits for the topic. */
+  batchProposed(queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean): void {
     const { topic } = queue;
-    if (batch === null || (!this.#parked.hasAny(topic.id) && !this.#arrivals.has(topic))) {
+    const isAwaited = this.#parked.hasAny(topic.id) || this.#arrivals.has(topic);
+    if (!isAwaited || (isGuarded && !this.#expectsStored(topic, batch))) {
       this.#arrivals.miss(topic, index);
       return;
     }
@@ -429,9 +442,15 @@ export class PopService implements Lifecycle {
     this.#growing.add(topic);
   }
 
+  /** A take for a duplicate would be fenced, and so would those behind it. With priorities, lower ones would pass them meanwhile. */
+  #expectsStored({ id: topicId, priorities }: TopicState, body: Uint8Array): boolean {
+    const { replica, state } = this.#context;
+    return priorities === 0 && state.guards.wouldAdmit({ body, topicId, logTimeMs: replica.logTimeMs() });
+  }
+
   /** A take in the same write group as its messages saves a waiting consumer one round of consensus. */
   #takeAhead(): void {
-    const topics = [...this.#growing].filter((topic) => !this.#arrivals.mayOvertake(topic));
+    const topics = [...this.#growing].filter((topic) => topic.priorities === 0 || this.#arrivals.isComplete(topic));
     this.#growing.clear();
     let left = MAX_AHEAD.pops;
     for (const topic of topics) {
@@ -455,7 +474,17 @@ export class PopService implements Lifecycle {
     const takes = this.#arrivals.takes(starts, new Room(this.#context, pop.request));
     const [first] = takes;
     if (first === undefined || 'code' in this.#topicOf(pop)) return null;
+    if (pop.request.perKey !== undefined && !this.#isFairAhead(pop, topic, takes, logTimeMs)) return null;
     return { group, queue: first.queue, from: first.from, step: 'takeAhead', checkpoint: null, takes };
+  }
+
+  /** Keys need no turns if one pop gets all jobs that could start. */
+  #isFairAhead(pop: OpenPop, topic: TopicState, takes: readonly Take[], logTimeMs: number): boolean {
+    if (pop.isSated() || isLongSearch(topic, { ...pop.request, queueId: -1 }) || !this.#arrivals.isComplete(topic)) return false;
+    return topic.queues.every((queue) => {
+      const taken = takes.find((take) => take.queue === queue)?.count ?? 0;
+      return this.#sources.leavesNoChoice(queue, taken, this.#arrivals.endOf(queue), pop.request, logTimeMs);
+    });
   }
 
   /** A queue grew. Costs two look-ups if no pop waits for its topic. */
@@ -532,4 +561,9 @@ function popFault({ maxMessages, invisibleMs, maxAttempts, queueId }: PopRequest
     return `invisibleMs must be from ${MIN_INVISIBLE_MS} to ${MAX_INVISIBLE_MS}, not ${invisibleMs}`;
   if (!(maxAttempts >= 1)) return `maxAttempts must be at least 1, not ${maxAttempts}`;
   return queueId >= -1 ? null : `queueId must be a queue's number, or -1 for any, not ${queueId}`;
+}
+
+function lacksNotes({ group, topic }: PopRequest): Refusal {
+  const cause = `job queue ${topic} of group ${group} uses keepResult or after, which this worker does not know`;
+  return refusal('GROUP_MODE_CONFLICT', `${cause}: upgrade it to ledgermq 0.5.0 or newer. RocketMQ's clients cannot be its workers`);
 }

@@ -4,6 +4,7 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import { ERRORS } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
+import { failureHash } from '../jobs/failure-hash.ts';
 import { RemovedJobs } from '../jobs/removed-jobs.ts';
 import { StateLimits } from '../limits.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
@@ -36,6 +37,8 @@ export interface PopState {
   /** Commits an offset: where members would continue, and from where the group's lag is counted. @returns an error, or null */
   setOffset(group: string, topicId: number, queueId: number, offset: number): ErrorCode | null;
   placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number;
+  /** Lets the key index of a topic find an entry. */
+  indexKey(topicId: number, hash: number, entry: AppliedEntry): void;
 }
 
 /** When deliveries have stopped at a limit, those in progress can still fail. If that were refused, their retries would come early. */
@@ -52,7 +55,10 @@ const checkpointsIn = ({ checkpoints }: PopQueue): number => checkpoints.size;
 export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
   /** Saved as a table of its own. */
-  readonly removed: RemovedJobs = new RemovedJobs(({ group, topicId, queueId }) => this.cursor(group, topicId, queueId, 0));
+  readonly removed: RemovedJobs = new RemovedJobs(
+    ({ group, topicId, queueId }) => this.cursor(group, topicId, queueId, 0),
+    () => this.#state.featureLevel(),
+  );
   readonly room: WaitingRoom = new WaitingRoom(() => this.#state.featureLevel());
   /** Notified of each new checkpoint. */
   onInvisible: ((group: string, untilMs: number) => void) | null = null;
@@ -161,10 +167,13 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       case 'popForget':
         return this.#forget(command, entry);
       case 'popRemove':
+      case 'popRevoke':
         return this.#removeJob(command, entry);
       case 'popBury':
       case 'popBuryFor':
         return this.#deadLetter(command, entry, placed);
+      case 'popGiveUp':
+        return this.#giveUp(command, entry, placed);
     }
   }
 
@@ -174,7 +183,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (typeof queue === 'string') return refused(queue);
     queue.cursor = from + count;
     queue.lastDeliveryMs = entry.logTimeMs;
-    this.unwatch(queue);
+    if (queue.cursor > (queue.watcher?.expectsTakesTo ?? 0)) this.unwatch(queue);
     const delivery = this.#delivery(Phase.held, entry.logTimeMs, 0);
     const id = this.#state.tokens.of(entry.index);
     this.#put(queue, new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, 0, delivery));
@@ -367,6 +376,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
     // A message whose consumer could report a failure does not kill its consumers.
     const inPhase = phase === old.phase ? old : this.#delivery(phase, old.sinceMs, phase === Phase.failed ? 0 : old.deaths);
+    if (isFailure && this.#state.featureLevel() >= FEATURE_LEVELS.v11)
+      this.#state.indexKey(topicId, failureHash(group, queueId, offset), entry);
     const delivery = isFailure ? { ...inPhase, failurePosition: entry.position } : inPhase;
     this.#put(
       queue,
@@ -433,8 +444,19 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return { error: 0, results: [moved] };
   }
 
+  #giveUp({ receipt }: CommandOf<'popGiveUp'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+    const [group, topicId, queueId, id, offset] = receipt;
+    const queue = this.queue(group, topicId, queueId);
+    if (queue === undefined || !this.#ack(queue, queue.checkpoints.get(id), offset)) return refused('RECEIPT_EXPIRED');
+    const dead = this.#state.topics.internal(dlqTopicOf(group), 1);
+    for (const reference of placed.references)
+      this.#state.placeReference({ ...reference, topicId: dead.id, queueId: 0 }, placed.referencePosition(0), entry.logTimeMs);
+    this.#moved(queue);
+    return DONE;
+  }
+
   /** MESSAGE_NOT_FOUND: it was finished since the proposal. */
-  #removeJob(command: CommandOf<'popRemove'>, entry: AppliedEntry): CommandResult {
+  #removeJob(command: CommandOf<'popRemove' | 'popRevoke'>, entry: AppliedEntry): CommandResult {
     const { group, topicId, queueId, offset } = command;
     if (this.#state.topics.queue(topicId, queueId) === undefined) return refused('TOPIC_NOT_FOUND');
     if (this.#state.isClaimed(group)) return refused('GROUP_MODE_CONFLICT');
@@ -442,7 +464,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (offset >= this.cursor(group, topicId, queueId, 0)) return this.removed.add(command, offset) ? DONE : refused('TOO_MANY');
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpointWith(offset);
-    if (checkpoint?.isHeld === true && checkpoint.invisibleUntilMs > entry.logTimeMs) return refused('JOB_RUNNING');
+    const isRunning = checkpoint?.isHeld === true && checkpoint.invisibleUntilMs > entry.logTimeMs;
+    if (isRunning && command.type === 'popRemove') return refused('JOB_RUNNING');
     if (checkpoint !== undefined) this.#ackAll([[group, topicId, queueId, checkpoint.id, offset]]);
     else if (queue?.waiting.has(offset) === true) {
       queue.skip([offset]);

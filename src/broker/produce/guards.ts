@@ -21,6 +21,9 @@ import { FEATURE_LEVELS } from '../settings/feature-level.ts';
  */
 export type GuardVerdict = 'admit' | 'drop' | ErrorCode;
 
+/** What a guard may know about a batch. The leader knows it before apply, too. */
+export type GuardedBatch = Pick<AppliedEntry, 'body' | 'topicId' | 'logTimeMs'>;
+
 /** The condition of a feature. It is asked after the batch's queue was found and its producer's sequence was checked. */
 export interface BatchGuard {
   /** Name of the reserved property that states the condition. */
@@ -31,7 +34,7 @@ export interface BatchGuard {
    * It must not change the state, and must not throw whatever the properties are.
    * @param value of the first message's property, valid during the call
    */
-  check(entry: AppliedEntry, value: Uint8Array): GuardVerdict;
+  check(entry: GuardedBatch, value: Uint8Array): GuardVerdict;
   /**
    * The batch that check() has just admitted is stored. Not called if something else refuses it, such as its delay.
    * @param baseOffset in its queue; −1 if it is delayed
@@ -78,6 +81,12 @@ export class BatchGuards {
       found = { guard, value };
     }
     return found;
+  }
+
+  /** A forecast for a proposed batch: entries that are applied before it may change the verdict. */
+  wouldAdmit(batch: GuardedBatch): boolean {
+    const found = this.of(batch.body);
+    return found?.guard.check(batch, found.value) === 'admit';
   }
 }
 

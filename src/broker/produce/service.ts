@@ -44,7 +44,7 @@ const NO_OFFSET = -1;
 /** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next one. */
 const UNCERTAIN = Number.NaN;
 
-type BatchListener = (queue: QueueState, index: number, batch: Uint8Array | null) => void;
+type BatchListener = (queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean) => void;
 
 /**
  * Highest codec that batches may use. Until the group's upgrade is complete, consumers may still run the previous release, which cannot
@@ -69,7 +69,7 @@ export class ProduceService implements Lifecycle {
 
   /**
    * @param isFull whether sends are rejected because the disks are full
-   * @param onProposed called after a batch was proposed that is meant to enter its queue at apply; with null for a guarded one
+   * @param onProposed called after a batch was proposed that is meant to enter its queue at apply
    */
   constructor(context: BrokerContext, isFull: () => boolean, onProposed: BatchListener) {
     const { limits } = context;
@@ -216,7 +216,7 @@ export class ProduceService implements Lifecycle {
     const placed = !isGuarded && !isDeferred;
     if (next) this.#track(queue, batch, index, placed);
     metrics.messagesIn(topicName, batchCount(batch, 0), batch.length);
-    if (!isDeferred) this.#onProposed(queue, index, placed ? batch : null);
+    if (!isDeferred) this.#onProposed(queue, index, batch, isGuarded);
     if (gather === null) return null;
     const mode = Math.max(request.replication, topic.replication, ReplicationMode.leader);
     // A batch whose sequence apply may reject must wait for apply, or a rejected batch would be acknowledged.

@@ -130,7 +130,7 @@ export class PendingCommands implements Lifecycle {
     if (this.#waiting.size >= this.#context.limits.maxPendingCommands) return 'BUSY';
     if (!this.#hasRoomFor(command)) return this.#context.replica.handsOverForSpace?.() === true ? 'BUSY' : 'DISK_FULL';
     // A trim that was planned without an extended retention would remove messages that an operator was told are retained.
-    const isTrim = command.type === 'cut' || command.type === 'cutCarried' || command.type === 'trim';
+    const isTrim = command.type === 'cut' || command.type === 'cutCarried' || command.type === 'trim' || command.type === 'trimLost';
     if ((isTrim && this.#retentions.size > 0) || (command.type === 'retentionSet' && this.#trims.size > 0)) return 'NOT_READY';
     // A replica of an older release could not decode it.
     if (levelOf(command) > this.#context.state.featureLevel && command.type !== 'featureLevelRaise') return 'FEATURE_LEVEL';

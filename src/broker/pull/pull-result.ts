@@ -1,5 +1,6 @@
 import { placeIn } from '../../base/sorted.ts';
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
+import type { PulledBatch } from '../../protocol/pulled-batch.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
 import { partOfSeries } from '../references/reference-series.ts';
 import type { Session } from '../session.ts';
@@ -25,10 +26,28 @@ export interface ReadRange extends BatchFilter {
   readonly only?: readonly number[] | undefined;
   /** One reference may stand for a series of messages (reference-series.ts). */
   readonly series?: boolean;
+  /** The reader is going to want the topic's other queues, too (shared-reads.ts). */
+  readonly sharesReads?: boolean;
   /** Free bytes to leave before this many batches, for the header of the answer. Missing: enough for that of a pull. */
   readonly headroomBytes?: (batches: number) => number;
   /** The session that gets the result. Nothing is read from the files for it while it is closed or congested. */
   readonly session: Pick<Session, 'closed' | 'congested'>;
+}
+
+/** Batches of one queue, ready to be sent. */
+export interface ReadResult {
+  readonly nextOffset: number;
+  /** Offset after the last message that counts for `maxMessages`; the result may contain the rest of its batch too. */
+  readonly wantedEnd: number;
+  readonly batches: readonly PulledBatch[];
+  readonly messages: number;
+  /** Bytes that a filter left out of the examined batches. A batch that the tags of its reference exclude does not count. */
+  readonly filteredBytes: number;
+  /** `headroomBytes` free bytes, then the batches back to back; null when there are no batches. */
+  readonly raw: Uint8Array | null;
+  readonly headroomBytes: number;
+  /** Log position of the first batch that was read from the files; −1: all were in memory. */
+  readonly coldFrom: number;
 }
 
 /**

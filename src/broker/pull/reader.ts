@@ -1,14 +1,14 @@
-import { readU32, readU53, writeU53 } from '../../base/bytes.ts';
-import { crc32 } from '../../base/crc.ts';
+import { readU53, writeU53 } from '../../base/bytes.ts';
 import type { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import { UnitBatch as Units } from '../../log/indexes/consume-queue-types.ts';
-import { ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry } from '../../log/layout.ts';
+import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { pullHeadroomBytes } from '../../protocol/frame.ts';
+import { MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
 import { referencesBytes } from '../../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../../protocol/pulled-batch.ts';
 import { tagBloomMatches } from '../../protocol/tag-hash.ts';
-import { bringsMessages, EntryType } from '../../replica/types.ts';
+import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { type DeliveryReference, decodeReference, REFERENCE_BYTES, WHOLE_BATCH } from '../references/delivery.ts';
 import { ReferenceRuns } from '../references/reference-runs.ts';
@@ -16,34 +16,21 @@ import { placesSeries, seriesLength } from '../references/reference-series.ts';
 import type { QueueState } from '../topics/state.ts';
 import { BatchIndexes, READ_COST_BYTES } from './batch-indexes.ts';
 import { ColdSlots } from './cold-slots.ts';
-import { type Chosen, type Found, PullResult, type ReadRange } from './pull-result.ts';
+import { isIntactBatchEntry, isIntactEntry } from './intact-entries.ts';
+import { type Chosen, type Found, PullResult, type ReadRange, type ReadResult } from './pull-result.ts';
+import { isWorthSharing, SharedReads, shareBytesOf } from './shared-reads.ts';
 import { Slicer, writeSlice } from './slices.ts';
+import { readWholeBatches, wantsEveryMessage } from './whole-batches.ts';
 
 /** Index units examined per pull: a filter without a match advances by this many batches per response. */
 const UNITS_PER_PULL = 512;
-/** Unit buffers that are reused for later pulls, 18 KB each. The bound keeps a burst of cold pulls from holding its memory forever. */
+/** Unit buffers that are reused for later pulls, 36 KB each. The bound keeps a burst of cold pulls from holding its memory forever. */
 const MAX_IDLE_UNITS = 64;
 /** Batches that lie closer together in the log than this are read from the files in one read. */
 const SPAN_GAP_BYTES = 64 * 1024;
 const SPAN_BYTES = 4 * 1024 * 1024;
 /** Reads per pull for references and for the entries that they refer to. */
 const MAX_REFERENCE_READS = 64;
-
-/** Batches of one queue, ready to be sent. */
-export interface ReadResult {
-  readonly nextOffset: number;
-  /** Offset after the last message that counts for `maxMessages`; the result may contain the rest of its batch too. */
-  readonly wantedEnd: number;
-  readonly batches: readonly PulledBatch[];
-  readonly messages: number;
-  /** Bytes that a filter left out of the examined batches. A batch that the tags of its reference exclude does not count. */
-  readonly filteredBytes: number;
-  /** `headroomBytes` free bytes, then the batches back to back; null when there are no batches. */
-  readonly raw: Uint8Array | null;
-  readonly headroomBytes: number;
-  /** Log position of the first batch that was read from the files; −1: all were in memory. */
-  readonly coldFrom: number;
-}
 
 /** A ConsumeQueue unit that stands for a reference. */
 interface ColdReference {
@@ -57,6 +44,12 @@ interface ColdReference {
 const notHereYet = (offset: number): LedgerError =>
   new LedgerError('NOT_READY', `this replica does not have offset ${offset} yet; try again`);
 const isWithin = ({ position, sizeBytes }: Chosen, end: number): boolean => position + sizeBytes <= end;
+const isShared = (range: ReadRange, [first]: readonly Chosen[]): boolean =>
+  range.sharesReads === true && first !== undefined && isWorthSharing(first);
+
+/** Each message may be a batch. A pop that gets all its messages in one read saves the copy that joins several. */
+const unitsFor = (range: ReadRange): number =>
+  range.sharesReads === true && wantsEveryMessage(range) && range.maxMessages > UNITS_PER_PULL ? MAX_POP_MESSAGES : UNITS_PER_PULL;
 
 /**
  * Reads committed batches of a queue. Batches in the hot tail are copied once, straight into the response buffer; others are read from
@@ -68,6 +61,7 @@ export class Reader {
   readonly #batchIndexes = new BatchIndexes((at, size) => this.#context.replica.readHot(at, size)?.slice() ?? this.readBytes(at, size));
   readonly #units: UnitBatch[] = [];
   readonly #coldSlots: ColdSlots;
+  readonly #shared: SharedReads = new SharedReads(this);
   /** Responses from the hot tail and from segment files so far. */
   hotAnswers = 0;
   coldAnswers = 0;
@@ -83,8 +77,8 @@ export class Reader {
    * yet), TOO_MANY (cold reads), OFFSET_OUT_OF_RANGE (truncated during the read).
    */
   read(queue: QueueState, range: ReadRange): ReadResult | Promise<ReadResult | null> {
-    const units = this.#units.pop() ?? new Units(UNITS_PER_PULL);
-    const found = queue.readUnits(range.offset, UNITS_PER_PULL, units);
+    const units = this.#units.pop() ?? new Units(MAX_POP_MESSAGES);
+    const found = queue.readUnits(range.offset, unitsFor(range), units, true);
     if (typeof found === 'number') {
       const result = this.#collect(queue, range, units, found);
       if (this.#units.length < MAX_IDLE_UNITS) this.#units.push(units);
@@ -110,10 +104,15 @@ export class Reader {
   #collect(queue: QueueState, range: ReadRange, units: UnitBatch, length: number): ReadResult | Promise<ReadResult | null> {
     if (this.#lacks(queue, range.offset, units, length)) return Promise.reject(notHereYet(range.offset));
     const { replica, limits } = this.#context;
+    const endOffset = Math.min(queue.nextOffset, range.endOffset ?? queue.nextOffset);
+    const whole = readWholeBatches(replica, range, endOffset, units, length);
+    if (whole !== null) {
+      this.hotAnswers++;
+      return whole;
+    }
     const answer = new PullResult(range);
     const cold: Chosen[] = [];
     let work = 0;
-    const endOffset = Math.min(queue.nextOffset, range.endOffset ?? queue.nextOffset);
     for (let i = 0; i < length && !answer.isFull; i++) {
       const baseOffset = units.baseOffset[i] as number;
       const count = units.count[i] as number;
@@ -149,6 +148,7 @@ export class Reader {
       if (view === null) {
         if (!answer.reserve(unit)) break;
         cold.push(unit);
+        if (isShared(range, cold) && answer.sizeBytes >= shareBytesOf(queue.topic)) break;
         if (range.sql !== null) work += entryBytes;
         continue;
       }
@@ -179,17 +179,24 @@ export class Reader {
   }
 
   /** @param reserved what the selection skipped before and after the chosen batches */
-  #readCold(queue: QueueState, range: ReadRange, chosen: readonly Chosen[], reserved: PullResult): Promise<ReadResult | null> {
-    return this.#inColdSlot(range, async () => {
-      const entries = await this.#readEntries(chosen);
+  #readCold(queue: QueueState, range: ReadRange, chosen: readonly Chosen[], reserved: PullResult): ReadResult | Promise<ReadResult | null> {
+    const resultOf = (entries: readonly Uint8Array[]): ReadResult => {
       const answer = new PullResult(range);
       const isAll = chosen.every((choice, i) => {
-        const entry = entries[i] as Uint8Array;
-        return !answer.isFull && answer.add(choice, entry, answer.sliceOf(choice, entry, this.#slicer));
+        const entry = entries[i];
+        return entry !== undefined && !answer.isFull && answer.add(choice, entry, answer.sliceOf(choice, entry, this.#slicer));
       });
       if (isAll && !answer.isFull) answer.passOver(Math.max(answer.nextOffset, reserved.nextOffset), reserved.filteredBytes);
       return this.#coldResult(queue, answer, chosen[0]);
-    });
+    };
+    if (!isShared(range, chosen)) return this.#inColdSlot(range, async () => resultOf(await this.#readEntries(chosen)));
+    const cached: Uint8Array[] = [];
+    const isEnough = this.#shared.addCached(chosen, cached) || (range.session.closed && cached.length > 0);
+    // Callers expect the error for deleted messages from a promise.
+    if (!isEnough || range.offset < queue.minOffset)
+      return this.#inColdSlot(range, async () => resultOf(await this.#shared.addRest(queue.topic, chosen, cached)));
+    this.coldAnswers++;
+    return resultOf(cached);
   }
 
   /**
@@ -216,6 +223,7 @@ export class Reader {
         const place = this.#placeOf(reference.position);
         // Retention removed the entry that the reference points at. The message is skipped, like one below minOffset.
         if (place < this.#context.state.startPosition()) {
+          queue.throwIfCopied(baseOffset + count - 1);
           answer.passOver(baseOffset + count, 0);
           continue;
         }
@@ -269,7 +277,8 @@ export class Reader {
     const { found, nextOffset, wantedEnd, filteredBytes, messages, sizeBytes } = answer;
     const passed = { nextOffset, wantedEnd, filteredBytes };
     if (found.length === 0) return { ...passed, batches: [], messages: 0, raw: null, headroomBytes: 0, coldFrom };
-    const batches = found.flatMap((one) => this.#describe(one));
+    const batches: PulledBatch[] = [];
+    for (const one of found) this.#describe(one, batches);
     const headroomBytes = answer.headroomBytes(batches.length) ?? pullHeadroomBytes(batches.length) + referencesBytes(batches);
     const raw = new Uint8Array(headroomBytes + sizeBytes);
     let at = headroomBytes;
@@ -280,17 +289,16 @@ export class Reader {
     return { ...passed, batches, messages, raw, headroomBytes, coldFrom };
   }
 
-  #describe({ choice, slice }: Found): PulledBatch | PulledBatch[] {
+  #describe({ choice, slice }: Found, into: PulledBatch[]): void {
     const { reference, baseOffset, logTimeMs, count } = choice;
     const position = (reference?.position ?? choice.position) + ENTRY_HEADER_BYTES;
     const { sizeBytes, parts } = slice;
     const stored = this.pulledReference(reference);
     if (stored !== undefined) {
       const first = parts === null ? stored : { ...stored, messageIndex: 0 };
-      return { baseOffset, logTimeMs, position, sizeBytes, reference: count === 1 ? first : { ...first, count } };
-    }
-    if (parts === null) return { baseOffset, logTimeMs, position, sizeBytes };
-    return parts.map((part) => ({ baseOffset: baseOffset + part.from, logTimeMs, position, sizeBytes: part.sizeBytes }));
+      into.push({ baseOffset, logTimeMs, position, sizeBytes, reference: count === 1 ? first : { ...first, count } });
+    } else if (parts === null) into.push({ baseOffset, logTimeMs, position, sizeBytes });
+    else for (const part of parts) into.push({ baseOffset: baseOffset + part.from, logTimeMs, position, sizeBytes: part.sizeBytes });
   }
 
   async #inColdSlot(range: ReadRange, work: () => Promise<ReadResult>): Promise<ReadResult | null> {
@@ -351,9 +359,18 @@ export class Reader {
   }
 
   /** Reads one batch entry, header included. Returns a verified copy. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
-  async entry(position: number, sizeBytes: number): Promise<Uint8Array> {
-    const hot = this.#context.replica.readHot(position, sizeBytes);
-    return this.verified(hot === null ? await this.readBytes(position, sizeBytes) : hot.slice(), position);
+  async entry(position: number, sizeBytes: number, mayBeCommand = false): Promise<Uint8Array> {
+    const entry = this.#context.replica.readHot(position, sizeBytes)?.slice() ?? (await this.readBytes(position, sizeBytes));
+    return mayBeCommand && entry[Entry.type] === EntryType.command && isIntactEntry(entry, position)
+      ? entry
+      : this.verified(entry, position);
+  }
+
+  /** The same for the entry of a command. */
+  async command(position: number, sizeBytes: number): Promise<Uint8Array> {
+    const entry = this.#context.replica.readHot(position, sizeBytes)?.slice() ?? (await this.readBytes(position, sizeBytes));
+    if (isIntactEntry(entry, position)) return entry;
+    throw this.#damaged(position);
   }
 
   /**
@@ -415,14 +432,18 @@ export class Reader {
   }
 
   /** Reads bytes of the log from the files, without verifying them. */
-  async readBytes(position: number, sizeBytes: number): Promise<Uint8Array> {
+  readBytes(position: number, sizeBytes: number): Promise<Uint8Array> {
+    return this.readInto(new Uint8Array(sizeBytes), position);
+  }
+
+  /** The same into given memory. @returns the part of it that was filled */
+  async readInto(into: Uint8Array, position: number): Promise<Uint8Array> {
     const { replica, metrics, state } = this.#context;
-    const into = new Uint8Array(sizeBytes);
     const length = await replica.readCold(into, position);
     metrics.coldReadBytes(length);
     if (position < state.startPosition())
       throw new LedgerError('OFFSET_OUT_OF_RANGE', 'retention removed this part of the log while it was being read');
-    return length === sizeBytes ? into : into.subarray(0, length);
+    return length === into.length ? into : into.subarray(0, length);
   }
 
   /** @throws LedgerError REPAIRING when the entry is damaged; the replica fetches it from a peer then */
@@ -456,26 +477,4 @@ function coldReferences(units: UnitBatch, from: number, length: number, nextOffs
     });
   }
   return references;
-}
-
-/**
- * Whether the bytes are the intact batch entry that was stored at `position`. Verifies both checksums: a segment file may have been
- * damaged since it was written, and damaged bytes must never be served.
- * @param entry header and body, exactly
- */
-export function isIntactBatchEntry(entry: Uint8Array, position: number): boolean {
-  return isIntactEntry(entry, position) && (bringsMessages(entry[Entry.type] as number) || entry[Entry.type] === EntryType.relocated);
-}
-
-/** For entries whose body begins with its checksum: batches and commands. */
-export function isIntactEntry(entry: Uint8Array, position: number): boolean {
-  return (
-    entry.length > ENTRY_HEADER_BYTES &&
-    readU32(entry, Entry.magic) === ENTRY_MAGIC &&
-    readU32(entry, Entry.sizeBytes) === entry.length &&
-    readU53(entry, Entry.position) === position &&
-    readU32(entry, Entry.checksum) === crc32(entry.subarray(0, Entry.checksum)) &&
-    readU32(entry, Entry.bodyChecksum) === readU32(entry, ENTRY_HEADER_BYTES) &&
-    readU32(entry, Entry.bodyChecksum) === crc32(entry.subarray(ENTRY_HEADER_BYTES + 4))
-  );
 }

@@ -14,7 +14,7 @@ import type { Session } from '../session.ts';
 import type { QueueState } from '../topics/state.ts';
 import { queueKey, topicIdOf } from '../topics/state.ts';
 import { countFiltered, SqlFilters } from './batch-filter.ts';
-import type { ReadResult } from './reader.ts';
+import type { ReadResult } from './pull-result.ts';
 import { Reader } from './reader.ts';
 import { Waiter, Waiters } from './waiters.ts';
 

@@ -3,6 +3,7 @@ import { readU16, readU32, readU53, writeU16, writeU32, writeU53 } from '../../b
 import { crc32 } from '../../base/crc.ts';
 import { shortCrc32 } from '../../base/short-crc.ts';
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
+import { encodeReason, REASON_MAGIC, type Reason } from './stored-reason.ts';
 
 /**
  * Delivery by reference: a message is stored once, and a reference of a later `delivery` entry places it in a queue.
@@ -10,6 +11,8 @@ import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
  * The body of a `delivery` entry is [CRC-32 u32][size of the command u32][command, encoded by commands.ts][references, 64 bytes each]. The
  * ConsumeQueue unit of a message that a reference placed has the position of the reference. So units stay in log order, and a ConsumeQueue
  * can be truncated, flushed and rebuilt by position. The size in a unit tells whether it points at a reference: every entry is longer.
+ *
+ * From feature level 11 on, the reasons of dead letters follow the references. Apply does not read them.
  */
 export const REFERENCE_BYTES = 64;
 /** "LMQR". */
@@ -38,7 +41,8 @@ const Reference = {
   originTopicId: 36,
   originOffset: 40,
   tagBloom: 48,
-  zero52: 52,
+  reasonDistance: 52,
+  reasonBytes: 56,
   checksum: 60,
 } as const;
 
@@ -61,9 +65,20 @@ export interface DeliveryReference {
   readonly originQueueId: number;
   readonly originOffset: number;
   readonly tagBloom: number;
+  /** For a dead letter that is being proposed, from feature level 11 on: its entry stores this. */
+  readonly why?: Reason;
+  /** In a decoded reference that was proposed with `why`. It is not encoded again. */
+  readonly storedReason?: ReasonPlace;
 }
 
-export function encodeReference(reference: DeliveryReference, into: Uint8Array, at: number): void {
+/** Where the reason of a dead letter is. */
+export interface ReasonPlace {
+  /** Bytes from the start of the reference. */
+  readonly distance: number;
+  readonly sizeBytes: number;
+}
+
+export function encodeReference(reference: DeliveryReference, into: Uint8Array, at: number, reason?: ReasonPlace): void {
   writeU32(into, at + Reference.magic, REFERENCE_MAGIC);
   writeU16(into, at + Reference.version, VERSION);
   writeU16(into, at + Reference.attempts, reference.attempts);
@@ -77,6 +92,8 @@ export function encodeReference(reference: DeliveryReference, into: Uint8Array, 
   writeU32(into, at + Reference.originTopicId, reference.originTopicId);
   writeU53(into, at + Reference.originOffset, reference.originOffset);
   writeU32(into, at + Reference.tagBloom, reference.tagBloom);
+  writeU32(into, at + Reference.reasonDistance, reason?.distance ?? 0);
+  writeU32(into, at + Reference.reasonBytes, reason?.sizeBytes ?? 0);
   writeU32(into, at + Reference.checksum, shortCrc32(into, at, at + Reference.checksum));
 }
 
@@ -89,7 +106,7 @@ export function decodeReference(bytes: Uint8Array, at: number): DeliveryReferenc
   )
     return null;
   if (readU32(bytes, at + Reference.checksum) !== shortCrc32(bytes, at, at + Reference.checksum)) return null;
-  return {
+  const reference = {
     position: readU53(bytes, at + Reference.position),
     sizeBytes: readU32(bytes, at + Reference.sizeBytes),
     messageIndex: readU32(bytes, at + Reference.messageIndex),
@@ -102,17 +119,35 @@ export function decodeReference(bytes: Uint8Array, at: number): DeliveryReferenc
     originOffset: readU53(bytes, at + Reference.originOffset),
     tagBloom: readU32(bytes, at + Reference.tagBloom),
   };
+  const sizeBytes = readU32(bytes, at + Reference.reasonBytes);
+  return sizeBytes === 0
+    ? reference
+    : { ...reference, storedReason: { distance: readU32(bytes, at + Reference.reasonDistance), sizeBytes } };
 }
 
 /** @param command from encodeCommand() @returns a new body, its checksum in the first four bytes */
 export function encodeDelivery(command: Uint8Array, references: readonly DeliveryReference[]): Uint8Array {
   assert(references.length <= MAX_REFERENCES, `${references.length} rows in one entry`);
-  const body = new Uint8Array(FIXED_BYTES + command.length + references.length * REFERENCE_BYTES);
+  const referencesAt = FIXED_BYTES + command.length;
+  let end = referencesAt + references.length * REFERENCE_BYTES;
+  // The letters of one outage often have the same reason, which is stored once.
+  const stored = new Map<string, { readonly at: number; readonly bytes: Uint8Array }>();
+  const reasons = references.map(({ why }) => {
+    if (why === undefined) return undefined;
+    const name = `${why.member.length} ${why.member}${why.reason}`;
+    const reason = stored.get(name) ?? { at: end, bytes: encodeReason(why) };
+    stored.set(name, reason);
+    end = Math.max(end, reason.at + reason.bytes.length);
+    return reason;
+  });
+  const body = new Uint8Array(end);
   writeU32(body, 4, command.length);
   body.set(command, FIXED_BYTES);
   references.forEach((reference, i) => {
-    encodeReference(reference, body, FIXED_BYTES + command.length + i * REFERENCE_BYTES);
+    const [at, reason] = [referencesAt + i * REFERENCE_BYTES, reasons[i]];
+    encodeReference(reference, body, at, reason && { distance: reason.at - at, sizeBytes: reason.bytes.length });
   });
+  for (const { at, bytes } of stored.values()) body.set(bytes, at);
   writeU32(body, 0, crc32(body.subarray(4)));
   return body;
 }
@@ -128,11 +163,11 @@ export class Delivery {
   constructor(body: Uint8Array, position: number) {
     const commandBytes = readU32(body, 4);
     const referencesAt = FIXED_BYTES + commandBytes;
-    assert(referencesAt <= body.length && (body.length - referencesAt) % REFERENCE_BYTES === 0, 'a delivery entry holds whole rows');
+    assert(referencesAt <= body.length, 'a delivery entry holds its command');
     this.command = body.subarray(FIXED_BYTES, referencesAt);
     this.#firstReference = position + ENTRY_HEADER_BYTES + referencesAt;
     const references: DeliveryReference[] = [];
-    for (let at = referencesAt; at < body.length; at += REFERENCE_BYTES) {
+    for (let at = referencesAt; at < body.length && readU32(body, at) !== REASON_MAGIC; at += REFERENCE_BYTES) {
       const reference = decodeReference(body, at);
       assert(reference !== null, 'a row of a committed entry');
       references.push(reference);

@@ -27,7 +27,7 @@ export class MessageReferences {
   /**
    * Returns a promise only if something must be read. Must not be called before the previous call has ended.
    * @param maxCount the reference covers up to so many offsets, as far as they share an index unit
-   * @returns null if the message is not in the queue (any more). Rejects with LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   * @returns null if the message is not in the queue (any more). Throws or rejects with LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
    */
   of(offset: number, maxCount = 1): DeliveryReference | null | Promise<DeliveryReference | null> {
     if (offset < this.#queue.minOffset || offset >= this.#queue.nextOffset) return null;
@@ -63,7 +63,10 @@ export class MessageReferences {
   /** @param reference placed the unit */
   #ofReference(unit: number, offset: number, count: number, reference: DeliveryReference): DeliveryReference | null {
     const { topic, queueId } = this.#queue;
-    if (!this.#reader.isRetained(reference)) return null;
+    if (!this.#reader.isRetained(reference)) {
+      this.#queue.throwIfCopied(offset);
+      return null;
+    }
     if (reference.messageIndex === WHOLE_BATCH) return this.#ofBatch(unit, offset, count, reference.position, reference.sizeBytes);
     const part = partOfSeries(reference, offset - (this.#units.baseOffset[unit] as number), count);
     // In an internal topic, such as that of retries, the reference has the first origin already. Otherwise this queue is the first.

@@ -11,6 +11,8 @@ export interface TrimReason {
 const reasonFields = { cause: field<DropCause>(), isForced: flag };
 /** For commands without a reason. A leader proposes them only below feature level 9, so no backlog is kept when they are applied. */
 export const UNCHECKED: TrimReason = { cause: 'age', isForced: true };
+/** For segments that a follower has deleted because its disk was full. */
+export const LOST: TrimReason = { cause: 'disk', isForced: true };
 
 export const TRIM_COMMANDS = {
   /** Removes the log before `position`, the base of a segment. */
@@ -29,6 +31,11 @@ export const TRIM_COMMANDS = {
   }),
   /** Like `cutCarried`. Unless it is forced, it is refused with FENCED if it would delete a kept backlog. */
   trim: command(131, FEATURE_LEVELS.v9, { position: number, expired: number, asOf: number, ...reasonFields }),
+  /**
+   * The log before `position` is gone, and nothing was copied (`lost-start.ts`). A forced trim that also gives up the delayed messages and
+   * transactions there. `timers`: pairs [bucket of the wheel, its lost units].
+   */
+  trimLost: command(142, FEATURE_LEVELS.v11, { position: number, timers: field<readonly number[]>() }),
 };
 
 export const RELOCATE_COMMANDS = {

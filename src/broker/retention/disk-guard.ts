@@ -3,8 +3,16 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { type PlainCommand, traitsOf } from '../state/commands.ts';
-import { type DiskRules, FULLEST_DISK_RULES, MAJORITY_RULES, majorityFreeBytes, majorityUsedPercent, type Volume } from './disk-rules.ts';
-import { DISK_THRESHOLDS } from './disk-thresholds.ts';
+import {
+  type DiskRules,
+  FULLEST_DISK_RULES,
+  MAJORITY_RULES,
+  majorityFreeBytes,
+  majorityUsedPercent,
+  stepRoomBytes,
+  type Volume,
+} from './disk-rules.ts';
+import { DISK_THRESHOLDS, RESERVE_LEFT } from './disk-thresholds.ts';
 import type { DiskPressure } from './plan.ts';
 
 /** The disks of the group's replicas. */
@@ -21,10 +29,19 @@ export interface DiskWatermark {
   others?(): readonly (DiskSpace & { readonly position?: number | undefined })[];
   /** Default: as many as there are known disks. */
   voters?(): number;
-  /** Where the log's files begin on this replica. They are removed some time after the log was trimmed, on a full disk perhaps later. */
+  /** Where the files begin that this replica has or is about to delete. It follows a trim after some time, on a full disk perhaps later. */
   filesBegin?(): number;
 }
 
+/** What retention needs to go on freeing space. */
+export interface WayOut {
+  /** Its trim is a step, so another one follows. */
+  readonly isStepping: boolean;
+  /** See SendFacts. */
+  readonly growthBytes: number;
+}
+
+export const NO_WAY_OUT: WayOut = { isStepping: false, growthBytes: Number.POSITIVE_INFINITY };
 export const NO_PRESSURE: DiskPressure = { consumedBytes: 0, dueBytes: 0, isLimit: false, isFreeing: false };
 
 /** Time between measurements while sends are refused. */
@@ -34,14 +51,19 @@ const MEASURED_SHARE = 1 / 16;
 
 /**
  * Measures the disks of all replicas at the leader, and decides what may still be written. Freeing space needs a committed trim and a
- * snapshot. So the leader refuses more and more as the disks fill, and a majority always has room for the way out.
+ * snapshot. So the leader refuses more and more as the disks fill, and a majority always has room for the way out. `disk-thresholds.ts`
+ * has the stages.
  *
- *  - In the reserve: sends.
- *  - In its second half: commands of `new` work, and of `due` work unless a trim waits for it (`../state/command.ts`).
- *  - In its last eighth: commands of `running` work. The rest is for operators' commands and trims.
+ * Steps through needed segments free nothing, and even lose space, since a copy needs a reference (`growthOf()`). They reach the garbage
+ * behind those segments if the disks have room for one span, and for the *growth* of all copies. That room is kept for them:
  *
- * Workers write mostly padding, which is compressed away when their segment is sealed. So all work goes on to the end of the open segment
- * if an eighth of the reserve is left then. Stopping earlier would keep the padding on the disks for ever.
+ *  - Until retention knows the growth, sends leave a tenth of the volume. Within the manual's rule for sizing, the growth is about that much
+ *    at worst: the rule counts more than 400 bytes for a message, in half of the volume.
+ *  - During the steps, sends and new work leave the largest span and the growth, besides their parts of the reserve.
+ *  - A step returns its span, and loses only its own part of the growth. So the next one has room, too.
+ *
+ * Without steps, consuming is the way out. Workers write mostly padding, which is compressed away when their segment is sealed. So all work
+ * goes on to the end of the open segment if the last part of the reserve is left then. Stopping earlier would keep the padding for ever.
  */
 export class DiskGuard implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -52,16 +74,23 @@ export class DiskGuard implements Deadline, Lifecycle {
   #fillableEnd = 0;
   /** End of the log at which the next measurement is due. */
   #measureAt = Number.POSITIVE_INFINITY;
-  /** The log's start at the last check, if space had to be freed then. */
-  #pressedAt: number | null = null;
+  /** Sends are refused, and new work would take space that the steps need. */
+  #yieldsToSteps = false;
+  /** How many of the stages `cleaning`, `forced` and `refusing` had begun at the last measurement. */
+  #urgency = 0;
   #copies: { readonly leftBytes: number } = { leftBytes: 0 };
   #trimAwaitsDelivery = false;
+  #wayOut = NO_WAY_OUT;
+  /** The last measurement knew the growth. A refusal that began without it is judged anew. */
+  #knewGrowth = false;
   /** Of the usable space, on the fullest disk that a commit needs. */
   usedPercent = 0;
   /** The disks are nearly full, and trims of the log have not freed enough space yet. */
   refusesSends = false;
   /** Called when `refusesSends` has changed, or `usedPercent` has passed the threshold for reports. */
   onChange: (() => void) | null = null;
+  /** Called when the disks reach a further stage that asks for a trim, between two checks. */
+  onUrgent: (() => void) | null = null;
   dueMs = 0;
   slot = -1;
 
@@ -88,9 +117,19 @@ export class DiskGuard implements Deadline, Lifecycle {
     return this.#freeBytes / 2;
   }
 
-  /** Space for the copies of the shortest trim. It leaves a quarter of the reserve, for the trim and its snapshot. */
+  /** Space for the copies of the shortest trim. */
   get stepRoomBytes(): number {
-    return Math.max(this.roomBytes, this.#freeBytes - this.#reserveBytes / 4);
+    return stepRoomBytes(this.#freeBytes, this.#reserveBytes);
+  }
+
+  get isStepping(): boolean {
+    return this.#wayOut.isStepping;
+  }
+
+  /** Keeps the space that retention needs from now on. */
+  keepOpen(wayOut: WayOut): void {
+    if (wayOut !== this.#wayOut) this.#measureAt = 0;
+    this.#wayOut = wayOut;
   }
 
   /** Refuses sends that would take the space of these copies. */
@@ -107,12 +146,13 @@ export class DiskGuard implements Deadline, Lifecycle {
     if (this.#admitsAll) return true;
     const { work } = traitsOf(command);
     if (work === 'due') return this.#trimAwaitsDelivery;
-    return work === undefined || (work === 'running' && this.#freeBytes >= this.#reserveBytes / 8);
+    return work === undefined || (work === 'running' && this.#freeBytes >= RESERVE_LEFT.runningWork * this.#reserveBytes);
   }
 
   get #admitsAll(): boolean {
     const { backlogPolicies, endPosition } = this.#context.state;
-    return this.#freeBytes >= this.#reserveBytes / 2 || endPosition <= this.#fillableEnd || !backlogPolicies.keepsAny;
+    const hasRoom = this.#freeBytes >= RESERVE_LEFT.newWork * this.#reserveBytes || endPosition <= this.#fillableEnd;
+    return (hasRoom && !this.#yieldsToSteps) || !backlogPolicies.keepsAny;
   }
 
   get #reserveBytes(): number {
@@ -132,26 +172,25 @@ export class DiskGuard implements Deadline, Lifecycle {
     this.#freeBytes = Number.POSITIVE_INFINITY;
     this.#measureAt = Number.POSITIVE_INFINITY;
     this.usedPercent = 0;
-    this.#pressedAt = null;
+    this.#yieldsToSteps = false;
+    this.#urgency = 0;
+    this.#wayOut = NO_WAY_OUT;
     this.refusesSends = false;
   }
 
   due(): void {
     this.#measureAt = Number.POSITIVE_INFINITY;
-    void this.#measure(false);
+    const urgency = this.#urgency;
+    void this.#measure().then(() => this.#urgency > urgency && this.onUrgent?.());
   }
 
   /** Measures the disks for a check of retention. */
-  async check(): Promise<DiskPressure> {
+  check(): Promise<DiskPressure> {
     this.#trimAwaitsDelivery = false;
-    const startPosition = this.#context.state.startPosition();
-    const pressure = await this.#measure(startPosition === this.#pressedAt);
-    this.#pressedAt = pressure.dueBytes > 0 ? startPosition : null;
-    return pressure;
+    return this.#measure();
   }
 
-  /** @param isStuck retention had its chance to free space, and did not. Otherwise a refusal begins only at the reserve */
-  async #measure(isStuck: boolean): Promise<DiskPressure> {
+  async #measure(): Promise<DiskPressure> {
     const { deadlines, leadership, metrics, observations, state } = this.#context;
     if (this.#watermark === null) return NO_PRESSURE;
     const { percent, reserveBytes = 0, segmentBytes, space, others, voters, filesBegin } = this.#watermark;
@@ -164,43 +203,50 @@ export class DiskGuard implements Deadline, Lifecycle {
     });
     if (own !== undefined) spaces.push({ ...own, grownBytes: 0 });
     const voterCount = voters?.() ?? spaces.length;
-    const volumes = { spaces, minority: Math.floor(voterCount / 2), reserveBytes };
+    const volumes = { spaces, voters: voterCount, reserveBytes, promisedBytes: this.#promisedBytes() };
     const stage = this.#stage;
     this.usedPercent = majorityUsedPercent(volumes);
     this.#freeBytes = Math.min(majorityFreeBytes(volumes), own?.freeBytes ?? Number.POSITIVE_INFINITY);
     const segmentEnd = segmentBytes === undefined ? Number.POSITIVE_INFINITY : Math.ceil(state.endPosition / segmentBytes) * segmentBytes;
-    this.#fillableEnd = this.#freeBytes - (segmentEnd - state.endPosition) >= reserveBytes / 8 ? segmentEnd : 0;
+    this.#fillableEnd = this.#freeBytes - (segmentEnd - state.endPosition) >= RESERVE_LEFT.runningWork * reserveBytes ? segmentEnd : 0;
     // A disk that has not been reported yet may be much smaller than the known ones.
     const unknownBytes = spaces.length < voterCount && reserveBytes > 0 ? reserveBytes : Number.POSITIVE_INFINITY;
     this.#measureAt = state.endPosition + Math.min(this.#freeBytes, unknownBytes) * MEASURED_SHARE;
-    observations.disksStopWorkers = !this.#admitsAll;
 
-    const { rules, refusesSends: refusesNow } = this;
+    const { rules } = this;
     const byThresholds = percent === null && (rules.guardsReserve || state.setting('diskThresholds') === 1);
     const canTrim = byThresholds && state.segments.starts.length > 1;
-    this.#refuse(rules.refusesSends(volumes, { refusesNow, canTrim, isStuck, isFreeing, promisedBytes: this.#promisedBytes }));
+    const { isStepping, growthBytes } = this.#wayOut;
+    const refusesNow = this.refusesSends && (this.#knewGrowth || !rules.guardsReserve);
+    this.#knewGrowth = Number.isFinite(growthBytes);
+    this.#refuse(rules.refusesSends(volumes, { refusesNow, canTrim, growthBytes, isFreeing }));
+    const leftBytes = this.#freeBytes - volumes.promisedBytes - growthBytes;
+    this.#yieldsToSteps = isStepping && this.refusesSends && leftBytes < RESERVE_LEFT.newWork * reserveBytes;
+    observations.disksStopWorkers = !this.#admitsAll;
     if (rules.guardsReserve && (this.refusesSends || this.#freeBytes < reserveBytes)) deadlines.set(this, FULL_CHECK_MS);
     if (this.#stage !== stage) this.onChange?.();
-    if (isFreeing) return { ...NO_PRESSURE, isFreeing };
 
     const { cleaning, forced } = byThresholds ? DISK_THRESHOLDS : { cleaning: percent ?? 0, forced: percent ?? 0 };
-    return {
-      consumedBytes: rules.excessOfAny(volumes, cleaning),
-      dueBytes: rules.excessOfDeciding(volumes, forced),
-      isLimit: percent !== null,
-      isFreeing,
-    };
+    const [consumedBytes, dueBytes] = [rules.excessOfAny(volumes, cleaning), rules.excessOfDeciding(volumes, forced)];
+    this.#urgency = [consumedBytes > 0, dueBytes > 0, this.refusesSends].filter(Boolean).length;
+    return isFreeing ? { ...NO_PRESSURE, isFreeing } : { consumedBytes, dueBytes, isLimit: percent !== null, isFreeing };
   }
 
-  /**
-   * Space beyond the reserve that sends must leave for copies. A first segment full of delayed messages takes a whole one to move, and workers may
-   * fill up to half of the open segment for good before that trim pays.
-   */
-  get #promisedBytes(): number {
-    const { state } = this.#context;
-    const [first] = state.segments.starts;
-    const needsCopies = first !== undefined && state.hasPendingBefore(first.position);
-    return Math.max(this.#copies.leftBytes, needsCopies ? this.#reserveBytes / 4 : 0);
+  /** Space for the rest of the running copies, and for the next step. */
+  #promisedBytes(): number {
+    const { observations, replica, state } = this.#context;
+    const [start, { leftBytes }] = [state.startPosition(), this.#copies];
+    const places = state.segments.starts.map(({ position }) => position);
+    const first = places[0] ?? start;
+    if (this.isStepping) {
+      const spans = places.map((end, at) => replica.diskBytes(places[at - 1] ?? start, end));
+      const deletedTo = observations.isRelocating ? first : start;
+      const returningBytes = replica.diskBytes(Math.min(this.#watermark?.filesBegin?.() ?? start, start), deletedTo);
+      return leftBytes + Math.max(0, Math.max(...spans) - returningBytes);
+    }
+    // Consuming cannot free a span of delayed messages, and a long log has spans that the reserve cannot take.
+    const spanBytes = state.hasPendingBefore(first) ? replica.diskBytes(start, first) : 0;
+    return Math.max(leftBytes, spanBytes - RESERVE_LEFT.newWork * this.#reserveBytes);
   }
 
   get #stage(): 'roomy' | 'crowded' | 'full' {
@@ -208,8 +254,8 @@ export class DiskGuard implements Deadline, Lifecycle {
   }
 
   #refuse(refuses: boolean): void {
-    if (refuses !== this.refusesSends)
-      this.#context.metrics.event(refuses ? 'disks nearly full, messages refused' : 'messages taken again', {});
+    if (refuses === this.refusesSends) return;
+    this.#context.metrics.event(refuses ? 'disks nearly full, messages refused' : 'messages taken again', {});
     this.refusesSends = refuses;
   }
 }

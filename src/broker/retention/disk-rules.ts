@@ -1,5 +1,5 @@
 import type { DiskSpace } from '../../io/disk.ts';
-import { DISK_THRESHOLDS, majorityIsFull, usablePart, usedPercent } from './disk-thresholds.ts';
+import { DISK_THRESHOLDS, majorityIsFull, RESERVE_LEFT, usablePart, usedPercent } from './disk-thresholds.ts';
 
 export interface Volume extends DiskSpace {
   /** The log has grown by this much since the replica measured its disk. In a peak, a second can use up a small reserve. */
@@ -9,9 +9,11 @@ export interface Volume extends DiskSpace {
 /** One measurement of a group's disks. */
 export interface Volumes {
   readonly spaces: readonly Volume[];
-  /** Number of voters that a commit can do without. */
-  readonly minority: number;
+  /** Including those whose disks are not known. */
+  readonly voters: number;
   readonly reserveBytes: number;
+  /** Space beyond the reserve that the running relocation, or the next one, needs. It counts as used. */
+  readonly promisedBytes: number;
 }
 
 /** What decides about sends, besides the free space. */
@@ -19,12 +21,10 @@ export interface SendFacts {
   readonly refusesNow: boolean;
   /** The standard thresholds apply, and the log has segments to delete. */
   readonly canTrim: boolean;
-  /** Retention had its chance to free space, and did not. */
-  readonly isStuck: boolean;
+  /** Space that the copies ahead may take beyond what they replace. Infinity: retention has no plan to free space. */
+  readonly growthBytes: number;
   /** The files of the last trim still exist. */
   readonly isFreeing: boolean;
-  /** Space that the running relocation, or the next one, needs beyond the reserve. */
-  readonly promisedBytes: number;
 }
 
 /** How the use of the disks is judged. */
@@ -42,10 +42,13 @@ export interface DiskRules {
 export const MAJORITY_RULES: DiskRules = {
   guardsReserve: true,
   excessOfAny: (volumes, percent) => excessBytes(usableOf(volumes), percent, 0),
-  excessOfDeciding: (volumes, percent) => excessBytes(usableOf(volumes), percent, volumes.minority),
-  refusesSends: (volumes, { refusesNow, canTrim, isStuck, promisedBytes }) =>
-    majorityFreeBytes(volumes) - promisedBytes < volumes.reserveBytes ||
-    ((isStuck || refusesNow) && canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing),
+  excessOfDeciding: (volumes, percent) => excessBytes(usableOf(volumes), percent, Math.floor((volumes.voters - 1) / 2)),
+  refusesSends(volumes, { refusesNow, canTrim, growthBytes }) {
+    const spareBytes = majorityFreeBytes(volumes) - volumes.reserveBytes - volumes.promisedBytes;
+    return (
+      spareBytes < 0 || (canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing && (refusesNow || spareBytes < growthBytes))
+    );
+  },
 };
 
 /** For a group that an earlier release formed, until it gets a backlog policy: whole volumes count, and the fullest one decides. */
@@ -56,26 +59,34 @@ export const FULLEST_DISK_RULES: DiskRules = {
   refusesSends: ({ spaces }, { refusesNow, canTrim, isFreeing }) => (isFreeing ? refusesNow : canTrim && majorityIsFull(spaces)),
 };
 
+/** Space that the copies of a step may take of so much free space. */
+export const stepRoomBytes = (freeBytes: number, reserveBytes: number): number =>
+  Math.max(freeBytes / 2, freeBytes - RESERVE_LEFT.runningWork * reserveBytes);
+
 /** Free space on the fullest disk that a commit needs, once it has the whole log. */
-export function majorityFreeBytes({ spaces, minority }: Volumes): number {
+export function majorityFreeBytes({ spaces, voters }: Volumes): number {
   const values = spaces.map(({ freeBytes, grownBytes }) => Math.max(0, freeBytes - grownBytes));
-  return ofMajority(values, minority) ?? Number.POSITIVE_INFINITY;
+  return ofMajority(values, voters) ?? Number.POSITIVE_INFINITY;
 }
 
 /** Used part of the usable space on the fullest disk that a commit needs. */
 export function majorityUsedPercent(volumes: Volumes): number {
-  const freePercents = usableOf(volumes).map((disk) => 100 - usedPercent(disk));
-  return 100 - (ofMajority(freePercents, volumes.minority) ?? 100);
+  const freePercents = usableOf(volumes, Number.POSITIVE_INFINITY).map((disk) => 100 - usedPercent(disk));
+  return 100 - (ofMajority(freePercents, volumes.voters) ?? 100);
 }
 
-const usableOf = ({ spaces, reserveBytes }: Volumes): DiskSpace[] => spaces.map((space) => usablePart(space, reserveBytes));
+/** @param maxGrownBytes a replica that is far behind may compress most of what it lacks, so that is no reason to delete messages */
+const usableOf = ({ spaces, reserveBytes, promisedBytes }: Volumes, maxGrownBytes = reserveBytes): DiskSpace[] =>
+  spaces.map(({ freeBytes, grownBytes, totalBytes }) =>
+    usablePart({ freeBytes: freeBytes - Math.min(grownBytes, maxGrownBytes) - promisedBytes, totalBytes }, reserveBytes),
+  );
 
 /** The greatest value after `skipped` greater ones. */
 const ranked = (values: readonly number[], skipped: number): number | undefined => values.toSorted((a, b) => b - a)[skipped];
 
 /** The lowest value among the best disks that form a majority. */
-const ofMajority = (values: readonly number[], minority: number): number | undefined =>
-  ranked(values, Math.min(minority, values.length - 1));
+const ofMajority = (values: readonly number[], voters: number): number | undefined =>
+  ranked(values, Math.min(Math.floor(voters / 2), values.length - 1));
 
 /** Space to free so that at most `ignored` disks are above `percent`; 0 = no threshold. */
 function excessBytes(disks: readonly DiskSpace[], percent: number, ignored: number): number {

@@ -5,16 +5,28 @@ import { queueIdOf, topicIdOf } from '../topics/state.ts';
 import { NeededOffsets } from './needed-offsets.ts';
 import { offsetsOf } from './state.ts';
 
-/** Used space of a disk in percent. The last three are RocketMQ's. */
+/**
+ * What happens as the disks fill, in this order. All figures are percentages of one scale: the used part of a volume without its reserve,
+ * with the space that is promised to copies counted as used (`disk-rules.ts`). So no later stage can begin before an earlier one. At 100 %
+ * the reserve begins, and sends are refused in any case. The last three are RocketMQ's.
+ */
 export const DISK_THRESHOLDS = {
   /** Above this, a backlog that pins the log is reported. */
   reporting: 70,
   /** Above this, the oldest segments are removed if every consumer group has consumed their messages. */
   cleaning: 75,
-  /** Above this, the oldest segments are removed, however young, unless they contain a kept backlog. */
+  /** Above this, the oldest segments are removed, however young. Kept backlogs are copied. */
   forced: 85,
-  /** From here on, clients' messages are refused until trims of the log have freed enough space. */
+  /** From here on, sends are refused unless retention is freeing space, and has enough left for that. */
   refusing: 90,
+} as const;
+
+/** The stages within the reserve, in their order: the share of it that each must leave free. */
+export const RESERVE_LEFT = {
+  /** Commands of `new` work, and of `due` work unless a trim waits for it (`../state/command.ts`). */
+  newWork: 1 / 2,
+  /** Commands of `running` work, and the copies of a step. The rest is for operators' commands, trims and their snapshots. */
+  runningWork: 1 / 8,
 } as const;
 
 export const usedPercent = ({ freeBytes, totalBytes }: DiskSpace): number => (1 - freeBytes / Math.max(1, totalBytes)) * 100;

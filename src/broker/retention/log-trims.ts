@@ -5,7 +5,7 @@ import { type CommandHandler, type CommandResult, refused } from '../state/state
 import type { TopicState } from '../topics/state.ts';
 import type { Backlogs } from './backlog/backlogs.ts';
 import { type Drops, Losses } from './backlog/drops.ts';
-import { type TRIM_COMMANDS, UNCHECKED } from './commands.ts';
+import { LOST, type TRIM_COMMANDS, UNCHECKED } from './commands.ts';
 import type { RetainedMessages } from './extended/retained-messages.ts';
 import type { RetainedTrim } from './extended/retained-trim.ts';
 import type { PendingReferences, PinnedSegments } from './relocation/pinned-segments.ts';
@@ -24,6 +24,8 @@ export interface LogTrimsPorts {
   readonly pending: readonly PendingReferences[];
   /** Whether the topic's queues hold delayed messages. */
   waitIn(topic: TopicState): boolean;
+  /** Called after each trim. @param lostTimers null unless it has removed what was pending */
+  trimmed(position: number, lostTimers: readonly number[] | null, logTimeMs: number): void;
   featureLevel(): number;
 }
 
@@ -36,7 +38,7 @@ interface Effect {
 }
 
 const DONE: CommandResult = { error: 0, results: [] };
-const expiredOf = (command: TrimCommand): number => (command.type === 'cut' ? command.position : command.expired);
+const expiredOf = (command: TrimCommand): number => ('expired' in command ? command.expired : command.position);
 
 /** Trims the log at apply, so that all replicas make the same trims, refuse the same ones, and count the same drops. */
 export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
@@ -80,19 +82,21 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     // A second proposal of the same trim, or one of an earlier leader, finds nothing to do.
     if (!segments.isStart(position)) return DONE;
     const { losses, retained: rest } = prepared ?? atOnce(this.#effectOf(command, logTimeMs, NO_LIMIT));
-    const { cause, isForced } = command.type === 'trim' ? command : UNCHECKED;
+    const { cause, isForced } = command.type === 'trim' ? command : command.type === 'trimLost' ? LOST : UNCHECKED;
     // A group has begun or moved back since the leader's plan, or a policy has changed.
     if (losses.includeKept && !isForced) return refused('FENCED');
     relocated.trim(position);
     if (command.type === 'cut') segments.trim(position);
-    else segments.trimRelocated(position, command.expired, waitIn);
+    else segments.trimRelocated(position, expiredOf(command), waitIn);
     retained.trim(rest);
     pinned.trim(position);
+    this.#ports.trimmed(position, command.type === 'trimLost' ? command.timers : null, logTimeMs);
     drops.record(losses, cause, logTimeMs);
     return losses.messages === 0 ? DONE : { error: 0, results: [losses.messages] };
   }
 
   #isAllowed(command: TrimCommand): boolean {
+    if (command.type === 'trimLost') return true;
     return command.type === 'cut' ? this.mayTrim(command.position) : this.#ports.relocated.mayTrim(command.position, command.asOf);
   }
 

@@ -7,11 +7,11 @@
  *  1. Goals. Four things ask for a trim: `retentionBytes`, age, disks above 85 %, and disks above 75 %. The last deletes only consumed
  *     messages. It waits for the archive, and so does age. `retentionBytes` and `retentionDiskPercent`, which replaces both percentages,
  *     are *forced*: only they delete a kept backlog.
- *  2. Backlogs. A small backlog is copied to the log's head. The trim stops before a large one.
- *  3. Other copies. Delayed messages, open transactions, recent deliveries and extended retentions may need the removed part, too. Their
- *     copies must *pay*, which is to take at most half of the space that is freed, and they must *fit* on the disks.
- *  4. Steps. Segments that are all needed must not protect the garbage behind them. If the disks are short and a longer trim would pay,
- *     the log moves towards it in steps that fit, although these free nothing yet.
+ *  2. Targets. Backlogs, delayed messages, open transactions, recent deliveries and extended retentions may need the removed part, and are
+ *     copied to the log's head first. A *target* is a trim whose copies *pay*: they take at most half of the space that it frees, or three
+ *     quarters on short disks. Without a target, the log waits.
+ *  3. Steps. Segments that are all needed must not protect the garbage behind them. So on crowded disks a target may lie beyond the goal,
+ *     and its copies need not fit on the disks at once. The log moves towards it in *steps*, although these free nothing yet.
  */
 
 import { firstWhere } from '../../base/sorted.ts';
@@ -19,13 +19,13 @@ import type { DropCause } from '../../protocol/operations/backlogs.ts';
 import type { TrimReason } from './commands.ts';
 
 /** Maximum share of the freed space that copies may take again. */
-export const MAX_COPIED_SHARE = 0.5;
-/** The same for steps on full disks: much copying is better than refusing sends for weeks. */
-const MAX_COPIED_SHARE_WHEN_FULL = 0.75;
-/** The same where the copies use the log's reserve, and the leader does not guard it. */
-const MAX_COPIED_SHARE_UNGUARDED = 0.1;
-/** A trim that frees this share of the wanted space is enough: a few copied jobs must not cost a further segment. */
-const ENOUGH_SHARE = 0.9;
+export const COPIED_SHARES = {
+  usual: 0.5,
+  /** Much copying is better than refusing sends for weeks. The manual's rule for sizing the disks follows from this. */
+  short: 0.75,
+  /** The copies use the log's reserve, and the leader does not guard it. */
+  unguarded: 0.1,
+} as const;
 /** Maximum size of a log that waits for recent deliveries to expire, as a multiple of `retentionBytes`. */
 const MAX_OVERSHOOT = 1.25;
 /** Maximum age of such a log, as a multiple of `retentionMs`. A message that is retried for weeks refers to its bytes again each time. */
@@ -91,7 +91,7 @@ export interface Extent {
   readonly queuesFrom: number;
 }
 
-/** A place that the kept backlogs allow, and what their copies cost. */
+/** A place, and what it costs to copy the kept backlogs before it. */
 export interface Reach {
   readonly position: number;
   readonly freedBytes: number;
@@ -121,7 +121,7 @@ export interface Facts {
   readonly consumedPosition: number | null;
   /** The last trim of consumed segments was given up. A trim that is due must not wait for the next one to succeed. */
   readonly hasConsumedFailed: boolean;
-  /** Ascending, as far as the copies fit. 'none': no backlog is kept. */
+  /** One for each place, as far as the copies can pay. 'none': no backlog is kept. */
   readonly reaches: readonly Reach[] | 'none' | 'unknown';
   readonly costs: readonly Cost[];
 }
@@ -130,6 +130,8 @@ export interface Trim extends Extent, TrimReason {
   readonly kind: 'trim';
   /** It is allowed only while the messages stay consumed. */
   readonly isOfConsumed: boolean;
+  /** It is made for the sake of a later trim, and may free nothing. */
+  readonly isStep: boolean;
   /** null: nothing has to be copied. */
   readonly copies: Copies | null;
   /** Where the log would begin if nothing pinned it. */
@@ -159,6 +161,7 @@ export type WaitReason =
   | 'extendedRetention'
   | 'relocationLimit'
   | 'featureLevel'
+  | 'missingSegments'
   // A planned trim was not made.
   | 'dueMessages'
   | 'outdated'
@@ -187,15 +190,20 @@ export interface Goal extends TrimReason {
   readonly isOfConsumed: boolean;
 }
 
-export function plan(facts: Facts): Plan {
+/** A part of the plan. It ends the plan with a question if it lacks a fact, and is never resumed. */
+type Planning<T> = Generator<Question, T>;
+
+export const plan = (facts: Facts): Plan => planAll(facts).next().value;
+
+function* planAll(facts: Facts): Planning<Trim | Wait> {
   const goals = goalsOf(facts);
   let wait: Wait | null = null;
   for (const [i, goal] of goals.entries()) {
-    const result = planFor(facts, goal);
+    const result = yield* planFor(facts, goal);
+    const due = goal.isOfConsumed ? goals[i + 1] : undefined;
+    if (result.kind === 'wait') wait ??= result;
     // Segments with the copies of a backlog count as consumed. A trim that is due must not wait behind them.
-    if (result.kind === 'trim' && goal.isOfConsumed && result.queuesFrom < (goals[i + 1]?.position ?? 0)) continue;
-    if (result.kind !== 'wait') return result;
-    wait ??= result;
+    else if (due === undefined || (!result.isStep && result.queuesFrom >= due.position)) return result;
   }
   return wait ?? withoutGoal(facts);
 }
@@ -236,140 +244,185 @@ function withoutGoal(facts: Facts): Wait {
   return waitFor(first.position > log.archivedPosition ? 'archive' : 'unconsumed', null);
 }
 
-/** The last place that may be reached in steps; null if the disks are not short. */
-function horizonOf({ log, disks, consumedPosition }: Facts): number | null {
-  return disks.dueBytes > 0 ? (log.places.at(-1)?.position ?? null) : consumedPosition;
-}
+// ---- 2. targets, 3. steps --------------------------------------------------------------------------------------------------
 
-// ---- 2. backlogs -----------------------------------------------------------------------------------------------------------
-
-function planFor(facts: Facts, goal: Goal): Plan {
-  const { log, disks, reaches } = facts;
-  const horizon = horizonOf(facts) ?? 0;
-  const withoutBacklog = (position: number): Reach => ({ position, freedBytes: log.diskBytesBefore(position), copyBytes: 0, units: 0 });
-  if (reaches === 'none' || goal.isForced)
-    return planCopies(facts, goal, withoutBacklog(goal.position), horizon > goal.position ? withoutBacklog(horizon) : null);
-  if (reaches === 'unknown') return { kind: 'reaches', upTo: Math.max(horizon, ...goalsOf(facts).map(({ position }) => position)) };
-  // Full disks ask for few segments. If a backlog fills just these, it must not protect all that follow.
-  const limit = disks.dueBytes > 0 && !goal.isOfConsumed ? horizon : goal.position;
-  const allowed = reaches.filter(({ position }) => position <= limit);
-  const reach = bestReach(allowed, goal.position, log.diskBytesBefore(goal.position));
-  if (reach === null) return waitFor('backlog', goal.position);
-  const far = reaches.findLast(({ position }) => position > reach.position && position <= horizon);
-  const result = planCopies(facts, reach.position > goal.position ? { ...goal, cause: 'disk' } : goal, reach, far ?? null);
-  if (result.kind !== 'wait' || result.reason !== 'delayedMessages' || horizon <= reach.position) return result;
-  // If a backlog blocks most of the way to the horizon, it is the cause: without it, the copies of the delayed messages would pay.
-  return (far ?? reach).freedBytes < MAX_COPIED_SHARE * log.diskBytesBefore(horizon) ? waitFor('backlog', goal.position) : result;
-}
-
-/** The first reach that frees the wanted space, else the one that gains the most; null if the copies pay for none. */
-function bestReach(reaches: readonly Reach[], wantedPosition: number, wantedBytes: number): Reach | null {
-  let best: Reach | null = null;
-  let bestGain = 0;
-  for (const reach of reaches) {
-    const { position, freedBytes, copyBytes } = reach;
-    const gain = MAX_COPIED_SHARE * freedBytes - copyBytes;
-    if (gain >= 0 && position >= wantedPosition && freedBytes - copyBytes >= ENOUGH_SHARE * wantedBytes) return reach;
-    if (gain >= bestGain) [best, bestGain] = [reach, gain];
-  }
-  return best;
-}
-
-// ---- 3. other copies, 4. steps ---------------------------------------------------------------------------------------------
-
-/** A trim at `position` is made if its copies fit into `roomBytes`, and those of the trim `towards` take at most `maxBytes`. */
-interface Option {
+/** A possible trim: the log begins at `position`, and the queues at `reach`. */
+interface Candidate {
   readonly position: number;
-  readonly roomBytes: number;
-  readonly towards: Extent & { readonly backlogUnits: number; readonly maxBytes: number };
+  readonly reach: Reach;
 }
 
-/** @param reach where the queues are to begin @param far the longest trim that steps may lead to */
-function planCopies(facts: Facts, goal: Goal, reach: Reach, far: Reach | null): Plan {
-  const { log, disks, costs } = facts;
-  const { position: wantedPosition, ...reason } = goal;
-  const trim = { kind: 'trim', ...reason, queuesFrom: reach.position, wantedPosition } as const;
-  const free = reach.units === 0 ? lastUnreferred(log, reach.position) : null;
-  if (free === reach.position || (free !== null && !log.canRelocate)) return { ...trim, position: free, copies: null };
-  if (!log.canRelocate) return waitFor('featureLevel', wantedPosition);
-
-  const costOf = ({ position, queuesFrom }: Extent): Cost | undefined =>
-    costs.find((cost) => cost.position === position && cost.queuesFrom === queuesFrom);
-  const options = optionsOf(facts, goal, reach, far);
-  // Full disks give up an extended retention, rather than stay full.
-  const withExtended = !disks.isFull ? [true] : disks.guardsReserve ? [true, false] : [false];
-  for (const isExtended of withExtended) {
-    for (const { position, roomBytes, towards } of options) {
-      const { maxBytes, ...question } = towards;
-      const farCost = costOf(towards);
-      if (farCost === undefined) return { kind: 'cost', ...question };
-      if (bytesOf(farCost, isExtended) > maxBytes) continue;
-      const extent = { position, queuesFrom: reach.position };
-      const cost = costOf(extent);
-      if (cost === undefined) return { kind: 'cost', ...extent, backlogUnits: reach.units };
-      const bytes = bytesOf(cost, isExtended) + reach.copyBytes;
-      if (bytes > roomBytes || !cost.hasRows) continue;
-      return { ...trim, position, copies: { bytes, backlogUnits: reach.units, abandonedBytes: isExtended ? 0 : cost.extendedBytes } };
-    }
-  }
-  return pinnedBy(options[0] && costOf(options[0].towards), disks.isFull, wantedPosition);
+/** What the parts of one goal's plan share. */
+interface Terms {
+  readonly facts: Facts;
+  readonly goal: Goal;
+  /** Of COPIED_SHARES. */
+  readonly share: number;
+  /** false: extended retentions are given up. */
+  readonly keepsExtended: boolean;
 }
 
-/** @returns the best first */
-function optionsOf(facts: Facts, goal: Goal, reach: Reach, far: Reach | null): Option[] {
+interface Candidates {
+  /** Trims that serve the goal, the longest first. */
+  readonly direct: readonly Candidate[];
+  /** The trim of the first span. */
+  readonly shortest: Candidate;
+  /** Trims that are worth steps, if they pay. */
+  readonly targets: readonly Candidate[];
+}
+
+function* planFor(facts: Facts, asked: Goal): Planning<Trim | Wait> {
   const { log, disks } = facts;
-  const first = (log.places[0] as Place).position;
-  const own = (position: number, share = MAX_COPIED_SHARE): Option['towards'] => {
-    // `retentionBytes` counts the uncompressed log.
-    const freedBytes = goal.cause === 'size' && !disks.isFull ? position - log.startPosition : log.diskBytesBefore(position);
-    return { position, queuesFrom: reach.position, backlogUnits: reach.units, maxBytes: share * freedBytes };
-  };
-  if (disks.isFull && !disks.guardsReserve)
-    return [{ position: first, roomBytes: Number.POSITIVE_INFINITY, towards: own(first, MAX_COPIED_SHARE_UNGUARDED) }];
-  const positions = disks.isFull ? [...new Set([reach.position, first])] : positionsFor(facts, goal, reach.position);
-  const [best] = positions;
-  if (best === undefined) return [];
-  const share = disks.isFull ? MAX_COPIED_SHARE_WHEN_FULL : MAX_COPIED_SHARE;
-  const aims = [own(best, share)];
-  if (far !== null) {
-    const { position, units, freedBytes, copyBytes } = far;
-    aims.push({ position, queuesFrom: position, backlogUnits: units, maxBytes: share * freedBytes - copyBytes });
+  const reaches = yield* reachesOf(facts, asked);
+  const goal = afterCopies(asked, disks, reaches);
+  const share = shareOf(goal, disks);
+  const near = bestReach(reaches, goal.position, share);
+  const free = near?.units === 0 ? lastUnreferred(log, near.position) : null;
+  if (near !== null && free !== null && (free === near.position || !log.canRelocate))
+    return trimOf(goal, { position: free, reach: near }, null, false);
+  if (!log.canRelocate) return waitFor('featureLevel', goal.position);
+  const far = bestReach(reaches, horizonOf(facts, goal), share);
+  if (far === null) return waitFor('backlog', goal.position);
+
+  const candidates = candidatesOf(facts, goal, reaches, near, far);
+  if (candidates === null) return waitFor('recentDeliveries', goal.position);
+  // Full disks give up an extended retention, rather than stay full.
+  for (const keepsExtended of !disks.isFull ? [true] : disks.guardsReserve ? [true, false] : [false]) {
+    const trim = yield* choose({ facts, goal, share, keepsExtended }, candidates);
+    if (trim !== null) return trim;
   }
-  return [
-    ...positions.map((position) => ({ position, roomBytes: disks.roomBytes, towards: own(position) })),
-    ...aims.flatMap((towards) => [
-      { position: best, roomBytes: disks.roomBytes, towards },
-      { position: first, roomBytes: disks.stepRoomBytes, towards },
-    ]),
-  ];
+  const backlogBytes = reaches.find(({ position }) => position === horizonOf(facts, goal))?.copyBytes ?? Number.POSITIVE_INFINITY;
+  return pinnedBy(yield* costOf(facts, candidates.targets.at(-1) as Candidate), backlogBytes, disks.isFull, goal.position);
+}
+
+/** The copies of backlogs take a part of the freed space again, so short disks may need a longer trim. */
+function afterCopies(goal: Goal, { dueBytes }: Disks, reaches: readonly Reach[]): Goal {
+  if (goal.isOfConsumed || goal.isForced || dueBytes === 0) return goal;
+  const position = reaches.find(({ freedBytes, copyBytes }) => freedBytes - copyBytes >= dueBytes)?.position ?? 0;
+  return position > goal.position ? { ...goal, position, cause: 'disk' } : goal;
+}
+
+function shareOf({ isOfConsumed }: Goal, { dueBytes, isFull, guardsReserve }: Disks): number {
+  if (isFull) return guardsReserve ? COPIED_SHARES.short : COPIED_SHARES.unguarded;
+  return dueBytes > 0 && !isOfConsumed ? COPIED_SHARES.short : COPIED_SHARES.usual;
+}
+
+/** The last place at which a target may lie: as far as the disks allow messages to be deleted. */
+function horizonOf({ log, disks, consumedPosition }: Facts, goal: Goal): number {
+  return Math.max(goal.position, (disks.dueBytes > 0 ? log.places.at(-1)?.position : consumedPosition) ?? 0);
+}
+
+function* reachesOf(facts: Facts, goal: Goal): Planning<readonly Reach[]> {
+  const { log, reaches } = facts;
+  if (reaches === 'none' || goal.isForced)
+    return log.places.map(({ position }) => ({ position, freedBytes: log.diskBytesBefore(position), copyBytes: 0, units: 0 }));
+  if (reaches !== 'unknown') return reaches;
+  return yield { kind: 'reaches', upTo: Math.max(...goalsOf(facts).map((each) => horizonOf(facts, each))) };
+}
+
+/** The place up to which a trim gains the most, after the copies of backlogs; null if these pay for none. */
+function bestReach(reaches: readonly Reach[], upTo: number, share: number): Reach | null {
+  const gainOf = (reach: Reach | null): number => (reach === null ? 0 : share * reach.freedBytes - reach.copyBytes);
+  return reaches.reduce<Reach | null>((best, reach) => (reach.position <= upTo && gainOf(reach) >= gainOf(best) ? reach : best), null);
+}
+
+/** @param near the best reach up to the goal @param far the best one up to the horizon @returns null if recent deliveries need all spans */
+function candidatesOf(facts: Facts, goal: Goal, reaches: readonly Reach[], near: Reach | null, far: Reach): Candidates | null {
+  const { disks } = facts;
+  const first = reaches[0] as Reach;
+  // The later the queues begin, the fewer deliveries need copies. But a step must not copy the backlogs of later spans.
+  const reach = reaches.findLast(({ position, copyBytes }) => position <= (near?.position ?? 0) && copyBytes === first.copyBytes) ?? first;
+  const shortest = { position: first.position, reach };
+  if (disks.isFull && !disks.guardsReserve) return { direct: [], shortest, targets: [shortest] };
+  const direct = near === null ? [] : logStartsFor(facts, goal, near.position).map((position) => ({ position, reach: near }));
+  if (near !== null && direct.length === 0) return null;
+  const beyond = far === near ? [] : [{ position: far.position, reach: far }];
+  return { direct, shortest, targets: [...(disks.isFull ? [shortest] : []), ...direct.slice(0, 1), ...beyond] };
 }
 
 /**
- * Delayed messages may wait for weeks, and are always copied. Recent deliveries usually are not: the log begins so far before `queuesFrom`
- * that only expired deliveries refer to the removed part. They are copied if the log would otherwise be too large or too old.
+ * Where the log may begin if the queues begin at `queuesFrom`. Recent deliveries expire by themselves, so the log usually spares their
+ * bytes: it begins so much earlier that only expired ones refer to the removed part. They are copied only if that log would be too long.
  */
-function positionsFor({ log, limits, disks }: Facts, goal: Goal, queuesFrom: number): number[] {
-  const { retentionBytes, retentionMs } = limits;
+function logStartsFor(facts: Facts, goal: Goal, queuesFrom: number): number[] {
+  const { log } = facts;
   const sparing = log.places.findLast(({ position }) => position <= queuesFrom && log.newestReferring(position) < queuesFrom)?.position;
-  const start = sparing ?? log.startPosition;
-  const oldest = log.places.find(({ position }) => position > start);
-  const diskStart = placeFreeing(log, goal.isOfConsumed ? disks.consumedBytes : disks.dueBytes) ?? 0;
-  const isTooLarge = (retentionBytes > 0 && log.endPosition - start > MAX_OVERSHOOT * retentionBytes) || start < diskStart;
-  const isTooOld = retentionMs > 0 && oldest !== undefined && oldest.logTimeMs + MAX_AGE * retentionMs < log.timeMs;
-  return [...new Set([isTooLarge || isTooOld ? queuesFrom : undefined, sparing])].filter((position) => position !== undefined);
+  const copying = sparing !== queuesFrom && isTooLong(facts, goal, sparing ?? log.startPosition) ? queuesFrom : undefined;
+  return [copying, sparing].filter((position) => position !== undefined);
 }
 
-const bytesOf = (cost: Cost, isExtended: boolean): number =>
-  cost.waitingBytes + cost.deliveredBytes + (isExtended ? cost.extendedBytes : 0);
+function isTooLong({ log, limits, disks }: Facts, goal: Goal, start: number): boolean {
+  const { retentionBytes, retentionMs } = limits;
+  const oldestMs = log.places.find(({ position }) => position > start)?.logTimeMs ?? log.timeMs;
+  if (retentionBytes > 0 && log.endPosition - start > MAX_OVERSHOOT * retentionBytes) return true;
+  if (retentionMs > 0 && log.timeMs - oldestMs > MAX_AGE * retentionMs) return true;
+  return disks.isFull || start < (placeFreeing(log, goal.isOfConsumed ? disks.consumedBytes : disks.dueBytes) ?? 0);
+}
 
-/** Names the largest part of a cost. @param cost undefined: the trim waits for deliveries to expire */
-function pinnedBy(cost: Cost | undefined, isFull: boolean, wantedPosition: number): Wait {
-  if (cost === undefined) return waitFor('recentDeliveries', wantedPosition);
-  const { waitingBytes, deliveredBytes, extendedBytes, waitingTopic: topic } = cost;
+/** A direct trim that pays and fits; else a step that fits, if a target pays. */
+function* choose(terms: Terms, { direct, shortest, targets }: Candidates): Planning<Trim | null> {
+  const { facts, goal } = terms;
+  const { roomBytes, stepRoomBytes, isFull, guardsReserve } = facts.disks;
+  for (const candidate of direct) {
+    const copies = (yield* pays(terms, candidate)) ? yield* copiesWithin(terms, candidate, roomBytes) : null;
+    if (copies !== null) return trimOf(goal, candidate, copies, false);
+  }
+  for (const target of targets) {
+    if (!(yield* pays(terms, target))) continue;
+    for (const step of [...direct.slice(0, 1), shortest]) {
+      const room = step !== shortest ? roomBytes : isFull && !guardsReserve ? Number.POSITIVE_INFINITY : stepRoomBytes;
+      const copies = yield* copiesWithin(terms, step, room);
+      if (copies !== null) return trimOf(goal, step, copies, step !== target);
+    }
+    break;
+  }
+  return null;
+}
+
+function* pays(terms: Terms, candidate: Candidate): Planning<boolean> {
+  const { log, disks } = terms.facts;
+  const { position } = candidate;
+  // `retentionBytes` counts the uncompressed log.
+  const freedBytes = terms.goal.cause === 'size' && !disks.isFull ? position - log.startPosition : log.diskBytesBefore(position);
+  return bytesOf(terms, candidate, yield* costOf(terms.facts, candidate)) <= terms.share * freedBytes;
+}
+
+/** @returns null if they do not fit on the disks or into the state */
+function* copiesWithin(terms: Terms, candidate: Candidate, roomBytes: number): Planning<Copies | null> {
+  const cost = yield* costOf(terms.facts, candidate);
+  const bytes = bytesOf(terms, candidate, cost);
+  if (bytes > roomBytes || !cost.hasRows) return null;
+  return { bytes, backlogUnits: candidate.reach.units, abandonedBytes: terms.keepsExtended ? 0 : cost.extendedBytes };
+}
+
+function* costOf({ costs }: Facts, { position, reach }: Candidate): Planning<Cost> {
+  const known = costs.find((cost) => cost.position === position && cost.queuesFrom === reach.position);
+  return known ?? (yield { kind: 'cost', position, queuesFrom: reach.position, backlogUnits: reach.units });
+}
+
+const bytesOf = ({ keepsExtended }: Terms, { reach }: Candidate, cost: Cost): number =>
+  reach.copyBytes + cost.waitingBytes + cost.deliveredBytes + (keepsExtended ? cost.extendedBytes : 0);
+
+function trimOf(
+  { position: wantedPosition, ...reason }: Goal,
+  { position, reach }: Candidate,
+  copies: Copies | null,
+  isStep: boolean,
+): Trim {
+  return { kind: 'trim', ...reason, position, queuesFrom: reach.position, wantedPosition, copies, isStep };
+}
+
+/** Names the largest part of the copies. */
+function pinnedBy(cost: Cost, backlogBytes: number, isFull: boolean, wantedPosition: number): Wait {
   if (!cost.hasRows) return waitFor('relocationLimit', wantedPosition);
-  if (!isFull && extendedBytes > Math.max(waitingBytes, deliveredBytes)) return waitFor('extendedRetention', wantedPosition);
-  if (deliveredBytes > waitingBytes) return waitFor('recentDeliveries', wantedPosition);
-  return waitingBytes > 0 ? { ...waitFor('delayedMessages', wantedPosition), topic } : waitFor('backlog', wantedPosition);
+  const parts: readonly [WaitReason, number][] = [
+    ['backlog', backlogBytes],
+    ['delayedMessages', cost.waitingBytes],
+    ['recentDeliveries', cost.deliveredBytes],
+    ['extendedRetention', isFull ? 0 : cost.extendedBytes],
+  ];
+  const [reason] = parts.reduce((a, b) => (b[1] > a[1] ? b : a));
+  return { ...waitFor(reason, wantedPosition), ...(reason === 'delayedMessages' && { topic: cost.waitingTopic }) };
 }
 
 // ---- places ----------------------------------------------------------------------------------------------------------------

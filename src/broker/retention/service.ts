@@ -26,11 +26,14 @@ import type { PlainCommand } from '../state/commands.ts';
 import { type KeptOffsets, NOTHING_KEPT } from './backlog/backlogs.ts';
 import type { CopyCosts } from './backlog/copy-costs.ts';
 import type { BacklogExpiry } from './backlog/expiry.ts';
-import { type DiskGuard, NO_PRESSURE } from './disk-guard.ts';
+import { LOST, type TrimReason } from './commands.ts';
+import { type DiskGuard, NO_PRESSURE, NO_WAY_OUT } from './disk-guard.ts';
 import { consumedUpTo, DISK_THRESHOLDS } from './disk-thresholds.ts';
+import { lostCounts, lostStartOf, lostTimers } from './lost-start.ts';
 import {
   type Copies,
   type DiskPressure,
+  type Extent,
   type Facts,
   goalsOf,
   type Limits,
@@ -44,22 +47,27 @@ import {
   type WaitReason,
   waitFor,
 } from './plan.ts';
+import { growthOf } from './relocation/copier.ts';
 import type { RelocationService } from './relocation/service.ts';
 import { mayRewind } from './rewinds.ts';
 import type { TrimCosts } from './trim-costs.ts';
-import { waitText } from './wait-texts.ts';
+import { waitText, whyTrimmed } from './wait-texts.ts';
 
 /**
  * Delay before a leader's first check. It is short, so that the log is trimmed even if leaderships are: otherwise it would grow without
  * bound.
  */
 const FIRST_CHECK_MS = 1_000;
-/** Delay before the next check while sends are refused and trims make progress. */
+/** Delay between a trim and the next check on full disks, between steps, and when the disks reach a further stage. */
 const HURRIED_CHECK_MS = 1_000;
+/** Time in which the followers delete the files of a step, and report their disks. Until then, the next step may seem to have no room. */
+const FOLLOWERS_FREE_MS = 5_000;
 /** Proposals of one trim. Apply refuses one if an entry, for example a delivery, has referred to the removed part meanwhile. */
 const MAX_TRIES = 16;
 /** Reasons that can last until the disks are full. `backlog/watch.ts` reports backlogs. */
 const LASTING: ReadonlySet<WaitReason> = new Set(['delayedMessages', 'relocationLimit', 'featureLevel', 'contended', 'failed']);
+/** Reasons that only interrupt the steps, which keep their space meanwhile. */
+const PASSING: ReadonlySet<WaitReason> = new Set(['dueMessages', 'outdated']);
 
 /** Messages count as expiring when they would be deleted if the limits of the log had this part of their values. */
 export const NEAR_LIMIT = 0.8;
@@ -83,6 +91,8 @@ interface Pass {
   readonly rewinds: number;
   readonly retentionChanges: number;
   kept: KeptOffsets;
+  /** Batches of these backlogs that have no copy yet; null: the pass has not surveyed the whole log. */
+  keptBatches: number | null;
 }
 
 export class RetentionService implements Deadline, Lifecycle {
@@ -90,6 +100,7 @@ export class RetentionService implements Deadline, Lifecycle {
   readonly #parts: RetentionParts;
   #pass: Pass | null = null;
   #hasConsumedFailed = false;
+  #trimmedMs = Number.NEGATIVE_INFINITY;
   /** At the last check. */
   #pressure = NO_PRESSURE;
   /** Bytes that should be removed by now, but cannot be because they contain a kept backlog or something pending refers to them. */
@@ -100,6 +111,7 @@ export class RetentionService implements Deadline, Lifecycle {
   constructor(context: BrokerContext, parts: RetentionParts) {
     this.#context = context;
     this.#parts = parts;
+    parts.disks.onUrgent = () => this.#checkBy(this.#trimmedMs + HURRIED_CHECK_MS);
   }
 
   becameReady(): void {
@@ -116,10 +128,11 @@ export class RetentionService implements Deadline, Lifecycle {
     this.#pass = null;
   }
 
-  /** The reason to wait, if an operator should know it: sends are refused, or the disks are crowded and it will not pass by itself. */
+  /** The reason to wait, if an operator should know it: sends or reads fail, or the disks are crowded and it will not pass by itself. */
   get obstacle(): Wait | null {
     const { isFull, usedPercent } = this.#parts.disks;
     const wait = this.#context.observations.retentionWait;
+    if (wait?.reason === 'missingSegments') return wait;
     return wait !== null && (isFull || (usedPercent >= DISK_THRESHOLDS.reporting && LASTING.has(wait.reason))) ? wait : null;
   }
 
@@ -151,13 +164,32 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   #begin(pressure: DiskPressure): void {
-    const { leadership, scheduler, state } = this.#context;
+    const { leadership, replica, scheduler, state } = this.#context;
     this.#pressure = pressure;
     if (!leadership.ready || this.#pass !== null) return;
     const { signal } = leadership;
     const counters = { rewinds: state.groups.rewinds, retentionChanges: state.retentions.changes };
-    this.#pass = { signal, startPosition: state.startPosition(), ...counters, kept: NOTHING_KEPT };
-    scheduler.spawn(this.#measure(this.#pass), { priority: 'background', signal });
+    this.#pass = { signal, startPosition: state.startPosition(), ...counters, kept: NOTHING_KEPT, keptBatches: null };
+    const lostStart = lostStartOf(this.#context);
+    if (lostStart === null) scheduler.spawn(this.#measure(this.#pass), { priority: 'background', signal });
+    else if (replica.othersMayBeginEarlier?.() === true) this.#end(this.#pass, waitFor('missingSegments', null));
+    else void this.#giveUp(this.#pass, lostStart);
+  }
+
+  async #giveUp(pass: Pass, position: number): Promise<void> {
+    const { metrics, state } = this.#context;
+    try {
+      const timers = await lostTimers(this.#context, position);
+      const lost = lostCounts(state, position, timers);
+      if (pass !== this.#pass) return;
+      const error = await (state.featureLevel >= FEATURE_LEVELS.v11
+        ? new Promise((resolve) => this.#parts.commands.propose({ type: 'trimLost', position, timers }, resolve))
+        : this.#propose({ position, queuesFrom: position, ...LOST }, state.appliedIndex));
+      if (error === null) metrics.event('start of the log given up', { position, ...lost });
+    } catch (error) {
+      this.#reasonOf(pass, error, position);
+    }
+    this.#end(pass, waitFor('freeing', null));
   }
 
   // ---- measure -------------------------------------------------------------------------------------------------------------
@@ -230,8 +262,9 @@ export class RetentionService implements Deadline, Lifecycle {
   #plan(pass: Pass, facts: Facts): void {
     if (pass !== this.#pass) return;
     const next = plan(facts);
-    if (next.kind === 'wait') this.#end(pass, next);
+    if (next.kind === 'wait') this.#end(pass, this.#awaitsFollowers ? waitFor('freeing', next.wantedPosition) : next);
     else if (next.kind === 'trim') {
+      this.#parts.disks.keepOpen({ isStepping: next.isStep, growthBytes: this.#growthBytes(pass, facts.log) });
       const making = next.copies === null ? this.#proposeAlone(pass, next) : this.#copyAndPropose(pass, next, next.copies);
       void making
         .catch((error: unknown) => this.#reasonOf(pass, error, next.position))
@@ -250,7 +283,21 @@ export class RetentionService implements Deadline, Lifecycle {
     if (question.kind === 'cost') return { ...facts, costs: [...facts.costs, await trimCosts.measure(question, question.backlogUnits)] };
     if (await expiry.skipBefore(question.upTo, pass.kept))
       await this.#context.scheduler.run(this.#findBacklogs(pass), { priority: 'background' });
-    return { ...facts, reaches: (await backlogCosts.survey(pass.kept, question.upTo, facts.disks.roomBytes)).reaches };
+    const { reaches, batches } = await backlogCosts.survey(pass.kept, question.upTo);
+    if (question.upTo === facts.log.places.at(-1)?.position) pass.keptBatches = batches;
+    return { ...facts, reaches };
+  }
+
+  get #awaitsFollowers(): boolean {
+    return this.#parts.disks.isStepping && this.#context.clock.monotonicMs() - this.#trimmedMs < FOLLOWERS_FREE_MS;
+  }
+
+  /** Of all that must be kept, and not only of this trim: the next one may meet the rest. */
+  #growthBytes({ kept, keptBatches }: Pass, log: Log): number {
+    const { timers, transactions } = this.#context.state;
+    let batches = kept.size === 0 ? 0 : (keptBatches ?? Number.POSITIVE_INFINITY);
+    for (let level = 1; level <= timers.levels.count; level++) batches += timers.levels.pending(level);
+    return growthOf(batches + timers.wheel.pending + transactions.halfMessages.size, log.diskBytesBefore(Number.POSITIVE_INFINITY));
   }
 
   // ---- copy and propose ----------------------------------------------------------------------------------------------------
@@ -259,19 +306,20 @@ export class RetentionService implements Deadline, Lifecycle {
   async #proposeAlone(pass: Pass, trim: Trim): Promise<WaitReason | null> {
     const { metrics, state } = this.#context;
     if (this.#isOutdated(pass, trim) || !state.mayTrim(trim.position)) return 'outdated';
-    metrics.event('log cut proposed', { position: trim.position });
+    metrics.event('log cut proposed', { position: trim.position, ...whyTrimmed(trim) });
     return (await this.#propose(trim, state.appliedIndex)) === null ? null : 'outdated';
   }
 
   /** @returns null if the log was trimmed */
   async #copyAndPropose(pass: Pass, trim: Trim, copies: Copies): Promise<WaitReason | null> {
-    const { metrics } = this.#context;
+    const { metrics, observations } = this.#context;
     const { disks, relocation } = this.#parts;
     const { position } = trim;
     if (this.#isOutdated(pass, trim)) return 'outdated';
     if (copies.abandonedBytes > 0) metrics.event('no room for extended retention', { position, neededBytes: copies.abandonedBytes });
     const run = relocation.begin(trim, copies, pass.kept);
     disks.leaveRoomFor(run);
+    observations.isRelocating = true;
     try {
       for (let tries = 0; tries < MAX_TRIES; tries++) {
         const copied = await run.copy();
@@ -283,7 +331,7 @@ export class RetentionService implements Deadline, Lifecycle {
         const error = await this.#propose(trim, copied.asOf);
         if (error === 'NOT_READY') continue;
         if (error !== null) throw new LedgerError(error, 'the trim was refused');
-        metrics.event('log cut', { position, carriedBytes: run.copiedBytes });
+        metrics.event('log cut', { position, carriedBytes: run.copiedBytes, ...whyTrimmed(trim) });
         return null;
       }
       metrics.event('log not carried on', {
@@ -293,6 +341,9 @@ export class RetentionService implements Deadline, Lifecycle {
       return 'contended';
     } finally {
       run.end();
+      observations.isRelocating = false;
+      // The refusal may have been for these copies alone.
+      if (disks.refusesSends) disks.due();
     }
   }
 
@@ -304,7 +355,7 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   /** @param asOf everything that entries up to this index refer to has been copied */
-  #propose({ position, queuesFrom: expired, cause, isForced }: Trim, asOf: number): Promise<ErrorCode | null> {
+  #propose({ position, queuesFrom: expired, cause, isForced }: Extent & TrimReason, asOf: number): Promise<ErrorCode | null> {
     const { featureLevel } = this.#context.state;
     let command: PlainCommand = { type: 'trim', position, expired, asOf, cause, isForced };
     // At apply, `cut` gives queues the minimum offsets that were recorded for the segment, even if they are lower than the current ones.
@@ -326,7 +377,7 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   #end(pass: Pass, result: Trim | Wait, wasOfConsumed = false): void {
-    const { deadlines, limits, metrics, observations, state } = this.#context;
+    const { clock, metrics, observations, state } = this.#context;
     if (pass !== this.#pass) return;
     this.#pass = null;
     const wait = result.kind === 'wait' ? result : null;
@@ -335,7 +386,15 @@ export class RetentionService implements Deadline, Lifecycle {
     if (wait !== null && wait.reason !== observations.retentionWait?.reason && wait.reason !== 'withinLimits' && wait.reason !== 'freeing')
       metrics.event('retention waits', { reason: wait.reason, cause: waitText(wait), pinnedBytes: this.pinnedBytes });
     observations.retentionWait = wait;
-    if (this.#parts.disks.isFull && (wait === null || wait.reason === 'freeing'))
-      deadlines.set(this, Math.min(HURRIED_CHECK_MS, limits.retentionCheckMs));
+    const { disks } = this.#parts;
+    if (wait === null) this.#trimmedMs = clock.monotonicMs();
+    const goesOn = wait === null || wait.reason === 'freeing' || (disks.isStepping && PASSING.has(wait.reason));
+    if (!goesOn) disks.keepOpen(NO_WAY_OUT);
+    else if (disks.isFull || disks.isStepping) this.#checkBy(clock.monotonicMs() + HURRIED_CHECK_MS);
+  }
+
+  #checkBy(atMs: number): void {
+    const { clock, deadlines } = this.#context;
+    if (atMs < this.dueMs) deadlines.set(this, Math.max(0, atMs - clock.monotonicMs()));
   }
 }

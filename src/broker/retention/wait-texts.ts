@@ -1,5 +1,5 @@
 import { StateLimits } from '../limits.ts';
-import type { Wait, WaitReason } from './plan.ts';
+import type { Trim, Wait, WaitReason } from './plan.ts';
 
 const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
   withinLimits: () => 'no message has reached a limit of the retention. Lower retentionHours or retentionBytes',
@@ -18,6 +18,8 @@ const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
   relocationLimit: () =>
     `more than ${StateLimits.maxRelocatedBatches} batches would be read from copies. Let the waiting retries end, and run \`ledgermq cluster upgrade\` if the feature level is below 10`,
   featureLevel: () => 'the oldest segments are still needed, and the feature level is too low to copy them. Run `ledgermq cluster upgrade`',
+  missingSegments: () =>
+    'the leader lacks the oldest segments and cannot serve their messages, but another replica may have them. Start all replicas, and then restart the leader, which fetches them',
   dueMessages: () => 'delayed messages in the oldest segments are about to be delivered. Wait a moment',
   outdated: () => 'groups or settings changed while a trim was prepared. Wait for the next one',
   contended: () => 'new retries and deliveries keep referring to the oldest segments. Pause the groups that retry old messages',
@@ -26,3 +28,17 @@ const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
 
 /** Says why the log is not trimmed, and what ends that. Errors, the log and findings use the same words. */
 export const waitText = ({ reason, topic = '' }: Pick<Wait, 'reason' | 'topic'>): string => CAUSES[reason](topic);
+
+const TRIM_CAUSES = {
+  age: 'the oldest segments are older than retentionHours',
+  size: 'the log is larger than retentionBytes',
+  consumed: 'a disk is crowded, and every consumer group has consumed the oldest segments',
+  disk: 'the disks are nearly full, so messages that are no kept backlog are deleted early',
+  diskLimit: 'the disks are fuller than retentionDiskPercent',
+} as const;
+
+/** Says why the log is trimmed, as the fields of an event. */
+export function whyTrimmed({ cause, isForced, isOfConsumed, isStep }: Trim): { readonly reason: string; readonly cause: string } {
+  const reason = isOfConsumed ? 'consumed' : cause === 'disk' && isForced ? 'diskLimit' : cause;
+  return { reason, cause: `${TRIM_CAUSES[reason]}${isStep ? '; this is one step, and later ones free the space' : ''}` };
+}

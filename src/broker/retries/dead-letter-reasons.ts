@@ -5,12 +5,13 @@ import { StateLimits } from '../limits.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import type { LargeStateTable } from '../state/state-table.ts';
+import type { Topics } from '../topics/state.ts';
 
 type PackedReason = readonly [group: string, offset: number, member: string, reason: string];
 
 /**
- * Why messages became dead letters: the error of the last attempt, and the member that reported it. Stored by the letter's offset in
- * `%DLQ%group`, oldest first. At the maximum, the oldest reason is dropped, but its letter stays.
+ * The reasons of dead letters that were made below feature level 11, by the letter's offset in `%DLQ%group`, oldest first. At the maximum,
+ * the oldest reason is dropped, but its letter stays. From that level on, the table only shrinks: see `letter-reasons.ts`.
  */
 export class DeadLetterReasons implements LargeStateTable {
   readonly name = 'deadLetterReasons';
@@ -32,6 +33,12 @@ export class DeadLetterReasons implements LargeStateTable {
       if (known !== undefined) found.push({ offset, member: known[2], reason: known[3] });
     }
     return found;
+  }
+
+  /** Drops the reasons of the letters that a trim has deleted. */
+  trimmed(topics: Pick<Topics, 'named'>): void {
+    for (const [key, [group, offset]] of this.#reasons)
+      if (offset < (topics.named(dlqTopicOf(group))?.queues[0]?.minOffset ?? 0)) this.#reasons.delete(key);
   }
 
   /** Drops the topic's reasons. If it is created again, its offsets begin at 0, and old reasons would match new letters. */

@@ -3,7 +3,7 @@ import { dedupGroupOf } from '../../protocol/dedup.ts';
 import { RetryDrop, retriedLetterOf } from '../../protocol/letter-retry.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
-import type { BatchGuard, GuardVerdict } from '../produce/guards.ts';
+import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
 import type { Retries } from './state.ts';
 
 interface Sources {
@@ -26,7 +26,7 @@ export class RetryGuard implements BatchGuard {
     this.#state = state;
   }
 
-  check(entry: AppliedEntry, value: Uint8Array): GuardVerdict {
+  check(entry: GuardedBatch, value: Uint8Array): GuardVerdict {
     const { retries } = this.#state;
     const letter = retriedLetterOf(entry.body);
     if (letter === null) return 'BAD_REQUEST';

@@ -11,6 +11,7 @@ import type { BrokerContext } from '../context.ts';
 import { ownership } from '../groups/state.ts';
 import { proposeChange } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { LogRanges } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import { MessageReferences } from '../references/message-references.ts';
@@ -23,6 +24,7 @@ import type { CommandOf } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
 import type { SentBack } from './commands.ts';
+import { LetterReasons } from './letter-reasons.ts';
 import type { SendBackCommand } from './state.ts';
 
 /** As in RocketMQ, the first retry is at delay level 3 (10 s), and each further one a level higher. */
@@ -30,6 +32,8 @@ const FIRST_RETRY_LEVEL = 3;
 /** Highest delay level and number of failed attempts that a reference can hold; levels above the last one count as the last one. */
 const MAX_ATTEMPTS = 0xffff;
 const DEAD = -1;
+/** Offsets for which one answer has the reasons. */
+const MAX_REASONS = 4_096;
 
 /** The messages of a request, as they are proposed. */
 interface Prepared {
@@ -48,13 +52,15 @@ export class RetryService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reader: Reader;
-  /** Requests whose messages are being looked up. */
+  readonly #reasons: LetterReasons;
+  /** Requests whose messages or reasons are being looked up. */
   #underWay = 0;
 
   constructor(context: BrokerContext, commands: PendingCommands, reader: Reader) {
     this.#context = context;
     this.#commands = commands;
     this.#reader = reader;
+    this.#reasons = new LetterReasons(context, new LogRanges(context, reader));
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
@@ -140,18 +146,23 @@ export class RetryService {
             this.#context.metrics.deadLetters(group, topics.withId(originTopicId)?.name ?? '', 1);
         });
       },
-      references,
+      this.#withReason(references, messages, request),
       { key, note: refusals },
     );
   }
 
-  /** Only dead letters have a reason, and only at a feature level at which all replicas can read it. */
+  /** Only dead letters have a reason. From feature level 7 to 10 it is in the command, and later in their references. */
   #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, { reason, mayBeLate }: SendBackRequest): SendBackCommand {
     const { featureLevel } = this.#context.state;
     if (mayBeLate === true && featureLevel >= FEATURE_LEVELS.v10) return { type: 'sendBackLate', ...what };
-    const isKept = reason !== undefined && featureLevel >= FEATURE_LEVELS.v7;
+    const isKept = reason !== undefined && featureLevel >= FEATURE_LEVELS.v7 && featureLevel < FEATURE_LEVELS.v11;
     if (isKept && what.messages.some(([, level]) => level === DEAD)) return { type: 'sendBackFor', ...what, reason };
     return { type: 'sendBack', ...what };
+  }
+
+  #withReason(references: DeliveryReference[], messages: readonly SentBack[], { member, reason }: SendBackRequest): DeliveryReference[] {
+    if (reason === undefined || this.#context.state.featureLevel < FEATURE_LEVELS.v11) return references;
+    return references.map((reference, i) => (messages[i]?.[1] === DEAD ? { ...reference, why: { member, reason } } : reference));
   }
 
   /** Decides the next delivery of each message. It awaits only what is not in memory: a promise costs more than a message's reference. */
@@ -243,9 +254,25 @@ export class RetryService {
   }
 
   marks(session: Session, requestId: number, { group, from, to }: RequestBody<'deadLetterMarks'>): void {
-    const { retries, deadLetterReasons } = this.#context.state;
-    const reasons = deadLetterReasons.of(group, from, to);
-    session.respond(Op.deadLetterMarks, requestId, { marks: retries.marks(group, from, to), ...(reasons.length > 0 && { reasons }) });
+    const { limits, state } = this.#context;
+    if (this.#underWay >= limits.maxPendingCommands) {
+      refuse(this.#context, session, requestId, 'BUSY', { group });
+      return;
+    }
+    this.#underWay++;
+    this.#reasons
+      .between(group, from, Math.min(to, from + MAX_REASONS))
+      .then((found) => {
+        const reasons = Array.from(found, ([offset, why]) => ({ offset, ...why })).sort((a, b) => a.offset - b.offset);
+        session.respond(Op.deadLetterMarks, requestId, {
+          marks: state.retries.marks(group, from, to),
+          ...(reasons.length > 0 && { reasons }),
+        });
+      })
+      .catch((error: unknown) => refuseWith(session, requestId, error))
+      .finally(() => {
+        this.#underWay--;
+      });
   }
 }
 

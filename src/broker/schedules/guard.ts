@@ -1,6 +1,6 @@
 import { decodeOccurrence, OCCURRENCE_PROPERTY, type Occurrence } from '../../protocol/occurrence.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
-import type { BatchGuard, GuardVerdict } from '../produce/guards.ts';
+import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
 import type { Schedules } from './state.ts';
 
 const decoder = new TextDecoder();
@@ -15,7 +15,7 @@ export class OccurrenceGuard implements BatchGuard {
     this.#schedules = schedules;
   }
 
-  check({ topicId, logTimeMs }: AppliedEntry, value: Uint8Array): GuardVerdict {
+  check({ topicId, logTimeMs }: GuardedBatch, value: Uint8Array): GuardVerdict {
     this.#checked = decodeOccurrence(decoder.decode(value));
     if (this.#checked === null) return 'BAD_REQUEST';
     return this.#schedules.awaits(topicId, this.#checked, logTimeMs) ? 'admit' : 'drop';

@@ -1,12 +1,21 @@
 import { hash } from 'node:crypto';
 import { configuredQueues, selectByOrderingKeyHash } from '../../client/producing/selector.ts';
-import { MESSAGE_ID_HIGH_BYTES } from '../../protocol/message-id.ts';
+import { formatMessageId, MESSAGE_ID_HIGH_BYTES, type MessageId } from '../../protocol/message-id.ts';
 import { encodeOccurrence, OCCURRENCE_PROPERTY, type Occurrence } from '../../protocol/occurrence.ts';
 import type { MessageTemplate } from '../../protocol/operations/schedules.ts';
 import { Property } from '../../protocol/properties.ts';
 import { encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
 import type { TopicState } from '../topics/state.ts';
+
+/** An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it. */
+function idOf(topic: string, name: string, dueMs: number, extraRun: number): MessageId {
+  const digest = hash('sha256', `${topic} ${name} ${dueMs} ${extraRun}`, 'buffer');
+  return { high: digest.subarray(0, MESSAGE_ID_HIGH_BYTES), low: digest.readUIntBE(MESSAGE_ID_HIGH_BYTES, 6) };
+}
+
+/** The id of the message for a time of the calendar. */
+export const occurrenceId = (topic: string, name: string, dueMs: number): string => formatMessageId(idOf(topic, name, dueMs, 0));
 
 /** Encodes the message of an occurrence as a batch without a sequence. */
 export function occurrenceBatch(topic: TopicState, template: MessageTemplate, occurrence: Occurrence): Uint8Array {
@@ -16,10 +25,9 @@ export function occurrenceBatch(topic: TopicState, template: MessageTemplate, oc
   properties.push([OCCURRENCE_PROPERTY, encodeOccurrence(occurrence)]);
   if (ttlMs !== undefined) properties.push([Property.expiresAtMs, String(dueMs + ttlMs)]);
   if (priority !== undefined) properties.push([Property.priority, String(priority)]);
-  // An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it.
-  const id = hash('sha256', `${topic.name} ${name} ${dueMs} ${extraRun}`, 'buffer');
+  const { high, low } = idOf(topic.name, name, dueMs, extraRun);
   const message = { body: Buffer.from(bodyBase64, 'base64'), bornTimeMs: dueMs, tag, keys, shardingKey: orderingKey, properties };
-  const ids = { idHigh: id.subarray(0, MESSAGE_ID_HIGH_BYTES), idLow: id.readUIntBE(MESSAGE_ID_HIGH_BYTES, 6) };
+  const ids = { idHigh: high, idLow: low };
   // The log copies the batch at once, so it can lie in Node's shared pool.
   return encodeBatch([message], { producerId: 0, producerEpoch: 0, firstSequence: 0, ...ids }, 0, 0, 1, Buffer.allocUnsafe).bytes;
 }

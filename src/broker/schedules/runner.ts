@@ -1,15 +1,17 @@
 import type { Task } from '../../base/task.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { Occurrence } from '../../protocol/occurrence.ts';
-import type { MessageTemplate } from '../../protocol/operations/schedules.ts';
+import type { MessageTemplate, ScheduleTiming } from '../../protocol/operations/schedules.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { proposeGuarded } from '../produce/guards.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { TopicState } from '../topics/state.ts';
 import { NEVER } from './calendar.ts';
 import { occurrenceBatch, queueOf } from './occurrence-batch.ts';
 import type { Outlook } from './outlook.ts';
+import { type HasEnded, Overlaps } from './overlaps.ts';
 import { hasRunToStore, isRunning, type ScheduleRow } from './state.ts';
 
 /** A round ends when it has proposed this much, so that a long catch-up leaves room in the log for producers. */
@@ -46,6 +48,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #outlook: Outlook;
+  readonly #overlaps: Overlaps;
   #isInRound = false;
   /** Of the last round: its last batch, and its skips, as long as they are not applied. */
   #awaitedIndex = 0;
@@ -55,10 +58,11 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   dueMs = 0;
   slot = -1;
 
-  constructor(context: BrokerContext, commands: PendingCommands, outlook: Outlook) {
+  constructor(context: BrokerContext, commands: PendingCommands, outlook: Outlook, hasEnded: HasEnded) {
     this.#context = context;
     this.#commands = commands;
     this.#outlook = outlook;
+    this.#overlaps = new Overlaps(hasEnded, () => context.leadership.ready && this.#wakeWithin(MIN_SLEEP_MS));
   }
 
   becameReady(): void {
@@ -80,6 +84,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     this.#context.deadlines.remove(this);
     this.#isInRound = false;
     this.#awaitedIndex = 0;
+    this.#overlaps.clear();
   }
 
   close(): void {
@@ -131,7 +136,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     const template = JSON.parse(row.message) as MessageTemplate;
     const queueId = queueOf(topic, state.brokerName, row.name, template);
     const nowMs = this.#outlook.nowMs();
-    for (const occurrence of [...(yield* this.#dueOccurrences(row, nowMs, round)), ...extraRuns(row, nowMs)]) {
+    for (const occurrence of [...(yield* this.#dueOccurrences(topic, row, nowMs, round)), ...extraRuns(row, nowMs)]) {
       const batch = occurrenceBatch(topic, template, occurrence);
       const index = proposeGuarded(replica, topic.id, queueId, batch);
       // Later occurrences must not overtake a refused one: the guard would take that as passed over.
@@ -146,15 +151,22 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     }
   }
 
-  /** Proposes a skip if the policy drops all that are due. */
-  *#dueOccurrences(row: ScheduleRow, nowMs: number, round: Round): Task<Occurrence[]> {
+  /** Proposes a skip if the policy drops all that are due, or the last one is unfinished. */
+  *#dueOccurrences(topic: TopicState, row: ScheduleRow, nowMs: number, round: Round): Task<Occurrence[]> {
     const { topicId, name, revision, lastDueMs } = row;
     if (!isRunning(row) || row.nextDueMs > nowMs) return [];
     const calendar = this.#outlook.calendarOf(row.timing);
     if (calendar instanceof LedgerError) return [];
+    const { skipIfUnfinishedIn: group } = JSON.parse(row.timing) as ScheduleTiming;
+    const isUnfinished = group !== undefined && this.#overlaps.isUnfinished(topic, row, group);
+    if (isUnfinished === null) return [];
     const { duesMs: allMs, nextDueMs } = yield* calendar.due(row.nextDueMs, nowMs, this.#context.scheduler);
     // A change of the timing may have raced with an occurrence while the clocks went back.
-    const duesMs = allMs.filter((dueMs) => dueMs > lastDueMs);
+    const laterMs = allMs.filter((dueMs) => dueMs > lastDueMs);
+    // Several that were missed would overlap each other.
+    const duesMs = group === undefined ? laterMs : isUnfinished ? [] : laterMs.slice(-1);
+    if (isUnfinished)
+      this.#context.metrics.event('schedule skip', { topic: topic.name, schedule: name, group, reason: 'its last job is unfinished' });
     if (duesMs.length === 0) {
       round.skips++;
       this.#awaitedSkips++;

@@ -2,7 +2,7 @@ import type { Task } from '../../base/task.ts';
 import { checkPriority } from '../../client/producing/priority.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkTemplate } from '../../protocol/message-template.ts';
-import { checkNewTopicName } from '../../protocol/names.ts';
+import { checkNewTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import { checkScheduleName } from '../../protocol/occurrence.ts';
 import type { ListedSchedule, MessageTemplate, ScheduleTiming } from '../../protocol/operations/schedules.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
@@ -13,6 +13,7 @@ import { StateLimits } from '../limits.ts';
 import { type Asking, logAndAnswer } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
+import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { TopicState } from '../topics/state.ts';
 import { type Calendar, NEVER } from './calendar.ts';
@@ -60,6 +61,7 @@ export class ScheduleService {
       checkNewTopicName(topic.name);
       checkScheduleName(name);
       checkTemplate(request.message);
+      this.#checkSkipping(request.timing);
       if (moved !== undefined && Math.max(moved.lastDueMs, moved.nextDueMs) > MAX_MOVED_DUE_MS)
         throw new LedgerError('BAD_REQUEST', `the due times of the moved schedule ${name} must be ms since 1970, before the year 4000`);
       const { priority = 0, orderingKey } = request.message;
@@ -76,6 +78,16 @@ export class ScheduleService {
       if (moved !== undefined) return { type: 'scheduleAdopt', ...definition, ...moved };
       return { type: 'scheduleSet', ...definition, nextDueMs: this.#nextFromNow(calendar, row) };
     });
+  }
+
+  /** An older leader would store every occurrence. @throws LedgerError BAD_NAME, FEATURE_LEVEL */
+  #checkSkipping({ skipIfUnfinishedIn: group }: ScheduleTiming): void {
+    if (group === undefined) return;
+    checkUserGroupName(group);
+    const { brokerName, featureLevel } = this.#context.state;
+    if (featureLevel >= FEATURE_LEVELS.v11) return;
+    const cause = `skipping occurrences needs feature level ${FEATURE_LEVELS.v11}, and broker group ${brokerName} has ${featureLevel}`;
+    throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
   }
 
   resume(asking: Asking, request: Named): void {

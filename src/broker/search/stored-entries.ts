@@ -55,7 +55,8 @@ export class StoredEntries {
   }
 
   /**
-   * Reads the entry whose header is at `position`, as it was first stored. Its size comes from the header.
+   * Reads the entry whose header is at `position`, as it was first stored. Its size comes from the header. The key index also leads
+   * to commands, which have notes and no topic id.
    * @returns null when retention removed it
    * @throws LedgerError REPAIRING when it is damaged on this replica
    */
@@ -69,7 +70,7 @@ export class StoredEntries {
       // Only applied entries are indexed. So bytes that are no entry are damage, and must not be reported as "not found".
       if (sizeBytes <= ENTRY_HEADER_BYTES || sizeBytes > ENTRY_HEADER_BYTES + MAX_ENTRY_BODY_BYTES)
         return this.#reader.verified(header, position);
-      const entry = await this.#reader.entry(position, sizeBytes);
+      const entry = await this.#reader.entry(position, sizeBytes, true);
       return entry[Entry.type] === EntryType.relocated ? this.#reader.asStored(entry, position) : entry;
     } catch (error) {
       if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') return null;
@@ -109,7 +110,7 @@ export class StoredEntries {
     for (const { referencePosition, reference } of await this.referencesOf(position)) {
       if (reference.topicId !== topicId) continue;
       const queue = this.#context.state.topics.queue(topicId, reference.queueId);
-      const unit = queue?.retained?.unitOfReference(referencePosition) ?? null;
+      const unit = (await queue?.copyOf(referencePosition)) ?? null;
       // Until the log is truncated, the batch is found where it was first stored.
       if (queue === undefined || unit === null || unit.baseOffset >= queue.logMinOffset) continue;
       places.push({ queue, baseOffset: unit.baseOffset, reference, logTimeMs: unit.logTimeMs });

@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
  * can run in one group, and a downgrade is possible until the level is raised. The numbers are stored on disk and never reused.
  *
  * The first release, commit 33f687c, supports level 6; the second, commit af1efb57, level 7; the third, commit 8dec11c3, level 8; the
- * fourth, commit 9034037a, level 9.
+ * fourth, commit 9034037a, level 9; the fifth, commit 0bc96e5c, level 10.
  *
  * Every log begins at level 1, and the first leader raises it. With `featureLevelAutoRaise=off`, a group stays at level 1 until an
  * operator raises it. So a release must read the entries and snapshots of level 1, and serve such a group. It must also read levels 2 to
@@ -55,17 +55,19 @@ export const FEATURE_LEVELS = {
    */
   v9: 9,
   /**
-   * Not released yet: new formats go here. A pop takes from several queues, and acknowledgements are ranges. Groups of workers are
+   * A pop takes from several queues, and acknowledgements are ranges. Groups of workers are
    * registered, and their beginnings noted. Keys can follow their job, and dead letters can be retried or removed. Each topic has a
    * share of the cancellations. A message can be sent back after its commit. The log has a bounded number of places for trims. Timers
    * are relocated without rows, and expired messages leave a backlog before a trim. Small writes go into the ring. Ordering keys take
    * turns, and have limits. A failed job has its reason, and a delayed one can run early.
    */
   v10: 10,
+  /** Not released yet: new formats go here. */
+  v11: 11,
 } as const;
 
 /** The highest level that this release supports. The first leader of a new group raises the group to it. */
-export const NEWEST_FEATURE_LEVEL: number = FEATURE_LEVELS.v10;
+export const NEWEST_FEATURE_LEVEL: number = FEATURE_LEVELS.v11;
 /** Level of a group before its first log entry, and of peers that announce none. */
 export const FIRST_FEATURE_LEVEL: number = FEATURE_LEVELS.v1;
 

@@ -9,7 +9,8 @@ import { CONTROL_COMMANDS } from '../controls/commands.ts';
 import { DEDUP_COMMANDS, JOB_KEY_COMMANDS } from '../dedup/commands.ts';
 import { DELAY_COMMANDS } from '../delay/commands.ts';
 import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/commands.ts';
-import { BEGINNING_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import {
@@ -57,7 +58,9 @@ const COMMANDS = {
   ...SCHEDULE_COMMANDS,
   ...POP_COMMANDS,
   ...WORKER_COMMANDS,
+  ...REMOVAL_COMMANDS,
   ...BEGINNING_COMMANDS,
+  ...NOTE_COMMANDS,
   ...RETRY_COMMANDS,
   ...TRANSACTION_COMMANDS,
   ...USER_COMMANDS,

@@ -23,7 +23,10 @@ import { GroupCommands } from '../groups/group-commands.ts';
 import { QueueLocks } from '../groups/queue-locks.ts';
 import { Groups, isClaimed } from '../groups/state.ts';
 import { GroupBeginnings } from '../jobs/beginnings.ts';
-import { BEGINNING_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
+import { NoteTable } from '../jobs/notes/state.ts';
+import { runRemovals } from '../jobs/removal/run-removals.ts';
 import { WorkerGroups } from '../jobs/worker-groups.ts';
 import { offsetCommands } from '../offsets/offset-commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
@@ -135,6 +138,7 @@ export class BrokerStateMachine implements StateMachine {
   readonly pop: PopTable;
   readonly beginnings: GroupBeginnings = new GroupBeginnings(this);
   readonly workerGroups: WorkerGroups = new WorkerGroups(this);
+  readonly notes: NoteTable = new NoteTable(this, () => this.#options.ids);
   readonly quotas = new Quotas();
   readonly schedules = new Schedules((topicId) => this.topics.withId(topicId) !== undefined);
   readonly users = new Users();
@@ -202,6 +206,7 @@ export class BrokerStateMachine implements StateMachine {
       backlogs: this.backlogs,
       drops: this.drops,
       segments,
+      featureLevel: () => this.#featureLevel,
       indexReference: (reference, position, logTimeMs) => options.ids.putReference(reference.position, position, logTimeMs),
     });
     this.#add(this.retained, RETAIN_COMMANDS, this.retained);
@@ -210,7 +215,7 @@ export class BrokerStateMachine implements StateMachine {
     this.#add(this.timers, DELAY_COMMANDS, this.timers);
     this.pop = this.#makePop();
     this.#add(this.pop, POP_COMMANDS, this.pop);
-    this.#added.push(this.pop.removed);
+    this.#add(this.pop.removed, REMOVAL_COMMANDS, runRemovals(this.pop));
     this.groupCommands = this.#makeGroupCommands();
     this.#add(this.retries, RETRY_COMMANDS, this.retries);
     this.#add(this.quotas, QUOTA_COMMANDS, this.quotas);
@@ -258,7 +263,11 @@ export class BrokerStateMachine implements StateMachine {
     const { segments, relocated, pinned, retained, backlogs, drops, timers } = this;
     const pending = [timers.referenceCounts, this.transactions.halfMessages];
     const tables = { segments, relocated, pinned, retained, backlogs, drops, pending };
-    const trims = new LogTrims({ ...tables, waitIn: (topic) => timers.waitIn(topic), featureLevel: () => this.#featureLevel });
+    const trimmed = (position: number, lostTimers: readonly number[] | null, logTimeMs: number): void => {
+      timers.trimmed(position, lostTimers);
+      if (lostTimers !== null) this.transactions.rollBackBefore(position, logTimeMs);
+    };
+    const trims = new LogTrims({ ...tables, trimmed, waitIn: (topic) => timers.waitIn(topic), featureLevel: () => this.#featureLevel });
     this.#handle(TRIM_COMMANDS, trims);
     this.#add(this.backlogPolicies, POLICY_COMMANDS, this.backlogPolicies);
     this.#add(drops, DROP_COMMANDS, drops);
@@ -299,6 +308,7 @@ export class BrokerStateMachine implements StateMachine {
 
   #makePop(): PopTable {
     return new PopTable({
+      indexKey: (topicId, hash, { position, logTimeMs }) => this.#options.ids.putKeys(topicId, [hash], position, logTimeMs),
       tokens: this.tokens,
       reasons: this.deadLetterReasons,
       topics: this.topics,
@@ -330,7 +340,9 @@ export class BrokerStateMachine implements StateMachine {
     this.#add(this.locks, LOCK_COMMANDS, this.locks);
     this.#add(this.workerGroups, WORKER_COMMANDS, this.workerGroups);
     this.#add(this.beginnings, BEGINNING_COMMANDS, this.beginnings);
+    this.#add(this.notes, NOTE_COMMANDS, this.notes);
     const commands = new GroupCommands({
+      notes: this.notes,
       workerGroups: this.workerGroups,
       beginnings: this.beginnings,
       locks: this.locks,
@@ -521,6 +533,7 @@ export class BrokerStateMachine implements StateMachine {
     const handler = this.#handlers.get(command.type);
     if (handler !== undefined) {
       const { error, results } = handler.handle(command as never, entry, placed);
+      if (command.type in TRIM_COMMANDS && this.#featureLevel >= FEATURE_LEVELS.v11) this.deadLetterReasons.trimmed(this.topics);
       this.#commandDone(index, error, results);
     } else this.#applyPlain(command, entry);
     this.groupCommands.used(command, entry.logTimeMs);

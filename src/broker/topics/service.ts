@@ -1,3 +1,4 @@
+import type { Budget, Task } from '../../base/task.ts';
 import { onTopic } from '../../protocol/access/actions.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { GROUP_MARKS } from '../../protocol/group-mark.ts';
@@ -24,12 +25,14 @@ import { nameRefusal } from '../refusals/name-refusal.ts';
 import { recordCause, type TopicChange, topicCause } from '../refusals/topic-cause.ts';
 import type { Session } from '../session.ts';
 import type { StoredResult } from '../state/stored-result.ts';
+import type { ClusterTopics } from './topic-reconciler.ts';
 import { changeOfRecord, putFault, putOfRecord, recordFault, recordOfRequest, routeOfRecord } from './topic-records.ts';
 import { TopicWarnings } from './topic-warnings.ts';
 
 export interface TopicServiceOptions {
   readonly brokerName: string;
   readonly routes: OwnRoutes;
+  readonly clusterTopics?: ClusterTopics;
   /** Minimum replication of topics that specify none (ReplicationMode; default quorum). */
   readonly defaultReplication?: number;
 }
@@ -246,7 +249,7 @@ export class TopicService {
   list(session: Session, requestId: number, request: RequestBody<'topicList'>): void {
     const { state, access, replica } = this.#context;
     const { topics } = state;
-    const { from, topics: names, number, numbered } = request;
+    const { from, topics: names, number, numbered, confinedTo } = request;
     const named = [...new Set(names)].flatMap((name) => topics.named(name) ?? []);
     const wanted = number !== undefined ? topics.withRemainder(number) : names.length === 0 ? topics.public() : named;
     const mark = GROUP_MARKS[state.setting('groupMark')] ?? 'open';
@@ -254,6 +257,7 @@ export class TopicService {
     const able = names.length > 0 && topics.changesType ? { changesType: true } : {};
     const { warnings } = this;
     const viewer = access.pinned(session);
+    const confinedIn = (brokerName: string, budget: Budget): Task<TopicRecord[]> => this.#confinedIn(brokerName, budget);
     session.respondInSteps(Op.topicList, requestId, function* (budget) {
       const described: TopicDescription[] = [];
       let queues = 0;
@@ -267,8 +271,23 @@ export class TopicService {
         const description = { ...(yield* topicDescription(topic, budget)), ...(numbered && { number: topic.id }), ...(dedup && { dedup }) };
         described.push(warnings.isUnordered(topic) ? { ...description, unordered: true } : description);
       }
-      return { topics: described, ...marked, ...able };
+      if (confinedTo === undefined) return { topics: described, ...marked, ...able };
+      const seen = (yield* confinedIn(confinedTo, budget)).filter(({ name }) => access.seesTopic(viewer, name));
+      const confined = seen.map((record) => ({ ...routeOfRecord(record), replication: record.replication }));
+      return { topics: described, ...marked, ...able, confined };
     });
+  }
+
+  /** The topics whose routes name only this broker group. */
+  *#confinedIn(brokerName: string, budget: Budget): Task<TopicRecord[]> {
+    const found: TopicRecord[] = [];
+    for (const { brokerName: appliedBy, record } of this.#options.clusterTopics?.allAppliedTopics() ?? []) {
+      const isConfined = appliedBy === brokerName && record.placement.every((place) => place.brokerName === brokerName);
+      const route = isConfined ? this.#heard(record.name) : undefined;
+      if (route?.topicId === record.incarnation && route.version === record.version) found.push(record);
+      if (budget.shouldYield(1)) yield;
+    }
+    return found;
   }
 
   queueRange(session: Session, requestId: number, request: RequestBody<'queueRange'>): void {

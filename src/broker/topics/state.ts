@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts';
 import type { Budget, Task } from '../../base/task.ts';
 import type { ConsumeQueue, UnitBatch } from '../../log/indexes/consume-queue-types.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
 import { TOPIC_NUMBERS } from '../../protocol/operations/topics.ts';
 import { Perm } from '../../protocol/perm.ts';
@@ -11,6 +11,7 @@ import { StateLimits } from '../limits.ts';
 import type { QueueStore } from '../ports.ts';
 import { NO_PRODUCERS } from '../produce/state.ts';
 import type { RetainedQueue } from '../retention/extended/retained-queue.ts';
+import type { RetainedUnit } from '../retention/extended/retained-unit.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
@@ -73,18 +74,49 @@ export class QueueState {
   }
 
   /** Like ConsumeQueue.readUnits(), but includes the messages in `retained`. */
-  readUnits(fromOffset: number, maxUnits: number, into: UnitBatch): number | Promise<number> {
-    if (this.retained === null || fromOffset >= this.logMinOffset) return this.index.readUnits(fromOffset, maxUnits, into);
+  readUnits(fromOffset: number, maxUnits: number, into: UnitBatch, readsAhead = false): number | Promise<number> {
+    if (this.retained === null || fromOffset >= this.logMinOffset) return this.index.readUnits(fromOffset, maxUnits, into, readsAhead);
     const length = this.retained.readUnits(fromOffset, this.logMinOffset, maxUnits, into);
+    if (typeof length !== 'number') return length.catch(ifTrimmed(() => this.readUnits(fromOffset, maxUnits, into)));
     return length === 0 ? this.index.readUnits(fromOffset, maxUnits, into) : length;
   }
 
   /** Like ConsumeQueue.offsetAtTime(), but includes the messages in `retained`. */
   offsetAtTime(logTimeMs: number): number | Promise<number> {
+    const orInLog = (offset: number | null): number | Promise<number> =>
+      offset !== null && offset < this.logMinOffset ? offset : this.index.offsetAtTime(logTimeMs);
     const retained = this.retained?.offsetAtTime(logTimeMs) ?? null;
-    return retained !== null && retained < this.logMinOffset ? retained : this.index.offsetAtTime(logTimeMs);
+    return retained instanceof Promise
+      ? retained.then(
+          orInLog,
+          ifTrimmed(() => this.offsetAtTime(logTimeMs)),
+        )
+      : orInLog(retained);
+  }
+
+  /** The batch in `retained` that a reference points at; null if there is none. */
+  async copyOf(referencePosition: number): Promise<RetainedUnit | null> {
+    return (await this.retained?.unitOfReference(referencePosition).catch(ifTrimmed(() => null))) ?? null;
+  }
+
+  /**
+   * For a reader that finds the bytes of a message deleted. If the message is in `retained`, it was copied again since its unit was read,
+   * and must not be skipped.
+   * @throws LedgerError OFFSET_OUT_OF_RANGE, after which readers begin again
+   */
+  throwIfCopied(offset: number): void {
+    if (offset >= this.minOffset && offset < this.logMinOffset)
+      throw new LedgerError('OFFSET_OUT_OF_RANGE', 'the message was moved within the log while it was being read; try again');
   }
 }
+
+/** Handles the failure of a read that a trim has overtaken. */
+const ifTrimmed =
+  <T>(instead: () => T) =>
+  (error: unknown): T => {
+    if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') return instead();
+    throw error;
+  };
 
 export interface TopicState {
   /** Number in this group's log, never reused: a topic created again under its old name gets another one. */

@@ -162,6 +162,12 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     }
   }
 
+  /** The log before `position` is lost, and with it the messages of these transactions. */
+  rollBackBefore(position: number, logTimeMs: number): void {
+    for (const half of [...this.halfMessages.all()])
+      if (half.position < position) this.#finish(half, Ended.rolledBack, NO_OFFSET, logTimeMs);
+  }
+
   defer(_flag: number, { body, position, logTimeMs }: AppliedEntry, { topic, queueId }: QueueState): number {
     const header = readHalf(body);
     if (typeof header === 'string') return ERRORS[header].number;

@@ -93,7 +93,7 @@ function machineTimes(stat: string | null): Pick<Sample, 'busyMs' | 'totalMs' | 
 }
 
 /** User and system time from a `stat` file; NaN without one. The name in brackets may contain spaces and brackets. */
-function cpuMsIn(stat: string | null): number {
+export function cpuMsIn(stat: string | null): number {
   const fields = stat?.slice(stat.lastIndexOf(')') + 2).split(' ') ?? [];
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }

@@ -42,6 +42,8 @@ interface EndToEndFlags extends BenchFlags {
   readonly concurrency: number;
 }
 
+/** V8 takes about ten seconds to compile the path of a message in a new cluster. */
+const WARMUP_S = 15;
 const CONSUME_TIMEOUT_S = 300;
 const MAX_OWN_GROUPS = 9;
 const OWN_GROUP = 'bench';
@@ -78,7 +80,7 @@ export function register(program: Command, context: Context): void {
       .option('--relay', 'relay all connections: through a follower of the temporary cluster, or through the given brokers');
   sub('produce', 'Measures sending. Latency is the time from the call of send() to the acknowledgement.')
     .option('--seconds <s>', 'duration of the measurement', seconds, 20)
-    .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, 5)
+    .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, WARMUP_S)
     .addOption(
       new Option(
         '--mode <mode>',
@@ -97,7 +99,7 @@ export function register(program: Command, context: Context): void {
   sub('e2e', 'Measures sending and receiving together. Latency is the time from the call of send() to the call of the handler.')
     .option('--group <group>', GROUP_HELP)
     .option('--seconds <s>', 'duration of the measurement', seconds, 20)
-    .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, 5)
+    .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, WARMUP_S)
     .option('--rate <n>', 'messages per second; 0 = as fast as --concurrency allows', notNegative, 10_000)
     .option('--concurrency <n>', 'maximum number of messages in flight', integer(1, 100_000), 16_384)
     .option('--workers <n>', 'take the messages as jobs, with this many workers (default: one consumer of a stream)', integer(1, 1000))

@@ -41,6 +41,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const { startServer } = await import('../../server/start-server.ts');
   const { holdDirectory } = await import('../process/directory-hold.ts');
   const { stopSignal } = await import('../process/signals.ts');
+  const { directoryLost } = await import('../../server/process/directory-watch.ts');
   const { explainStart } = await import('../../server/process/start-failure.ts');
   const refused = (error: unknown): never => {
     throw withExitCode(explainStart(error, config));
@@ -57,7 +58,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   flushCompileCache();
   // Also watches for a failure during the drain.
   let failure: Error | null = null;
-  const failed = server.ended.then((error) => {
+  const failed = Promise.race([server.ended, directoryLost(config.dataDir)]).then((error) => {
     failure = error;
   });
   await Promise.race([stopAsked, failed]);

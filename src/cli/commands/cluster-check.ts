@@ -1,13 +1,14 @@
 import type { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
 import type { Disagreement } from '../../client/admin/stored-settings.ts';
+import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { formatTable, write, writeJson } from '../output/output.ts';
 
 export function registerCheck(cluster: Command, context: Context): void {
   const description = [
-    'Looks for problems, like the overview of the dashboard: leaders, replicas, shared machines and zones, disks, refused and slow sends, quotas, transactions, filters, workers that do not acknowledge, lag, old backlogs, topics that no group reads, messages lost to retention, and dead letters.',
+    'Looks for problems, like the overview of the dashboard: leaders, replicas, shared machines and zones, disks, refused and slow sends, quotas, transactions, filters, workers that do not acknowledge, job queues in trouble, lag, old backlogs, topics that no group reads, messages lost to retention, and dead letters.',
     'It also compares the quotas, retentions and group controls of the broker groups.',
     'The exit code is 1 if there is a problem.',
   ];
@@ -24,7 +25,8 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
   using answers = await PageAnswers.open(context, flags);
   await answers.readBacklogs();
   const overview = await answers.of('overview');
-  const { advice = [], checked, toWatch, watched, brokerGroups, failed } = overview;
+  const { advice = [], checked, watched, brokerGroups, failed } = overview;
+  const toWatch = overview.toWatch.map((row) => ({ ...row, cause: causeWithCommand(row) }));
   const problems = [...overview.problems, ...(await answers.disagreements(failed)).map(problemOf)];
   answers.endWith(overview);
   if (problems.length > 0) context.exit = Exit.failed;

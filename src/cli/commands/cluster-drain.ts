@@ -1,21 +1,26 @@
 import type { Command } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
+import { removeLostGroup } from '../../client/admin/lost-group.ts';
+import { deadLettersAt } from '../../client/admin/partial-lists.ts';
 import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts';
-import type { DescribedTopic, TopicOutcome } from '../../client/admin/topic-admin.ts';
-import { planRemove } from '../../client/admin/topic-plan.ts';
-import { redivideLimits } from '../../client/admin/topic-spread.ts';
+import { type TopicOutcome, topicPortOf } from '../../client/admin/topic-admin.ts';
+import { isDrained } from '../../client/admin/topic-plan.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
+import { confirm, YES, type YesFlags } from '../input/confirm.ts';
+import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { endWith } from '../output/failed-groups.ts';
 import { note, write, writeJson } from '../output/output.ts';
 import { reportGroups } from '../output/topic-report.ts';
 
-interface DrainFlags extends ClientFlags {
+const MAX_NAMED = 20;
+
+interface DrainFlags extends ClientFlags, YesFlags {
   readonly undo?: boolean;
 }
-interface RemoveFlags extends ClientFlags {
+interface RemoveFlags extends ClientFlags, YesFlags {
   readonly force?: boolean;
 }
 
@@ -25,10 +30,11 @@ export function registerDrain(cluster: Command, context: Context): void {
     cluster
       .command('drain')
       .description(
-        'Drains a broker group: its queues accept no new messages, and consumers read them until they are empty. Its schedules, new messages and new topics go to the other groups.',
+        'Drains a broker group: its queues accept no new messages, and consumers read them until they are empty. Its schedules, new messages and new topics go to the other groups, and each of its job queues gets another group.',
       )
       .argument('<brokerName>')
-      .option('--undo', 'end the draining: the group accepts messages and topics again'),
+      .option('--undo', 'end the draining: the group accepts messages and topics again')
+      .option(...YES),
   ).action((brokerName: string, flags: DrainFlags) => drain(context, brokerName, flags));
   withClientFlags(
     cluster
@@ -37,7 +43,8 @@ export function registerDrain(cluster: Command, context: Context): void {
         'Removes a drained broker group from all topics. Fails while a consumer group has unread messages there. Afterwards its processes can be stopped.',
       )
       .argument('<brokerName>')
-      .option('--force', 'remove the group even if it has unread messages, which are lost, or if all its replicas are gone'),
+      .option('--force', 'remove the group even if it has unread messages, which are lost, or if all its replicas are gone')
+      .option(...YES),
   ).action((brokerName: string, flags: RemoveFlags) => remove(context, brokerName, flags));
 }
 
@@ -45,6 +52,8 @@ async function drain(context: Context, brokerName: string, flags: DrainFlags): P
   using session = await AdminSession.open(context, flags);
   session.broker(brokerName);
   const isUndo = flags.undo ?? false;
+  if (!isUndo) await warnOfDeadLetters(context, session, brokerName);
+  await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo), flags);
   const outcomes = await (isUndo ? session.topics().open(brokerName) : session.topics().drain(brokerName));
   report(context, flags, brokerName, isUndo ? 'opened' : 'drained', outcomes, await moveSchedules(session, brokerName));
 }
@@ -55,36 +64,51 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   if (session.core.router.absent.includes(brokerName) || session.broker(brokerName).replicas.length === 0) {
     const remedy = 'start its replicas, or give up all its messages and schedules with --force';
     if (!isForced) throw new CommandError(Exit.failed, `broker group ${brokerName} is down: ${remedy}`);
-    report(context, flags, brokerName, 'removed', await removeLost(session, brokerName), { moved: [], failed: [] });
-    return note(context, `the messages and schedules of ${brokerName} are lost, and so are the topics that had queues only there`);
+    return await removeLost(context, session, brokerName, flags);
   }
+  if ((await warnOfDeadLetters(context, session, brokerName)) && !isForced) await confirm(context, flags);
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
-  if (isForced) await session.topics().drain(brokerName);
+  if (isForced) {
+    await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false), flags);
+    await session.topics().drain(brokerName);
+  }
   const schedules = await moveSchedules(session, brokerName);
   if (!isForced && schedules.failed[0] !== undefined) throw schedules.failed[0].error;
   report(context, flags, brokerName, 'removed', await session.topics().remove(brokerName, isForced), schedules);
 }
 
-/** Takes a broker group out of all topics without asking it. Every group that runs must answer, or its topics would be missed. */
-async function removeLost(session: AdminSession, lost: string): Promise<TopicOutcome[]> {
-  const describe = async (): Promise<DescribedTopic[]> => {
-    const running = session.brokers.filter(({ replicas }) => replicas.length > 0);
-    const lists = running.map(async ({ brokerName }) => {
-      const { body } = await session.leader(Op.topicList, { topics: [] }, brokerName);
-      return body.topics.map((topic) => ({ ...topic, describedBy: brokerName }));
-    });
-    return (await Promise.all(lists)).flat();
-  };
-  const outcomes: TopicOutcome[] = [];
-  for (const [topic, described] of Map.groupBy(await describe(), ({ topic }) => topic)) {
-    const record = planRemove(topic, described, lost);
-    if (record === null) continue;
-    // The record goes to every group that these placements name.
-    const remaining = described.map((each) => ({ ...each, placement: record.placement }));
-    outcomes.push(await session.topics().put(record, remaining));
-  }
-  if (outcomes.every(({ groups }) => groups.every(({ error }) => error === null))) await redivideLimits(session.groups(), await describe());
-  return outcomes;
+/** No consumer takes dead letters out of a drained broker group, and a retry needs their own queue. @returns whether it has some */
+async function warnOfDeadLetters(context: Context, session: AdminSession, brokerName: string): Promise<boolean> {
+  const letters = await deadLettersAt(session.groups(), brokerName, ADMIN_TIMEOUT_MS);
+  if (letters.size === 0) return false;
+  const groups = listText(Array.from(letters, ([group, count]) => `${group} (${count})`));
+  note(context, `warning: broker group ${brokerName} has dead letters of the consumer groups ${groups}`);
+  note(context, 'They cannot be retried while it is drained, and are lost with it.');
+  note(context, 'To run them again elsewhere after the drain, use `ledgermq dlq replay GROUP --all --not-replayed --own-group-only`.');
+  return true;
+}
+
+const listText = (names: readonly string[]): string =>
+  names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '');
+
+/** The topics that a drain closes in the broker group, or that its end opens there. */
+async function keyMovesOf(session: AdminSession, brokerName: string, isUndo: boolean): Promise<KeyMove[]> {
+  const { topics } = (await session.leader(Op.topicList, { topics: [] }, brokerName)).body;
+  return topics
+    .filter((each) => isDrained(each, brokerName) === isUndo)
+    .map(({ topic, placement }) => ({ topic, placement, changesGroups: true }));
+}
+
+async function removeLost(context: Context, session: AdminSession, lost: string, flags: RemoveFlags): Promise<void> {
+  const running = session.brokers.filter(({ replicas }) => replicas.length > 0).map(({ brokerName }) => brokerName);
+  // A running group without a leader ends the command as timed out.
+  await Promise.all(running.map((brokerName) => session.leader(Op.topicList, { topics: [] }, brokerName)));
+  const { outcomes, emptied } = await removeLostGroup(topicPortOf(session.core, session.groups()), lost, running);
+  report(context, flags, lost, 'removed', outcomes, { moved: [], failed: [] });
+  note(context, `the messages and schedules of ${lost} are lost`);
+  if (emptied.length === 0) return;
+  note(context, `the topics that only ${lost} had go on empty in other broker groups: ${listText(emptied)}`);
+  note(context, 'their limits, fairness and retention are lost, too: set them again, or apply your definitions');
 }
 
 const moveSchedules = (session: AdminSession, brokerName: string): Promise<MoveOutcome> =>

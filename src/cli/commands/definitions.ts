@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import type { Context } from '../context.ts';
 import type { DefinitionsFlags } from '../definitions/commands.ts';
+import { YES } from '../input/confirm.ts';
 import { withClientFlags } from '../input/options.ts';
 import { typedPath } from '../input/typed-path.ts';
 
@@ -32,5 +33,6 @@ export function register(program: Command, context: Context): void {
     .argument(...FILE)
     .option('--prune', 'also delete what the sections of the file do not have')
     .option('--force', 'also make changes that cost messages: shorten retentions, and with --prune delete topics and retentions')
+    .option(...YES)
     .action(async (file: string, flags: DefinitionsFlags) => (await load()).applyDefinitions(context, file, flags));
 }

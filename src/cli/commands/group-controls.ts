@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
 import { type ControlOutcome, GroupControlAdmin } from '../../client/admin/group-controls.ts';
-import type { GroupControls, GroupLimit } from '../../client/admin/group-controls-types.ts';
+import type { Fairness, GroupControls, GroupLimit } from '../../client/admin/group-controls-types.ts';
 import { unquoted } from '../../config/parse-value.ts';
 import { DELAYS_FORMS, DURATION_FORMS, delaysMsOf, durationMsOf, RATE_FORMS, rateOf } from '../../dashboard/texts/control-input.ts';
 import { controlRows, durationText, rateText, UNEVEN_TEXT } from '../../dashboard/texts/control-texts.ts';
@@ -25,6 +25,8 @@ import { formatTable, note, write, writeJson } from '../output/output.ts';
 
 /** Removes a setting, so that the consumers' own options apply again. */
 const DEFAULT = 'default';
+/** Removes a limit of the keys. */
+const NONE = 'none';
 
 interface SetFlags extends ClientFlags {
   readonly maxAttempts?: number | typeof DEFAULT;
@@ -42,6 +44,12 @@ interface LimitFlags extends ClientFlags {
   readonly keyRate?: GroupLimit;
   readonly keyConcurrency?: number;
   readonly remove?: boolean;
+}
+interface FairFlags extends ClientFlags {
+  readonly topic?: string;
+  readonly keyRate?: Fairness;
+  readonly keyConcurrency?: Fairness;
+  readonly off?: boolean;
 }
 
 export function registerControls(group: Command, context: Context): void {
@@ -80,6 +88,16 @@ export function registerControls(group: Command, context: Context): void {
     )
     .option('--remove', 'remove the limit')
     .action((name: string, flags: LimitFlags) => limit(context, name, flags));
+  sub(
+    'fair',
+    'Lets ordering keys take turns, also with the jobs that wait. It changes nothing else, and outlasts limits that do not name fairness.',
+  )
+    .argument('<group>')
+    .option('--topic <topic>', "topic of the jobs (default: the group's name)")
+    .option('--key-rate <rate>', `maximum deliveries of each key, at least 1/m; or ${NONE}`, keyRate)
+    .option('--key-concurrency <n>', `maximum jobs of each key that are in progress at once; or ${NONE}`, keyConcurrency)
+    .option('--off', 'end the turns, and the limits of the keys')
+    .action((name: string, flags: FairFlags) => fair(context, name, flags));
   sub('controls', 'Shows the settings, pause and limits of a group, or of all groups that have any.')
     .argument('[group]')
     .action((name: string | undefined, flags: ClientFlags) => list(context, name ?? '', flags));
@@ -107,6 +125,16 @@ function rate(text: string): GroupLimit {
   const { messages = 0, perMs = 0 } = rateOf(unquoted(text)) ?? {};
   if (messages > 0 && messages <= MAX_LIMIT_MESSAGES && perMs > 0 && perMs <= MAX_LIMIT_PERIOD_MS) return { messages, perMs };
   throw new InvalidArgumentError(`Use ${RATE_FORMS}: 1 … ${MAX_LIMIT_MESSAGES} messages in up to ${durationText(MAX_LIMIT_PERIOD_MS)}`);
+}
+
+const keyRate = (text: string): Fairness => (unquoted(text) === NONE ? { messages: 0 } : rate(text));
+const keyConcurrency = (text: string): Fairness => ({ concurrency: unquoted(text) === NONE ? 0 : integer(1, MAX_LIMIT_CONCURRENCY)(text) });
+
+async function fair(context: Context, group: string, flags: FairFlags): Promise<void> {
+  const { topic = group, off = false } = flags;
+  const perKey = { ...flags.keyRate, ...flags.keyConcurrency };
+  if (off && Object.keys(perKey).length > 0) throw usageError('--off cannot be combined with limits of keys: only a fair group has them');
+  await change(context, group, flags, (admin) => admin.fair(group, topic, !off && perKey));
 }
 
 async function set(context: Context, group: string, flags: SetFlags): Promise<void> {
@@ -138,10 +166,13 @@ async function limit(context: Context, group: string, flags: LimitFlags): Promis
     const before = (await admin.list(group)).groups[0]?.limits.find((each) => each.topic === topic);
     const outcome = await admin.limit(group, topic, wanted);
     // An operator who adds --fair during a flood may not know of a rate that protects another service.
-    const kept = flagsOf(wanted);
+    const kept = flagsOf(before?.keepsFairness && !wanted.fair ? { ...wanted, fair: true, perKey: before.perKey ?? {} } : wanted);
     const ended = [...flagsOf(before ?? {})].filter(([flag]) => !kept.has(flag)).map((words) => words.join(' ').trim());
     if (ended.length > 0 && outcome.done.length > 0)
-      note(context, `the earlier limit had ${ended.join(' ')}, which has ended; to keep it, repeat the command with that`);
+      note(
+        context,
+        `the earlier limit had ${ended.join(' ')}, which has ended; to keep it, repeat the command with that${wanted.fair ? '. `ledgermq group fair` changes only fairness' : ''}`,
+      );
     return outcome;
   });
 }

@@ -1,17 +1,22 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import type { GroupBlockedKeys } from '../../dashboard/api.ts';
+import type { GroupBlockedKeys, GroupPage } from '../../dashboard/api/groups.ts';
 import { handlerErrorText, refusedText } from '../../dashboard/diagnosis/evidence-texts.ts';
 import { BLOCKED } from '../../dashboard/diagnosis/limits.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
+import { causeWithCommand, healthText } from '../../dashboard/texts/health-texts.ts';
 import { paceRows } from '../../dashboard/texts/pace-texts.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output/output.ts';
 import { popCountsText } from '../output/pop-group.ts';
+import type { PageAnswers } from './page-answers.ts';
 
 /** Timers may fire a moment early. */
 const WATCH_MS = BLOCKED.unmovedMs + 100;
+
+/** A job queue has one. */
+const MAX_TOPICS = 4;
 
 export function registerExplain(group: Command, context: Context): void {
   const description = [
@@ -33,12 +38,15 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
     page = await answers.of('group', { group });
   }
   answers.endWith(page);
-  const { cause, blockedAt, lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, history, failed } = page;
-  const { pace, pop } = page;
+  const { blockedAt, lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, history, failed } = page;
+  const { pace, pop, queue } = page;
+  const cause = causeWithCommand(page);
+  const waitsFor = (pop?.postponed ?? 0) > 0 ? await awaitedQueues(answers, group, page.topics) : [];
   if (flags.json)
     return writeJson(context, {
       group,
       cause,
+      ...(queue?.isJudged === true && { trouble: queue.trouble }),
       blockedAt,
       lag,
       oldestMs,
@@ -47,6 +55,7 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
       members,
       recentRetries,
       ...(pop !== null && { waiting: pop.waiting, postponed: pop.postponed ?? 0, inProgress: pop.inProgress, retrying: pop.retrying }),
+      ...(waitsFor.length > 0 && { waitsFor }),
       deadLetters,
       controls,
       filters: page.filters,
@@ -57,11 +66,20 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
       history,
       failed,
     });
-  const rows: [string, string][] = [
-    ['lag', trend === null ? String(lag) : `${lag}, ${trend}`],
+  write(context, formatFields(fieldsOf(page, waitsFor), 19));
+  if (page.blockedKeys !== undefined) write(context, formatBlockedKeys(page.blockedKeys));
+}
+
+function fieldsOf(page: GroupPage, waitsFor: readonly { readonly topic: string; readonly group: string }[]): [string, string][] {
+  const { lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, pace, pop, queue, isPartial = false } = page;
+  const countText = (count: number): string => (!isPartial ? String(count) : count === 0 ? 'not known' : `at least ${count}`);
+  return [
+    ['lag', trend === null ? countText(lag) : `${countText(lag)}, ${trend}`],
     ['oldest message', lag === 0 || oldestMs === null ? '-' : `${Math.round(oldestMs / 1_000)} s`],
-    pop === null ? ['members', String(members)] : ['pop consumers', String(pop.consumerCount)],
+    pop === null ? ['members', countText(members)] : ['pop consumers', countText(pop.consumerCount)],
     ...(pop === null ? [] : [['jobs', popCountsText(pop)] satisfies [string, string]]),
+    ...(queue === undefined ? [] : [['health', healthText(queue, isPartial)] satisfies [string, string]]),
+    ...waitsFor.map(({ topic, group: other }): [string, string] => ['waits for', `jobs of ${topic}: \`ledgermq group explain ${other}\``]),
     ...paceRows(pace, pop !== null),
     ...page.filters.map(({ topic, text }): [string, string] => ['filter', `${topic}: ${text}`]),
     ['recent retries', `${recentRetries} in the last 10 min`],
@@ -69,10 +87,15 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
     ...(controls === null ? [] : controlRows(controls)),
     ...page.refusals.map((row): [string, string] => ['refused', refusedText(row)]),
     ...page.handlerErrors.map((row): [string, string] => ['handler error', handlerErrorText(row)]),
-    ['likely cause', cause ?? '-'],
+    ['likely cause', causeWithCommand(page) ?? '-'],
   ];
-  write(context, formatFields(rows, 19));
-  if (page.blockedKeys !== undefined) write(context, formatBlockedKeys(page.blockedKeys));
+}
+
+/** The queues for whose jobs the oldest jobs of a group wait. */
+async function awaitedQueues(answers: PageAnswers, group: string, topics: readonly string[]): Promise<{ topic: string; group: string }[]> {
+  const pages = await Promise.all(topics.slice(0, MAX_TOPICS).map((topic) => answers.of('jobs', { group, topic, state: 'waiting' })));
+  const awaited = pages.flatMap(({ rows }) => rows.flatMap(({ waitsFor }) => waitsFor?.next ?? []));
+  return [...new Map(awaited.map((next) => [`${next.topic} ${next.group}`, { topic: next.topic, group: next.group }])).values()];
 }
 
 function formatBlockedKeys({ keys, longest }: GroupBlockedKeys): string {

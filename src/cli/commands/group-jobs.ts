@@ -1,16 +1,18 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
-import type { JobQuery, ListedJob } from '../../client/admin/job-list-types.ts';
+import type { JobQuery, ListedJob, RemoveAllOptions } from '../../client/admin/job-list-types.ts';
 import { JobLists } from '../../client/admin/job-lists.ts';
-import { JOB_STATE_TEXTS } from '../../dashboard/texts/job-texts.ts';
-import { LISTED_STATES, type ListedState, MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
+import { JobRemoval } from '../../client/admin/job-removal.ts';
+import { JOB_STATE_TEXTS, noteText, waitText } from '../../dashboard/texts/job-texts.ts';
+import { LISTED_STATES, type ListedState, MAX_LISTED_JOBS, REMOVABLE_STATES } from '../../protocol/operations/job-lists.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, rethrowAsUsage, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
 import { endWith, failedGroups } from '../output/failed-groups.ts';
-import { type Cell, excerpt, formatTable, grouped, note, write, writeJson } from '../output/output.ts';
+import { type Cell, excerpt, formatTable, grouped, note, Progress, write, writeJson } from '../output/output.ts';
 
 type JobsFlags = ClientFlags & Partial<Omit<JobQuery, 'timeoutMs'>> & { readonly topic?: string };
+type RemoveFlags = JobsFlags & Pick<RemoveAllOptions, 'all' | 'dryRun'>;
 
 const FILTER_FLAGS = ['tag', 'key', 'orderingKey', 'error'] as const;
 const QUERY_FLAGS = ['limit', 'cursor', ...FILTER_FLAGS] as const;
@@ -32,6 +34,11 @@ export function registerJobs(group: Command, context: Context): void {
   sub('retry', 'Starts the retries of a group of workers now, instead of at their due times. For dead letters, use "dlq".').action(
     (name: string, flags: JobsFlags) => retry(context, name, flags),
   );
+  sub('remove-jobs', 'Removes the jobs that match, except those in progress. Delayed ones are cancelled for all groups. Safe to repeat.')
+    .option('--state <state>', `only jobs in this state: ${REMOVABLE_STATES.join(', ')}`, stateOf)
+    .option('--all', 'empty the queue, including its delayed jobs and dead letters')
+    .option('--dry-run', 'only count the jobs')
+    .action((name: string, flags: RemoveFlags) => remove(context, name, flags));
 }
 
 /** Also accepts `in-progress` and `dead-letters`. */
@@ -60,6 +67,8 @@ const DUE = ['due', ({ dueAtMs }: ListedJob): Cell => timeOf(dueAtMs)] as const;
 const SINCE = ['since', ({ sinceMs }: ListedJob): Cell => timeOf(sinceMs)] as const;
 const WORKER = ['worker', ({ consumer }: ListedJob): Cell => consumer ?? null] as const;
 const ERROR = ['error', ({ reason }: ListedJob): Cell => reason?.split('\n', 1)[0] ?? null] as const;
+const PROGRESS = ['progress', ({ progress }: ListedJob): Cell => (progress === undefined ? null : noteText(progress))] as const;
+const WAITS_FOR = ['waits for', ({ waitsFor }: ListedJob): Cell => (waitsFor === undefined ? null : waitText(waitsFor))] as const;
 
 type Column = readonly [title: string, cell: (job: ListedJob) => Cell];
 const JOB: readonly Column[] = [
@@ -68,8 +77,8 @@ const JOB: readonly Column[] = [
   ['body', (job) => excerpt(bodyOf(job))],
 ];
 const COLUMNS: Readonly<Record<ListedState, readonly Column[]>> = {
-  waiting: [SINCE, ['postponed until', DUE[1]], ...JOB],
-  inProgress: [SINCE, ATTEMPTS, WORKER, ...JOB],
+  waiting: [SINCE, ['postponed until', DUE[1]], ...JOB, WAITS_FOR],
+  inProgress: [SINCE, ATTEMPTS, WORKER, ...JOB, PROGRESS],
   retrying: [DUE, ATTEMPTS, WORKER, ...JOB, ERROR],
   delayed: [DUE, ...JOB],
   deadLetter: [SINCE, ATTEMPTS, WORKER, ...JOB, ERROR],
@@ -94,7 +103,8 @@ async function list(context: Context, group: string, flags: JobsFlags): Promise<
     const rows = jobs.map((job) => ({ ...job, bodyStart: bodyOf(job) }));
     return writeJson(context, { group, topic, jobs: rows, next, failed: failedGroups(failed) });
   }
-  const columns = COLUMNS[query.state];
+  const isUsed = (column: Column): boolean => (column !== PROGRESS && column !== WAITS_FOR) || jobs.some((job) => column[1](job) !== null);
+  const columns = COLUMNS[query.state].filter(isUsed);
   const rows = jobs.map((job) => [job.msgId, ...columns.map(([, cell]) => cell(job))]);
   if (rows.length > 0) write(context, formatTable(['id', ...columns.map(([title]) => title)], rows));
   else note(context, `found no job in the state "${JOB_STATE_TEXTS[query.state]}"${next === null ? '' : ' so far'}`);
@@ -108,5 +118,24 @@ async function retry(context: Context, group: string, flags: JobsFlags): Promise
   const { started, failed } = await new JobLists(session.groups(), ADMIN_TIMEOUT_MS).runRetries(group, topic, filter);
   if (flags.json) writeJson(context, { group, topic, started, failed: failedGroups(failed) });
   else write(context, `${group}: ${grouped(started)} ${started === 1 ? 'retry' : 'retries'} of ${topic} made due\n`);
+  endWith(context, failed);
+}
+
+async function remove(context: Context, group: string, flags: RemoveFlags): Promise<void> {
+  const { topic = group, all = false, dryRun = false } = flags;
+  const filters = (['state', ...FILTER_FLAGS] as const).flatMap((flag) => (flags[flag] === undefined ? [] : [[flag, flags[flag]]]));
+  if (filters.length === 0 && !all) throw usageError('give --state, --tag, --key, --ordering-key or --error; or --all to empty the queue');
+  if (flags.state === 'inProgress') throw usageError('jobs in progress cannot be removed: pause the group, and let their handlers end');
+  const progress = new Progress(context);
+  const text = (jobs: number): string => `${grouped(jobs)} ${jobs === 1 ? 'job' : 'jobs'} of ${topic} ${dryRun ? 'would be ' : ''}removed`;
+  const onProgress: RemoveAllOptions['onProgress'] = (soFar) => progress.tick(() => `${text(soFar.removed)} so far`);
+  const options = { ...Object.fromEntries(filters), all, dryRun, onProgress };
+  using session = await AdminSession.open(context, flags);
+  const run = async () => new JobRemoval(session.groups(), ADMIN_TIMEOUT_MS, group, topic, options).run();
+  const { removed, running, failed } = await run().catch(rethrowAsUsage);
+  if (flags.json) writeJson(context, { group, topic, dryRun, removed, running, failed: failedGroups(failed) });
+  else write(context, `${group}: ${text(removed)}\n`);
+  if (running > 0)
+    note(context, `jobs that match and stay, because they are in progress: ${grouped(running)}; repeat the command if they fail`);
   endWith(context, failed);
 }

@@ -3,7 +3,7 @@ import { busiestKeys } from '../../client/admin/busiest-keys.ts';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
 import { GroupControlAdmin } from '../../client/admin/group-controls.ts';
 import type { BusyKeys } from '../../client/admin/group-controls-types.ts';
-import { HOLDS, keyText } from '../../dashboard/texts/key-texts.ts';
+import { holdOf, keyText } from '../../dashboard/texts/key-texts.ts';
 import { MAX_LISTED_KEYS } from '../../protocol/operations/group-controls.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, rethrowAsUsage } from '../context.ts';
@@ -36,7 +36,7 @@ async function list(context: Context, group: string, flags: KeysFlags): Promise<
   if (flags.topic === undefined && fairTopics.length > 1) note(context, `this is ${topic}; --topic chooses among ${fairTopics.join(', ')}`);
   if (found.unread > 0) {
     const unread = `the keys of ${grouped(found.unread)} jobs are not read`;
-    const remedy = `repeat its limit with \`ledgermq group limit ${group} --topic ${topic} --fair\``;
+    const remedy = `run \`ledgermq group fair ${group} --topic ${topic}\``;
     note(context, fairTopics.includes(topic) ? `${unread} yet` : `${group} is not fair, so ${unread}; to let keys take turns, ${remedy}`);
   }
   endWith(context, failed);
@@ -49,7 +49,7 @@ function formatKeys({ keys, keyCount }: BusyKeys): string {
     row.inProgress,
     row.retrying,
     row.oldestAgeMs === null ? null : Math.round(row.oldestAgeMs / 1_000),
-    row.heldBy === null ? null : HOLDS[row.heldBy].name,
+    holdOf(row)?.name ?? null,
   ]);
   const table = formatTable(['key', 'waiting', 'in progress', 'retrying or postponed', 'oldest (s)', 'held by'], rows);
   return keys.length < keyCount ? `${table}the busiest ${keys.length} of ${grouped(keyCount)} keys\n` : table;

@@ -6,7 +6,7 @@ import { GroupControlAdmin } from '../../client/admin/group-controls.ts';
 import type { GroupControls } from '../../client/admin/group-controls-types.ts';
 import { deleteGroup } from '../../client/admin/group-deletion.ts';
 import { consumerCountOf, expiredOf, filteredOf, mergeGroups, mergePops, type PopOverview } from '../../client/admin/group-merge.ts';
-import type { GroupPace } from '../../dashboard/api.ts';
+import type { GroupPace } from '../../dashboard/api/groups.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
 import { paceRows } from '../../dashboard/texts/pace-texts.ts';
 import { LedgerError } from '../../protocol/errors.ts';

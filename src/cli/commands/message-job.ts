@@ -2,9 +2,9 @@ import type { Command } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
 import { JobAdmin, type JobId } from '../../client/admin/jobs.ts';
 import { ANY_MESSAGE_ID, findByAnyId, isOwnMessageId } from '../../client/admin/message-search.ts';
+import type { JobState } from '../../client/results/job-state.ts';
 import { DUPLICATE_ID_HINT, JOB_STATE_TEXTS, jobDetails } from '../../dashboard/texts/job-texts.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import type { JobState } from '../../protocol/operations/jobs.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, Exit, usageError } from '../context.ts';
 import { dedupKeyOf } from '../input/dedup-flags.ts';
@@ -18,7 +18,7 @@ interface StatusFlags extends ClientFlags {
   readonly group?: string;
   readonly dedupKey?: string;
 }
-type ChangeFlags = StatusFlags & { readonly topic: string; readonly group: string };
+type ChangeFlags = StatusFlags & { readonly topic: string; readonly group: string; readonly force?: boolean };
 
 /** The commands about one message in its consumer groups. */
 export function registerJob(message: Command, context: Context): void {
@@ -29,8 +29,15 @@ export function registerJob(message: Command, context: Context): void {
   withJob(message.command('remove').description('Removes a waiting job of a pop group. A delayed one is cancelled for all groups.'))
     .requiredOption('--topic <topic>', 'topic of the message')
     .requiredOption('--group <group>', 'consumer group')
+    .option('--force', 'also if a worker runs it: the worker aborts its signal, and the job does not come again')
     .action((id: string | undefined, flags: ChangeFlags) => remove(context, jobOf(id, flags), flags));
-  withJob(message.command('run').description('Starts the retry of a pop group now. A delayed job enters its queue, for all groups.'))
+  withJob(
+    message
+      .command('run')
+      .description(
+        'Starts a retry or a postponed job of a pop group now, and ends the rest of its key. A delayed job enters its queue, for all groups.',
+      ),
+  )
     .requiredOption('--topic <topic>', 'topic of the message')
     .requiredOption('--group <group>', 'consumer group')
     .action((id: string | undefined, flags: ChangeFlags) => run(context, jobOf(id, flags), flags));
@@ -108,7 +115,7 @@ async function statusWithPlace(context: Context, id: string, flags: ClientFlags)
 async function remove(context: Context, job: JobId, flags: ChangeFlags): Promise<void> {
   const { topic, group } = flags;
   using session = await AdminSession.open(context, flags);
-  const removed = await onJob(session, topic, job, (admin, id) => admin.remove(group, topic, id));
+  const removed = await onJob(session, topic, job, (admin, id) => admin.remove(group, topic, id, { force: flags.force === true }));
   if (flags.json) writeJson(context, { topic, group, removed });
   else if (removed) write(context, `removed: ${group} will not get the message\n`);
   else note(context, 'not removed: the job has ended, or there is none; `ledgermq message status` tells which');
@@ -121,6 +128,6 @@ async function run(context: Context, job: JobId, flags: ChangeFlags): Promise<vo
   const started = await onJob(session, topic, job, (admin, id) => admin.runNow(group, topic, id));
   if (flags.json) writeJson(context, { topic, group, started });
   else if (started) write(context, `due now: ${group} can get the message\n`);
-  else note(context, 'not started: the job is neither delayed nor a retry, or there is none; `ledgermq message status` tells which');
+  else note(context, 'not started: the job does not wait for a time, or there is none; `ledgermq message status` tells which');
   if (!started) context.exit = Exit.failed;
 }

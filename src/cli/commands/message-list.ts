@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { ConsumedBy } from '../../dashboard/api.ts';
+import type { ConsumedBy } from '../../dashboard/api/messages.ts';
 import { JOB_STATE_TEXTS } from '../../dashboard/texts/job-texts.ts';
 import type { JobState } from '../../protocol/operations/jobs.ts';
 import { type Context, usageError } from '../context.ts';

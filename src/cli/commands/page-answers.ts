@@ -1,6 +1,6 @@
 import { type Disagreement, findDisagreements } from '../../client/admin/stored-settings.ts';
-import { answerPage } from '../../dashboard/answers.ts';
-import type { PageName, Pages } from '../../dashboard/api.ts';
+import { answerPage } from '../../dashboard/answers/dispatch.ts';
+import type { PageName, Pages } from '../../dashboard/api/pages.ts';
 import { clusterOf } from '../../dashboard/cluster.ts';
 import { Refusal } from '../../dashboard/refusal.ts';
 import { Query } from '../../dashboard/rows.ts';

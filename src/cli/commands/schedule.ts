@@ -35,6 +35,7 @@ interface SetFlags extends ClientFlags {
   readonly startAt?: number;
   readonly endAt?: number;
   readonly missed?: MissedPolicy;
+  readonly skipIfUnfinishedIn?: string;
   readonly body?: string;
   readonly tag?: string;
   readonly key?: readonly string[];
@@ -98,6 +99,7 @@ function withDefinitionFlags(command: Command, context: Context): Command {
     .addOption(
       new Option('--missed <policy>', 'after an outage, store the latest (default), all or none that is late').choices(MISSED_POLICIES),
     )
+    .option('--skip-if-unfinished-in <group>', 'skip an occurrence while this consumer group has not finished the last one')
     .option('--body <text>', 'body of the messages (default: empty)')
     .option('--tag <tag>', 'tag, which consumers can filter by')
     .option('--key <key>', 'business key; can be repeated', (key: string, keys: readonly string[] = []) => [...keys, key])
@@ -119,7 +121,16 @@ async function set(context: Context, name: string, flags: SetFlags): Promise<voi
   if ((cron === undefined) === (everyMs === undefined)) throw usageError('give either --cron or --every');
   const message = { topic, body, tag, keys, orderingKey, ttlMs: flags.ttl, priority: flags.priority };
   // The client takes fields that are undefined as missing.
-  const definition = { cron, timeZone, everyMs, startAt, endAt, missed, message } as ScheduleDefinition;
+  const definition = {
+    cron,
+    timeZone,
+    everyMs,
+    startAt,
+    endAt,
+    missed,
+    skipIfUnfinishedIn: flags.skipIfUnfinishedIn,
+    message,
+  } as ScheduleDefinition;
   using session = await AdminSession.open(context, flags);
   show(context, flags, await adminOf(session).set(name, definition).catch(rethrowAsUsage));
 }

@@ -2,7 +2,8 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { totalDedupUse } from '../../client/admin/dedup-keys.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import type { TopicOutcome } from '../../client/admin/topic-admin.ts';
-import { DEFAULT_TOPIC_QUEUES } from '../../client/admin/topic-plan.ts';
+import { DEFAULT_TOPIC_QUEUES, newestRecord, openedBy, planUpdate } from '../../client/admin/topic-plan.ts';
+import { configuredQueues } from '../../client/producing/selector.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -10,6 +11,8 @@ import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesField } from '../../protocol/
 import { AdminSession } from '../connection/admin-session.ts';
 import { registerQueue } from '../connection/job-queues.ts';
 import { type Context, Exit, programName, usageError } from '../context.ts';
+import { YES, type YesFlags } from '../input/confirm.ts';
+import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
 import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showReplication, withClientFlags } from '../input/options.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
 import { formatTable, note, write, writeJson } from '../output/output.ts';
@@ -26,8 +29,9 @@ interface CreateFlags extends ClientFlags {
   /** true: the group has the topic's name. */
   readonly workers?: string | true;
   readonly from?: 'first' | 'last';
+  readonly spread?: boolean;
 }
-interface UpdateFlags extends ClientFlags {
+interface UpdateFlags extends ClientFlags, YesFlags {
   readonly group?: readonly string[];
   readonly queues?: number;
   readonly perm?: number;
@@ -42,7 +46,11 @@ export function register(program: Command, context: Context): void {
   const sub = (name: string, text: string): Command => withClientFlags(topic.command(name).description(text));
   sub('create', 'Creates a topic. Succeeds if the topic already exists and matches the given options.')
     .argument('<topic>')
-    .option('--group <brokerNames>', 'broker groups, comma-separated (default: all)', brokerNamesOf)
+    .option(
+      '--group <brokerNames>',
+      'broker groups, comma-separated (default: all; with --workers, one that the name selects)',
+      brokerNamesOf,
+    )
     .option('--queues <n>', 'queues in each broker group, 1 … 65535', integer(1, 65_535), DEFAULT_TOPIC_QUEUES)
     .addOption(
       new Option('--priorities <n>', 'number of priorities, 2 … 32, instead of --queues: each is a queue; cannot be changed later')
@@ -66,6 +74,9 @@ export function register(program: Command, context: Context): void {
         'last',
       ]),
     )
+    .addOption(
+      new Option('--spread', 'with --workers: give it queues in all broker groups, which then divide its limits').conflicts('group'),
+    )
     .action((name: string, flags: CreateFlags, command: Command) => create(context, name, flags, command));
   sub('update', 'Changes a topic. Queues and broker groups can be added; queues cannot be removed.')
     .argument('<topic>')
@@ -78,6 +89,7 @@ export function register(program: Command, context: Context): void {
     .option('--perm <perm>', 'permission: rw (read and write), r, w or - (none)', parsePerm)
     .addOption(messageTypeOption())
     .option('--replication <mode>', 'minimum replication before a message is acknowledged: leader, quorum or all', parseReplication)
+    .option(...YES)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
   sub('list', 'Lists all topics.').action((flags: ClientFlags) => list(context, flags));
   sub('describe', 'Shows a topic and the offsets of its queues.')
@@ -113,12 +125,11 @@ async function create(context: Context, topic: string, flags: CreateFlags, comma
   const { priorities, perm, messageType, replication } = flags;
   const queues = priorities ?? flags.queues;
   const given = Object.keys(flags).filter((name) => command.getOptionValueSource(name) !== 'default');
-  const outcome = await session.topics().create(topic, { queues, perm, messageType, replication, priorities, given }, flags.group);
+  const where = flags.group ?? (workers === undefined || flags.spread ? 'all' : 'home');
+  const outcome = await session.topics().create(topic, { queues, perm, messageType, replication, priorities, given }, where);
   const placed = new Set(outcome.record.placement.map(({ brokerName }) => brokerName));
-  const down =
-    flags.group !== undefined ? [] : session.brokers.filter(({ brokerName, replicas }) => replicas.length === 0 && !placed.has(brokerName));
-  const absent = flags.group === undefined ? session.absent.filter(({ brokerName }) => !placed.has(brokerName)) : [];
-  const leftOut = [...down, ...absent].map(({ brokerName }) => brokerName);
+  const down = [...session.brokers.filter(({ replicas }) => replicas.length === 0), ...session.absent].map(({ brokerName }) => brokerName);
+  const leftOut = where === 'all' ? down.filter((brokerName) => !placed.has(brokerName)) : [];
   if (leftOut.length > 0) context.exit = Exit.failed;
   changed(context, flags, 'created', outcome, leftOut);
   if (workers !== undefined) {
@@ -126,6 +137,11 @@ async function create(context: Context, topic: string, flags: CreateFlags, comma
     endWith(context, failed);
     if (failed.length === 0 && !flags.json) write(context, `jobs are kept for the group of workers ${workers}\n`);
   }
+  if (flags.spread && placed.size === 1 && session.brokers.length - down.length > 1)
+    note(
+      context,
+      `${topic} has queues in one broker group. To add another: ${programName(context)} topic update ${topic} --group NAME --queues ${queues}`,
+    );
   for (const brokerName of leftOut)
     note(
       context,
@@ -139,6 +155,7 @@ async function update(context: Context, topic: string, flags: UpdateFlags): Prom
     throw usageError('--group needs --queues: the number of queues in the broker group');
   using session = await AdminSession.open(context, flags);
   for (const brokerName of flags.group ?? []) session.broker(brokerName);
+  if (queues !== undefined) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
   const outcome = await session.topics().update(topic, { queues, perm, messageType, replication }, flags.group);
   changed(context, flags, 'updated', outcome);
   if (outcome.warning !== undefined) {
@@ -146,6 +163,14 @@ async function update(context: Context, topic: string, flags: UpdateFlags): Prom
     context.exit = Exit.failed;
   }
   if (messageType !== undefined) note(context, "RocketMQ's push consumers read the type when they start: restart them if it has changed");
+}
+
+/** Empty if the topic has these queues already. */
+async function keyMovesOf(session: AdminSession, topic: string, queues: number, brokerNames?: readonly string[]): Promise<KeyMove[]> {
+  const described = await session.topics().describe([topic]);
+  const [known, record] = [newestRecord(topic, described), planUpdate(topic, described, { queues }, brokerNames)];
+  if (configuredQueues(record).length === configuredQueues(known).length) return [];
+  return [{ topic, placement: known.placement, changesGroups: openedBy(record, known).length > 0 }];
 }
 
 /** @param leftOut broker groups that got no queues because they are down */

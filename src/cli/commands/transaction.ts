@@ -1,7 +1,15 @@
 import type { Command } from 'commander';
-import { discardedTransactions, endByHand, pendingTransaction, pendingTransactions } from '../../client/admin/transaction-admin.ts';
+import { eachGroup } from '../../client/admin/partial-lists.ts';
+import {
+  discardedTransactions,
+  endByHand,
+  type PendingTransaction,
+  pendingTransaction,
+  pendingTransactions,
+  rollBackGroup,
+} from '../../client/admin/transaction-admin.ts';
 import { AdminSession } from '../connection/admin-session.ts';
-import { type Context, rethrowAsUsage } from '../context.ts';
+import { type Context, rethrowAsUsage, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output/output.ts';
@@ -29,14 +37,20 @@ export function register(program: Command, context: Context): void {
   sub('show', 'Shows one open transaction and the body of its half message.')
     .argument('<id>', 'transaction id, as printed by "transaction list"')
     .action((id: string, flags: ClientFlags) => show(context, id, flags));
-  for (const [outcome, text] of [
-    ['commit', 'Commits a transaction by hand, which makes its message visible to consumers. The broker logs it.'],
-    ['rollback', 'Rolls a transaction back by hand. Consumers never see its message. The broker logs it.'],
-  ] as const) {
-    sub(outcome, text)
-      .argument('<id>', 'transaction id, as printed by "transaction list"')
-      .action((id: string, flags: ClientFlags) => end(context, id, outcome, flags));
-  }
+  sub('commit', 'Commits a transaction by hand, which makes its message visible to consumers. The broker logs it.')
+    .argument('<id>', 'transaction id, as printed by "transaction list"')
+    .action((id: string, flags: ClientFlags) => end(context, id, 'commit', flags));
+  sub(
+    'rollback',
+    'Rolls a transaction back by hand, or all open ones of a producer group. Consumers never see their messages. The broker logs it.',
+  )
+    .argument('[id]', 'transaction id, as printed by "transaction list"')
+    .option('--group <name>', 'all open transactions of this producer group, also those whose work is committed; for a retired group')
+    .action((id: string | undefined, flags: ClientFlags & { readonly group?: string }) => {
+      if (id !== undefined && flags.group === undefined) return end(context, id, 'rollback', flags);
+      if (id === undefined && flags.group !== undefined) return rollBackAll(context, flags.group, flags);
+      throw usageError('give either a transaction id or --group NAME; "transaction list" shows both');
+    });
 }
 
 async function list(context: Context, flags: ListFlags): Promise<void> {
@@ -100,4 +114,19 @@ async function end(context: Context, id: string, outcome: 'commit' | 'rollback',
   if (flags.json) writeJson(context, { transactionId: id, outcome, offset });
   else if (outcome === 'rollback') write(context, 'rolled back\n');
   else write(context, (offset ?? -1) < 0 ? 'committed; the message is delivered when it is due\n' : `committed at offset ${offset}\n`);
+}
+
+async function rollBackAll(context: Context, producerGroup: string, flags: ClientFlags): Promise<void> {
+  // Brokers take an empty name for all groups.
+  if (producerGroup === '') throw usageError('--group needs the name of a producer group');
+  using session = await AdminSession.open(context, flags);
+  const transactions: PendingTransaction[] = [];
+  const { failed } = await eachGroup(session.groups(), (port) =>
+    rollBackGroup(port, producerGroup, GROUP_TIMEOUT_MS, (transaction) => transactions.push(transaction)),
+  );
+  endWith(context, failed);
+  if (flags.json) return writeJson(context, { producerGroup, outcome: 'rollback', transactions, ...failedField(failed) });
+  const rows = transactions.map(({ transactionId, topic }) => [transactionId, topic]);
+  if (rows.length > 0) write(context, formatTable(['rolled back', 'topic'], rows));
+  else if (failed.length === 0) note(context, `producer group ${producerGroup} has no open transaction`);
 }

@@ -39,7 +39,7 @@ export async function changesOf(sections: readonly Section[], target: Target): P
       if (existing.isUneven) differences.push('broker groups differ');
       if (differences.length > 0) changes.push({ action: 'update', name, differences, check });
     }
-    const extra = [...all].filter(([name]) => !wanted.has(name));
+    const extra = [...all].filter(([name, { isKept }]) => !wanted.has(name) && isKept !== true);
     deletions = [
       ...extra.map(([name, existing]): Change => ({ action: 'delete', name, differences: [], check: () => kind.remove(existing, target) })),
       ...deletions,

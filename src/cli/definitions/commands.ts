@@ -1,31 +1,43 @@
 import { createReadStream } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import type { QueueNames } from '../../client/jobs/register-workers.ts';
 import { suggestion } from '../../client/options/shape.ts';
 import { NodeDisk } from '../../io/node/disk.ts';
 import { readSecret } from '../../server/security/secret-file.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { brokersOf } from '../connection/brokers.ts';
 import { type Context, Exit, usageError } from '../context.ts';
+import type { YesFlags } from '../input/confirm.ts';
+import { confirmKeyMoves } from '../input/key-moves.ts';
 import type { ClientFlags } from '../input/options.ts';
 import { typedPath } from '../input/typed-path.ts';
 import { note, write, writeJson, writeThrough } from '../output/output.ts';
 import { type Change, changesOf, checkAll, existingOf } from './changes.ts';
 import { parseDefinitions, type Section } from './file.ts';
 import { invalid, type Kind, type Target } from './kind.ts';
+import { JOB_QUEUES } from './kinds/job-queues.ts';
 import { KINDS } from './kinds.ts';
+import { Outlook } from './outlook.ts';
 
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
 const SIGNS = { create: '+', update: '~', delete: '-' } as const;
 
-export interface DefinitionsFlags extends ClientFlags {
+export interface DefinitionsFlags extends ClientFlags, YesFlags {
   readonly only?: readonly string[];
   readonly prune?: boolean;
   readonly force?: boolean;
 }
 
+interface Definitions {
+  /** Those that `--only` selects. */
+  readonly sections: readonly Section[];
+  /** The topics of the file's job queues. */
+  readonly jobTopics: ReadonlySet<string>;
+}
+
 export async function exportDefinitions(context: Context, flags: DefinitionsFlags): Promise<void> {
   const kinds = kindsOf(flags);
-  using target = await connect(context, flags, '.', []);
+  using target = await connect(context, flags, '.', { sections: [], jobTopics: new Set() });
   const file: Record<string, object[]> = {};
   for (const kind of kinds) {
     const all = await existingOf(kind, target);
@@ -37,20 +49,22 @@ export async function exportDefinitions(context: Context, flags: DefinitionsFlag
 }
 
 export async function diffDefinitions(context: Context, path: string, flags: DefinitionsFlags): Promise<void> {
-  const sections = await readSections(context, path, flags);
-  using target = await connect(context, flags, path, sections);
-  const changes = await changesOf(sections, target);
+  const file = await readDefinitions(context, path, flags);
+  using target = await connect(context, flags, path, file);
+  const changes = await changesOf(file.sections, target);
   if (flags.json) writeJson(context, { changes });
   else write(context, changes.length === 0 ? 'no differences\n' : changes.map(lineOf).join(''));
   if (changes.length > 0) context.exit = Exit.failed;
 }
 
 export async function applyDefinitions(context: Context, path: string, flags: DefinitionsFlags): Promise<void> {
-  const sections = await readSections(context, path, flags);
-  using target = await connect(context, flags, path, sections);
-  const all = await changesOf(sections, target);
+  const file = await readDefinitions(context, path, flags);
+  using target = await connect(context, flags, path, file);
+  const all = await changesOf(file.sections, target);
   const changes = all.filter(({ action }) => flags.prune === true || action !== 'delete');
-  for (const [at, action] of (await checkAll(changes)).entries()) {
+  const actions = await checkAll(changes);
+  await confirmKeyMoves(context, target.session.groups(), target.outlook.keyMoves, flags);
+  for (const [at, action] of actions.entries()) {
     const change = changes[at] as Change;
     await action().catch((error: unknown) => {
       note(context, `${at} of ${changes.length} changes are made; ${change.name} failed. Repeat the command to continue`);
@@ -74,7 +88,7 @@ function kindsOf({ only }: DefinitionsFlags): readonly Kind[] {
   return KINDS.filter(({ section }) => only?.includes(section) ?? true);
 }
 
-async function readSections(context: Context, path: string, flags: DefinitionsFlags): Promise<Section[]> {
+async function readDefinitions(context: Context, path: string, flags: DefinitionsFlags): Promise<Definitions> {
   const kinds = kindsOf(flags);
   const name = path === '-' ? 'standard input' : path;
   const chunks: Buffer[] = [];
@@ -88,7 +102,9 @@ async function readSections(context: Context, path: string, flags: DefinitionsFl
   } catch (error) {
     throw usageError(`cannot read ${name}: ${(error as Error).message}`);
   }
-  return parseDefinitions(name, Buffer.concat(chunks)).filter(({ kind }) => kinds.includes(kind));
+  const all = parseDefinitions(name, Buffer.concat(chunks));
+  const jobQueues = [...(all.find(({ kind }) => kind === JOB_QUEUES)?.wanted.values() ?? [])] as QueueNames[];
+  return { sections: all.filter(({ kind }) => kinds.includes(kind)), jobTopics: new Set(jobQueues.map(({ topic }) => topic)) };
 }
 
 /** @param path of the definitions: files with secrets are found from there */
@@ -96,16 +112,18 @@ async function connect(
   context: Context,
   flags: DefinitionsFlags,
   path: string,
-  sections: readonly Section[],
+  { sections, jobTopics }: Definitions,
 ): Promise<Target & Disposable> {
   const brokers = brokersOf(context, flags);
   const credentials = typeof brokers.credentials === 'function' ? await brokers.credentials() : brokers.credentials;
   const session = await AdminSession.connect(brokers, context);
   return {
     session,
+    outlook: new Outlook(session),
     caller: credentials?.user,
     isForced: flags.force === true,
     defines: (name) => sections.some(({ wanted }) => wanted.has(name)),
+    isJobQueue: (topic) => jobTopics.has(topic),
     async secret({ file, variable }) {
       if (variable !== undefined && !context.env[variable]) throw invalid(`the variable ${variable} is not set`);
       if (file === undefined) return variable === undefined ? undefined : context.env[variable];

@@ -2,16 +2,20 @@ import type { FailedGroup, GroupOutcome } from '../../client/admin/every-group.t
 import type { Field } from '../../client/options/field.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { AdminSession } from '../connection/admin-session.ts';
+import type { Outlook } from './outlook.ts';
 
 /** The cluster that definitions are compared with, and what the command line allows. */
 export interface Target {
   readonly session: AdminSession;
+  readonly outlook: Outlook;
   /** The user that the command is logged in as. */
   readonly caller: string | undefined;
   /** Data may be deleted. */
   readonly isForced: boolean;
   /** Whether the file has a definition. @param name as Kind.nameOf() gives it */
   defines(name: string): boolean;
+  /** Whether the file has a job queue in this topic, even if `--only` leaves that section out. */
+  isJobQueue(topic: string): boolean;
   /** Reads a secret that the file refers to. @throws LedgerError */
   secret(reference: { readonly file?: string | undefined; readonly variable?: string | undefined }): Promise<string | undefined>;
   warn(text: string): void;
@@ -23,6 +27,8 @@ export interface Existing<T> {
   readonly definition: T;
   /** Not all broker groups have this definition. */
   readonly isUneven: boolean;
+  /** It stays if the file does not name it, also with --prune. */
+  readonly isKept?: boolean;
 }
 
 /** Makes one change. Safe to repeat. */
@@ -32,7 +38,7 @@ export type Action = () => Promise<void>;
  * One section of a file of definitions. To add one, write a file in kinds/ and list it in kinds.ts.
  *
  * put() and remove() only check the change and return its action, so that a file is validated completely before anything is changed.
- * They throw a LedgerError for a change that is not allowed.
+ * They throw a LedgerError for each refusal that can be known, also if it follows from an earlier change of the file (outlook.ts).
  */
 export interface Kind<T extends object = object, E extends Existing<T> = Existing<T>> {
   /** Key of the section, a plural. */

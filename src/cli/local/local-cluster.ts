@@ -22,6 +22,8 @@ export interface LocalClusterOptions {
   readonly settings?: GivenSettings;
   /** Restart a replica that ended unexpectedly, after 1, 2, 4 … 30 s. Default false. */
   readonly restart?: boolean;
+  /** How long the start waits for the replicas. Default 30 s. */
+  readonly readyTimeoutMs?: number;
   readonly onEvent?: (event: ClusterEvent) => void;
 }
 
@@ -114,10 +116,10 @@ export class LocalCluster {
       const cluster = new LocalCluster(options, asked === 0 ? await freeBasePort(LOCAL_HOST, groups * count) : asked, groups, count);
       try {
         for (const replica of cluster.replicas) cluster.#spawn(replica);
-        await cluster.waitReady();
+        await cluster.waitReady(undefined, options.readyTimeoutMs);
         if (groups > 1) {
           const { untilGroupsMet } = await import('./groups-met.ts');
-          await untilGroupsMet(cluster.brokers, groups, READY_TIMEOUT_MS);
+          await untilGroupsMet(cluster.brokers, groups, options.readyTimeoutMs ?? READY_TIMEOUT_MS);
         }
         return cluster;
       } catch (error) {

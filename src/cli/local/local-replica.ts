@@ -1,11 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readFileSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, extname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { hostPort } from '../../base/host-port.ts';
 import { FILE_MODE } from '../../io/node/file-modes.ts';
 import { makeDirectory } from '../../io/node/make-directory.ts';
 import { type Platform, platformOf } from '../../io/node/platform.ts';
+import { programFile } from '../../io/node/programs.ts';
 import { readSecretFile } from '../../io/node/secret-file.ts';
 import { Exit } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
@@ -64,7 +65,7 @@ export class LocalReplica {
   readonly dataDir: string;
   readonly logFile: string;
   /** The program that the next spawn() runs: this release, or another one in upgrade tests. */
-  program = join(import.meta.dirname, '..', `main${extname(import.meta.filename)}`);
+  program = programFile('commandLine');
   readonly #options: LocalReplicaOptions;
   #child: ChildProcess | null = null;
   #exited: Promise<ReplicaExit> = Promise.resolve({ code: null, signal: null });

@@ -3,7 +3,6 @@ import type { BacklogPolicy } from '../../protocol/operations/backlogs.ts';
 import type { ClusterStatus } from '../../protocol/operations/cluster.ts';
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
-import type { JobState } from '../../protocol/operations/jobs.ts';
 import type { RaftStatus, VerifyChainResponse } from '../../protocol/operations/replicas.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { ReplicationMode } from '../../protocol/operations/send.ts';
@@ -17,6 +16,7 @@ import type { MessageQueue } from '../message-queue.ts';
 import { QUEUE } from '../options/consumer-fields.ts';
 import { text, whole, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import type { JobState } from '../results/job-state.ts';
 import { nameOf, TOPIC_NAME, type TypedTopic } from '../typed/typed-topic.ts';
 import type { Replication } from '../types.ts';
 import {
@@ -58,12 +58,13 @@ import {
   warnOfMissed,
 } from './every-group.ts';
 import { assertEverywhere, GroupControlAdmin, type GroupControlsList } from './group-controls.ts';
-import type { GroupLimit, PauseOptions } from './group-controls-types.ts';
+import type { Fairness, GroupLimit, PauseOptions } from './group-controls-types.ts';
 import { deleteGroup } from './group-deletion.ts';
 import { mergeGroups } from './group-merge.ts';
-import type { JobCounts, JobFilter, JobPage, JobQuery, StartedRetries } from './job-list-types.ts';
+import type { JobCounts, JobFilter, JobPage, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
-import { JobAdmin, type JobId, type JobStates } from './jobs.ts';
+import { JobRemoval } from './job-removal.ts';
+import { JobAdmin, type JobId, type JobStates, type RemoveOptions } from './jobs.ts';
 import { findMessage, foundMessage, type MessageQuery, type MessageQueryResult, queryMessages } from './message-search.ts';
 import {
   type DelayedList,
@@ -188,6 +189,7 @@ export class Admin {
   async deleteTopic(topic: string | TypedTopic): Promise<void> {
     const name = TOPIC_NAME.read(topic, 'topic');
     for (const outcome of await this.#topics.delete(name)) assertApplied(outcome);
+    this.#core.onDeleted(name);
   }
 
   /**
@@ -250,7 +252,9 @@ export class Admin {
    * @throws LedgerError GROUP_IN_USE while it has members or workers; GROUP_NOT_FOUND
    */
   async deleteGroup(group: string, options: { readonly deadLetters?: boolean } = {}): Promise<number> {
-    return deleteGroup(this.#groups, group, DELETE_GROUP_OPTIONS.read(options).deadLetters ?? false, ADMIN_TIMEOUT_MS);
+    const kept = await deleteGroup(this.#groups, group, DELETE_GROUP_OPTIONS.read(options).deadLetters ?? false, ADMIN_TIMEOUT_MS);
+    this.#core.onDeleted(group);
+    return kept;
   }
 
   /**
@@ -282,7 +286,15 @@ export class Admin {
     if (warning !== undefined) this.#core.warnings.warn(`limit of ${nameOf(topic)}`, () => warning);
   }
 
-  /** Removes the limit of a consumer group on a topic. @throws as setGroupSettings() */
+  /**
+   * Lets the ordering keys of a topic take turns in a group, and changes nothing else. It outlasts limits that do not name fairness.
+   * @param fairness the limits of each key to change; false switches fairness off @throws as limitGroup()
+   */
+  async setGroupFairness(group: string, topic: string | TypedTopic, fairness: Fairness | boolean | null = true): Promise<void> {
+    assertEverywhere(await this.#controls.fair(group, nameOf(topic), fairness));
+  }
+
+  /** Removes the limit of a consumer group on a topic. Fairness from setGroupFairness() stays. @throws as setGroupSettings() */
   async removeGroupLimit(group: string, topic: string | TypedTopic): Promise<void> {
     assertEverywhere(await this.#controls.removeLimit(group, nameOf(topic)));
   }
@@ -497,12 +509,21 @@ export class Admin {
 
   /**
    * Removes a job that waits for a pop group or for its retry. A delayed one is cancelled, for all groups. Safe to repeat.
+   * @param options `force: true` also removes a running job
    * @returns false if the job has ended in another way, or there is none
    * @throws LedgerError JOB_RUNNING; GROUP_MODE_CONFLICT unless the group pops; TOPIC_NOT_FOUND, TOO_MANY, FEATURE_LEVEL; the error of
    * a broker group that does not answer, unless another one has removed the job
    */
-  removeJob(group: string, topic: string | TypedTopic, job: JobId): Promise<boolean> {
-    return this.#jobs.remove(group, nameOf(topic), job);
+  removeJob(group: string, topic: string | TypedTopic, job: JobId, options: RemoveOptions = {}): Promise<boolean> {
+    return this.#jobs.remove(group, nameOf(topic), job, options);
+  }
+
+  /**
+   * Removes all jobs that match, except those in progress. Delayed ones are cancelled for all groups. Safe to repeat.
+   * @throws LedgerError GROUP_MODE_CONFLICT unless the group pops; FEATURE_LEVEL, and as listJobs()
+   */
+  async removeJobs(group: string, topic: string | TypedTopic, options: RemoveAllOptions): Promise<RemovedJobs> {
+    return this.#warned(`removeJobs(${group})`, new JobRemoval(this.#groups, ADMIN_TIMEOUT_MS, group, nameOf(topic), options).run());
   }
 
   /**
@@ -520,7 +541,7 @@ export class Admin {
   }
 
   /**
-   * Makes a retry due for this group, or puts a delayed job into its queue for all groups. Safe to repeat.
+   * Makes a retry or a postponed job due for this group, or puts a delayed job into its queue for all groups. Safe to repeat.
    * @returns false if the job is in another state, or there is none
    * @throws LedgerError GROUP_MODE_CONFLICT for the retry of a group that does not pop; TOO_MANY, FEATURE_LEVEL, and as jobState()
    */

@@ -85,7 +85,7 @@ export const oldestOffsetOf = ({ maxOffset, lag, doneAhead = 0 }: QueueLag): num
 
 /** @throws LedgerError GROUP_NOT_FOUND if all broker groups return it */
 export async function backlog(port: GroupPort, group: string, topic: string, timeoutMs: number): Promise<Backlog> {
-  const { answers, failed } = await askAll(await port.brokerNames(), async (brokerName): Promise<QueueLag[]> => {
+  const { answers, failed } = await askAll(await port.brokerNames(topic), async (brokerName): Promise<QueueLag[]> => {
     const { body } = await port.askLeader(brokerName, Op.groupLag, { group, topic }, timeoutMs);
     return body.queues.map(({ oldestTimeMs, committedOffset, ...queue }) => ({
       ...queue,
@@ -160,7 +160,7 @@ async function queuesOf(
   { brokerName: wantedGroup, queueId: wantedQueue }: ResetScope,
   timeoutMs: number,
 ): Promise<{ found: boolean; queues: { brokerName: string; queueId: number }[]; failed: readonly FailedGroup[] }> {
-  const names = wantedGroup === undefined ? await port.brokerNames() : [wantedGroup];
+  const names = wantedGroup === undefined ? await port.brokerNames(topic) : [wantedGroup];
   const { answers, failed } = await askAll(names, async (brokerName) => {
     const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] }, timeoutMs);
     return (body.topics[0]?.queues ?? []).map(({ queueId }) => ({ brokerName, queueId }));

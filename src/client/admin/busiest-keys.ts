@@ -30,5 +30,19 @@ export async function busiestKeys(port: GroupPort, group: string, topic: string,
 function busyKeyOf(brokerName: string, listed: ListedKey): BusyKey {
   const { key = null, isKeyless, queueId, offset, waiting, inProgress, retrying, oldestAgeMs = null, heldBy = null } = listed;
   const unfinished = waiting + inProgress + retrying;
-  return { key, isKeyless, unfinished, waiting, inProgress, retrying, oldestAgeMs, heldBy, brokerName, queueId, offset };
+  return {
+    key,
+    isKeyless,
+    unfinished,
+    waiting,
+    inProgress,
+    retrying,
+    ...(listed.postponed !== undefined && { postponed: listed.postponed }),
+    oldestAgeMs,
+    heldBy,
+    ...(listed.arePostponed === true && { arePostponed: true }),
+    brokerName,
+    queueId,
+    offset,
+  };
 }

@@ -156,6 +156,7 @@ export function replayMessage(
       ...Object.entries(properties).filter(([name]) => !isReservedProperty(name)),
       ...(message.priority === undefined ? [] : [[Property.priority, String(message.priority)] as const]),
       ...(onlyGroup === null ? [] : [[Property.onlyGroup, onlyGroup] as const]),
+      ...(unreadable || topic !== message.topic ? [] : noteProperties(message)),
       ...reserved,
       [Property.originMessageId, msgId],
       [Property.dlqOriginTopic, message.topic],
@@ -165,4 +166,12 @@ export function replayMessage(
   const fault = checkMessage(replayed, DEFAULT_BATCH_LIMITS);
   if (fault !== null) throw new LedgerError(fault, `replay of ${msgId}`);
   return replayed;
+}
+
+/** In its own topic, a job still has its outcome, and waits again for the jobs before it. */
+function noteProperties(message: DeadLetter['message']): PropertyList {
+  return [Property.keepResult, Property.after].flatMap((name): PropertyList => {
+    const value = message.property(name);
+    return value === undefined ? [] : [[name, value]];
+  });
 }

@@ -11,7 +11,7 @@ import { CopySender } from './copy-sender.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { type DeadLetterChanges, type ReplayedLetter, Replayer } from './dead-letter-replay.ts';
 import { lacksRetries, type RetryOutcome, retryLetters } from './dead-letter-retry.ts';
-import { askAll, type FailedGroup, warnOfMissed } from './every-group.ts';
+import { askAll, type FailedGroup, groupsOf, warnOfMissed } from './every-group.ts';
 
 /** Long enough for an election to complete. */
 const TIMEOUT_MS = 15_000;
@@ -106,11 +106,13 @@ const REPLAY_QUERY = new Shape<ReplayQuery>(
 export class DeadLetters {
   readonly group: string;
   readonly #core: ClientCore;
+  readonly #topic: string | undefined;
   readonly #copies: CopySender;
   readonly #replayer: Replayer;
 
-  /** @internal */
-  constructor(core: ClientCore, group: string) {
+  /** @internal @param topic iterate only over the broker groups of this topic */
+  constructor(core: ClientCore, group: string, topic?: string) {
+    this.#topic = topic;
     this.#core = core;
     this.group = group;
     this.#copies = new CopySender(core);
@@ -166,7 +168,7 @@ export class DeadLetters {
 
   /** Iterates over all dead letters that exist when the iteration starts. */
   async *[Symbol.asyncIterator](): AsyncIterator<DeadLetter> {
-    const brokerNames = await this.#core.router.findBrokerNames(TIMEOUT_MS);
+    const brokerNames = await groupsOf(this.#core, TIMEOUT_MS).brokerNames(this.#topic);
     for (const { brokerName, offset, end } of await this.#ranges(brokerNames)) yield* this.#walk(brokerName, offset, end);
   }
 

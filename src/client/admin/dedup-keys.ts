@@ -14,7 +14,7 @@ export interface TakenDedupKey {
 }
 
 /**
- * Asks all broker groups, since an ordering key or an earlier placement may have chosen any of them.
+ * Asks all broker groups of the topic, since an ordering key or an earlier placement may have chosen any of them.
  * @param group of the job that the key follows; default: any
  * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group that does not answer, unless another one has the key
  */
@@ -29,7 +29,7 @@ export async function findDedupKey(
   checkDedupKey(text.read(key, 'key'), 'key');
   const ask = async (brokerName: string): Promise<TakenDedupKey | undefined> =>
     (await port.askLeader(brokerName, Op.dedupKeyGet, { topic, key, ...(group !== '' && { group }) }, timeoutMs)).body.stored;
-  const { answers, failed } = await askAll(await port.brokerNames(), ask);
+  const { answers, failed } = await askAll(await port.brokerNames(topic), ask);
   const [taken] = answers.flatMap(({ body }) => body ?? []).sort((a, b) => b.untilMs - a.untilMs);
   if (taken !== undefined) return { msgId: taken.msgId, untilMs: taken.untilMs };
   // A broker group of a release that does not know the request has no keys.

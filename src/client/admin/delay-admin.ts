@@ -14,7 +14,7 @@ export interface DelayedInGroup extends DelayListResponse {
  *   belongs to a batch of more than 1,024 messages
  */
 export async function cancelDelayed(port: GroupPort, id: string, topic: string, timeoutMs: number): Promise<void> {
-  const asked = (await port.brokerNames()).map(async (brokerName) => {
+  const asked = (await port.brokerNames(topic)).map(async (brokerName) => {
     await port.askLeader(brokerName, Op.delayCancel, { id, topic }, timeoutMs);
   });
   await firstAnswer(asked);

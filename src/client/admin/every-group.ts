@@ -2,25 +2,42 @@ import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { operationOf, type RequestOp, type Requests } from '../../protocol/operations.ts';
 import type { ClientCore, Reply } from '../client-core.ts';
 import type { Warnings } from '../warnings.ts';
+import { routedGroups } from './topic-route.ts';
 
 /** Long enough for an election to complete. */
 export const ADMIN_TIMEOUT_MS = 15_000;
+const BRIEF_MS = 2_000;
 
 /** Access to the broker groups. */
 export interface GroupPort {
-  /** All groups of the cluster, including those that are down. */
-  brokerNames(): Promise<readonly string[]>;
+  /**
+   * All groups of the cluster, including those that are down.
+   * @param topic only the groups in its route, so that an outage of another one does not delay a call. All, if its route is unknown
+   */
+  brokerNames(topic?: string): Promise<readonly string[]>;
   /** brokerNames() leaves groups out on purpose, and changes must not reach those. */
   readonly isPartial?: boolean;
   /** Follows redirects and elections until `timeoutMs`. Rejects with LedgerError. */
   askLeader<O extends RequestOp>(brokerName: string, op: O, body: Requests[O], timeoutMs: number): Promise<Reply<O>>;
 }
 
-export function groupsOf(core: ClientCore): GroupPort {
+/** @param timeoutMs how long brokerNames() waits for the first answer of any broker */
+export function groupsOf(core: ClientCore, timeoutMs = ADMIN_TIMEOUT_MS): GroupPort {
   return {
-    brokerNames: () => core.router.findBrokerNames(ADMIN_TIMEOUT_MS),
+    brokerNames: async (topic = '') => {
+      const all = await core.router.findBrokerNames(timeoutMs);
+      return topic === '' || all.length === 1 ? all : ((await routedGroups(core, topic)) ?? all);
+    },
     askLeader: (brokerName, op, body, timeoutMs) => core.askLeader(brokerName, op, body, timeoutMs, { final: finalError(op, body) }),
   };
+}
+
+/**
+ * For a change of a consumer group that a job queue asks for. It goes to all broker groups, because the consumer group may read further
+ * topics, but waits only briefly for those in which the queue has no part.
+ */
+export function briefBeyond(port: GroupPort, own: readonly string[]): GroupPort {
+  return { ...port, askLeader: (name, op, body, timeoutMs) => port.askLeader(name, op, body, own.includes(name) ? timeoutMs : BRIEF_MS) };
 }
 
 /** The error of an administrative request that is not worth another attempt. */

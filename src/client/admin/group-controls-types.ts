@@ -17,6 +17,16 @@ export interface KeyLimit {
   readonly concurrency?: number;
 }
 
+/** What fair() changes. A limit of each key that is not named stays as it is. */
+export interface Fairness {
+  /** Maximum number of a key's deliveries in `perMs`, retries included: at least one a minute. 0 removes the rate. */
+  readonly messages?: number;
+  /** Up to a day. Default 1 s. */
+  readonly perMs?: number;
+  /** Maximum number of a key's jobs that are in progress at once. 0 removes it. */
+  readonly concurrency?: number;
+}
+
 /** A limit for all consumers of a group together, on one topic. It needs `messages`, `concurrency`, `fair` or `perKey`. */
 export interface GroupLimit {
   /** Maximum number of deliveries in `perMs`, retries included. They are evenly spaced. */
@@ -34,6 +44,8 @@ export interface GroupLimit {
 /** A limit and its current use. */
 export interface GroupLimitUse extends GroupLimit {
   readonly topic: string;
+  /** Set if `fair` and `perKey` are from fair(), so that a limit which names neither keeps them. */
+  readonly keepsFairness?: true;
   /** Number of messages that are with consumers now. */
   readonly inProgress: number;
   /** The limit that throttles deliveries now, or did within the last seconds; null: neither. */
@@ -71,10 +83,14 @@ export interface BusyKey {
   readonly waiting: number;
   readonly inProgress: number;
   readonly retrying: number;
+  /** Those among `waiting` that giveBack(ms) has postponed, if there are any. */
+  readonly postponed?: number;
   /** null: it is not known. */
   readonly oldestAgeMs: number | null;
-  /** Why the key may start no job now; null: it may. `retries`: too many of its jobs wait for a retry. */
+  /** Why the key may start no job now; null: it may. `retries`: too many of its jobs wait for a retry, or are postponed. */
   readonly heldBy: 'concurrency' | 'rate' | 'backOff' | 'retries' | 'order' | null;
+  /** Set if the `retries` that hold it are postponed jobs. */
+  readonly arePostponed?: true;
   /** The place of its oldest job. */
   readonly brokerName: string;
   readonly queueId: number;

@@ -13,8 +13,8 @@ import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import { type Field, list, milliseconds, refused, text, whole, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { askAll, type FailedGroup, type GroupOutcome, type GroupPort } from './every-group.ts';
-import type { GroupControls, GroupLimit, GroupLimitUse, PauseOptions } from './group-controls-types.ts';
-import { groupLimitOf, limitRequest, limitsNothing, storedLimitOf } from './group-limits.ts';
+import type { Fairness, GroupControls, GroupLimit, GroupLimitUse, PauseOptions } from './group-controls-types.ts';
+import { groupLimitOf, keyChangeOf, limitRequest, limitsNothing, storedLimitOf } from './group-limits.ts';
 import { listTopics } from './partial-lists.ts';
 
 /** The controls of consumer groups, by name, as far as the broker groups have answered. */
@@ -83,6 +83,25 @@ export class GroupControlAdmin {
 
   /** Divides the group's rate and concurrency equally among the broker groups that have the topic. A key's limits stay whole. */
   async limit(group: string, topic: string, given: GroupLimit): Promise<ControlOutcome> {
+    const outcome = await this.#replaceLimit(group, topic, given);
+    if (given.fair !== false || outcome.failed.length > 0) return outcome;
+    // Brokers cannot tell `fair: false` from a limit that does not name fairness. Those that refuse the request keep no fairness.
+    const { failed } = await this.#fair(group, topic, false, outcome.done);
+    return { ...outcome, failed: failed.filter(({ error }) => error.code !== 'FEATURE_LEVEL') };
+  }
+
+  /** Changes nothing but fairness. */
+  async fair(group: string, topic: string, given: Fairness | boolean | null): Promise<ControlOutcome> {
+    return this.#fair(group, topic, given, await placesOf(this.#port, topic, this.#timeoutMs));
+  }
+
+  #fair(group: string, topic: string, given: Fairness | boolean | null, places: readonly string[]): Promise<ControlOutcome> {
+    const perKey = keyChangeOf(given);
+    const request = { group, topic, parts: places.length, isFair: perKey !== null, perKey: perKey ?? {} };
+    return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupFair, request, this.#timeoutMs), places);
+  }
+
+  async #replaceLimit(group: string, topic: string, given: GroupLimit): Promise<ControlOutcome> {
     const stored = storedLimitOf(given);
     if (limitsNothing(stored)) {
       if (given.fair !== undefined) return this.removeLimit(group, topic);
@@ -107,7 +126,11 @@ export class GroupControlAdmin {
 
   async removeLimit(group: string, topic: string): Promise<ControlOutcome> {
     const limit = { topic: text.read(topic, 'topic'), ...storedLimitOf({}), part: 0, parts: 1 };
-    return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupLimit, { group, limit }, this.#timeoutMs));
+    return this.#change(
+      group,
+      (brokerName) => this.#port.askLeader(brokerName, Op.groupLimit, { group, limit }, this.#timeoutMs),
+      await this.#port.brokerNames(topic),
+    );
   }
 
   /** @param group empty: all groups that have controls */
@@ -220,6 +243,7 @@ function mergedLimit(shares: ListedControls['limits']): GroupLimitUse {
   return {
     topic: first.topic,
     ...groupLimitOf(first),
+    ...(first.keepsFairness === true && { keepsFairness: true }),
     inProgress: shares.reduce((sum, { inProgress }) => sum + inProgress, 0),
     reached: shares.find(({ reached }) => reached !== undefined)?.reached ?? null,
   };

@@ -1,6 +1,7 @@
 /** A group's limit has two forms. Programs leave out what they don't limit; brokers store zeros, and `perKey` for a fair group. */
 import { LedgerError } from '../../protocol/errors.ts';
 import {
+  type KeyChange,
   MAX_KEY_INTERVAL_MS,
   MAX_LIMIT_CONCURRENCY,
   MAX_LIMIT_MESSAGES,
@@ -8,9 +9,9 @@ import {
   type TopicLimit,
 } from '../../protocol/operations/group-controls.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
-import { flag, milliseconds, whole } from '../options/field.ts';
+import { type Field, flag, milliseconds, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
-import type { GroupLimit, KeyLimit } from './group-controls-types.ts';
+import type { Fairness, GroupLimit, KeyLimit } from './group-controls-types.ts';
 
 /** The limit of all broker groups together. */
 export type StoredLimit = Omit<TopicLimit, 'topic' | 'part' | 'parts'>;
@@ -30,6 +31,33 @@ export const GROUP_LIMIT = new Shape<GroupLimit>(
   { known: { ...OF_BULLMQ, group: 'perKey' } },
 );
 
+const OF_EACH_KEY = new Shape<Fairness>(
+  'limits of a key',
+  { ...AMOUNTS, messages: whole(0, MAX_LIMIT_MESSAGES, 'messages'), concurrency: whole(0, MAX_LIMIT_CONCURRENCY, 'messages') },
+  { known: { ...OF_BULLMQ, perKey: 'its fields, like fair({ concurrency: 5 })', keyConcurrency: 'concurrency', off: 'fair(false)' } },
+);
+export const FAIRNESS: Field<Fairness | boolean> = {
+  allowed: `true, false, or ${OF_EACH_KEY.allowed}`,
+  read: (value, name) => (typeof value === 'boolean' ? value : OF_EACH_KEY.read(value, name)),
+};
+
+/** @returns null: fairness is switched off @throws LedgerError BAD_REQUEST */
+export function keyChangeOf(given: Fairness | boolean | null): KeyChange | null {
+  const fairness = FAIRNESS.read(given ?? false, 'fairness');
+  if (typeof fairness === 'boolean') return fairness ? {} : null;
+  const { messages, perMs, concurrency } = storedAmounts(fairness, '');
+  checkKeyRate(messages, perMs);
+  return {
+    ...(fairness.concurrency !== undefined && { concurrency }),
+    ...(fairness.messages !== undefined && { rate: { messages, perMs } }),
+  };
+}
+
+function checkKeyRate(messages: number, perMs: number): void {
+  if (messages > 0 && perMs > messages * MAX_KEY_INTERVAL_MS)
+    throw invalid(`the rate of a key must be at least one message a minute, not ${messages} in ${perMs} ms`);
+}
+
 /** @throws LedgerError BAD_REQUEST */
 export function storedLimitOf(given: GroupLimit): StoredLimit {
   const { fair, perKey, ...own } = GROUP_LIMIT.read(given);
@@ -38,8 +66,7 @@ export function storedLimitOf(given: GroupLimit): StoredLimit {
   if (fair === false) throw invalid('perKey cannot be combined with fair: false, since only a fair group knows the keys');
   const ofKey = storedAmounts(perKey, 'perKey.');
   if (limitsNothing(ofKey)) throw invalid('perKey needs messages or concurrency; for turns alone, use { fair: true }');
-  if (ofKey.messages > 0 && ofKey.perMs > ofKey.messages * MAX_KEY_INTERVAL_MS)
-    throw invalid(`the rate of a key must be at least one message a minute, not ${ofKey.messages} in ${ofKey.perMs} ms`);
+  checkKeyRate(ofKey.messages, ofKey.perMs);
   return { ...stored, perKey: ofKey };
 }
 

@@ -1,4 +1,5 @@
-import type { ListedState } from '../../protocol/operations/job-lists.ts';
+import type { ListedState, RemovableState } from '../../protocol/operations/job-lists.ts';
+import type { JobWait } from '../results/job-state.ts';
 import type { FailedGroup } from './every-group.ts';
 
 /** Selects a page of jobs. */
@@ -63,6 +64,10 @@ export interface ListedJob {
   readonly consumer: string | undefined;
   /** `retrying`, `deadLetter`: the error of the last attempt; undefined if none was reported. */
   readonly reason: string | undefined;
+  /** `inProgress`, and `waiting` after giveBack(ms): the last value of setProgress(). */
+  readonly progress?: unknown;
+  /** `waiting`: set if it waits for other jobs. */
+  readonly waitsFor?: JobWait;
 }
 
 /** One page of jobs, from all broker groups. */
@@ -92,5 +97,27 @@ export interface StartedRetries {
   /** Number of retries that the call has made due. It can be too low if a leader changed meanwhile. */
   readonly started: number;
   /** Broker groups whose retries may still wait. Repeat the call. */
+  readonly failed: readonly FailedGroup[];
+}
+
+/** Selects the jobs that removeAll() removes. A job must match all filters. A filter that is undefined or empty is refused. */
+export interface RemoveAllOptions extends JobFilter {
+  /** Default: all four. */
+  readonly state?: RemovableState;
+  /** Required without any other filter: it empties the queue, including its delayed jobs and dead letters. */
+  readonly all?: boolean;
+  /** Only counts the jobs, and removes none. */
+  readonly dryRun?: boolean;
+  /** Called after each step with the numbers so far. If it throws, the removal stops. */
+  readonly onProgress?: (progress: Omit<RemovedJobs, 'failed'>) => void;
+}
+
+/** The result of removeAll(). */
+export interface RemovedJobs {
+  /** Number of jobs that the call has removed. It can be too low if a leader changed meanwhile, or a broker group failed. */
+  readonly removed: number;
+  /** Jobs that match, but stay because workers have them. It is 0 if you name a `state` or an `error`. */
+  readonly running: number;
+  /** Broker groups whose jobs may still be there. Repeat the call. */
   readonly failed: readonly FailedGroup[];
 }

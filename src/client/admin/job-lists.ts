@@ -14,14 +14,14 @@ import { Op } from '../../protocol/operations.ts';
 import type { Reply } from '../client-core.ts';
 import { milliseconds, text, textOrNone, whole, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import { valuesOfNotes } from '../results/note-json.ts';
 import { askAll, type FailedGroup, type GroupAnswer, type GroupPort } from './every-group.ts';
 import type { JobCounts, JobFilter, JobPage, JobQuery, ListedJob, StartedRetries } from './job-list-types.ts';
-import { tooOldTo } from './jobs.ts';
 
 const DEFAULT_LIMIT = 50;
 
-const FILTER_FIELDS = { tag: text, key: text, orderingKey: text, error: text };
-const FILTER_NAMES = { dedupKey: 'key', reason: 'error' } as const;
+export const FILTER_FIELDS = { tag: text, key: text, orderingKey: text, error: text };
+export const FILTER_NAMES = { dedupKey: 'key', reason: 'error' } as const;
 const FILTER = new Shape<JobFilter>('filters of jobs', FILTER_FIELDS, { known: FILTER_NAMES });
 const QUERY = new Shape<JobQuery>(
   'job queries',
@@ -46,9 +46,13 @@ export interface JobPlace {
 
 type Choose = (brokerName: string) => Promise<readonly JobPlace[]> | readonly JobPlace[] | undefined;
 
+export type AnyState = ListedState | 'finished';
+export type JobIn<S extends AnyState> = Omit<ListedJob, 'state'> & { readonly state: S };
+export type PageOf<S extends AnyState> = Omit<JobPage, 'jobs'> & { readonly jobs: readonly JobIn<S>[] };
+
 /** The page of one broker group. */
-interface Part {
-  readonly rows: readonly { readonly place: ListPlace; readonly job: ListedJob }[];
+interface Part<S extends AnyState> {
+  readonly rows: readonly { readonly place: ListPlace; readonly job: JobIn<S> }[];
   readonly next: ListPlace | undefined;
 }
 
@@ -64,13 +68,17 @@ export class JobLists {
 
   /** @param group may be '' for delayed jobs, which belong to no group yet */
   async list(group: string, topic: string, query: JobQuery): Promise<JobPage> {
-    const { cursor, timeoutMs = this.#timeoutMs, limit = DEFAULT_LIMIT, state, ...narrowing } = QUERY.read(query, 'query');
+    return this.page(group, topic, QUERY.read(query, 'query'));
+  }
+
+  /** Like list(), for a query that is checked already. It also has the list `finished`, which includes dead letters. */
+  async page<S extends AnyState>(group: string, topic: string, query: Omit<JobQuery, 'state'> & { readonly state: S }): Promise<PageOf<S>> {
+    const { cursor, timeoutMs = this.#timeoutMs, limit = DEFAULT_LIMIT, state, ...narrowing } = query;
     if (group !== '' || state !== 'delayed') checkNames(group, topic);
-    if (narrowing.error !== undefined && state !== 'retrying' && state !== 'deadLetter')
-      throw new LedgerError('BAD_REQUEST', `only retries and dead letters have an error, not jobs in the state ${state}`);
+    if (narrowing.error !== undefined) checkHasErrors(state);
     const from: Cursor =
-      typeof cursor === 'string' ? decodeCursor(cursor, state) : new Map((await this.#port.brokerNames()).map((name) => [name, []]));
-    const { answers, failed } = await this.#askEach([...from.keys()], 'list jobs', async (brokerName) => {
+      typeof cursor === 'string' ? decodeCursor(cursor, state) : new Map((await this.#port.brokerNames(topic)).map((name) => [name, []]));
+    const { answers, failed } = await askEach([...from.keys()], 'list jobs', async (brokerName) => {
       const request = { topic, group, state, limit, after: from.get(brokerName) as ListPlace, ...narrowing };
       return partOf(brokerName, state, await this.#port.askLeader(brokerName, Op.jobList, request, timeoutMs));
     });
@@ -83,7 +91,7 @@ export class JobLists {
     checkNames(group, topic);
     const ask = (brokerName: string): Promise<Reply<typeof Op.jobCount>> =>
       this.#port.askLeader(brokerName, Op.jobCount, { topic, group }, this.#timeoutMs);
-    const { answers, failed } = await this.#askEach(await this.#port.brokerNames(), 'count jobs', ask);
+    const { answers, failed } = await askEach(await this.#port.brokerNames(topic), 'count jobs', ask);
     const all = answers.map(({ body: reply }) => reply.body);
     const sums = LISTED_STATES.map((state) => [state, all.reduce((sum, counts) => sum + counts[state], 0)]);
     const isComplete = failed.length === 0 && all.every((counts) => counts.isComplete);
@@ -94,7 +102,7 @@ export class JobLists {
     checkNames(group, topic);
     const narrowing = FILTER.read(filter, 'filter');
     const isAll = Object.values(narrowing).every((value) => value === undefined);
-    return this.#run(group, topic, await this.#port.brokerNames(), (brokerName) =>
+    return this.#run(group, topic, await this.#port.brokerNames(topic), (brokerName) =>
       isAll ? undefined : this.#retriesIn(brokerName, group, topic, narrowing),
     );
   }
@@ -108,7 +116,7 @@ export class JobLists {
   /** @param choose returns the retries to start in a broker group; undefined: all */
   async #run(group: string, topic: string, brokerNames: readonly string[], choose: Choose): Promise<StartedRetries> {
     let started = 0;
-    const { failed } = await this.#askEach(brokerNames, 'run retries early', async (brokerName) => {
+    const { failed } = await askEach(brokerNames, 'run retries early', async (brokerName) => {
       const chosen = (await choose(brokerName))?.map(({ queueId, offset }) => ({ queueId, offset }));
       do {
         const request = { topic, group, ...(chosen && { only: chosen.splice(0, MAX_CHOSEN_RETRIES) }) };
@@ -134,43 +142,60 @@ export class JobLists {
     }
     return places;
   }
-
-  /** A broker group without the topic, or without the consumer group, has no jobs. @throws LedgerError if no broker group answers */
-  async #askEach<T>(
-    brokerNames: readonly string[],
-    action: string,
-    ask: (brokerName: string) => Promise<T>,
-  ): Promise<{ readonly answers: readonly GroupAnswer<T>[]; readonly failed: readonly FailedGroup[] }> {
-    const { answers, failed: all } = await askAll(brokerNames, (brokerName) =>
-      ask(brokerName).catch((error: LedgerError) =>
-        Promise.reject(error.code === 'UNKNOWN_OPERATION' ? tooOldTo(action, brokerName) : error),
-      ),
-    );
-    const failed = all.filter(({ error }) => error.code !== 'TOPIC_NOT_FOUND' && error.code !== 'GROUP_NOT_FOUND');
-    const first = failed[0] ?? all.find(({ error }) => error.code === 'GROUP_NOT_FOUND') ?? all[0];
-    if (answers.length === 0 && first !== undefined) throw first.error;
-    return { answers, failed };
-  }
 }
 
-function checkNames(group: string, topic: string): void {
+/** A broker group without the topic, or without the consumer group, has no jobs. @throws LedgerError if no broker group answers */
+export async function askEach<T>(
+  brokerNames: readonly string[],
+  action: string,
+  ask: (brokerName: string) => Promise<T>,
+): Promise<{ readonly answers: readonly GroupAnswer<T>[]; readonly failed: readonly FailedGroup[] }> {
+  const { answers, failed: all } = await askAll(brokerNames, (brokerName) =>
+    ask(brokerName).catch((error: LedgerError) =>
+      Promise.reject(error.code === 'UNKNOWN_OPERATION' ? tooOldTo(action, brokerName) : error),
+    ),
+  );
+  const failed = all.filter(({ error }) => error.code !== 'TOPIC_NOT_FOUND' && error.code !== 'GROUP_NOT_FOUND');
+  const first = failed[0] ?? all.find(({ error }) => error.code === 'GROUP_NOT_FOUND') ?? all[0];
+  if (answers.length === 0 && first !== undefined) throw first.error;
+  return { answers, failed };
+}
+
+export const tooOldTo = (action: string, brokerName: string): LedgerError =>
+  new LedgerError('FEATURE_LEVEL', `the release of broker group ${brokerName} cannot ${action}: upgrade its brokers`);
+
+export function checkHasErrors(state: AnyState): void {
+  if (state !== 'retrying' && state !== 'deadLetter')
+    throw new LedgerError('BAD_REQUEST', `only retries and dead letters have an error, not jobs in the state ${state}`);
+}
+
+export function checkNames(group: string, topic: string): void {
   checkUserGroupName(text.read(group, 'group'));
   text.read(topic, 'topic');
 }
 
-function partOf(brokerName: string, state: ListedState, { body, raw }: Reply<typeof Op.jobList>): Part {
+function partOf<S extends AnyState>(brokerName: string, state: S, { body, raw }: Reply<typeof Op.jobList>): Part<S> {
   let at = 0;
-  const rows = body.jobs.map(({ place, offset = null, tag, orderingKey, dedupKey, priority, dueAtMs, consumer, reason, ...always }) => {
-    const bodyStart = Buffer.from(raw.subarray(at, at + Math.min(always.bodyBytes, LISTED_BODY_BYTES)));
-    at += bodyStart.length;
-    const names = { tag, orderingKey, dedupKey, priority };
-    return { place, job: { state, brokerName, ...always, offset, ...names, bodyStart, dueAtMs, consumer, reason } };
-  });
+  const rows = body.jobs.map(
+    ({ place, offset = null, tag, orderingKey, dedupKey, priority, dueAtMs, consumer, reason, notes, ...always }) => {
+      const bodyStart = Buffer.from(raw.subarray(at, at + Math.min(always.bodyBytes, LISTED_BODY_BYTES)));
+      at += bodyStart.length;
+      const names = { tag, orderingKey, dedupKey, priority };
+      return {
+        place,
+        job: { state, brokerName, ...always, offset, ...names, bodyStart, dueAtMs, consumer, reason, ...valuesOfNotes(notes) },
+      };
+    },
+  );
   return { rows, next: body.next };
 }
 
 /** Takes rows only as far as all broker groups have searched, so the pages stay in order. The others come again with the next page. */
-function merged(answers: readonly GroupAnswer<Part>[], from: Cursor, limit: number): { jobs: ListedJob[]; rest: Cursor } {
+function merged<S extends AnyState>(
+  answers: readonly GroupAnswer<Part<S>>[],
+  from: Cursor,
+  limit: number,
+): { jobs: JobIn<S>[]; rest: Cursor } {
   const [searched] = answers.flatMap(({ body }) => (body.next === undefined ? [] : [body.next])).sort(comparePlaces);
   const taken = answers
     .flatMap(({ body }) => body.rows)
@@ -187,7 +212,7 @@ function merged(answers: readonly GroupAnswer<Part>[], from: Cursor, limit: numb
 }
 
 /** @throws LedgerError BAD_REQUEST */
-function decodeCursor(cursor: string, state: ListedState): Cursor {
+function decodeCursor(cursor: string, state: AnyState): Cursor {
   try {
     const [ofState, ...parts] = JSON.parse(Buffer.from(cursor, 'base64url').toString()) as [string, ...[unknown, unknown][]];
     if (ofState === state) return new Map(parts.map(([name, place]) => [text.read(name, 'cursor'), listPlace(place, 'cursor')]));

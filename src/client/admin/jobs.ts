@@ -1,13 +1,18 @@
-import { LedgerError } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
-import { JOB_STATES, type JobState } from '../../protocol/operations/jobs.ts';
+import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
+import { JOB_STATES } from '../../protocol/operations/jobs.ts';
 import { Op, type RequestBody, type Responses } from '../../protocol/operations.ts';
-import { refused, text } from '../options/field.ts';
+import { flag, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import type { JobState } from '../results/job-state.ts';
+import { stateWithNotes } from '../results/note-json.ts';
 import { findDedupKey } from './dedup-keys.ts';
 import { askAll, type GroupPort } from './every-group.ts';
+import type { JobPage } from './job-list-types.ts';
+import { JobLists, tooOldTo } from './job-lists.ts';
 
-/** Names a job: the `msgId` from send(), or a deduplication key that is taken. */
+/** Names a job: the `msgId` from send(), or a deduplication key that is taken. A free key names its newest dead letter. */
 export type JobId = string | { readonly dedupKey: string };
 
 /** What has become of a message in the consumer groups of its topic. */
@@ -19,8 +24,18 @@ export interface JobStates {
   readonly hasMore: boolean;
 }
 
+/** Options of the removal of one job. */
+export interface RemoveOptions {
+  /** Also removes a job that runs. Its worker aborts the job's `signal` at the next renewal. Needs feature level 11. */
+  readonly force?: boolean;
+}
+
+const REMOVE_OPTIONS = new Shape<RemoveOptions>('options of remove()', { force: flag });
 const MESSAGE_ID = /^[0-9A-F]{32}$/i;
 const BY_KEY = new Shape<Exclude<JobId, string>>('job ids', { dedupKey: text }, { required: ['dedupKey'], known: { jobId: 'dedupKey' } });
+
+/** The dead letters cannot be listed: for this user, in this group, or by brokers of an earlier release. */
+const UNLISTED: ReadonlySet<ErrorCode> = new Set(['NO_PERMISSION', 'GROUP_NOT_FOUND', 'FEATURE_LEVEL']);
 
 /** Looks up, removes and runs single jobs. An id does not tell its broker group, so all are asked. */
 export class JobAdmin {
@@ -39,19 +54,22 @@ export class JobAdmin {
 
   /** @param group default: all */
   async states(topic: string, job: JobId, group = ''): Promise<JobStates | null> {
-    const id = await this.#idOf(topic, job, group);
+    const taken = await this.#idOf(topic, job, group);
+    const id = taken ?? (typeof job === 'string' || group === '' ? null : await this.#deadWith(group, topic, job.dedupKey));
     if (id === null) return null;
     const answers = await this.#ask(Op.jobState, { id, topic, group }, ({ groups }) => groups !== undefined);
     if (answers.length === 0) return null;
-    const all = answers.flatMap(({ groups = [] }) => groups).sort((a, b) => rankOf(b) - rankOf(a));
+    const all = answers.flatMap(({ groups = [] }) => groups.map(stateWithNotes)).sort((a, b) => rankOf(b) - rankOf(a));
     const groups = [...new Map(all.map((state) => [state.group, state])).values()].sort((a, b) => (a.group < b.group ? -1 : 1));
     return { msgId: id, groups, hasMore: answers.some(({ hasMore }) => hasMore) };
   }
 
-  async remove(group: string, topic: string, job: JobId): Promise<boolean> {
+  async remove(group: string, topic: string, job: JobId, options: RemoveOptions = {}): Promise<boolean> {
     checkUserGroupName(text.read(group, 'group'));
+    // Programs pass the method to map(), which adds an index.
+    const forced = typeof options === 'object' && REMOVE_OPTIONS.read(options).force === true && { force: true };
     const id = await this.#idOf(topic, job, group);
-    return id !== null && (await this.#ask(Op.jobRemove, { id, topic, group }, ({ isRemoved }) => isRemoved)).length > 0;
+    return id !== null && (await this.#ask(Op.jobRemove, { id, topic, group, ...forced }, ({ isRemoved }) => isRemoved)).length > 0;
   }
 
   async runNow(group: string, topic: string, job: JobId): Promise<boolean> {
@@ -70,15 +88,38 @@ export class JobAdmin {
     throw refused('job', 'a msgId of 32 hexadecimal digits, or { dedupKey } for an id of your own', job);
   }
 
+  /** A dead letter has given up its key, so the brokers search their list. @returns the id of the newest one that was not retried */
+  async #deadWith(group: string, topic: string, key: string): Promise<string | null> {
+    const lists = new JobLists(this.#port, this.#timeoutMs);
+    try {
+      for (let cursor: string | null = null; ; ) {
+        const { jobs, next, failed }: JobPage = await lists.list(group, topic, {
+          state: 'deadLetter',
+          key,
+          limit: MAX_LISTED_JOBS,
+          cursor,
+        });
+        const letter = jobs.find(({ dedupKey }) => dedupKey === key);
+        if (letter !== undefined) return letter.msgId;
+        if (failed[0] !== undefined) throw failed[0].error;
+        if (next === null) return null;
+        cursor = next;
+      }
+    } catch (error) {
+      if (error instanceof LedgerError && UNLISTED.has(error.code)) return null;
+      throw error;
+    }
+  }
+
   /** @returns the answers of the broker groups that have the job @throws LedgerError of another one, if there is none */
   async #ask<O extends typeof Op.jobState | typeof Op.jobRemove | typeof Op.jobRun>(
     op: O,
-    request: RequestBody<'jobState'>,
+    request: RequestBody<'jobRemove'>,
     hasJob: (answer: Responses[O]) => boolean,
   ): Promise<Responses[O][]> {
     const ask = async (brokerName: string): Promise<Responses[O]> =>
       (await this.#port.askLeader(brokerName, op, request, this.#timeoutMs)).body;
-    const { answers, failed } = await askAll(await this.#port.brokerNames(), ask, ({ code }) => code === 'JOB_RUNNING');
+    const { answers, failed } = await askAll(await this.#port.brokerNames(request.topic), ask, ({ code }) => code === 'JOB_RUNNING');
     const found = answers.map(({ body }) => body).filter(hasJob);
     const failure = failed.find(({ error }) => error.code !== 'TOPIC_NOT_FOUND') ?? (answers.length === 0 ? failed[0] : undefined);
     if (found.length > 0 || failure === undefined) return found;
@@ -86,9 +127,6 @@ export class JobAdmin {
     throw tooOldTo(op === Op.jobRun ? 'run jobs early' : 'look up jobs', failure.brokerName);
   }
 }
-
-export const tooOldTo = (action: string, brokerName: string): LedgerError =>
-  new LedgerError('FEATURE_LEVEL', `the release of broker group ${brokerName} cannot ${action}: upgrade its brokers`);
 
 /**
  * The lowest rank counts. Two broker groups have one message if a dead letter was replayed while its queue was drained. A deleted dead

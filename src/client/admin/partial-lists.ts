@@ -1,4 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { dlqTopicOf } from '../../protocol/names.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -66,7 +67,7 @@ async function topicsAt(port: GroupPort, brokerName: string, names: readonly str
 
 /** @param topics empty: all */
 export async function listTopics(port: GroupPort, topics: readonly string[], timeoutMs: number): Promise<TopicList> {
-  const asked = await port.brokerNames();
+  const asked = await port.brokerNames(topics.length === 1 ? topics[0] : undefined);
   const { answers, failed } = await askAll(asked, (brokerName) => topicsAt(port, brokerName, topics, timeoutMs));
   const described = answers.flatMap(({ brokerName, body }) => body.map((topic) => ({ ...topic, describedBy: brokerName })));
   // Brokers forget a group that is down for long. Its topics still name it.
@@ -93,6 +94,19 @@ async function groupsAt(port: GroupPort, brokerName: string, timeoutMs: number):
 export async function listGroups(port: GroupPort, timeoutMs: number): Promise<GroupList> {
   const { answers, failed } = await askAll(await port.brokerNames(), (brokerName) => groupsAt(port, brokerName, timeoutMs));
   return { groups: mergeGroups(answers.map(({ body }) => body)), failed };
+}
+
+/** The consumer groups that have dead letters in one broker group, with the number of those that were not retried, replayed or removed. */
+export async function deadLettersAt(port: GroupPort, brokerName: string, timeoutMs: number): Promise<Map<string, number>> {
+  const groups = new Map((await groupsAt(port, brokerName, timeoutMs)).map((each) => [dlqTopicOf(each.group), each]));
+  const counts = new Map<string, number>();
+  if (groups.size === 0) return counts;
+  for (const { topic, queues } of await topicsAt(port, brokerName, [...groups.keys()], timeoutMs)) {
+    const { group, settledLetters = 0 } = groups.get(topic) as GroupSummary;
+    const stored = queues.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0);
+    if (stored > settledLetters) counts.set(group, stored - settledLetters);
+  }
+  return counts;
 }
 
 /** @throws LedgerError GROUP_NOT_FOUND if every broker group answered and none has the consumer group */

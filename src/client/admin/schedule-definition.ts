@@ -82,11 +82,20 @@ export const SCHEDULE = new Shape<ScheduleDefinition>(
     startAt: time,
     endAt: time,
     missed: word(MISSED_POLICIES),
+    skipIfUnfinishedIn: text,
     message: anyMessage,
   },
   {
     required: ['message'],
-    known: { pattern: 'cron', tz: 'timeZone', every: 'everyMs', startDate: 'startAt', endDate: 'endAt', topic: 'message.topic' },
+    known: {
+      pattern: 'cron',
+      tz: 'timeZone',
+      every: 'everyMs',
+      startDate: 'startAt',
+      endDate: 'endAt',
+      topic: 'message.topic',
+      skipIfUnfinished: 'skipIfUnfinishedIn, with the name of a group',
+    },
   },
 );
 
@@ -99,7 +108,7 @@ export interface WireDefinition {
 
 /** Checks all but the pattern and the time zone, which only brokers evaluate. @throws LedgerError BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE */
 export function wireDefinition(given: ScheduleDefinition): WireDefinition {
-  const { cron, timeZone, everyMs, startAt, endAt, missed = 'once', message } = SCHEDULE.read(given);
+  const { cron, timeZone, everyMs, startAt, endAt, missed = 'once', skipIfUnfinishedIn, message } = SCHEDULE.read(given);
   if ((cron === undefined) === (everyMs === undefined)) throw new LedgerError('BAD_REQUEST', 'a schedule needs either cron or everyMs');
   if (cron === undefined && timeZone !== undefined)
     throw new LedgerError('BAD_REQUEST', 'an interval has no time zone; use a cron pattern for local times');
@@ -108,6 +117,7 @@ export function wireDefinition(given: ScheduleDefinition): WireDefinition {
     ...(startAt !== undefined && { startAtMs: Number(startAt) }),
     ...(endAt !== undefined && { endAtMs: Number(endAt) }),
     missed,
+    ...(skipIfUnfinishedIn !== undefined && { skipIfUnfinishedIn }),
   };
   const { topic, body: bytes, keys = [], properties = {}, ...plain } = message;
   checkNewTopicName(topic);

@@ -37,6 +37,8 @@ export interface ScheduleOptions {
   readonly endAt?: Date | number;
   /** What happens to occurrences that were due while the broker group could not store messages. Default: 'once'. */
   readonly missed?: MissedPolicy;
+  /** A consumer group. An occurrence is skipped while the last one waits, runs or waits for a retry there. Extra runs do not count. */
+  readonly skipIfUnfinishedIn?: string;
 }
 
 /** When to store which message. */
@@ -62,6 +64,7 @@ export interface Schedule {
   readonly startAt?: number;
   readonly endAt?: number;
   readonly missed: MissedPolicy;
+  readonly skipIfUnfinishedIn?: string;
   /** null for a user who may not send to the topic. */
   readonly message: (ScheduledMessage & { readonly body: Uint8Array }) | null;
   readonly state: ScheduleState;

@@ -45,7 +45,10 @@ export class ScheduleAdmin {
     const request = { name, ...wireDefinition(definition) };
     const { record, copies } = await this.#locate(request.topic, name);
     const brokerNames = copies.length > 0 ? liveOnes(copies) : [homeOf(record, name, request.message)];
-    return this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
+    const set = await this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
+    if (request.timing.skipIfUnfinishedIn === undefined || set.skipIfUnfinishedIn !== undefined) return set;
+    const cause = `schedule ${name} is set, but stores every occurrence: the release of broker group ${set.brokerName} cannot skip them`;
+    throw new LedgerError('FEATURE_LEVEL', `${cause}. Upgrade its brokers`);
   }
 
   async get(topic: string, name: string): Promise<Schedule | null> {
@@ -71,7 +74,7 @@ export class ScheduleAdmin {
 
   async list(wanted: Wanted): Promise<ScheduleList> {
     text.read(wanted.topic ?? '', 'topic');
-    const { answers, failed } = await askAll(await this.#port.brokerNames(), (at) => this.#listAt(at, wanted));
+    const { answers, failed } = await askAll(await this.#port.brokerNames(wanted.topic), (at) => this.#listAt(at, wanted));
     return { schedules: described(answers.flatMap(({ body }) => body)), failed };
   }
 

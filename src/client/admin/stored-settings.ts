@@ -4,11 +4,11 @@
  */
 import { LedgerError } from '../../protocol/errors.ts';
 import { isDlqTopic } from '../../protocol/names.ts';
-import type { ListedControls } from '../../protocol/operations/group-controls.ts';
+import type { LimitUse, ListedControls } from '../../protocol/operations/group-controls.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS, askAll, type FailedGroup, type GroupPort } from './every-group.ts';
 import { controlsAt } from './group-controls.ts';
-import { limitRequest } from './group-limits.ts';
+import { limitRequest, limitsNothing } from './group-limits.ts';
 
 /** One setting of one broker group, as the request that sets it. */
 export interface StoredSetting<O extends RequestOp = RequestOp> {
@@ -64,15 +64,28 @@ export async function settingsAt(port: GroupPort, brokerName: string, topics: re
 }
 
 function settingsOfControls({ group, settings, pause, limits }: ListedControls): StoredSetting[] {
-  const found = limits.map(({ inProgress: _, reached: __, ...limit }) =>
-    setting(`the limit of ${group} on ${limit.topic}`, limit.topic, ...limitRequest(group, { ...limit, part: 0 })),
-  );
+  const found = limits.flatMap((limit) => settingsOfLimit(group, limit));
   if (Object.keys(settings).length > 0) found.push(setting(`the settings of ${group}`, null, Op.groupSettingsSet, { group, settings }));
   if (pause !== undefined && pause.leftMs !== 0) {
     const paused = setting(`the pause of ${group}`, null, Op.groupPause, { group, forMs: pause.leftMs ?? 0 });
     found.push(pause.leftMs === undefined ? paused : { ...paused, value: null });
   }
   return found;
+}
+
+/** Fairness that outlasts limits has a request of its own. */
+function settingsOfLimit(group: string, { inProgress: _, reached: __, keepsFairness, ...limit }: LimitUse): StoredSetting[] {
+  const { perKey, ...shared } = limit;
+  const { topic, parts } = limit;
+  const limitOf = (own: typeof limit): StoredSetting =>
+    setting(`the limit of ${group} on ${topic}`, topic, ...limitRequest(group, { ...own, part: 0 }));
+  if (perKey === undefined || keepsFairness !== true) return [limitOf(limit)];
+  const { concurrency, ...rate } = perKey;
+  const fairness = { group, topic, parts, isFair: true, perKey: { concurrency, rate } };
+  return [
+    setting(`the fairness of ${group} on ${topic}`, topic, Op.groupFair, fairness),
+    ...(limitsNothing(shared) ? [] : [limitOf(shared)]),
+  ];
 }
 
 /** A setting that differs between the broker groups that it concerns. */

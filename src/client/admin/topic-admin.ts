@@ -7,8 +7,11 @@ import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ADMIN_TIMEOUT_MS, type FailedGroup, type GroupPort, groupsOf } from './every-group.ts';
+import { planMoves, prepareMove, type QueueMove } from './queue-moves.ts';
+import { homeOf } from './topic-home.ts';
 import {
   closedIn,
+  type DescribedTopic,
   isDrained,
   type NewTopic,
   newestRecord,
@@ -34,14 +37,18 @@ export interface TopicPort extends GroupPort {
 
 /** @param groups access to the broker groups, if it is not the usual one */
 export function topicsOf(core: ClientCore, groups: GroupPort = groupsOf(core)): TopicAdmin {
-  return new TopicAdmin({
+  return new TopicAdmin(topicPortOf(core, groups));
+}
+
+export function topicPortOf(core: ClientCore, groups: GroupPort): TopicPort {
+  return {
     clock: core.io.clock,
     random: core.io.random,
     brokerNames: async () => (await core.router.findBrokers(ADMIN_TIMEOUT_MS)).map(({ brokerName }) => brokerName),
     isGone: (brokerName) => [...core.router.brokers].find((broker) => broker.brokerName === brokerName)?.replicas.length === 0,
     askLeader: groups.askLeader,
     sleep: (delayMs) => core.sleep(delayMs),
-  });
+  };
 }
 
 /** The outcome of a change at one broker group; `error` null = it was applied. */
@@ -55,9 +62,6 @@ export interface TopicOutcome {
   /** Set if the topic was changed, but its settings have not followed it. */
   readonly warning?: string;
 }
-
-/** A description of a topic, and the broker group that gave it. */
-export type DescribedTopic = TopicDescription & { readonly describedBy: string };
 
 /** What the broker groups say about topics. */
 interface Described {
@@ -103,14 +107,18 @@ export class TopicAdmin {
     this.#port = port;
   }
 
-  /** @param brokerNames default: all groups that are not drained @throws LedgerError TOPIC_EXISTS, BAD_NAME, NO_ROUTE, QUEUES_CLOSED */
-  async create(topic: string, wanted: NewTopic, brokerNames?: readonly string[]): Promise<TopicOutcome> {
+  /**
+   * @param where the broker groups of a new topic: named ones, all that are not drained, or the one of those in which a job queue lives
+   * @throws LedgerError TOPIC_EXISTS, BAD_NAME, NO_ROUTE, QUEUES_CLOSED
+   */
+  async create(topic: string, wanted: NewTopic, where: readonly string[] | 'all' | 'home' = 'all'): Promise<TopicOutcome> {
     const { described, closed, failed } = await this.described([topic]);
-    const isOpen = (brokerName: string): boolean => !closed.has(brokerName) && this.#port.isGone?.(brokerName) !== true;
-    const groups = brokerNames ?? (await this.#port.brokerNames()).filter(isOpen);
-    assertOpen(groups, closed);
+    const isNamed = typeof where !== 'string';
+    const open = isNamed ? where : await this.#openGroups(closed);
+    assertOpen(open, closed);
+    const groups = where === 'home' ? [homeOf(topic, open)] : open;
     const plan = (known: readonly DescribedTopic[]): RequestBody<'topicPut'> =>
-      planCreate(topic, known, wanted, groups, newIncarnation(this.#port.random), brokerNames !== undefined);
+      planCreate(topic, known, wanted, groups, newIncarnation(this.#port.random), isNamed);
     const record = plan(described);
     if (described.length === 0 && record.priorities !== undefined) await this.#assertKnowPriorities(topic, groups);
     const outcome = await this.put(record, described, failed.length === 0 && described.length === 0);
@@ -118,6 +126,10 @@ export class TopicAdmin {
     // Another client has created the topic at the same time.
     const now = await this.describe([topic]);
     return now.length === 0 ? outcome : this.put(plan(now), now);
+  }
+
+  async #openGroups(closed: ReadonlyMap<string, GroupMark>): Promise<string[]> {
+    return (await this.#port.brokerNames()).filter((brokerName) => !closed.has(brokerName) && this.#port.isGone?.(brokerName) !== true);
   }
 
   /**
@@ -164,7 +176,7 @@ export class TopicAdmin {
     const sources = described.map(({ describedBy }) => describedBy).filter((brokerName) => !opened.includes(brokerName));
     let next = record;
     try {
-      const spread = await TopicSpread.read(this.#port, record, sources);
+      const [spread] = (await TopicSpread.read(this.#port, [record], sources)) as [TopicSpread];
       if (spread.isEmpty) return await this.put(record, described);
       const closed = await this.put(closedIn(record, opened), described);
       if (closed.groups.some(({ error }) => error !== null)) return closed;
@@ -191,13 +203,36 @@ export class TopicAdmin {
 
   /**
    * Stops writes to all topics on a broker group. Topics that are created later get no queues there; the existing queues are read until
-   * they are empty. Safe to repeat.
+   * they are empty. A job queue that lives there gets another group. Safe to repeat.
    */
   async drain(brokerName: string): Promise<TopicOutcome[]> {
     // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics avoid it.
-    await this.#planAll(brokerName, planDrain);
+    const { described, closed, failed } = await this.described([]);
+    const isTarget = (name: string): boolean => name !== brokerName && !failed.some((each) => each.brokerName === name);
+    const byTopic = Map.groupBy(described, ({ topic }) => topic);
+    const moves = await planMoves(this.#port, brokerName, (await this.#openGroups(closed)).filter(isTarget), byTopic);
+    for (const { record, to } of moves) {
+      byTopic.delete(record.topic);
+      if (record.priorities !== undefined) await this.#assertKnowPriorities(record.topic, [to]);
+    }
+    for (const [topic, ofTopic] of byTopic) planDrain(topic, ofTopic, brokerName);
     await this.#mark(brokerName, 'drained', false);
-    return this.#changeAll(brokerName, planDrain);
+    const outcomes: TopicOutcome[] = [];
+    for (const planned of moves) {
+      const outcome = await this.#move(planned);
+      outcomes.push(outcome);
+      if (outcome.groups.some(({ error }) => error !== null)) return outcomes;
+    }
+    return [...outcomes, ...(await this.#changeAll(brokerName, planDrain))];
+  }
+
+  /** The queue takes jobs throughout: in the old broker group until the new one is prepared. */
+  async #move(move: QueueMove): Promise<TopicOutcome> {
+    const { from, to, record, described } = move;
+    const closed = await this.put(closedIn(record, [to]), described);
+    if (closed.groups.some(({ error }) => error !== null)) return closed;
+    await prepareMove(this.#port, move);
+    return this.put(closedIn({ ...record, version: record.version + 1 }, [from]), described);
   }
 
   /** Undoes a drain: all topics that still have queues on the broker group can be written there again. */
@@ -313,6 +348,8 @@ export class TopicAdmin {
     const places = [record, ...described.filter(({ topicId }) => topicId === record.topicId)].flatMap(({ placement }) => placement);
     const names = [...new Set(places.map(({ brokerName }) => brokerName))].sort();
     const alone = names.length === 1;
+    // Another client may be creating the name as a job queue. Its group must decide between the two, before any other has the topic.
+    if (described.length === 0) names.unshift(...names.splice(names.indexOf(homeOf(record.topic, names)), 1));
     const knowing = new Set(described.filter(({ topicId }) => topicId === record.topicId).map(({ describedBy }) => describedBy));
     const put = (brokerName: string, said: RequestBody<'topicPut'>) =>
       this.#putOne(brokerName, { ...said, known: knowing.has(brokerName) }, alone, isNew);
@@ -329,7 +366,7 @@ export class TopicAdmin {
       if (error === null) agreed = { ...agreed, replication };
     }
     const others = await Promise.all(names.map(async (brokerName) => ({ brokerName, error: (await put(brokerName, agreed)).error })));
-    return { record: agreed, groups: [...groups, ...others] };
+    return { record: agreed, groups: [...groups, ...others].sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1)) };
   }
 
   async #has(brokerName: string, topic: string): Promise<boolean> {

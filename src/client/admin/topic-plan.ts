@@ -3,7 +3,11 @@ import { topicNotFound } from '../../protocol/names.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
+import { Perm } from '../../protocol/perm.ts';
 import { prioritiesFault, prioritiesField } from '../../protocol/priorities.ts';
+
+/** A description of a topic, and the broker group that gave it. */
+export type DescribedTopic = TopicDescription & { readonly describedBy: string };
 
 /** Changes to a topic; settings that are undefined stay as they are. */
 export interface TopicChange {
@@ -30,6 +34,15 @@ export interface NewTopic {
 
 /** Number of queues of a new topic on each broker group. */
 export const DEFAULT_TOPIC_QUEUES = 8;
+
+/** A topic that is created on first use. An existing one may differ in everything. */
+export const DEFAULT_TOPIC: NewTopic = {
+  queues: DEFAULT_TOPIC_QUEUES,
+  perm: Perm.readWrite,
+  messageType: 'normal',
+  replication: 0,
+  given: [],
+};
 
 /** Permission for the queues of a drained group: read 4. */
 const READ_ONLY = 4;
@@ -203,6 +216,12 @@ export function planRemove(topic: string, described: readonly TopicDescription[]
       `all queues of ${topic} are in broker group ${brokerName}: add queues in another group first (topic update), or delete the topic`,
     );
   return changedTo(known, { placement });
+}
+
+/** Whether no other broker group takes the topic's messages. */
+export function isOnlyOpenIn({ placement }: Pick<TopicDescription, 'placement'>, brokerName: string): boolean {
+  const open = placement.filter(({ perm }) => perm !== READ_ONLY);
+  return open.length === 1 && open[0]?.brokerName === brokerName;
 }
 
 /** Whether the topic is drained on a broker group. */

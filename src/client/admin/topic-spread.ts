@@ -1,11 +1,12 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import type { LimitUse } from '../../protocol/operations/group-controls.ts';
 import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
 import { asFeatureLevel, controlsAt } from './group-controls.ts';
-import { limitRequest } from './group-limits.ts';
+import { limitRequest, limitsNothing } from './group-limits.ts';
 import { isLimit, type StoredSetting, settingsAt } from './stored-settings.ts';
 
 type Placed = Pick<TopicDescription, 'topic' | 'placement'>;
@@ -22,13 +23,29 @@ export class TopicSpread {
     this.#record = record;
   }
 
-  /** @param record with the further broker groups @param sources broker groups that have the topic already */
-  static async read(port: GroupPort, record: Placed, sources: readonly string[]): Promise<TopicSpread> {
+  /**
+   * Reads each broker group once for all topics.
+   * @param records with the further broker groups @param sources broker groups that have the topics already @returns one for each record
+   */
+  static async read(port: GroupPort, records: readonly Placed[], sources: readonly string[]): Promise<TopicSpread[]> {
     if (sources.length === 0) throw new LedgerError('NO_ROUTE', 'no broker group that has them answers; repeat the change');
-    const spread = new TopicSpread(port, record);
-    for (const brokerName of sources) await spread.#readAt(brokerName);
-    const parts = record.placement.length;
-    for (const { name, body } of [...spread.#settings.values()].filter(isLimit)) {
+    const spreads = new Map(records.map((record) => [record.topic, new TopicSpread(port, record)]));
+    for (const brokerName of sources) {
+      for (const each of await settingsAt(port, brokerName, [...spreads.keys()]))
+        for (const spread of each.topic === null ? spreads.values() : [spreads.get(each.topic)])
+          if (spread !== undefined) spread.#settings.set(each.name, each);
+      for await (const { topic, group } of readersAt(port, brokerName)) {
+        const spread = spreads.get(topic);
+        if (spread !== undefined) spread.#groups.add(group);
+      }
+    }
+    for (const spread of spreads.values()) spread.#assertDivisible();
+    return [...spreads.values()];
+  }
+
+  #assertDivisible(): void {
+    const parts = this.#record.placement.length;
+    for (const { name, body } of [...this.#settings.values()].filter(isLimit)) {
       const { concurrency } = body.limit;
       if (concurrency > 0 && concurrency < parts)
         throw new LedgerError(
@@ -36,7 +53,6 @@ export class TopicSpread {
           `${name} has the concurrency ${concurrency}, but each of ${parts} broker groups needs a share; raise it first`,
         );
     }
-    return spread;
   }
 
   get isEmpty(): boolean {
@@ -59,19 +75,6 @@ export class TopicSpread {
     for (const { body } of settings.filter(isLimit)) await divide(this.#port, body, placement);
   }
 
-  async #readAt(brokerName: string): Promise<void> {
-    const { topic } = this.#record;
-    for (const each of await settingsAt(this.#port, brokerName, [topic]))
-      if (each.topic === null || each.topic === topic) this.#settings.set(each.name, each);
-    for (const { group } of (await ask(this.#port, brokerName, Op.groupList, {})).groups) {
-      if (this.#groups.has(group)) continue;
-      const described = await ask(this.#port, brokerName, Op.groupDescribe, { group }).catch((error: unknown) => {
-        if (!(error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND')) throw error;
-      });
-      if (described?.queues.some((queue) => queue.topic === topic && queue.committedOffset >= 0)) this.#groups.add(group);
-    }
-  }
-
   /** Without an offset, a stopped group would have no backlog in the empty queues, and could later begin at their end. */
   async #placeGroups(brokerName: string): Promise<void> {
     const { topic } = this.#record;
@@ -89,17 +92,37 @@ export class TopicSpread {
   }
 }
 
+/** The consumer groups in one broker group, once for each queue in which they have an offset. */
+async function* readersAt(port: GroupPort, brokerName: string): AsyncGenerator<{ readonly topic: string; readonly group: string }> {
+  for (const { group } of (await ask(port, brokerName, Op.groupList, {})).groups) {
+    const described = await ask(port, brokerName, Op.groupDescribe, { group }).catch((error: unknown) => {
+      if (!(error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND')) throw error;
+    });
+    for (const { topic, committedOffset } of described?.queues ?? []) if (committedOffset >= 0) yield { topic, group };
+  }
+}
+
 /** Gives the share of a removed broker group to the others. Safe to repeat. */
 export async function redivideLimits(port: GroupPort, described: readonly (Placed & { readonly describedBy: string })[]): Promise<void> {
   for (const [brokerName, topics] of Map.groupBy(described, ({ describedBy }) => describedBy)) {
     const placements = new Map(topics.map(({ topic, placement }) => [topic, placement]));
     for (const { group, limits } of await controlsAt(port, brokerName, '', ADMIN_TIMEOUT_MS)) {
-      for (const { inProgress: _, reached: __, ...limit } of limits) {
+      for (const limit of limits) {
         const placement = placements.get(limit.topic);
-        if (placement !== undefined && placement.length < limit.parts) await divide(port, { group, limit }, placement);
+        if (placement !== undefined && placement.length < limit.parts) await redivide(port, group, limit, placement);
       }
     }
   }
+}
+
+/** A limit that named the fairness from fair() would replace it by one that the next limit ends. */
+async function redivide(port: GroupPort, group: string, use: LimitUse, placement: readonly Place[]): Promise<void> {
+  const { inProgress: _, reached: __, keepsFairness, ...limit } = use;
+  if (keepsFairness !== true) return divide(port, { group, limit }, placement);
+  const { perKey: ___, ...shared } = limit;
+  if (!limitsNothing(shared)) return divide(port, { group, limit: shared }, placement);
+  const fairness = { group, topic: limit.topic, parts: placement.length, isFair: true, perKey: {} };
+  for (const { brokerName } of placement) await ask(port, brokerName, Op.groupFair, fairness);
 }
 
 async function divide(port: GroupPort, { group, limit }: RequestBody<'groupLimit'>, placement: readonly Place[]): Promise<void> {

@@ -26,6 +26,7 @@ export interface PendingTransaction {
 }
 
 const NO_OFFSET = -1;
+const ENDED_AT_ONCE = 64;
 const PULL_BYTES = 1024 * 1024;
 
 function shown(half: HalfDescription, brokerName: string, logTimeMs: number): PendingTransaction {
@@ -94,6 +95,33 @@ export async function endByHand(
   const request = { ...ref, producerGroup, outcome, source: 'operator' } as const;
   const { offset } = (await port.askLeader(brokerName, Op.transactionEnd, request, timeoutMs)).body;
   return offset < 0 ? null : offset;
+}
+
+/**
+ * Rolls back the transactions of a producer group that are open now. Safe to repeat.
+ * @param onRolledBack called for each, so that the caller knows them also after a failure
+ */
+export async function rollBackGroup(
+  port: GroupPort,
+  producerGroup: string,
+  timeoutMs: number,
+  onRolledBack: (transaction: PendingTransaction) => void,
+): Promise<void> {
+  const rollBack = async (transaction: PendingTransaction): Promise<void> => {
+    const { brokerName, ...ref } = parseTransactionId(transaction.transactionId);
+    try {
+      await port.askLeader(brokerName, Op.transactionEnd, { ...ref, producerGroup, outcome: 'rollback', source: 'operator' }, timeoutMs);
+      onRolledBack(transaction);
+    } catch (error) {
+      // A producer has ended it meanwhile.
+      if (!(error instanceof LedgerError && ['TRANSACTION_NOT_FOUND', 'TRANSACTION_CONFLICT'].includes(error.code))) throw error;
+    }
+  };
+  const { transactions } = await pendingTransactions(port, producerGroup, Number.POSITIVE_INFINITY, timeoutMs);
+  for (let at = 0; at < transactions.length; at += ENDED_AT_ONCE) {
+    const results = await Promise.allSettled(transactions.slice(at, at + ENDED_AT_ONCE).map(rollBack));
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
 }
 
 /**

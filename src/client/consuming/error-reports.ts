@@ -5,19 +5,27 @@ import { reasonOf } from './send-back.ts';
 
 const INTERVAL_MS = 1_000;
 
-/** Also reports errors of the handler to the brokers, for the dashboard: at most one a second, and without a retry. */
-export function withErrorReports(core: ClientCore, group: string, onError: ErrorListener): ErrorListener {
+export type ErrorReporter = (error: unknown, message: { readonly brokerName: string; readonly topic: string }) => void;
+
+/** Reports errors to the brokers, for the dashboard: at most one a second, and without a retry. */
+export function errorReporter(core: ClientCore, group: string): ErrorReporter {
   let nextMs = Number.NEGATIVE_INFINITY;
+  return (error, { brokerName, topic }) => {
+    const nowMs = core.io.clock.monotonicMs();
+    if (nowMs < nextMs) return;
+    nextMs = nowMs + INTERVAL_MS;
+    const leader = core.router.leader(brokerName);
+    if (leader?.ready)
+      leader.request(Op.groupHandlerError, { group, topic, reason: reasonOf(error) }, core.requestTimeoutMs, () => undefined);
+  };
+}
+
+/** Also reports errors of the handler to the brokers. */
+export function withErrorReports(core: ClientCore, group: string, onError: ErrorListener): ErrorListener {
+  const reportError = errorReporter(core, group);
   return (...report) => {
     const [error, attempt] = report;
-    const nowMs = core.io.clock.monotonicMs();
-    if (attempt?.message !== undefined && nowMs >= nextMs) {
-      nextMs = nowMs + INTERVAL_MS;
-      const { brokerName, topic } = attempt.message;
-      const leader = core.router.leader(brokerName);
-      if (leader?.ready)
-        leader.request(Op.groupHandlerError, { group, topic, reason: reasonOf(error) }, core.requestTimeoutMs, () => undefined);
-    }
+    if (attempt?.message !== undefined) reportError(error, attempt.message);
     onError(...report);
   };
 }

@@ -24,7 +24,7 @@ export interface PostgresPool<C extends PostgresClient> {
 }
 
 export interface PostgresOptions {
-  /** Name of the store's table, with or without a schema. */
+  /** Name of the store's table, with or without a schema. A schema of its own keeps it from migration tools, which drop unknown tables. */
   readonly table?: string;
 }
 
@@ -41,13 +41,16 @@ const KEY_WAIT_MS = 5_000;
 
 /** Listener for lost connections. The statement that uses the connection fails and is handled there; without a listener, Node.js exits. */
 const ignore = (): void => undefined;
+/** The pools that have this listener. Many stores may share one. */
+const LISTENED_TO = new WeakSet<object>();
 
 /** Advisory lock that serialises the creation of the table by members that start together ("ledgermq" in ASCII). */
 const CREATION_LOCK = '7810759568219630961';
 
-/** Finds a table that the role could not have created. CREATE TABLE IF NOT EXISTS would fail, because it checks the privilege first. */
-const CREATED_BY_OTHERS = `SELECT WHERE to_regclass($1) IS NOT NULL
-  AND NOT has_schema_privilege(coalesce((parse_ident($1))[cardinality(parse_ident($1)) - 1], current_schema()), 'CREATE')`;
+/** The schema in which CREATE TABLE would put the table $1; null if it does not exist. */
+const SCHEMA = 'to_regnamespace(quote_ident(coalesce((parse_ident($1))[cardinality(parse_ident($1)) - 1], current_schema())))';
+/** Finds the table there, or one that the role could not have created. With IF NOT EXISTS, CREATE would check the privilege first. */
+const EXISTS = `SELECT FROM pg_class WHERE oid = to_regclass($1) AND (relnamespace = ${SCHEMA} OR NOT has_schema_privilege(${SCHEMA}, 'CREATE'))`;
 
 /** Runs transactions on the connections of an application's pool. */
 export class PostgresTransactions<C extends PostgresClient> {
@@ -58,27 +61,36 @@ export class PostgresTransactions<C extends PostgresClient> {
       this.#connect = pool;
     } else {
       withMethods<PostgresPool<C>>('a connection pool', 'connect', 'on').read(pool, 'pool');
-      pool.on('error', ignore);
+      if (!LISTENED_TO.has(pool)) pool.on('error', ignore);
+      LISTENED_TO.add(pool);
       this.#connect = () => pool.connect();
     }
   }
 
-  /** Creates a table, unless it exists. @param table quoted @throws LedgerError NO_PERMISSION, with the statement for an administrator */
-  async createTable(table: string, columns: readonly string[]): Promise<void> {
+  /**
+   * Creates a table and its schema, unless they exist.
+   * @param table quoted @param firstRow inserts a row into a table that this call has created
+   * @throws LedgerError NO_PERMISSION, with the statements for an administrator
+   */
+  async createTable(table: string, columns: readonly string[], firstRow?: string): Promise<void> {
     const create = `CREATE TABLE IF NOT EXISTS ${table} (${columns.join(', ')})`;
+    const schema = /^(.*)\./.exec(table)?.[1];
+    const createSchema = schema === undefined ? '' : `CREATE SCHEMA IF NOT EXISTS ${schema}; `;
     try {
       await this.run(async (client) => {
-        if ((await client.query(CREATED_BY_OTHERS, [table])).rowCount === 1) return true;
+        const finds = async (select: string): Promise<boolean> => (await client.query(select, [table])).rowCount === 1;
+        if (await finds(EXISTS)) return true;
         await client.query(`SELECT pg_advisory_xact_lock(${CREATION_LOCK})`);
-        await client.query(create);
+        await client.query((await finds(`SELECT WHERE ${SCHEMA} IS NULL`)) ? createSchema + create : create);
+        if (firstRow !== undefined) await client.query(firstRow);
         return true;
       });
     } catch (error) {
       if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
-      const remedy = `${create}; GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO your_role`;
+      const remedy = `${createSchema}${create}; GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO your_role`;
       throw new LedgerError(
         'NO_PERMISSION',
-        `this database role can neither find nor create the table ${table} (${thrownText(error)}). Grant it USAGE on the schema, and run as the schema's owner: ${remedy}`,
+        `this database role can neither find nor create the table ${table} (${thrownText(error)}). Run as the database's owner: ${remedy}. Also grant the role USAGE on the schema`,
       );
     }
   }
@@ -86,17 +98,17 @@ export class PostgresTransactions<C extends PostgresClient> {
   /**
    * Like run(), for a body that inserts a key. The insert waits for a transaction that has inserted the same key, whose process may be
    * frozen. Later statements see that transaction's row.
-   * @param key in words, for the error @throws LedgerError IN_PROGRESS after KEY_WAIT_MS
+   * @param key in words, for the error @throws LedgerError IN_PROGRESS after `waitMs`
    */
-  async runAfterOthers(key: string, body: (client: C) => Promise<boolean>): Promise<void> {
+  async runAfterOthers(key: string, body: (client: C) => Promise<boolean>, waitMs = KEY_WAIT_MS): Promise<void> {
     try {
       await this.run(async (client) => {
-        await client.query(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = ${KEY_WAIT_MS}`);
+        await client.query(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = ${Math.ceil(waitMs)}`);
         return body(client);
       });
     } catch (error) {
       if (sqlStateOf(error) !== LOCK_NOT_AVAILABLE) throw error;
-      throw new LedgerError('IN_PROGRESS', `the database transaction of ${key} has not ended within ${KEY_WAIT_MS} ms`);
+      throw new LedgerError('IN_PROGRESS', `the database transaction of ${key} has not ended within ${waitMs} ms`);
     }
   }
 
@@ -155,14 +167,14 @@ export const FLAG_TRANSACTION = "set_config('ledgermq.transaction', 'open', true
 
 /**
  * Whether the work has run ROLLBACK, which has removed the store's row. A COMMIT would succeed all the same.
- * @param select finds that row. It runs only if the work has ended the transaction: serializable ones that read the table would conflict
+ * @param select finds that row. It is sent only if the work has ended the transaction: serializable ones that read the table would
+ * conflict, and the work may have left a role or search path with which the table cannot be read
  */
 export async function isRolledBack(client: PostgresClient, select: string, values: unknown[]): Promise<boolean> {
-  const text = `SELECT WHERE CASE current_setting('ledgermq.transaction', true) WHEN 'open' THEN true ELSE EXISTS (${select}) END`;
-  const { rowCount } = await client.query(text, values).catch((error: unknown) => {
+  const { rowCount } = await client.query("SELECT WHERE current_setting('ledgermq.transaction', true) = 'open'").catch((error: unknown) => {
     throw sqlStateOf(error) === IN_FAILED_TRANSACTION ? failedStatement() : error;
   });
-  return rowCount !== 1;
+  return rowCount !== 1 && (await client.query(select, values)).rowCount !== 1;
 }
 
 /** @param instead the function for work with a transaction of its own */

@@ -6,6 +6,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { isPromiseLike } from '../consuming/handler-result.ts';
 import { amount, asGiven, refused, textOrNone, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import { thrownText } from '../thrown.ts';
 import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of an SQLite connection. `DatabaseSync` of node:sqlite and `Database` of better-sqlite3 have them. */
@@ -85,6 +86,17 @@ export class SqliteTransactions<D extends SqliteDatabase> {
       return Number(this.#database.prepare(text).run(...values).changes);
     } finally {
       this.#blockFor(0);
+    }
+  }
+
+  /** Blocks while the file is locked. @param table quoted */
+  hasTable(table: string): boolean {
+    try {
+      this.changeNow(`SELECT 1 FROM ${table} LIMIT 0`);
+      return true;
+    } catch (error) {
+      if (thrownText(error).includes('no such table')) return false;
+      throw error;
     }
   }
 

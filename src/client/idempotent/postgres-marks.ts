@@ -27,7 +27,7 @@ const TERMINATE = 'SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE 
  * Marks in a table of the database that the work changes, written in the work's own transaction. A concurrent attempt with the same key
  * waits at the unique index for the outcome of the first.
  *
- *     const marks = new PostgresMarks(pool);
+ *     const marks = new PostgresMarks(pool, { table: 'ledgermq.done' });
  *     await marks.createTable();
  */
 export class PostgresMarks<C extends PostgresClient> implements TransactionalMarkStore<C, Promise<void>>, StatementMarkStore {
@@ -45,7 +45,7 @@ export class PostgresMarks<C extends PostgresClient> implements TransactionalMar
     this.#select = `SELECT FROM ${this.#table} WHERE consumer_group = $1 AND message_key = $2`;
   }
 
-  /** Creates the table if it does not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
+  /** Creates the table and its schema if they do not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
   createTable(): Promise<void> {
     return this.#transactions.createTable(this.#table, [
       'consumer_group text NOT NULL',

@@ -2,8 +2,9 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { JobState } from '../../protocol/operations/jobs.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { DeadLetter } from '../admin/dead-letter.ts';
-import type { DeadLetters } from '../admin/dead-letters.ts';
+import { DeadLetters } from '../admin/dead-letters.ts';
 import type { JobId } from '../admin/jobs.ts';
+import type { ClientCore } from '../client-core.ts';
 import { callable } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 
@@ -34,10 +35,10 @@ export class DeadJobs {
   readonly #topic: string;
   readonly #letters: DeadLetters;
 
-  constructor(admin: Admin, topic: string, group: string) {
+  constructor(core: ClientCore, admin: Admin, topic: string, group: string) {
     this.#admin = admin;
     this.#topic = topic;
-    this.#letters = admin.deadLetters(group);
+    this.#letters = new DeadLetters(core, group, topic);
   }
 
   async retry(job: JobId): Promise<boolean> {
@@ -60,7 +61,7 @@ export class DeadJobs {
       else if (outcome !== null) retried++;
     }
     // A mistyped group has no dead letters either. This throws GROUP_NOT_FOUND for it.
-    if (retried === 0 && refused.length === 0) await this.#admin.describeGroup(this.#letters.group);
+    if (retried === 0 && refused.length === 0) await this.#admin.backlog(this.#letters.group, this.#topic);
     return { retried, refused };
   }
 

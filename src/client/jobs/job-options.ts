@@ -1,12 +1,13 @@
 import type { DedupUntil } from '../../protocol/dedup.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import type { CronTimes, IntervalTimes, ScheduledMessage, ScheduleOptions } from '../admin/schedule-types.ts';
+import type { CronTimes, IntervalTimes, ScheduleDefinition, ScheduledMessage, ScheduleOptions } from '../admin/schedule-types.ts';
 import { FIRST_OR_LAST } from '../options/consumer-fields.ts';
-import { type Field, list, refused, text } from '../options/field.ts';
+import { type Field, flag, list, refused, text } from '../options/field.ts';
 import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
 import { Shape } from '../options/shape.ts';
 import { type ProducerOptions, withDefaults } from '../options.ts';
 import type { JobBatchHandler, PopConsumerOptions } from '../pop/pop-settings.ts';
+import type { ResultOptions } from '../results/result-options.ts';
 import type { ErrorListener, ErrorReporter, Message } from '../types.ts';
 
 /** Options of client.jobs(). */
@@ -18,21 +19,23 @@ export interface JobQueueOptions {
    * workers. It never moves an existing group. Default: `first`.
    */
   readonly consumeFromWhere?: 'first' | 'last';
+  /** Stores the results of all jobs that this handle adds, unless add() says otherwise. Default false. */
+  readonly keepResult?: boolean;
   /** Options of the producer that adds the jobs. */
   readonly producer?: ProducerOptions;
 }
 
 export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions>(
   'options of jobs()',
-  { group: text, consumeFromWhere: FIRST_OR_LAST, producer: PRODUCER_OPTIONS },
+  { group: text, consumeFromWhere: FIRST_OR_LAST, keepResult: flag, producer: PRODUCER_OPTIONS },
   { known: { defaultJobOptions: 'the options of add()', concurrency: 'the options of work()' } },
 );
 
 /** The body of a job without a schema. An object or a list is sent as JSON. */
 export type JobBody = string | Uint8Array | object;
 
-/** Options of add(): the fields of a message, and `dedupUntil`. */
-export interface AddOptions extends Omit<Message, 'topic' | 'body'> {
+/** Options of add(): the fields of a message, those for results, and `dedupUntil`. */
+export interface AddOptions extends Omit<Message, 'topic' | 'body'>, ResultOptions {
   /**
    * Makes the `dedupKey` follow its job, instead of having a window. The job is a duplicate while the last one with its key is delayed,
    * waits or waits for a retry, and with `finished` also while that runs. The key is free 90 days after that job was due at the latest, or
@@ -89,9 +92,26 @@ export function workerOptions(work: unknown, options: unknown): object {
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
-/** When to add which job. */
-export type JobSchedule<Body = JobBody> = (CronTimes | IntervalTimes) &
-  Omit<ScheduleOptions, 'message'> & {
-    /** The job of each occurrence. */
-    readonly job: Omit<ScheduledMessage, 'topic' | 'body'> & { readonly body: Body };
+/** When a schedule adds its job. */
+export type JobTimes = (CronTimes | IntervalTimes) &
+  Omit<ScheduleOptions, 'message' | 'skipIfUnfinishedIn'> & {
+    /** Skips an occurrence while the last one waits, runs or waits for a retry. Default false. */
+    readonly skipIfUnfinished?: boolean;
   };
+
+/** The job of each occurrence. */
+export type ScheduledJob<Body = JobBody> = Omit<ScheduledMessage, 'topic' | 'body'> & { readonly body: Body };
+
+/** When to add which job. */
+export type JobSchedule<Body = JobBody> = JobTimes & { readonly job: ScheduledJob<Body> };
+
+/** @throws LedgerError BAD_REQUEST */
+export function scheduleDefinitionOf(schedule: JobTimes & { readonly job?: object }, topic: unknown, group: string): ScheduleDefinition {
+  if (!isObject(schedule)) throw refused('schedule', 'an object with cron or everyMs', schedule);
+  if ('message' in schedule && schedule.job === undefined)
+    throw new LedgerError('BAD_REQUEST', 'message: a job queue calls it job; job must be an object like { body, tag }');
+  const { job = {}, skipIfUnfinished = false, ...times } = schedule;
+  if (!isObject(job)) throw refused('job', 'an object like { body, tag }', job);
+  const skipping = flag.read(skipIfUnfinished, 'skipIfUnfinished') && { skipIfUnfinishedIn: group };
+  return { ...times, ...skipping, message: { body: {}, ...job, topic } } as ScheduleDefinition;
+}

@@ -1,20 +1,30 @@
+import { asLedgerError } from '../../protocol/errors.ts';
 import { checkTopicName, checkUserGroupName } from '../../protocol/names.ts';
-import type { JobState } from '../../protocol/operations/jobs.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { BusyKeyList } from '../admin/busiest-keys.ts';
-import type { GroupLimit, PauseOptions } from '../admin/group-controls-types.ts';
-import type { JobCounts, JobFilter, JobPage, JobQuery, StartedRetries } from '../admin/job-list-types.ts';
-import type { JobId } from '../admin/jobs.ts';
-import type { Schedule, ScheduleDefinition } from '../admin/schedule-types.ts';
+import type { Fairness, GroupLimit, PauseOptions } from '../admin/group-controls-types.ts';
+import type { JobCounts, JobFilter, JobPage, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from '../admin/job-list-types.ts';
+import type { JobId, RemoveOptions } from '../admin/jobs.ts';
+import type { Schedule } from '../admin/schedule-types.ts';
 import type { ClientCore } from '../client-core.ts';
 import { refused } from '../options/field.ts';
 import { PRODUCER_DEFAULTS } from '../options.ts';
 import type { PopConsumer } from '../pop/pop-consumer.ts';
-import type { JobHandler, JobHandlers, PopConsumerOptions } from '../pop/pop-settings.ts';
+import type { JobHandler, PopConsumerOptions, TagHandlers } from '../pop/pop-settings.ts';
+import { withoutObject } from '../producing/message-checks.ts';
 import type { Producer } from '../producing/producer.ts';
+import type { JobState } from '../results/job-state.ts';
+import { awaitOutcome, wantedJobOf } from '../results/outcome.ts';
+import { addedJobOf, hasResultOptions, isNoted, withNoteProperties } from '../results/result-options.ts';
+import type { AddedJob, JobOutcome, WaitOptions } from '../results/types.ts';
 import { nameOf, TOPIC, type TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
+import type { AddOrder, AddTarget } from './add-order.ts';
 import { DeadJobs, type RetriedJobs, type RetryAllOptions } from './dead-jobs.ts';
+import { type FoundJob, findJob } from './found-job.ts';
+import { copyOfJob } from './held-calls.ts';
+import { untilIdle } from './idle.ts';
+import { warnOfIgnored, warnOfTopic } from './ignored-options.ts';
 import { addWithKey } from './job-keys.ts';
 import {
   type AddOptions,
@@ -22,13 +32,16 @@ import {
   JOB_QUEUE_OPTIONS,
   type JobBody,
   type JobQueueOptions,
-  type JobSchedule,
+  type JobTimes,
   NEW_JOBS,
   type NewJob,
+  type ScheduledJob,
+  scheduleDefinitionOf,
   type WorkOptions,
   workerOptions,
 } from './job-options.ts';
 import { PartlyAddedError } from './partly-added-error.ts';
+import { changePause } from './queue-pause.ts';
 import type { QueueNames } from './register-workers.ts';
 import type { Registration } from './registration.ts';
 
@@ -38,6 +51,7 @@ const NO_OPTIONS = {};
 export interface JobQueuePorts {
   readonly core: ClientCore;
   readonly admin: Admin;
+  readonly order: AddOrder;
   /** Without options, all queues share one producer, and so their batches. */
   producer(options: JobQueueOptions['producer']): Producer;
   /** The same for all handles of a queue. */
@@ -47,9 +61,9 @@ export interface JobQueuePorts {
 
 /**
  * A queue of jobs: a topic, and the consumer group of its workers. It exists from the first add() or work() on, and needs no closing.
- * `Body` is what add() takes, and `Data` what a handler gets as `job.data`.
+ * `Body` is what add() takes, `Data` what a handler gets as `job.data`, and `Result` what outcome() returns.
  */
-export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
+export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = unknown> {
   /** The name of the topic. */
   readonly name: string;
   /** The consumer group of the workers. */
@@ -63,55 +77,67 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   readonly #from: 'first' | 'last';
   /** How long a call waits for a broker to register the queue. */
   readonly #timeoutMs: number;
+  readonly #keepsResults: boolean;
+  readonly #target: AddTarget<AddOptions & { readonly body: unknown }>;
 
   /** @internal @throws LedgerError BAD_NAME, BAD_REQUEST */
   constructor(ports: JobQueuePorts, topic: string | TypedTopic, options: JobQueueOptions) {
     this.#topic = TOPIC.read(topic, 'topic');
     this.name = nameOf(topic);
-    const { group = this.name, consumeFromWhere, producer } = JOB_QUEUE_OPTIONS.read(options);
+    const { group = this.name, consumeFromWhere, keepResult = false, producer } = JOB_QUEUE_OPTIONS.read(options);
     checkTopicName(this.name);
     checkUserGroupName(group);
     this.group = group;
     this.#ports = ports;
     this.#producer = ports.producer(producer);
-    this.#dead = new DeadJobs(ports.admin, this.name, group);
+    this.#dead = new DeadJobs(ports.core, ports.admin, this.name, group);
     this.#registration = ports.registration({ topic: this.name, group, consumeFromWhere });
     this.#from = consumeFromWhere ?? 'first';
     this.#timeoutMs = producer?.deliveryTimeoutMs ?? PRODUCER_DEFAULTS.deliveryTimeoutMs;
+    this.#keepsResults = keepResult;
+    this.#target = {
+      topic: this.name,
+      timeoutMs: this.#timeoutMs,
+      hasSelector: producer?.messageQueueSelector !== undefined,
+      encode: (job) => withoutObject({ ...job, topic: this.#topic, body: job.body } as AnyMessage),
+      store: (message) => this.#store(message),
+    };
   }
 
   /**
    * Adds a job, and resolves when it is stored. Jobs are stored in the order of the calls. For a duplicate, `msgId` is that
    * of the job that has the key.
-   * @param options the fields of a message, such as `tag` and `delayMs` @throws LedgerError SECOND_GROUP, and as producer.send()
+   * @param options the fields of a message, such as `tag` and `delayMs`; `keepResult`, `after` @throws LedgerError SECOND_GROUP, and as producer.send()
    */
-  add(body: Body, options: AddOptions = NO_OPTIONS): Promise<SendResult> {
+  add(body: Body, options: AddOptions = NO_OPTIONS): Promise<AddedJob> {
     if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
+    if (options !== NO_OPTIONS) warnOfIgnored(this.#ports.core.warnings, this.name, options);
     const message = { ...options, topic: this.#topic, body } as AnyMessage & AddOptions;
-    if (message.dedupKey === undefined && !('dedupUntil' in message)) return this.#send(message);
-    return addWithKey(this.#ports.core, this.group, message, (keyed) => this.#send(keyed));
+    return this.#ports.order.one(this.#target, message);
   }
 
   /**
-   * Adds jobs like add(), each by itself, and waits for all of them.
+   * Adds any number of jobs like add(), each by itself, and waits for all of them. They are sent as fast as the brokers store them, so do
+   * not change them until the call has settled.
    * @param jobs each with its `body` and its options @returns their results, in the same order @throws PartlyAddedError
    */
-  async addMany(jobs: Iterable<NewJob<Body>>): Promise<SendResult[]> {
-    const added = NEW_JOBS.read(jobs, 'jobs').map(({ body, ...options }) => this.add(body as Body, options));
-    const results = await Promise.allSettled(added);
-    if (results.some(({ status }) => status === 'rejected')) throw new PartlyAddedError(results);
-    return Promise.all(added);
+  async addMany(jobs: Iterable<NewJob<Body>>): Promise<AddedJob[]> {
+    const given = NEW_JOBS.read(jobs, 'jobs');
+    for (const job of given) warnOfTopic(this.#ports.core.warnings, this.name, job);
+    const results = await this.#ports.order.many(this.#target, given);
+    if (!results.every((result) => result.status === 'fulfilled')) throw new PartlyAddedError(results);
+    return results.map(({ value }) => value);
   }
 
   /**
    * Starts a worker. It waits until a broker answers.
-   * @param handler a function, an object with a function for each tag, or options with a `batchHandler`
+   * @param handler a function, an object with a function or `{ handler, maxAttempts, … }` for each tag, or options with a `batchHandler`
    * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, AUTHENTICATION_FAILED, NO_PERMISSION
    */
   work(handler: JobHandler<Data, Reply>, options?: WorkOptions<Data>): Promise<PopConsumer<Data, Reply>>;
   work(options: BatchWorkOptions<Data, Reply>): Promise<PopConsumer<Data, Reply>>;
   work(
-    handlers: JobHandlers<Data, Reply> & { readonly batchHandler?: never },
+    handlers: TagHandlers<Data, Reply> & { readonly batchHandler?: never },
     options?: WorkOptions<Data>,
   ): Promise<PopConsumer<Data, Reply>>;
   async work(handler: unknown, options: unknown = NO_OPTIONS): Promise<PopConsumer> {
@@ -127,8 +153,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   }
 
   /**
-   * Makes sure that the queue exists, as the first add() or work() does. Call it if other producers send the jobs, such as a
-   * databaseProducer(). Safe to repeat.
+   * Makes sure that the queue exists, as the first add() or work() does. Call it if other producers send the jobs, and name its
+   * topic. Safe to repeat.
    * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, FEATURE_LEVEL, or the error of a broker group that does not answer
    */
   async register(): Promise<void> {
@@ -139,6 +165,29 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   /** Tells what has become of a job. @param job its `msgId`, or `{ dedupKey }` @returns null if there is no such job, or no longer */
   state(job: JobId): Promise<JobState | null> {
     return this.#ports.admin.jobState(this.group, this.name, job);
+  }
+
+  /** Returns a job with its whole body, as `message`, and its state. @returns null if there is no such job, or no longer */
+  get(job: JobId): Promise<FoundJob<Data> | null> {
+    return findJob(this.#ports.admin, this.group, this.#topic, job) as Promise<FoundJob<Data> | null>;
+  }
+
+  /**
+   * Waits until a job with `keepResult` has ended, in whatever way, and returns its `state` with its `result` or a `reason`.
+   * @param job the result of add(), or its `msgId` @param options `timeoutMs`, by default 30 s, and `signal`
+   * @throws LedgerError DEADLINE_EXCEEDED; BAD_REQUEST for a job without `keepResult`
+   */
+  async outcome(job: AddedJob | string, options: WaitOptions = {}): Promise<JobOutcome<Result>> {
+    const schema = typeof this.#topic === 'string' ? undefined : this.#topic.replySchema;
+    return (await awaitOutcome(this.#ports.core, wantedJobOf(job, this.name, this.group), options, schema)) as JobOutcome<Result>;
+  }
+
+  /**
+   * Resolves when no job waits, runs or waits for a retry. Delayed jobs and dead letters do not count.
+   * @param options `timeoutMs`, by default 30 s, and `signal` @throws LedgerError DEADLINE_EXCEEDED, which names what is left
+   */
+  idle(options: WaitOptions = {}): Promise<void> {
+    return untilIdle(this.#ports.core, this.name, () => this.#registered(() => this.counts()), options);
   }
 
   /** Counts the jobs in each state. */
@@ -152,7 +201,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
   }
 
   /**
-   * Starts a retry or a delayed job before its time. A delayed job enters its queue for all groups. Safe to repeat.
+   * Starts a retry, a postponed job or a delayed job before its time, and ends the rest of its key. A delayed job enters its queue for all
+   * groups. Safe to repeat.
    * @returns false if the job is in another state, or there is none
    */
   runNow(job: JobId): Promise<boolean> {
@@ -169,10 +219,19 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
 
   /**
    * Removes a job that is delayed, waits, waits for its retry, or is a dead letter. Safe to repeat.
+   * @param options `force: true` also removes a running job, whose worker then aborts its `signal`
    * @returns false if the job has ended in another way, or there is none @throws LedgerError JOB_RUNNING
    */
-  async remove(job: JobId): Promise<boolean> {
-    return (await this.#ports.admin.removeJob(this.group, this.name, job)) || this.#dead.remove(job);
+  async remove(job: JobId, options: RemoveOptions = {}): Promise<boolean> {
+    return (await this.#ports.admin.removeJob(this.group, this.name, job, options)) || this.#dead.remove(job);
+  }
+
+  /**
+   * Removes all jobs that match, as remove() does. Jobs in progress stay. Safe to repeat.
+   * @param options `state`, `tag`, `key`, `orderingKey` and `error`; `{ all: true }` empties the queue @returns `removed`, `running` and `failed`
+   */
+  removeAll(options: RemoveAllOptions = {}): Promise<RemovedJobs> {
+    return this.#ports.admin.removeJobs(this.group, this.name, options);
   }
 
   /**
@@ -191,12 +250,16 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
 
   /** Stops all workers of the group from getting jobs. Running handlers finish. @param options `forMs`; default: until resume() */
   pause(options: PauseOptions = {}): Promise<void> {
-    return this.#registered(() => this.#ports.admin.pauseGroup(this.group, options));
+    return this.#registered(() =>
+      changePause(this.#ports.core, this.name, `pause(${this.group})`, (controls) => controls.pause(this.group, options)),
+    );
   }
 
   /** Ends a pause, also one from backOff(). */
   resume(): Promise<void> {
-    return this.#registered(() => this.#ports.admin.resumeGroup(this.group));
+    return this.#registered(() =>
+      changePause(this.#ports.core, this.name, `resume(${this.group})`, (controls) => controls.resume(this.group)),
+    );
   }
 
   /** Limits all workers together, and replaces an earlier limit. @param limit `{ messages, perMs, concurrency, fair, perKey }`; null removes it */
@@ -207,6 +270,14 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
     );
   }
 
+  /**
+   * Lets the ordering keys take turns, and changes nothing else. It outlasts each limit() that does not name `fair` or `perKey`.
+   * @param fairness the limits of each key to change: `{ concurrency, messages, perMs }`; false switches fairness off
+   */
+  fair(fairness: Fairness | boolean | null = true): Promise<void> {
+    return this.#registered(() => this.#ports.admin.setGroupFairness(this.group, this.name, fairness));
+  }
+
   /** The 100 ordering keys with the most unfinished jobs, if the queue is fair or ordered by key. */
   busiestKeys(): Promise<BusyKeyList> {
     return this.#ports.admin.busiestKeys(this.group, this.name);
@@ -214,12 +285,11 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
 
   /**
    * Makes the brokers add a job at the times of a cron pattern or an interval, exactly once for each. An equal schedule changes nothing,
-   * so every process may call this at its start. @throws as admin.setSchedule()
+   * so every process may call this at its start. The job's default body is `{}`, and without a tag it goes to the handler with the
+   * schedule's name. @throws as admin.setSchedule()
    */
-  async setSchedule(name: string, schedule: JobSchedule<Body>): Promise<Schedule> {
-    if (typeof schedule?.job !== 'object') throw refused('job', 'an object with the body of the job', schedule?.job);
-    const { job, ...times } = schedule;
-    const definition = { ...times, message: { ...job, topic: this.#topic } } as ScheduleDefinition;
+  async setSchedule(name: string, schedule: JobTimes & { readonly job?: Partial<ScheduledJob<Body>> }): Promise<Schedule> {
+    const definition = scheduleDefinitionOf(schedule, this.#topic, this.group);
     return this.#registered(() => this.#ports.admin.setSchedule(name, definition));
   }
 
@@ -235,8 +305,30 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown> {
     return this.#ports.admin.removeSchedule(this.name, name);
   }
 
+  /** @internal Gives a job to another producer, once the queue is registered. @throws LedgerError BAD_REQUEST, INVALID_BODY */
+  sendWith<T>(job: object, timeoutMs: number, send: (message: AnyMessage) => Promise<T>): Promise<T> {
+    const message = copyOfJob({ ...job, topic: this.#topic } as AnyMessage);
+    const noted = withNoteProperties(message, this.name, this.group, this.#keepsResults);
+    const action = (): Promise<T> => send(noted);
+    return isNoted(noted) ? this.#registration.afterMark(timeoutMs, action) : this.#registration.after(timeoutMs, action);
+  }
+
+  #store(job: AnyMessage & AddOptions): Promise<AddedJob> {
+    let message: AnyMessage & AddOptions;
+    try {
+      message = copyOfJob(job);
+      if (this.#keepsResults || hasResultOptions(job)) message = withNoteProperties(message, this.name, this.group, this.#keepsResults);
+    } catch (error) {
+      return Promise.reject(asLedgerError(error));
+    }
+    const hasKey = message.dedupKey !== undefined || 'dedupUntil' in message;
+    const sent = hasKey ? addWithKey(this.#ports.core, this.group, message, (keyed) => this.#send(keyed)) : this.#send(message);
+    return isNoted(message) ? sent.then((result) => addedJobOf(result, message)) : sent;
+  }
+
   #send(message: AnyMessage): Promise<SendResult> {
-    return this.#registered(() => this.#producer.send(message));
+    const send = (): Promise<SendResult> => this.#producer.send(message);
+    return isNoted(message) ? this.#registration.afterMark(this.#timeoutMs, send) : this.#registered(send);
   }
 
   /** Brokers accept a send or a control for any group. The registration notices a mistyped one. */

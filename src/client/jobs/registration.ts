@@ -1,48 +1,60 @@
-import { AsyncResource } from 'node:async_hooks';
 import { LedgerError } from '../../protocol/errors.ts';
+import { topicNotFound } from '../../protocol/names.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { Op } from '../../protocol/operations.ts';
 import { type FailedGroup, groupsOf } from '../admin/every-group.ts';
 import type { ClientCore } from '../client-core.ts';
 import { PRODUCER_DEFAULTS } from '../options.ts';
 import { isUnreached, UNREACHED_PAUSE_MS } from '../pop/waiting-start.ts';
+import { type Marking, markQueue } from '../results/queue-mark.ts';
+import { HeldCalls } from './held-calls.ts';
 import { type QueueNames, registerWorkers } from './register-workers.ts';
 
-/** Time until a failed registration is tried again, with the next use of the queue. An outage ends sooner than a refusal. */
-const AGAIN_MS = { unreached: 5_000, refused: 60_000 } as const;
+/**
+ * Time until a use of the queue repeats the registration. An outage ends sooner than a refusal. One that has succeeded is repeated, too:
+ * nothing tells a sender that the group was deleted, and that its jobs are kept for no workers.
+ */
+const AGAIN_MS = { unreached: 5_000, refused: 60_000, done: 10_000 } as const;
 
-/** A call that waits for the first registration. */
-interface Held {
-  /** Monotonic ms. */
-  readonly deadlineMs: number;
-  run(): void;
-  reject(error: unknown): void;
-}
+const isMissing = (error: unknown): error is LedgerError => error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND';
 
 /**
  * Registers the workers' group of one queue, once for all handles of a client.
  *
- * The first calls wait for it: a refused group must add nothing, and a group that begins at the end must get them. After that nothing
- * waits. If a broker group has missed the registration or the topic has changed, a later call repeats it in the background.
+ * The first calls wait for it: a refused group must add nothing, and a group that begins at the end must get them. So do the first calls
+ * after the queue was deleted. Otherwise nothing waits, and a call repeats the registration in the background when that is due.
  */
 export class Registration {
+  readonly names: QueueNames;
   readonly #core: ClientCore;
-  readonly #names: QueueNames;
   /** The route of the last attempt; null until one has ended. */
   #route: TopicRoute | null = null;
+  /** Calls must wait for the next attempt. */
+  #isNeeded = true;
   /** The broker groups to which `consumeFromWhere` applies. Those that the topic gets later have only jobs for this group. */
   #firstBrokers: ReadonlySet<string> | null = null;
-  /** Monotonic ms; null: the last attempt has succeeded. */
-  #againMs: number | null = null;
+  /** The broker groups that have confirmed the registration. It holds while they are away. */
+  readonly #confirmedBy = new Set<string>();
+  /** Monotonic ms of the next repetition. */
+  #againMs = 0;
+  /** The last attempt has succeeded in all broker groups. */
+  #isComplete = false;
   #attempt: Promise<readonly FailedGroup[]> | null = null;
-  #held: Held[] = [];
+  readonly #held: HeldCalls;
+  /** Why the held calls still wait. */
+  #outage: unknown = null;
   #releasing: Promise<void> | null = null;
   #mayWork = false;
+  /** Jobs with `keepResult` or `after` were added, so each attempt also marks the queue. */
+  #needsMark = false;
+  #marking: Marking = { refusal: null, missed: [] };
   readonly #warned = new Set<string>();
 
   constructor(core: ClientCore, names: QueueNames) {
     this.#core = core;
-    this.#names = names;
+    this.names = names;
+    const late = (): unknown => this.#outage ?? core.router.unreachable(`no broker has registered job queue ${names.topic} in time`);
+    this.#held = new HeldCalls(core.io.clock, late);
   }
 
   /** Resolves when no call waits; null if none does. */
@@ -50,33 +62,51 @@ export class Registration {
     return this.#releasing;
   }
 
-  /** Runs actions in the order of the calls, once the queue is registered or cannot be. @param timeoutMs for reaching a broker */
-  after<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
-    if (this.#route !== null && this.#releasing === null) {
-      this.#refresh(this.#route);
-      return action();
-    }
-    if (this.#held.length >= PRODUCER_DEFAULTS.maxWaitingSends)
-      return Promise.reject(new LedgerError('BUSY', `${this.#held.length} jobs wait for a broker to register ${this.#names.topic}`));
-    const { promise, resolve, reject } = Promise.withResolvers<T>();
-    // Keeps the caller's span as the parent of the send.
-    const run = AsyncResource.bind(() => resolve(action()));
-    this.#held.push({ deadlineMs: this.#core.io.clock.monotonicMs() + timeoutMs, run, reject });
-    this.#releasing ??= this.#release();
-    return promise;
+  /** The topic or the group is gone. The next call makes the queue again. */
+  deleted(): void {
+    this.#isNeeded = true;
+    this.#confirmedBy.clear();
   }
 
-  /** Makes sure of the topic and the group. Broker groups that miss it cause a warning. @throws LedgerError as attempt() */
-  async #ensure(): Promise<void> {
-    if (this.#route === null) this.#warn(await this.attempt());
-    else this.#refresh(this.#route);
+  /**
+   * Runs actions in the order of the calls, once the queue is registered or cannot be. An action that finds the topic deleted runs once
+   * more, after a further registration.
+   * @param timeoutMs for reaching a broker
+   */
+  after<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
+    if (this.#isNeeded || this.#releasing !== null) return this.#hold(timeoutMs, action);
+    this.#refresh();
+    return action().catch((error: unknown) => {
+      if (!isMissing(error)) throw error;
+      this.deleted();
+      return this.#hold(timeoutMs, action);
+    });
+  }
+
+  /** Like after(), for a job with `keepResult` or `after`. The first one waits for the queue's mark, and all later calls behind it. */
+  afterMark<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
+    this.#isNeeded ||= !this.#needsMark || this.#mayLackMark();
+    this.#needsMark = true;
+    return this.after(timeoutMs, () => (this.#marking.refusal === null ? action() : Promise.reject(this.#marking.refusal)));
+  }
+
+  /** A job may go to a broker group that the topic has got since the last attempt, or that has missed it and is back. */
+  #mayLackMark(): boolean {
+    const { router } = this.#core;
+    const known = router.topic(this.names.topic)?.route;
+    if (known !== undefined && known.version !== this.#route?.version) return true;
+    return this.#marking.missed.some((name) => router.leader(name)?.ready === true);
   }
 
   /** Makes sure of the queue before a worker starts. @throws LedgerError as attempt(); NO_PERMISSION if the user may not consume it */
   async ensureForWorker(): Promise<void> {
-    await this.#ensure();
+    try {
+      this.#warn(await this.attempt());
+    } catch (error) {
+      if (this.#isNeeded || !isUnreached(error)) throw error;
+    }
     if (this.#mayWork) return;
-    const { topic, group } = this.#names;
+    const { topic, group } = this.names;
     // A pop would take a job. Ending pops needs the same permissions, and any broker answers it at once.
     await this.#core.askAny(Op.popEnd, { group, topic }).catch((error: LedgerError) => {
       if (error.code === 'NO_PERMISSION') throw error;
@@ -86,15 +116,26 @@ export class Registration {
 
   /** @returns the broker groups that missed it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND; another one if no broker group answers */
   attempt(): Promise<readonly FailedGroup[]> {
-    this.#attempt ??= this.#register().finally(() => {
+    this.#attempt ??= this.#createAndRegister().finally(() => {
       this.#attempt = null;
     });
     return this.#attempt;
   }
 
+  async #createAndRegister(): Promise<readonly FailedGroup[]> {
+    const { topic, group } = this.names;
+    try {
+      return await this.#core.router.creatingIfMissing(topic, () => this.#register());
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+      const remedy = `Check the name, or create the queue with \`ledgermq topic create ${topic} --workers ${group}\``;
+      throw new LedgerError(error.code, `${error.detail}, and these brokers create none on first use. ${remedy}`);
+    }
+  }
+
   async #register(): Promise<readonly FailedGroup[]> {
-    const { io, requestTimeoutMs } = this.#core;
-    const route = await this.#findRoute();
+    const { io, router, requestTimeoutMs } = this.#core;
+    const { route } = await router.find(this.names.topic, requestTimeoutMs);
     const brokerNames = route.placement.map(({ brokerName }) => brokerName);
     if (route.topicId !== (this.#route ?? route).topicId) this.#firstBrokers = new Set();
     const first = this.#firstBrokers ?? new Set(brokerNames);
@@ -105,61 +146,68 @@ export class Registration {
         names,
         requestTimeoutMs,
       );
-    const outcomes = [await register(true, this.#names), await register(false, { ...this.#names, consumeFromWhere: 'first' })];
+    const outcomes = [await register(true, this.names), await register(false, { ...this.names, consumeFromWhere: 'first' })];
     const failed = outcomes.flatMap((outcome) => outcome.failed);
     const unreached = failed.filter(({ error }) => isUnreached(error));
     if (unreached[0] !== undefined && unreached.length === brokerNames.length) throw unreached[0].error;
+    // The router keeps the route of a deleted topic.
+    if (failed.filter(({ error }) => isMissing(error)).length === brokerNames.length) throw topicNotFound(route.topic);
+    if (this.#needsMark) this.#marking = await markQueue(groupsOf(this.#core), brokerNames, this.names, requestTimeoutMs);
+    for (const brokerName of outcomes.flatMap(({ done }) => done)) this.#confirmedBy.add(brokerName);
     this.#firstBrokers = first;
     this.#route = route;
-    this.#againMs = failed.length === 0 ? null : io.clock.monotonicMs() + (unreached.length > 0 ? AGAIN_MS.unreached : AGAIN_MS.refused);
+    this.#isNeeded = false;
+    this.#isComplete = failed.length === 0;
+    const isRefused = this.#marking.refusal === null && unreached.length === 0 && !failed.every(({ error }) => isMissing(error));
+    this.#againMs = io.clock.monotonicMs() + (this.#isComplete ? AGAIN_MS.done : isRefused ? AGAIN_MS.refused : AGAIN_MS.unreached);
     return failed;
   }
 
-  async #findRoute(): Promise<TopicRoute> {
-    const { topic, group } = this.#names;
-    try {
-      return (await this.#core.router.findToSend(topic, this.#core.requestTimeoutMs)).route;
-    } catch (error) {
-      if (!(error instanceof LedgerError) || error.code !== 'TOPIC_NOT_FOUND') throw error;
-      const remedy = `Check the name, or create the queue with \`ledgermq topic create ${topic} --workers ${group}\``;
-      throw new LedgerError(error.code, `${error.detail}, and these brokers create none on first use. ${remedy}`);
-    }
+  #hold<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
+    const { size } = this.#held;
+    if (size >= PRODUCER_DEFAULTS.maxWaitingSends)
+      return Promise.reject(new LedgerError('BUSY', `${size} jobs wait for a broker to register ${this.names.topic}`));
+    const result = this.#held.add(timeoutMs, action);
+    this.#releasing ??= this.#release();
+    return result;
   }
 
   async #release(): Promise<void> {
-    while (this.#held.length > 0) {
+    while (this.#held.size > 0) {
       try {
-        await this.#ensure();
-        for (const { run } of this.#held.splice(0)) run();
+        this.#warn(await this.attempt());
+        if (!this.#isNeeded) this.#held.runAll();
       } catch (error) {
-        const nowMs = isUnreached(error) ? this.#core.io.clock.monotonicMs() : Number.POSITIVE_INFINITY;
-        for (const { deadlineMs, reject } of this.#held) if (deadlineMs <= nowMs) reject(error);
-        this.#held = this.#held.filter(({ deadlineMs }) => deadlineMs > nowMs);
-        if (this.#held.length > 0) await this.#core.sleep(UNREACHED_PAUSE_MS);
+        this.#outage = error;
+        if (!isUnreached(error)) this.#held.rejectAll(error);
+        else if (this.#held.size > 0) await this.#core.sleep(UNREACHED_PAUSE_MS);
       }
     }
+    this.#outage = null;
     this.#releasing = null;
   }
 
-  #refresh(registered: TopicRoute): void {
+  #refresh(): void {
     const { io, router } = this.#core;
-    const { topicId, version } = router.topic(this.#names.topic)?.route ?? registered;
-    const isDue =
-      this.#againMs === null ? topicId !== registered.topicId || version !== registered.version : io.clock.monotonicMs() >= this.#againMs;
-    if (!isDue || this.#attempt !== null) return;
-    this.#againMs = io.clock.monotonicMs() + AGAIN_MS.unreached;
+    const [known, registered] = [router.topic(this.names.topic)?.route, this.#route];
+    const hasChanged = known?.topicId !== registered?.topicId || known?.version !== registered?.version;
+    const nowMs = io.clock.monotonicMs();
+    if (this.#attempt !== null || !(nowMs >= this.#againMs || (hasChanged && this.#isComplete))) return;
+    this.#isComplete = false;
+    this.#againMs = nowMs + AGAIN_MS.unreached;
     this.attempt().then(
       (failed) => this.#warn(failed),
       // Sends and pops report an outage themselves.
-      (error: LedgerError) => isUnreached(error) || error.code === 'CLOSED' || this.#warn([{ error }]),
+      (error: LedgerError) => isUnreached(error) || error.code === 'CLOSED' || this.#warn([{ brokerName: '', error }]),
     );
   }
 
   /** Once for each cause. */
-  #warn(failed: readonly Pick<FailedGroup, 'error'>[]): void {
-    const { topic, group, consumeFromWhere } = this.#names;
+  #warn(failed: readonly FailedGroup[]): void {
+    const { topic, group, consumeFromWhere } = this.names;
     const isLast = consumeFromWhere === 'last';
-    for (const { error } of failed) {
+    for (const { brokerName, error } of failed) {
+      if (this.#confirmedBy.has(brokerName) && (isUnreached(error) || error.code === 'CLOSED')) continue;
       // A broker group learns of a new topic within moments.
       if (this.#warned.has(error.code) || error.code === 'TOPIC_NOT_FOUND') continue;
       this.#warned.add(error.code);

@@ -1,6 +1,6 @@
 import { MAX_BACK_OFF_MS } from '../../protocol/operations/group-controls.ts';
 import { Op } from '../../protocol/operations.ts';
-import { ADMIN_TIMEOUT_MS, askAll, groupsOf } from '../admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS, askAll, briefBeyond, groupsOf, warnOfMissed } from '../admin/every-group.ts';
 import { asFeatureLevel, assertEverywhere } from '../admin/group-controls.ts';
 import type { ClientCore } from '../client-core.ts';
 import { refused, word } from '../options/field.ts';
@@ -18,7 +18,7 @@ export const BACK_OFF_OPTIONS = new Shape<BackOffOptions>('options of backOff()'
 export interface BackOff {
   /** Resolves when the broker group of the message has paused. */
   readonly own: Promise<unknown>;
-  /** Call it after `own`. @throws LedgerError the error of another broker group */
+  /** Call it after `own`. @throws LedgerError the error of another broker group of the topic */
   readonly others: () => Promise<void>;
 }
 
@@ -29,10 +29,11 @@ export function backOffMsOf(wantedMs: number): number {
 }
 
 /** Pauses a consumer group in all broker groups at once. */
-export function backOff(core: ClientCore, group: string, ownBroker: string, forMs: number): BackOff {
+export function backOff(core: ClientCore, group: string, topic: string, ownBroker: string, forMs: number): BackOff {
   const request = { group, forMs };
-  const ask = (brokerName: string) =>
-    groupsOf(core).askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(asFeatureLevel);
+  const routed = [ownBroker, ...(core.router.topic(topic)?.route.placement ?? []).map(({ brokerName }) => brokerName)];
+  const port = briefBeyond(groupsOf(core), routed);
+  const ask = (brokerName: string) => port.askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(asFeatureLevel);
   const otherNames = [...core.router.brokers].map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== ownBroker);
   const asked = askAll(otherNames, ask);
   const own = ask(ownBroker);
@@ -41,7 +42,9 @@ export function backOff(core: ClientCore, group: string, ownBroker: string, forM
     const forgotten = ((await own).body.others ?? []).filter((brokerName) => !otherNames.includes(brokerName));
     const all = await Promise.all([asked, askAll(forgotten, ask)]);
     const done = all.flatMap(({ answers }) => answers.map(({ brokerName }) => brokerName));
-    assertEverywhere({ done: [ownBroker, ...done], failed: all.flatMap(({ failed }) => failed) });
+    const failed = all.flatMap((each) => each.failed);
+    assertEverywhere({ done: [ownBroker, ...done], failed: failed.filter(({ brokerName }) => routed.includes(brokerName)) });
+    warnOfMissed(core.warnings, `backOff(${group})`, failed);
   };
   return { own, others };
 }

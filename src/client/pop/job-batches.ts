@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { abandonmentOf } from '../consuming/abandonment.ts';
+import type { Expiry } from '../consuming/expiry.ts';
 import type { HandlerResult, JobContext } from '../types.ts';
 import type { JobBatchHandler, PopSettings } from './pop-settings.ts';
 import type { PoppedMessage } from './popped-message.ts';
@@ -24,6 +25,7 @@ export class JobBatches {
   readonly #clock: Clock;
   readonly #settings: Pick<PopSettings, 'batchSize' | 'batchWaitMs'>;
   readonly #handler: JobBatchHandler;
+  readonly #expiry: Expiry;
   readonly #onCapacity: (jobs: number) => void;
   readonly #running = new Set<readonly Entry[]>();
   #runningJobs = 0;
@@ -31,10 +33,11 @@ export class JobBatches {
   #timer: Timer | null = null;
   #concurrency: number;
 
-  constructor(clock: Clock, settings: PopSettings, handler: JobBatchHandler, onCapacity: (jobs: number) => void) {
+  constructor(clock: Clock, settings: PopSettings, handler: JobBatchHandler, expiry: Expiry, onCapacity: (jobs: number) => void) {
     this.#clock = clock;
     this.#settings = settings;
     this.#handler = handler;
+    this.#expiry = expiry;
     this.#onCapacity = onCapacity;
     this.#concurrency = settings.concurrency;
   }
@@ -65,9 +68,17 @@ export class JobBatches {
     for (const { job, resolve } of returned) resolve(job.giveBack());
   }
 
+  /** Leaves out the jobs that have expired, or have lost their reservation, while they waited for the others. */
   #take(): Entry[] {
     this.#clearTimer();
-    return this.#gathered.splice(0);
+    const batch: Entry[] = [];
+    for (const entry of this.#gathered.splice(0)) {
+      const { job, resolve } = entry;
+      if (job.settlement !== null) resolve(undefined);
+      else if (this.#expiry.skips(job)) resolve(job.skip());
+      else batch.push(entry);
+    }
+    return batch;
   }
 
   #clearTimer(): void {
@@ -77,7 +88,8 @@ export class JobBatches {
 
   /** The batch gets the context of its first job, whose time is over first. */
   #run(batch: readonly Entry[]): void {
-    const { context } = batch[0] as Entry;
+    const context = batch[0]?.context;
+    if (context === undefined) return;
     this.#running.add(batch);
     this.#runningJobs += batch.length;
     this.#changed();

@@ -1,7 +1,8 @@
+import type { Clock } from '../../io/clock.ts';
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { MAX_POP_RECEIPTS, type PopRangeFields, type PopReceiptFields, receiptExpiredText } from '../../protocol/operations/pops.ts';
-import { Op } from '../../protocol/operations.ts';
-import type { ClientCore } from '../client-core.ts';
+import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
+import type { Reply } from '../client-core.ts';
 
 /**
  * What an acknowledgement frees for other messages: a queue or a key in `order`, or a `place` under a limit. With it, the number of
@@ -15,6 +16,9 @@ const MAX_AWAITED_REQUESTS = 4;
 /** Called once for each message. The error is RECEIPT_EXPIRED, or that of the request: the message may be delivered again. */
 export type AckListener = (error: LedgerError | null) => void;
 
+/** Sends a request to the leader of the broker group. */
+type Ask = <O extends RequestOp>(op: O, request: Requests[O]) => Promise<Reply<O>>;
+
 /**
  * Sends acknowledgements to one broker group. Those of one turn share a request, and so do those that wait for an earlier request.
  *
@@ -26,10 +30,10 @@ export class PopAcks {
   hasRanges = false;
   /** Unless they free nothing, all are urgent. */
   frees: Freed = 'nothing';
-  readonly #core: ClientCore;
+  readonly #clock: Clock;
   readonly #group: string;
   readonly #topic: string;
-  readonly #brokerName: string;
+  readonly #ask: Ask;
   /** Not sent yet; a listener for each receipt. */
   readonly #receipts: PopReceiptFields[] = [];
   readonly #listeners: AckListener[] = [];
@@ -38,11 +42,11 @@ export class PopAcks {
   #isDue = false;
   readonly #requests = new Set<Promise<void>>();
 
-  constructor(core: ClientCore, group: string, topic: string, brokerName: string) {
-    this.#core = core;
+  constructor(clock: Clock, group: string, topic: string, ask: Ask) {
+    this.#clock = clock;
     this.#group = group;
     this.#topic = topic;
-    this.#brokerName = brokerName;
+    this.#ask = ask;
   }
 
   /** For an acknowledgement that a program awaits. @throws LedgerError as in AckListener */
@@ -56,7 +60,7 @@ export class PopAcks {
     this.#listeners.push(listener);
     if (this.#isDue) return;
     this.#isDue = true;
-    this.#core.io.clock.defer(() => {
+    this.#clock.defer(() => {
       this.#isDue = false;
       this.send();
     });
@@ -99,14 +103,14 @@ export class PopAcks {
   /** @returns the errors, at the positions of their receipts */
   async #askRanges(receipts: readonly PopReceiptFields[], isUrgent: boolean): Promise<(LedgerError | null)[]> {
     const request = { group: this.#group, topic: this.#topic, ranges: rangesOf(receipts), mayWait: !isUrgent };
-    const { body } = await this.#core.askLeader(this.#brokerName, Op.popAckRanges, request);
+    const { body } = await this.#ask(Op.popAckRanges, request);
     const errors: LedgerError[] = [];
     for (const at of body.expired) errors[at] = new LedgerError('RECEIPT_EXPIRED', this.#expiredText(receipts[at]));
     return errors;
   }
 
   async #askSingly(receipts: readonly PopReceiptFields[]): Promise<(LedgerError | null)[]> {
-    const { body } = await this.#core.askLeader(this.#brokerName, Op.popAck, { group: this.#group, topic: this.#topic, receipts });
+    const { body } = await this.#ask(Op.popAck, { group: this.#group, topic: this.#topic, receipts });
     return body.errors.map((error, at) => (error === 0 ? null : new LedgerError(errorCodeOf(error), this.#expiredText(receipts[at]))));
   }
 

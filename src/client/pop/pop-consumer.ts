@@ -3,7 +3,7 @@ import type { ControlsPush } from '../../protocol/operations/group-controls.ts';
 import type { PopConsumerKind } from '../../protocol/operations/pops.ts';
 import { closingFor, waitedFor } from '../callbacks.ts';
 import type { ClientCore } from '../client-core.ts';
-import { withErrorReports } from '../consuming/error-reports.ts';
+import { errorReporter, withErrorReports } from '../consuming/error-reports.ts';
 import { Expiry } from '../consuming/expiry.ts';
 import { failedAttempt, NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
 import { type MessageFilter, pullFilter, tagNames } from '../consuming/message-filter.ts';
@@ -11,8 +11,11 @@ import { Pauses, type Topics } from '../consuming/pauses.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { guarded } from '../notify.ts';
 import { bodyErrorOf, guardedOnError, Recipient } from '../recipient.ts';
+import { NotedJobs } from '../results/noted-jobs.ts';
+import { ReceiptNotes } from '../results/receipt-notes.ts';
 import type { ErrorListener, Handler, HandlerStatistics, JobContext } from '../types.ts';
 import { JobBatches } from './job-batches.ts';
+import { Patience } from './patience.ts';
 import { PopFetcher } from './pop-fetcher.ts';
 import { PopHandlers } from './pop-handlers.ts';
 import { type JobHandler, POP_CONSUMER_OPTIONS, type PopConsumerOptions, type PopSettings, popSettings } from './pop-settings.ts';
@@ -47,6 +50,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #turns: PopTurns;
   readonly #pauses: Pauses;
   readonly #expiry: Expiry;
+  readonly #patience: Patience;
   readonly #recipient: Recipient;
   /** The program's onError, which tells no requester. */
   readonly #onError: ErrorListener;
@@ -68,15 +72,18 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     };
     this.#pauses = new Pauses(settings.filters.keys());
     const { group, batchHandler } = settings;
+    this.#patience = new Patience(clock, settings.invisibleMs);
+    this.#expiry = new Expiry(core, group, settings.onExpired);
     const setCapacity = (jobs: number): void => this.#handlers.setConcurrency(jobs);
-    this.#batches = batchHandler === undefined ? null : new JobBatches(clock, settings, waitedFor(core, this, batchHandler), setCapacity);
+    this.#batches =
+      batchHandler === undefined ? null : new JobBatches(clock, settings, waitedFor(core, this, batchHandler), this.#expiry, setCapacity);
+    const noted = new NotedJobs(core, group, this.#settings.onError);
     const handler = this.#jobHandler();
     this.#hasHandler = handler !== undefined;
     const plain: Handler<readonly ReceivedMessage[]> = (messages, context) =>
       handler?.(messages[0] as PoppedMessage, context as JobContext);
-    this.#expiry = new Expiry(core, group, settings.onExpired);
     const traced = core.tracing?.traced(plain, group) ?? plain;
-    this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, traced), this.#expiry);
+    this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, noted.around(traced)), this.#expiry);
     this.#fetcher = new PopFetcher(core, this.#settings, this.#handlers, {
       pop: (source, maxMessages, waitMs) => this.#pop(source, maxMessages, waitMs, 'handler'),
       isPaused: (topic) => this.#pauses.has(topic),
@@ -84,7 +91,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#turns = new PopTurns(core, {
       pop: async (source, maxMessages, waitMs) => {
         const popped = await this.#pop(source, maxMessages, waitMs, 'manual');
-        return popped === null || settings.typedTopics === null ? popped : this.#withoutInvalid(popped);
+        return popped && noted.runnable(settings.typedTopics === null ? popped : await this.#withoutInvalid(popped));
       },
       isClosed: () => this.#closed,
       onError: this.#onError,
@@ -99,7 +106,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     const batches = this.#batches;
     if (batches !== null) return checked((job, context) => batches.add(job, context));
     if (handlers === undefined) return handler && checked(handler);
-    return byTag(new Map(Object.entries(handlers).map(([tag, each]) => [tag, checked(each)])), this.#core.router.logTimes, this.#onError);
+    const ofTags = new Map(Object.entries(handlers).map(([tag, each]) => [tag, checked(each)]));
+    return byTag(ofTags, this.#core.router.logTimes, this.#onError, errorReporter(this.#core, this.#settings.group));
   }
 
   /** Maximum number of handlers that run at the same time. */
@@ -194,9 +202,10 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
     await this.#endPops();
     await this.#core.within(this.#handlers.idle(), this.#settings.releaseTimeoutMs);
+    this.#patience.end();
     this.#handlers.abandon();
     await this.#handlers.idle();
-    await Promise.all(this.#allSources().map((source) => source.receipts.acks.settled()));
+    await Promise.all(this.#allSources().flatMap(({ receipts }) => [receipts.acks.settled(), receipts.notes?.settled()]));
     this.#core.onClosed(this);
   }
 
@@ -263,12 +272,14 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   }
 
   #newSource(topic: string, filter: MessageFilter | null, brokerName: string): PopSource {
-    const { group, maxBytes, invisibleMs, waitMs, consumeFromWhere, ordered, isByKey, maxAttempts, onError } = this.#settings;
+    const { group, maxBytes, invisibleMs, waitMs, consumeFromWhere, ordered, isByKey, ofTags, onError } = this.#settings;
+    // The brokers don't know the tags. The worker gives up a job whose tag has fewer attempts.
+    const maxAttempts = Math.max(...[this.#settings, ...ofTags.values()].map((each) => each.maxAttempts));
     // If the topic was extended to another broker group, start at the first message there: all of them were also sent to this consumer
     // group.
     const from = this.#sources.has(topic) ? 'first' : (consumeFromWhere ?? 'last');
     const bounds = { maxBytes, invisibleMs, waitMs, from, young: consumeFromWhere === undefined, ordered, isByKey, maxAttempts };
-    return new PopSource(
+    const source = new PopSource(
       this.#core,
       brokerName,
       { group, topic, queueId: -1, ...bounds, ...pullFilter(filter), ...tagNames([filter]) },
@@ -277,6 +288,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       this.#expiry,
       this.#recipient,
     );
+    source.receipts.patience = this.#patience;
+    source.receipts.notes = new ReceiptNotes(this.#core, { group, topic, brokerName }, source.receipts, onError);
+    return source;
   }
 
   /** Pops from one source. Messages that arrive after close() are given back. */

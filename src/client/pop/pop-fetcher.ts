@@ -4,15 +4,10 @@ import { AHEAD_MS } from './fetch-ahead.ts';
 import { IdlePause } from './idle-pause.ts';
 import type { PopHandlers } from './pop-handlers.ts';
 import type { PopSettings } from './pop-settings.ts';
+import { MAX_POPS, NEAR_POPS, PopShares } from './pop-shares.ts';
 import type { PopSource } from './pop-source.ts';
 import { PoppedMessage } from './popped-message.ts';
 
-/** Unanswered pops of one source: one for each write group that a leader has in flight, and one for its open group. */
-const MAX_POPS = 4;
-/** The same if pops wait this long before they are served: other workers have enough at the leader, or messages are few. */
-const FEW_POPS = { count: 2, afterMs: AHEAD_MS / 2 } as const;
-/** The same for a backlog under a limit. Nothing is fetched ahead then, so each handler that ends must pop at once. */
-const MAX_LIMITED_POPS = 16;
 /** A pop that gets all it asked for indicates a backlog. A pop for one message would always do so. */
 const MIN_SHARE = 2;
 /** A full pop that took long indicates no backlog, but this many in a row do: the broker may be distant or slow. */
@@ -37,8 +32,7 @@ interface Feed {
   pops: number;
   asked: number;
   claimed: number;
-  /** Number of waiting pops that share the free handlers. */
-  shares: number;
+  readonly shares: PopShares;
   /** Waiting pops that were full since any pop was not. */
   fullPops: number;
   /** It pauses after a pop that has failed, or that the broker did not hold. */
@@ -56,7 +50,7 @@ interface NextPop {
  *
  *  - `idle`: one pop waits at the broker, for the free handlers.
  *  - `steady`: messages arrive. Several pops wait and share the free handlers, so that one is still there while the others are being
- *    served. The leader can then take each message in the write group of its send.
+ *    served (pop-shares.ts). The leader can then take each message in the write group of its send.
  *  - `backlog`: the last pop was full at once, or many were full. Pops do not wait, and sources with a backlog take turns.
  *
  * Quick handlers also get messages ahead (fetch-ahead.ts). A pop that asks for those waits only briefly: messages that come later may be
@@ -95,7 +89,7 @@ export class PopFetcher {
         pops: 0,
         asked: 0,
         claimed: 0,
-        shares: MAX_POPS,
+        shares: new PopShares(),
         fullPops: 0,
         isResting: false,
         failures: 0,
@@ -135,18 +129,30 @@ export class PopFetcher {
 
   #mayPop({ source, flow, pops, shares, isResting }: Feed): boolean {
     const { ordered } = this.#settings;
-    const maxPops = flow !== 'backlog' ? shares : source.receipts.acks.frees === 'place' ? MAX_LIMITED_POPS : MAX_POPS;
+    // Under a limit nothing is fetched ahead, so each handler that ends must pop at once.
+    const maxPops = flow !== 'backlog' ? shares.count : source.receipts.acks.frees === 'place' ? MAX_POPS : NEAR_POPS;
     if (isResting || pops >= (flow === 'idle' || ordered ? 1 : maxPops)) return false;
     return (ordered ? this.#handlers.freeHandlers : this.#handlers.wanted) > this.#claimed;
   }
 
   /** @param backlogs number of sources that have one */
-  #nextOfBacklog({ asked, claimed, pops }: Feed, backlogs: number): NextPop {
+  #nextOfBacklog(feed: Feed, backlogs: number): NextPop {
+    const { asked, claimed, pops } = feed;
     const { wanted, free } = this.#handlers;
     const room = wanted - asked - (this.#claimed - claimed);
     // Few large pops cost less than many small ones.
-    const isSmall = pops > 0 && asked >= free && room < wanted / MAX_POPS;
-    return { count: isSmall ? 0 : Math.min(Math.ceil(wanted / backlogs), room), waitMs: 0 };
+    const isSmall = pops > 0 && asked >= free && room < wanted / NEAR_POPS;
+    return { count: isSmall ? 0 : Math.min(Math.ceil(wanted / backlogs), room, this.#restOfShare(feed, backlogs)), waitMs: 0 };
+  }
+
+  /**
+   * A leader shares out handlers only among its own keys. In a fair group, the source with the slowest jobs would collect all handlers
+   * by taking turns, so each backlog gets an equal share. A consumer cannot tell fairness from other limits, to which this does no harm.
+   */
+  #restOfShare({ source, asked }: Feed, backlogs: number): number {
+    if (backlogs === 1 || source.receipts.acks.frees !== 'place' || this.#settings.ordered) return Number.POSITIVE_INFINITY;
+    const handlers = this.#handlers;
+    return Math.ceil((handlers.held() + handlers.wanted) / backlogs) - handlers.held(source) - asked;
   }
 
   /** @param flowing number of sources that are not idle */
@@ -158,7 +164,7 @@ export class PopFetcher {
     const ahead = Math.floor((this.#handlers.wanted - free) / flowing);
     // At a low rate, the free handlers are enough, and a brief wait would end in vain.
     const all = ahead > free ? free + ahead : free;
-    const count = Math.min(all - asked, Math.max(MIN_SHARE, Math.ceil(all / shares)));
+    const count = Math.min(all - asked, Math.max(MIN_SHARE, Math.ceil(all / shares.count)));
     return { count, waitMs: asked + count > free ? Math.min(waitMs, AHEAD_MS) : waitMs };
   }
 
@@ -198,8 +204,7 @@ export class PopFetcher {
   async #popWaiting(feed: Feed, count: number, waitMs: number): Promise<void> {
     const askedMs = this.#core.io.clock.monotonicMs();
     const popped = await this.#ports.pop(feed.source, count, waitMs);
-    const hasWaited = this.#core.io.clock.monotonicMs() - askedMs >= FEW_POPS.afterMs;
-    feed.shares = hasWaited ? FEW_POPS.count : MAX_POPS;
+    const hasWaited = feed.shares.answered(this.#core.io.clock.monotonicMs() - askedMs, feed.source.tripMs);
     const isFull = popped !== null && this.#isFull(popped, count);
     feed.fullPops = isFull ? feed.fullPops + 1 : 0;
     if (popped === null) {

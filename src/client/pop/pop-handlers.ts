@@ -12,10 +12,12 @@ import { AHEAD_MS, FetchAhead } from './fetch-ahead.ts';
 import { type CallResult, PopOutcomes } from './pop-outcomes.ts';
 import type { PopSettings } from './pop-settings.ts';
 import type { PoppedMessage } from './popped-message.ts';
+import { Renewal } from './renewal.ts';
+import { attemptSettingsOf } from './tag-options.ts';
 import { WorkerContext } from './worker-context.ts';
 
-/** The invisible time is renewed each time this fraction of it has passed and the handler still runs. */
-const RENEW_AT = 0.5;
+/** A reservation is renewed each time this fraction of it has passed. The rest is the longest outage that a running job survives. */
+const RENEW_AT = 1 / 3;
 /** Messages that no handler has started after this time are returned, so that idle consumers can have them. */
 const MAX_HOLD_MS = 1_000;
 /** Maximum number of handler calls before the event loop serves sockets and timers. */
@@ -27,6 +29,7 @@ const SUCCESS: CallResult = { failed: false, error: null };
 /** The messages of one pop. */
 interface Delivery {
   readonly topic: string;
+  readonly brokerName: string;
   /** Token of the log entry that made the delivery: a later one has a higher token. */
   readonly fencingToken: number;
   readonly sizeBytes: number;
@@ -40,6 +43,8 @@ interface Delivery {
   readonly arrivedMs: number;
   /** Time of the next renewal, monotonic ms. */
   renewMs: number;
+  /** null until the first one is due. */
+  renewal: Renewal | null;
   /** Time at which the messages that still wait are returned. */
   readonly returnMs: number;
   timer: Timer | null;
@@ -68,7 +73,8 @@ export class PopHandlers {
   readonly #signals = new CallSignals();
   readonly #closings = new CallSignals();
   readonly #timings: HandlerTimings;
-  readonly #timeouts: ConsumeTimeouts<Call>;
+  /** By their duration: tags can have their own. */
+  readonly #timeouts = new Map<number, ConsumeTimeouts<Call>>();
   /** null: no rate limit. */
   readonly #rate: RateLimit | null;
   #concurrency: number;
@@ -92,7 +98,7 @@ export class PopHandlers {
 
   /** @param handler called with one message at a time */
   constructor({ clock, random }: ClientIo, settings: PopSettings, handler: Handler<readonly ReceivedMessage[]>, expiry: Expiry) {
-    const { concurrency, invisibleMs, consumeTimeoutMs, maxMessagesPerSecond } = settings;
+    const { concurrency, invisibleMs, ofTags, maxMessagesPerSecond } = settings;
     this.#clock = clock;
     this.#settings = settings;
     this.#handler = handler;
@@ -101,7 +107,8 @@ export class PopHandlers {
     this.#ahead = new FetchAhead(invisibleMs);
     this.#outcomes = new PopOutcomes(random, settings, () => this.#notifyIdle());
     this.#timings = new HandlerTimings(clock, settings);
-    this.#timeouts = new ConsumeTimeouts(clock, consumeTimeoutMs, (call) => this.#timedOut(call));
+    for (const { consumeTimeoutMs: ms } of [settings, ...ofTags.values()])
+      this.#timeouts.set(ms, new ConsumeTimeouts(clock, ms, (call) => this.#timedOut(call, ms)));
     this.#rate = maxMessagesPerSecond === 0 ? null : new RateLimit(clock, maxMessagesPerSecond, () => this.#start());
   }
 
@@ -139,6 +146,15 @@ export class PopHandlers {
     const missing = free + ahead;
     // Few large pops cost less than many small ones.
     return free > 0 || missing > ahead / 2 ? Math.min(missing, this.#allowed) : 0;
+  }
+
+  /** Number of messages that wait or run: all, or those of one topic in one broker group. */
+  held(from?: Pick<Delivery, 'topic' | 'brokerName'>): number {
+    if (from === undefined) return this.#waiting + this.#running;
+    let held = 0;
+    for (const { topic, brokerName, waiting, running } of this.#open)
+      if (topic === from.topic && brokerName === from.brokerName) held += waiting.length + running.size;
+    return held;
   }
 
   get #aheadMessages(): number {
@@ -190,6 +206,7 @@ export class PopHandlers {
     const nowMs = this.#clock.monotonicMs();
     const delivery: Delivery = {
       topic: first.queue.topic,
+      brokerName: first.queue.brokerName,
       fencingToken: first.receipt.checkpoint,
       sizeBytes: messages.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
       waiting: messages.toReversed(),
@@ -198,6 +215,7 @@ export class PopHandlers {
       running: new Set(),
       arrivedMs: nowMs,
       renewMs: nowMs + renewAfterMs,
+      renewal: null,
       returnMs: nowMs + Math.max(Math.min(holdMs, renewAfterMs), first.delivery.rateCostMs),
       timer: null,
     };
@@ -236,7 +254,7 @@ export class PopHandlers {
   /** After close(): returns the messages of handlers that still run, without counting an attempt. Their results no longer count. */
   abandon(): void {
     this.#timings.close();
-    this.#timeouts.close();
+    for (const timeouts of this.#timeouts.values()) timeouts.close();
     for (const delivery of this.#open) {
       for (const { popped } of delivery.running) this.#outcomes.interrupt(popped);
       for (const { context } of delivery.running) context.abandon();
@@ -332,7 +350,7 @@ export class PopHandlers {
       return;
     }
     this.#timings.running(call);
-    this.#timeouts.watch(call);
+    this.#limitTime(call);
     outcome.then(
       (returned) => this.#ended(call, resultOf(returned)),
       (error: unknown) => this.#ended(call, { failed: true, error }),
@@ -342,7 +360,7 @@ export class PopHandlers {
   #ended(call: Call, result: CallResult): void {
     const counts = call.delivery.running.has(call);
     this.#timings.end(call, result.failed || !counts);
-    this.#timeouts.forget(call);
+    this.#timeoutsOf(call)?.forget(call);
     call.context.end();
     if (!counts) return;
     const { endedMs } = this.#timings;
@@ -350,9 +368,25 @@ export class PopHandlers {
     this.#settle(call, result);
   }
 
+  /** The time limit begins behind the look at earlier jobs. Otherwise an outage of their broker group would use up this job's attempts. */
+  #limitTime(call: Call): void {
+    const { delivery, popped } = call;
+    if (popped.look === null) this.#timeoutsOf(call)?.watch(call);
+    else
+      popped.look.then(
+        (mayRun) => mayRun && delivery.running.has(call) && this.#timeoutsOf(call)?.watch(call),
+        // The call fails with that error.
+        () => undefined,
+      );
+  }
+
+  #timeoutsOf({ popped }: Call): ConsumeTimeouts<Call> | undefined {
+    return this.#timeouts.get(attemptSettingsOf(this.#settings, popped).consumeTimeoutMs);
+  }
+
   /** The attempt has failed. Its handler may never end, so it no longer counts towards the concurrency. */
-  #timedOut(call: Call): void {
-    const error = timedOut(this.#settings.consumeTimeoutMs);
+  #timedOut(call: Call, timeoutMs: number): void {
+    const error = timedOut(timeoutMs);
     call.context.abandon(error);
     this.#settle(call, { failed: true, error });
   }
@@ -400,9 +434,16 @@ export class PopHandlers {
 
   #renew(delivery: Delivery, nowMs: number): void {
     delivery.renewMs = nowMs + this.#settings.invisibleMs * RENEW_AT;
-    for (const { popped, context } of delivery.running) this.#outcomes.renew(popped, (error) => context.abort(error));
-    // If another consumer got the messages that wait behind an ordered one, they would overtake it.
-    for (const popped of delivery.waiting) this.#outcomes.renew(popped);
+    delivery.renewal ??= new Renewal(this.#clock, this.#settings.invisibleMs, delivery.arrivedMs, {
+      // If another consumer got the messages that wait behind an ordered one, they would overtake it.
+      held: () => [...Array.from(delivery.running, ({ popped }) => popped), ...delivery.waiting],
+      worker: () => (this.#closed ? 'closing' : 'open'),
+      onLost: (popped, error) => {
+        for (const call of delivery.running) if (call.popped === popped) call.context.abort(error);
+      },
+      onError: this.#settings.onError,
+    });
+    this.#outcomes.track(delivery.renewal.renew());
   }
 
   /** Returns the messages of a delivery that no handler has started. */

@@ -9,6 +9,7 @@ import type { AckListener } from './pop-acks.ts';
 import type { PopSettings } from './pop-settings.ts';
 import type { PoppedDelivery } from './popped-delivery.ts';
 import { PoppedMessage } from './popped-message.ts';
+import { attemptSettingsOf } from './tag-options.ts';
 
 /** The delay of a popped message is a time, and the client does not know the levels that a broker group has set. */
 const DELAY_LEVELS_MS = parseDelayLevels(DEFAULT_DELAY_LEVELS) as readonly number[];
@@ -44,7 +45,7 @@ export class PopOutcomes {
    */
   settle(popped: PoppedMessage, context: HandlerContext, { failed, error }: CallResult, isClosing: boolean): number | null {
     const { onError } = this.#settings;
-    const maxAttempts = popped.delivery.controls?.maxAttempts ?? this.#settings.maxAttempts;
+    const maxAttempts = popped.delivery.controls?.maxAttempts ?? attemptSettingsOf(this.#settings, popped).maxAttempts;
     if (failed || context.ackIndex !== null) context.check(onError);
     const isDone = context.ackIndex === null ? !failed : context.ackIndex >= 0;
     const retry = isDone ? null : context.retryRequest(error);
@@ -52,7 +53,7 @@ export class PopOutcomes {
     if (failed) onError(error, failedAttempt([popped], context.attempt, popped.settlement?.isDone ?? isLast));
     const { settlement, delivery } = popped;
     if (settlement !== null) {
-      this.#track(settlement.answered);
+      this.track(settlement.answered);
       return settlement.isDone ? null : 0;
     }
     if (retry === null) {
@@ -60,57 +61,44 @@ export class PopOutcomes {
       return null;
     }
     const delayMs = this.#delayMs(popped, retry);
-    if (isLast) this.#track(this.#deadLetter(popped, error, delayMs));
-    else this.#track(isClosing ? delivery.giveBack() : delivery.fail(delayMs, error));
+    if (isLast) this.track(this.#deadLetter(popped, error, delayMs));
+    else this.track(isClosing ? delivery.giveBack() : delivery.fail(delayMs, error));
     return isLast || isClosing ? 0 : delayMs;
   }
 
   /** Acknowledges a message without an attempt. */
   skip({ settlement, delivery }: PoppedMessage): void {
     if (settlement === null) this.#finish(delivery);
-    else this.#track(settlement.answered);
+    else this.track(settlement.answered);
   }
 
   /** Returns a message whose handler still runs, without counting an attempt. */
   interrupt({ settlement, delivery }: PoppedMessage): void {
-    this.#track(settlement?.answered ?? delivery.giveBack());
+    this.track(settlement?.answered ?? delivery.giveBack());
   }
 
   /** Returns messages of one pop that no handler has started. */
   giveBack(messages: readonly PoppedMessage[], invisibleMs = 0): void {
-    if (messages.length > 0) this.#track(PoppedMessage.giveBackAll(messages, invisibleMs));
-  }
-
-  /** Keeps a message invisible for another invisibleMs. @param onLost called if it is too late: another consumer may have the message */
-  renew(popped: PoppedMessage, onLost: (error: LedgerError) => void = () => undefined): void {
-    if (popped.settlement !== null) return;
-    const renewed = popped.delivery.changeInvisibleTime(this.#settings.invisibleMs, 'working').catch((error: LedgerError) => {
-      if (error.code === 'RECEIPT_EXPIRED') {
-        popped.settlement ??= { isDone: false, answered: Promise.resolve() };
-        onLost(error);
-      }
-      throw error;
-    });
-    this.#track(renewed);
+    if (messages.length > 0) this.track(PoppedMessage.giveBackAll(messages, invisibleMs));
   }
 
   /** Reports that the handler of a message begins, and that no other runs. @returns whether the broker has confirmed it */
   isolate({ delivery }: PoppedMessage): Promise<boolean> {
     const reported = delivery.changeInvisibleTime(this.#settings.invisibleMs, 'isolated');
-    this.#track(reported);
+    this.track(reported);
     return reported.then(
       () => true,
       () => false,
     );
   }
 
-  #delayMs({ attempts, delivery }: PoppedMessage, { delayMs, delayLevel, suspendMs }: RetryRequest): number {
+  #delayMs(popped: PoppedMessage, { delayMs, delayLevel, suspendMs }: RetryRequest): number {
     if (delayMs !== null) return delayMs;
     if (suspendMs !== null && this.#settings.ordered) return Math.round(suspendedMs(suspendMs));
     if (delayLevel > 0) return DELAY_LEVELS_MS[Math.min(delayLevel, DELAY_LEVELS_MS.length) - 1] as number;
-    return (
-      retryDelayOf(delivery.controls ?? {}, attempts + 1) ?? Math.round(backoffMs(this.#settings.retryBackoff, attempts, this.#random))
-    );
+    const { attempts, delivery } = popped;
+    const { retryBackoff } = attemptSettingsOf(this.#settings, popped);
+    return retryDelayOf(delivery.controls ?? {}, attempts + 1) ?? Math.round(backoffMs(retryBackoff, attempts, this.#random));
   }
 
   /** A broker of an older release makes the dead letter itself, without a reason, when the delay after the last attempt has ended. */
@@ -130,7 +118,8 @@ export class PopOutcomes {
 
   readonly #acknowledged: AckListener = (error) => (error === null ? this.#answered() : this.#refused(error));
 
-  #track(request: Promise<void>): void {
+  /** Counts a request until it is answered, and reports its failure. */
+  track(request: Promise<void>): void {
     this.#unanswered++;
     request.then(this.#answered, this.#refused);
   }

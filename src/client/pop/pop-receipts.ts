@@ -1,14 +1,21 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import type { ControlsNotice } from '../../protocol/operations/group-controls.ts';
-import type { PopChangeRequest, PopReceiptFields } from '../../protocol/operations/pops.ts';
-import { Op } from '../../protocol/operations.ts';
+import { type PopChangeRequest, type PopReceiptFields, type PopRenewRequest, receiptExpiredText } from '../../protocol/operations/pops.ts';
+import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
 import { asFeatureLevel } from '../admin/group-controls.ts';
-import type { ClientCore } from '../client-core.ts';
+import type { ClientCore, Reply } from '../client-core.ts';
+import type { ReceiptNotes } from '../results/receipt-notes.ts';
 import { type BackOff, backOff } from './back-off.ts';
+import type { Patience } from './patience.ts';
 import { PopAcks } from './pop-acks.ts';
 
 /** The requests about messages that were popped from one broker group. */
 export class PopReceipts {
   readonly acks: PopAcks;
+  /** null: requests end after requestTimeoutMs. A gateway leaves further attempts to its clients. */
+  patience: Patience | null = null;
+  /** null: the consumer does not know notes, like those of a gateway. */
+  notes: ReceiptNotes | null = null;
   readonly #core: ClientCore;
   readonly #group: string;
   readonly #topic: string;
@@ -17,7 +24,7 @@ export class PopReceipts {
 
   /** @param isOrdered the consumer asks for an order, by queue or by key */
   constructor(core: ClientCore, group: string, topic: string, brokerName: string, isOrdered = false) {
-    this.acks = new PopAcks(core, group, topic, brokerName);
+    this.acks = new PopAcks(core.io.clock, group, topic, (op, request) => this.ask(op, request));
     this.#core = core;
     this.#group = group;
     this.#topic = topic;
@@ -25,15 +32,43 @@ export class PopReceipts {
     this.#isOrdered = isOrdered;
   }
 
+  /** Sends a request about popped messages, and repeats it for as long as their reservation can last. @throws LedgerError */
+  ask<O extends RequestOp>(op: O, request: Requests[O]): Promise<Reply<O>> {
+    return this.#core.askLeader(this.#brokerName, op, request, undefined, this.patience?.options());
+  }
+
+  expiredError(receipt: PopReceiptFields): LedgerError {
+    return new LedgerError('RECEIPT_EXPIRED', receiptExpiredText({ topic: this.#topic, ...receipt }));
+  }
+
+  /**
+   * Keeps a checkpoint invisible for a worker.
+   * @returns those of the offsets that it does not have any more; undefined: the broker has an older release, and does not tell
+   * @throws LedgerError RECEIPT_EXPIRED if it has none of them; UNKNOWN_OPERATION or FEATURE_LEVEL below feature level 8
+   */
+  async renew(
+    renewal: Pick<PopRenewRequest, 'queueId' | 'checkpoint' | 'offsets' | 'invisibleMs' | 'worker'>,
+  ): Promise<readonly number[] | undefined> {
+    const { body } = await this.ask(Op.popRenew, {
+      group: this.#group,
+      topic: this.#topic,
+      ...renewal,
+      consumer: 0,
+      isHeard: true,
+      ageMs: 0,
+    });
+    return body.lost;
+  }
+
   backOff(forMs: number): BackOff {
-    return backOff(this.#core, this.#group, this.#brokerName, forMs);
+    return backOff(this.#core, this.#group, this.#topic, this.#brokerName, forMs);
   }
 
   /** Returns the message without counting an attempt, and lets its key rest. @throws LedgerError RECEIPT_EXPIRED, FEATURE_LEVEL */
   async backOffKey({ queueId, offset, checkpoint }: PopReceiptFields, forMs: number, controls?: ControlsNotice): Promise<void> {
     const [group, topic] = [this.#group, this.#topic];
     const request = { group, topic, queueId, checkpoint, offset, forMs };
-    const { body } = await this.#core.askLeader(this.#brokerName, Op.popBackOff, request).catch(asFeatureLevel);
+    const { body } = await this.ask(Op.popBackOff, request).catch(asFeatureLevel);
     // With an order, the message itself holds its key back.
     if (body.isFair || this.#isOrdered || controls?.order !== undefined) return;
     const text = `backOff() for a key delayed only one job, because group ${group} is not fair on ${topic}; call limit({ fair: true })`;
@@ -66,8 +101,15 @@ export class PopReceipts {
       ...(state !== undefined && { state }),
       ...(reason !== undefined && { reason, member: this.#core.clientId }),
     };
-    const { body } = await this.#core.askLeader(this.#brokerName, Op.popChange, request);
+    const { body } = await this.ask(Op.popChange, request);
+    if (begun && state === undefined) this.patience?.reserved(invisibleMs);
     return { queueId, offset, checkpoint: body.checkpoint };
+  }
+
+  /** Returns a job that waits for others, without counting an attempt. @throws LedgerError RECEIPT_EXPIRED */
+  async wait({ queueId, offset, checkpoint }: PopReceiptFields, invisibleMs: number): Promise<void> {
+    const place = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset };
+    await this.ask(Op.popChange, { ...place, invisibleMs, begun: false, isWaiting: true });
   }
 
   /** Makes the message a dead letter of the group. Parameters as in PoppedDelivery. @throws LedgerError RECEIPT_EXPIRED */
@@ -75,7 +117,7 @@ export class PopReceipts {
     const place = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset };
     const why = reason !== undefined && { reason, member: this.#core.clientId };
     const request = { ...place, ...(attempts !== undefined && { attempts }), ...why };
-    await this.#core.askLeader(this.#brokerName, Op.popDeadLetter, request);
+    await this.ask(Op.popDeadLetter, request);
   }
 
   /**
@@ -86,7 +128,7 @@ export class PopReceipts {
   async giveBack({ queueId, offset, checkpoint }: PopReceiptFields, endOffset: number, invisibleMs: number): Promise<number> {
     const named = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset, invisibleMs, begun: false };
     const request = endOffset === offset + 1 ? named : { ...named, count: endOffset - offset };
-    const { body } = await this.#core.askLeader(this.#brokerName, Op.popChange, request);
+    const { body } = await this.ask(Op.popChange, request);
     return offset + (body.count ?? 1);
   }
 }

@@ -14,6 +14,7 @@ import type { TypedTopics } from '../recipient.ts';
 import type { DataOf, ReplyBodyOf, TypedTopic } from '../typed/typed-topic.ts';
 import type { ErrorListener, Handler, HandlerResult, JobContext, SlowHandler } from '../types.ts';
 import type { PoppedMessage } from './popped-message.ts';
+import { type AttemptSettings, POP_ATTEMPTS, TAG_HANDLER, type TagOptions } from './tag-options.ts';
 
 /** The upper limit of the brokers, so that a crash cannot hide a message forever. */
 const MAX_INVISIBLE_MS = 12 * 3_600_000;
@@ -25,6 +26,10 @@ const MAX_BATCH_WAIT_MS = 60_000;
 export type JobHandler<Data = unknown, Reply = unknown> = (job: PoppedMessage<Data, Reply>, context: JobContext) => HandlerResult;
 /** A handler for each tag. */
 export type JobHandlers<Data = unknown, Reply = unknown> = Readonly<Record<string, JobHandler<Data, Reply>>>;
+/** A handler for each tag, alone or with options that replace those of the worker. */
+export type TagHandlers<Data = unknown, Reply = unknown> = Readonly<
+  Record<string, JobHandler<Data, Reply> | (TagOptions & { readonly handler: JobHandler<Data, Reply> })>
+>;
 /**
  * Handles several jobs. All succeed if it returns, and all fail if it throws. For single results, return `Promise.allSettled()` with one
  * promise for each job. The context is that of the first job.
@@ -99,11 +104,10 @@ export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
   'pop consumer options',
   {
     ...COMMON_CONSUMER_FIELDS,
-    // Brokers count the attempts of a pop in 16 bits.
-    maxAttempts: whole(1, 0xffff, 'attempts'),
+    maxAttempts: POP_ATTEMPTS,
     ordered,
     handler: callable(),
-    handlers: recordOf(callable(), 'functions by tag'),
+    handlers: recordOf(TAG_HANDLER, 'functions by tag'),
     batchHandler: callable(),
     batchSize: whole(1, MAX_POP_MESSAGES, 'jobs'),
     batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
@@ -141,6 +145,8 @@ export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typ
   readonly typedTopics: TypedTopics;
   readonly handler?: Handler<PoppedMessage>;
   readonly handlers?: JobHandlers;
+  /** Of the tags that have options. */
+  readonly ofTags: ReadonlyMap<string, AttemptSettings>;
   readonly batchHandler?: JobBatchHandler;
   readonly consumeFromWhere?: 'first' | 'last';
   /** Maximum number of messages that one pop requests for the handlers. */
@@ -160,6 +166,7 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
   const { onError = warn, onSlowHandler = () => {} } = given;
   return {
     ...settings,
+    ...tagSettings(given, settings),
     isByKey: order === 'key',
     filters: filtersByTopic(given, onError),
     typedTopics: typedTopicsOf(given),
@@ -168,6 +175,25 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
     onSlowHandler,
     onError,
   };
+}
+
+/** Separates the handlers of the tags from their options. */
+function tagSettings(
+  given: Omit<PopConsumerOptions, 'ordered'>,
+  worker: Omit<AttemptSettings, 'retryBackoff'>,
+): Pick<PopSettings, 'handlers' | 'ofTags'> {
+  const ofTags = new Map<string, AttemptSettings>();
+  if (given.handlers === undefined) return { ofTags };
+  const handlers = Object.entries<TagHandlers[string]>(given.handlers).map(([tag, each]): [string, JobHandler] => {
+    if (typeof each === 'function') return [tag, each];
+    const { handler, maxAttempts = worker.maxAttempts, consumeTimeoutMs = worker.consumeTimeoutMs, ...delays } = each;
+    const retryBackoff = retryBackoffOf({ ...given, ...delays });
+    // The worker's cap must not shorten the first delay that the tag has chosen.
+    const capMs = delays.retryBackoffCapMs ?? Math.max(retryBackoff.capMs, delays.retryBackoffBaseMs ?? 0);
+    ofTags.set(tag, { maxAttempts, consumeTimeoutMs, retryBackoff: { ...retryBackoff, capMs } });
+    return [tag, handler];
+  });
+  return { handlers: Object.fromEntries(handlers), ofTags };
 }
 
 function checkHandlers(given: PopConsumerOptions): void {

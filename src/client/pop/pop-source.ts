@@ -28,6 +28,8 @@ export class PopSource {
   readonly topic: string;
   readonly brokerName: string;
   readonly receipts: PopReceipts;
+  /** Time that the last pop with messages spent on its way to the leader and back. 0: the leader does not tell. */
+  tripMs = 0;
   readonly #core: ClientCore;
   readonly #request: Omit<PopRequest, 'maxMessages'>;
   readonly #isByKey: boolean;
@@ -97,13 +99,17 @@ export class PopSource {
       maxBytes,
       waitMs,
       skipsExpired: true,
+      knowsFlat: true,
+      isTimed: true,
       maxQueues: MAX_POP_QUEUES,
+      ...(this.receipts.notes !== null && { knowsNotes: true }),
       ...refused,
       ...who,
     };
     this.#isKnown = true;
     // The pop may need a key or a place that these free.
     this.receipts.acks.send();
+    this.receipts.notes?.senders.result.send();
     // A worker pops again anyway, and its program must hear that a limit stops it.
     const options = who.consumer?.kind === 'handler' ? ({ final: 'TOO_MANY' } as const) : {};
     const answer = this.#core.askLeader(this.brokerName, Op.pop, request, waitMs + ANSWER_GRACE_MS, options);
@@ -118,7 +124,9 @@ export class PopSource {
     this.#wasRefused = false;
     if (body.checkpoint === 0) return null;
     if (this.#isByKey) this.#noteOrder(body);
-    if (clock.monotonicMs() - askedMs < SOON_MS) this.#maxBytes = Math.min(this.#request.maxBytes, maxBytes * 2);
+    const tookMs = clock.monotonicMs() - askedMs;
+    this.tripMs = Math.max(0, tookMs - (body.servedInMs ?? tookMs));
+    if (tookMs < SOON_MS) this.#maxBytes = Math.min(this.#request.maxBytes, maxBytes * 2);
     const { acks } = this.receipts;
     const { controls } = body;
     acks.hasRanges = body.hasRanges === true;

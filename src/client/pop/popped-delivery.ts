@@ -1,6 +1,10 @@
+import type { LedgerError } from '../../protocol/errors.ts';
 import type { ControlsNotice } from '../../protocol/operations/group-controls.ts';
-import type { PopChangeRequest, PopReceiptFields } from '../../protocol/operations/pops.ts';
+import type { NoteKind } from '../../protocol/operations/notes.ts';
+import type { PopChangeRequest, PopReceiptFields, PopRenewRequest } from '../../protocol/operations/pops.ts';
 import { reasonOf } from '../consuming/send-back.ts';
+import type { Progress } from '../results/progress.ts';
+import type { ReceiptNotes } from '../results/receipt-notes.ts';
 import type { BackOff } from './back-off.ts';
 import type { AckListener } from './pop-acks.ts';
 import type { PopReceipts } from './pop-receipts.ts';
@@ -17,11 +21,14 @@ export class PoppedDelivery {
   rateCostMs = 0;
   /** The group's controls at the time of the delivery; undefined: it had none. */
   readonly controls: ControlsNotice | undefined;
+  /** Once it is set, the acknowledgement is this note. */
+  result: { readonly id: string; readonly json: string } | null = null;
   readonly #receipts: PopReceipts;
+  #progress: Progress | null = null;
   #receipt: PopReceiptFields;
   /** The message was given another invisible time, and with it a receipt of its own. */
   #isChanged = false;
-  /** The last pending change. Until it is answered, the current receipt is unknown. */
+  /** The last pending change or note. Until a change is answered, the receipt is unknown. A note must arrive while its receipt is valid. */
   #changing: Promise<unknown> = UNCHANGED;
 
   constructor(attempts: number, receipt: PopReceiptFields, receipts: PopReceipts, controls?: ControlsNotice) {
@@ -36,15 +43,71 @@ export class PoppedDelivery {
     return this.#receipt;
   }
 
+  /** It has left the checkpoint of its pop, or is about to. */
+  get isChanged(): boolean {
+    return this.#isChanged;
+  }
+
+  expiredError(): LedgerError {
+    return this.#receipts.expiredError(this.#receipt);
+  }
+
   async ack(): Promise<void> {
-    await this.#changing;
-    await this.#receipts.acks.awaited(this.#receipt);
+    await this.#beforeEnd();
+    const { result } = this;
+    await (result === null
+      ? this.#receipts.acks.awaited(this.#receipt)
+      : this.#notes.senders.result.awaited({ ...this.#receipt, ...result }));
   }
 
   /** Like ack(), where no program awaits the answer. */
   finish(listener: AckListener): void {
-    if (this.#isChanged) void this.#changing.then(() => this.#receipts.acks.add(this.#receipt, listener));
-    else this.#receipts.acks.add(this.#receipt, listener);
+    const pending = this.#beforeEnd();
+    if (pending === UNCHANGED) this.#finish(listener);
+    else void pending.then(() => this.#finish(listener));
+  }
+
+  #finish(listener: AckListener): void {
+    if (this.result === null) this.#receipts.acks.add(this.#receipt, listener);
+    else this.#notes.senders.result.add({ ...this.#receipt, ...this.result }, listener);
+  }
+
+  /** Sends the last progress. @returns what the request that ends this delivery must wait for */
+  #beforeEnd(): Promise<unknown> {
+    this.#progress?.end();
+    return this.#changing;
+  }
+
+  /** The group of its worker; undefined in a gateway. */
+  get notingGroup(): string | undefined {
+    return this.#receipts.notes?.group;
+  }
+
+  /** Only gateways have none, and they call nothing that needs them. */
+  get #notes(): ReceiptNotes {
+    return this.#receipts.notes as ReceiptNotes;
+  }
+
+  progressOf(id: string): Progress {
+    this.#progress ??= this.#notes.progressOf((json) => this.writeNote('progress', id, json));
+    return this.#progress;
+  }
+
+  writeNote(kind: 'progress' | 'wait', id: string, json: string): Promise<void> {
+    const written = this.#changing.then(() => this.#notes.senders[kind].awaited({ ...this.#receipt, id, json }));
+    this.#changing = written.catch(() => undefined);
+    return written;
+  }
+
+  readNote(kind: NoteKind, id: string): Promise<string | undefined> {
+    return this.#notes.read(kind, id);
+  }
+
+  /** Returns a job that waits for others. */
+  async wait(forMs: number): Promise<void> {
+    this.#isChanged = true;
+    await this.#changing;
+    await this.#receipts.wait(this.#receipt, forMs);
   }
 
   changeInvisibleTime(invisibleMs: number, state?: PopChangeRequest['state']): Promise<void> {
@@ -66,13 +129,24 @@ export class PoppedDelivery {
 
   async backOffKey(forMs: number): Promise<void> {
     this.#isChanged = true;
-    await this.#changing;
+    await this.#beforeEnd();
     await this.#receipts.backOffKey(this.#receipt, forMs, this.controls);
   }
 
   async deadLetter(attempts?: number, reason?: unknown): Promise<void> {
-    await this.#changing;
+    await this.#beforeEnd();
     await this.#receipts.deadLetter(this.#receipt, attempts, reason === undefined ? undefined : reasonOf(reason));
+  }
+
+  /** As PopReceipts.renew(). @param deliveries of one pop and queue, unchanged, and at least one */
+  static renewAll(
+    deliveries: readonly PoppedDelivery[],
+    invisibleMs: number,
+    worker: NonNullable<PopRenewRequest['worker']>,
+  ): Promise<readonly number[] | undefined> {
+    const first = deliveries[0] as PoppedDelivery;
+    const { queueId, checkpoint } = first.#receipt;
+    return first.#receipts.renew({ queueId, checkpoint, offsets: deliveries.map(({ receipt }) => receipt.offset), invisibleMs, worker });
   }
 
   /**
@@ -98,6 +172,7 @@ export class PoppedDelivery {
 
   #change(invisibleMs: number, begun: boolean, state?: PopChangeRequest['state'], reason?: string): Promise<void> {
     this.#isChanged = true;
+    if (!begun || state === 'failed') this.#progress?.end();
     const changed = this.#changing.then(async () => {
       this.#receipt = await this.#receipts.change(this.#receipt, invisibleMs, begun, state, reason);
     });

@@ -1,6 +1,10 @@
 import type { PopReceiptFields } from '../../protocol/operations/pops.ts';
+import { Property } from '../../protocol/properties.ts';
 import { type ReceivedBatch, ReceivedMessage } from '../message.ts';
 import { whole } from '../options/field.ts';
+import type { EarlierJobs } from '../results/earlier-jobs.ts';
+import { noteJsonOf, valueOfNote } from '../results/note-json.ts';
+import type { JobOutcome } from '../results/types.ts';
 import { BACK_OFF_OPTIONS, type BackOffOptions, backOffMsOf } from './back-off.ts';
 import { PoppedDelivery } from './popped-delivery.ts';
 
@@ -31,6 +35,10 @@ export class PoppedMessage<Data = unknown, Reply = unknown> extends ReceivedMess
 
   /** @internal The program has called giveBack() or deadLetter(): the work is not done. */
   isRefused = false;
+  /** @internal Its worker's look at the jobs in its `after`: whether the handler may run. */
+  look: Promise<boolean> | null = null;
+  /** @internal Set when the jobs in its `after` have ended. */
+  earlierJobs: EarlierJobs | null = null;
 
   /** @internal */
   constructor(batch: ReceivedBatch, delivery: PoppedDelivery) {
@@ -41,16 +49,67 @@ export class PoppedMessage<Data = unknown, Reply = unknown> extends ReceivedMess
     this.reconsumeTimes = delivery.attempts;
   }
 
-  /** Names this delivery at the broker group. It changes with each new invisible time. */
+  /** Names this delivery at the broker group. changeInvisibleTime() changes it. */
   get receipt(): PopReceiptFields {
     return this.delivery.receipt;
   }
 
   /**
-   * Acknowledges the message, so that it is not delivered again.
+   * Acknowledges the message, so that it is not delivered again. For a job with `keepResult`, the argument is its result.
    * @throws LedgerError RECEIPT_EXPIRED if the invisible time has ended: another consumer has the message or will get it
    */
-  readonly ack = (): Promise<void> => this.#settle('acknowledged', this.delivery.ack());
+  readonly ack = (result?: unknown): Promise<void> => (this.keepsResult ? this.#ackWith(result) : this.#acknowledge());
+
+  async #ackWith(result: unknown): Promise<void> {
+    if (this.settlement === null) this.keepResult(result);
+    return this.#acknowledge();
+  }
+
+  /** @internal Acknowledges a job that has not run. */
+  skip(): Promise<void> {
+    this.delivery.result = null;
+    return this.#acknowledge();
+  }
+
+  #acknowledge(): Promise<void> {
+    return this.#settle('acknowledged', this.delivery.ack());
+  }
+
+  /** @internal It was added with `keepResult` for this group. */
+  get keepsResult(): boolean {
+    const group = this.hasSoundProperties ? this.property(Property.keepResult) : undefined;
+    return group !== undefined && group === this.delivery.notingGroup;
+  }
+
+  /** @internal Makes the acknowledgement store this value. @throws LedgerError BAD_REQUEST, INVALID_BODY, MESSAGE_TOO_LARGE */
+  keepResult(result: unknown): void {
+    this.delivery.result = { id: this.msgId, json: noteJsonOf('result', result, this.recipient?.replySchemaOf(this.topic)) };
+  }
+
+  /** @internal Returns a job that waits for others. */
+  waitFor(forMs: number): Promise<void> {
+    return this.#settle('returned', this.delivery.wait(forMs));
+  }
+
+  /**
+   * Stores how far the job has come, as JSON of up to 4 KiB. At most five values a second are stored, and the last one always is. The
+   * function resolves when the value is stored, or at once if it waits for its turn. It throws for a value that cannot be stored, and
+   * reports other errors to onError.
+   */
+  get setProgress(): (progress: unknown) => Promise<void> {
+    return (progress) => this.delivery.progressOf(this.msgId).set(noteJsonOf('progress', progress));
+  }
+
+  /** The function returns the last value of setProgress(), also from an earlier attempt; undefined if there is none. `T` is not checked. */
+  get lastProgress(): <T = unknown>() => Promise<T | undefined> {
+    const { delivery, msgId } = this;
+    return async <T>() => valueOfNote(delivery.progressOf(msgId).newest ?? (await delivery.readNote('progress', msgId))) as T | undefined;
+  }
+
+  /** The function returns the outcomes of the jobs in this job's `after`, in their order. `Result` is not checked. */
+  get earlier(): <Result = unknown>() => Promise<JobOutcome<Result>[]> {
+    return async <Result>() => ((await this.earlierJobs?.outcomes()) ?? []) as JobOutcome<Result>[];
+  }
 
   /**
    * Makes the message visible again `invisibleMs` from now, 0 = at once (RocketMQ's changeInvisibleTime). Use a longer time if the work

@@ -12,7 +12,10 @@ export const DEDUP_WINDOW = milliseconds(1, MAX_DEDUP_WINDOW_MS);
 
 /** Names the field by which `client.jobs()` gives a message a key that follows its job. It is no part of the API of send(). */
 export const FOLLOWS_JOB: unique symbol = Symbol('followsJob');
+/** Names the field with the reserved properties that `client.jobs()` gives a message. */
+export const JOB_PROPERTIES: unique symbol = Symbol('jobProperties');
 export interface JobMessage extends Message {
+  readonly [JOB_PROPERTIES]?: PropertyList;
   readonly [FOLLOWS_JOB]?: { readonly until: DedupUntil; readonly group: string };
 }
 

@@ -22,6 +22,8 @@ const BATCH_HEADER_RESERVE_BYTES = 128;
  * Fields of a message, and the names that users of RocketMQ and other brokers may try. The functions below check the values without this
  * table, since they run for each send().
  */
+const WITH_DATABASE = 'client.databaseProducer(), whose messages take a job queue as their topic';
+
 export const MESSAGE = new Shape<Message>(
   'messages',
   {
@@ -66,11 +68,17 @@ export const MESSAGE = new Shape<Message>(
       attempts: 'the option maxAttempts of the consumer',
       jobId: 'dedupKey',
       dedupUntil: 'client.jobs(topic).add(body, { dedupKey, dedupUntil })',
+      keepResult: 'client.jobs(topic).add(body, { keepResult })',
+      after: 'client.jobs(topic).add(body, { after })',
+      parent: '`after` of the job that waits: client.jobs(topic).add(body, { after })',
       deduplication: 'dedupKey',
       deduplicationId: 'dedupKey',
       idempotencyKey: 'dedupKey',
       partition: 'queue',
       queueId: 'queue',
+      tx: WITH_DATABASE,
+      trx: WITH_DATABASE,
+      transaction: WITH_DATABASE,
     },
   },
 );

@@ -15,7 +15,7 @@ import { refused as refusedValue } from '../options/field.ts';
 import type { KnownTopic, Router } from '../router.ts';
 import type { Tracing } from '../tracing.ts';
 import type { AnyMessage, Message, SendCallback, SendResult } from '../types.ts';
-import { refuseDedupKey, sendOpOf, withDedupProperties } from './dedup.ts';
+import { JOB_PROPERTIES, type JobMessage, refuseDedupKey, sendOpOf, withDedupProperties } from './dedup.ts';
 import { GroupSender, type GroupSenderContext } from './group-sender.ts';
 import { LatencyTracker } from './latency-tracker.ts';
 import { bytesOf, checkFields, checkTogether, propertyList, withoutObject } from './message-checks.ts';
@@ -262,7 +262,8 @@ export class ProducerCore {
     const { tag, keys, properties, body, orderingKey } = message;
     const list = properties === undefined ? (this.#tracing === null ? undefined : []) : propertyList(properties);
     const bytes = bytesOf(body);
-    const reserved = withDedupProperties(message, given);
+    const ofJob = (message as JobMessage)[JOB_PROPERTIES];
+    const reserved = withDedupProperties(message, ofJob === undefined ? given : [...given, ...ofJob]);
     const deferral = deferralOf(message);
     const mayExpire = message.ttlMs !== undefined || message.expiresAt !== undefined;
     const expiry = mayExpire ? SendExpiry.of(message, deferral, this.#io.clock.monotonicMs()) : null;

@@ -3,13 +3,18 @@ import { TRANSACTION_WAIT_MS, type TransactionOutcome } from '../../protocol/ope
 import type { ClientCore } from '../client-core.ts';
 import { isPromiseLike } from '../consuming/handler-result.ts';
 import { type NoPromise, refuseAsync } from '../databases/sqlite.ts';
+import { JobQueue } from '../jobs/job-queue.ts';
+import type { NewTaggedJob, TaggedJobQueue } from '../jobs/tagged-queue.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { guarded } from '../notify.ts';
 import { callable, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import { PRODUCER_DEFAULTS } from '../options.ts';
+import { addedJobOf, type ResultOptions } from '../results/result-options.ts';
+import type { AddedJob } from '../results/types.ts';
 import { thrownText } from '../thrown.ts';
 import type { TypedTopic } from '../typed/typed-topic.ts';
-import type { AnyMessage, SendResult } from '../types.ts';
+import type { AnyMessage, Message } from '../types.ts';
 import type { OutcomeStore } from './outcome-store.ts';
 import {
   TRANSACTION_PRODUCER_OPTIONS,
@@ -21,13 +26,26 @@ import {
 
 /** Options of a database producer. All members of its group must use the same table. */
 export interface DatabaseProducerOptions<Tx, IsSynchronous extends boolean = boolean>
-  extends Omit<TransactionProducerOptions, 'checkLocalTransaction' | 'waitForOutcome'> {
+  extends Omit<TransactionProducerOptions, 'checkLocalTransaction' | 'waitForOutcome' | 'checkConcurrency'> {
   /** The database that the work changes: PostgresOutcomes, SqliteOutcomes or a store of your own. */
   readonly store: OutcomeStore<Tx> & { readonly isSynchronous: IsSynchronous };
+  /** Maximum number of simultaneous checks, each of which takes a connection of the store's pool; default 2. */
+  readonly checkConcurrency?: number;
 }
 
+/** A job for a database producer: a message with a result of client.jobs() in place of its topic. */
+export interface QueueMessage<Body> extends Omit<Message, 'topic' | 'body'>, ResultOptions {
+  readonly topic: Pick<JobQueue<Body>, 'name' | 'group' | 'register'> & { readonly add: (body: Body) => unknown };
+  readonly body: NoInfer<Body>;
+}
+
+/** Like QueueMessage, for a queue from defineJobs(). */
+export type TaggedQueueMessage<Kinds> = { readonly topic: TaggedJobQueue<Kinds> } & NoInfer<
+  NewTaggedJob<Kinds, Omit<Message, 'topic' | 'body'> & ResultOptions>
+>;
+
 /** Committed work and its message. `offset` is null if the message has a delay, or if the broker will learn of the commit by a check. */
-export interface DatabaseSendResult<R> extends SendResult {
+export interface DatabaseSendResult<R> extends AddedJob {
   readonly transactionId: string;
   /** The value that the work returned. */
   readonly result: R;
@@ -36,12 +54,20 @@ export interface DatabaseSendResult<R> extends SendResult {
 /** Stores a message invisibly. @returns the SQL statement that commits it, to be run once in the application's transaction */
 export type PrepareMessage = <T extends TypedTopic = never>(message: AnyMessage<T>, options?: TransactionOptions) => Promise<string>;
 
+/** A PrepareMessage that also takes a job queue in place of the topic. */
+export type PrepareMessageOrJob = <T extends TypedTopic = never, Body = never, Kinds = never>(
+  message: AnyMessage<T> | QueueMessage<Body> | TaggedQueueMessage<Kinds>,
+  options?: TransactionOptions,
+) => Promise<string>;
+
 /** Committed work of the application's own transaction. */
 export interface OwnTransactionResult<R> {
   /** The value that the work returned. */
   readonly result: R;
-  /** Its messages, in the order in which they were prepared. `offset` is as in DatabaseSendResult. */
+  /** Its committed messages, in the order in which they were prepared. `offset` is as in DatabaseSendResult. */
   readonly messages: readonly TransactionalMessage[];
+  /** The ids of its other messages, whose statements it has not committed: for example, it rolled back to a savepoint, or began again. */
+  readonly rolledBack: readonly string[];
 }
 
 type TransactionalMessage = Omit<DatabaseSendResult<unknown>, 'result'>;
@@ -59,6 +85,10 @@ export const DATABASE_PRODUCER_OPTIONS = new Shape<DatabaseProducerOptions<unkno
   { required: ['group', 'store'], known: { checkLocalTransaction: 'store, which answers the checks' } },
 );
 
+/** The checks of one long transaction all wait for it, and the application needs its pool meanwhile. */
+const CHECK_CONCURRENCY = 2;
+/** Short, because other checks wait behind this one. The broker asks again. */
+const CHECK_WAIT_MS = 500;
 const DAY_MS = 24 * 3_600_000;
 /** As long as brokers wait for an outcome. */
 const RETAIN_MS = TRANSACTION_WAIT_MS;
@@ -78,6 +108,9 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
   readonly #store: OutcomeStore<Tx>;
   readonly #producer: TransactionProducer;
   readonly #onError: (error: unknown) => void;
+  readonly #timeoutMs: number;
+  /** What outcome() and `after` need to know of each transaction's job. */
+  readonly #jobs = new WeakMap<Transaction, AddedJob>();
   /** Monotonic time from which a send starts the next pruning. */
   #pruneAtMs = 0;
 
@@ -87,18 +120,25 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
     this.#core = core;
     this.#store = store;
     this.#onError = guarded(core.io.clock, options.onError ?? core.warnings.of(`transactions of ${options.group}`));
-    this.#producer = open({ ...options, waitForOutcome: true, checkLocalTransaction: (message: ReceivedMessage) => this.#check(message) });
+    this.#timeoutMs = options.deliveryTimeoutMs ?? PRODUCER_DEFAULTS.deliveryTimeoutMs;
+    this.#producer = open({
+      ...options,
+      checkConcurrency: options.checkConcurrency ?? CHECK_CONCURRENCY,
+      waitForOutcome: true,
+      checkLocalTransaction: (message: ReceivedMessage) => this.#check(message),
+    });
   }
 
   /**
    * Stores the message invisibly, and runs `work` in a database transaction. If the work returns, both are committed. If it throws, both
    * are rolled back. It must run its first statement before the first check (6 s, or checkImmunityTimeInSeconds), and must not end the
    * transaction itself: for a library that does, use sendInOwnTransaction().
+   * @param message its `topic` may be a result of client.jobs(), which is then registered as by add()
    * @throws the error of the work or of the database; LedgerError of TransactionProducer.begin(); DEADLINE_EXCEEDED: a check has rolled both
    * back; OUTCOME_UNKNOWN: both or neither are committed; of Transaction.commit() if the broker has discarded the message of committed work
    */
-  sendInTransaction<R extends IsSynchronous extends true ? NoPromise : unknown, T extends TypedTopic = never>(
-    message: AnyMessage<T>,
+  sendInTransaction<R extends IsSynchronous extends true ? NoPromise : unknown, T extends TypedTopic = never, Body = never, Kinds = never>(
+    message: AnyMessage<T> | QueueMessage<Body> | TaggedQueueMessage<Kinds>,
     work: (tx: Tx) => R,
     options?: TransactionOptions,
   ): Promise<DatabaseSendResult<Awaited<R>>> {
@@ -118,15 +158,15 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
    *
    *     await producer.sendInOwnTransaction((prepare) =>
    *       db.transaction(async (tx) => { …; await tx.execute(await prepare({ topic, body })); }));
-   * @throws as sendInTransaction(); LedgerError BAD_REQUEST if the work returns, but has not committed the statement of a message
+   * @throws as sendInTransaction(); LedgerError BAD_REQUEST if the work returns, but has committed none of its statements
    */
-  sendInOwnTransaction<R>(work: (prepare: PrepareMessage) => R): Promise<OwnTransactionResult<Awaited<R>>> {
+  sendInOwnTransaction<R>(work: (prepare: PrepareMessageOrJob) => R): Promise<OwnTransactionResult<Awaited<R>>> {
     return this.#producer.beforeClose(async (): Promise<OwnTransactionResult<Awaited<R>>> => {
       callable().read(work, 'work');
       const store = STATEMENT_STORE.read(this.#store, 'store');
       const prepared: Transaction[] = [];
       let hasEnded = false;
-      const prepare: PrepareMessage = async (message, options) => {
+      const prepare: PrepareMessageOrJob = async (message, options) => {
         const transaction = await this.#begin(message, options);
         if (hasEnded) {
           await transaction.rollback().catch(this.#onError);
@@ -142,7 +182,8 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
       hasEnded = true;
       const messages = await this.#endAll(store, prepared, worked);
       if (worked.status === 'rejected') throw worked.reason;
-      return { result: worked.value, messages };
+      const committed = new Set(messages.map(({ msgId }) => msgId));
+      return { result: worked.value, messages, rolledBack: prepared.map(({ msgId }) => msgId).filter((msgId) => !committed.has(msgId)) };
     });
   }
 
@@ -155,8 +196,15 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
     return this.close();
   }
 
-  async #begin<T extends TypedTopic>(message: AnyMessage<T>, options: TransactionOptions | undefined): Promise<Transaction> {
-    const transaction = await this.#producer.begin(message, options);
+  async #begin(message: { readonly topic: unknown }, options: TransactionOptions | undefined): Promise<Transaction> {
+    const begin = async (given: unknown): Promise<Transaction> => {
+      const begun = await this.#producer.begin(given as AnyMessage, options);
+      const { msgId, topic, brokerName, queueId } = begun;
+      this.#jobs.set(begun, addedJobOf({ msgId, topic, brokerName, queueId, offset: null }, given as AnyMessage));
+      return begun;
+    };
+    const queue = message?.topic;
+    const transaction = await (queue instanceof JobQueue ? queue.sendWith(message, this.#timeoutMs, begin) : begin(message));
     void this.#pruneIfDue();
     return transaction;
   }
@@ -190,7 +238,7 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
 
   /**
    * Gives each message the outcome that the database has.
-   * @returns the messages if all are committed, or none if the work has failed and none is; otherwise it throws
+   * @returns the committed messages. It throws if the work has failed after a commit, or has returned without one
    */
   async #endAll(
     store: StatementStore,
@@ -217,7 +265,8 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
     }
     const messages = await Promise.all(committed.map((transaction) => this.#commitMessage(transaction)));
     if (worked.status === 'rejected' && messages[0] !== undefined) throw failedAfterCommit(messages[0].msgId, cause);
-    if (refusal !== undefined) throw refusal;
+    // One committed statement proves that the work is committed. After a rejection, the caller would repeat it.
+    if (refusal !== undefined && messages.length === 0) throw refusal;
     return messages;
   }
 
@@ -234,7 +283,7 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
 
   /** The work is committed, so a broker that does not answer is no failure: the caller would repeat the work. */
   async #commitMessage(transaction: Transaction): Promise<TransactionalMessage> {
-    const { transactionId, msgId, topic, brokerName, queueId } = transaction;
+    const { transactionId, msgId } = transaction;
     let offset = -1;
     try {
       offset = await transaction.commit();
@@ -243,20 +292,23 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
       if (DISCARDED.has(code)) throw new LedgerError(code, `the work is committed, but message ${msgId} must be sent again: ${detail}`);
       this.#onError(error);
     }
-    return { transactionId, msgId, topic, brokerName, queueId, offset: offset === -1 ? null : offset };
+    return { transactionId, ...(this.#jobs.get(transaction) as AddedJob), offset: offset === -1 ? null : offset };
   }
 
-  async #check({ msgId, storeTimeMs }: ReceivedMessage): Promise<TransactionOutcome> {
-    const outcome = await this.#store.decide(msgId).catch((error: unknown): TransactionOutcome => {
+  async #check({ msgId, bornTimeMs, storeTimeMs }: ReceivedMessage): Promise<TransactionOutcome> {
+    const outcome = await this.#store.decide(msgId, CHECK_WAIT_MS).catch((error: unknown): TransactionOutcome => {
       // Slow work is no fault. Its sender reports the outcome, or a later check finds it.
       if (error instanceof LedgerError && error.code === 'IN_PROGRESS') return 'unknown';
       throw error;
     });
-    if (outcome !== 'rollback' || this.#core.io.clock.wallMs() - storeTimeMs < SURELY_RETAINED_MS) return outcome;
-    throw new LedgerError(
-      'OUTCOME_UNKNOWN',
-      `the outcome of message ${msgId} may have been pruned: decide it with \`ledgermq transaction\``,
-    );
+    if (outcome !== 'rollback') return outcome;
+    if (this.#core.io.clock.wallMs() - storeTimeMs >= SURELY_RETAINED_MS) throw outcomeLost(msgId, 'pruned');
+    if (await this.#store.isCreatedAfter?.(Math.max(bornTimeMs, storeTimeMs)))
+      throw outcomeLost(
+        msgId,
+        "dropped, because the store's table is younger than the message (migration tools drop tables that they do not know)",
+      );
+    return outcome;
   }
 
   async #pruneIfDue(): Promise<void> {
@@ -277,6 +329,13 @@ function causedBy(error: LedgerError, cause: unknown): LedgerError {
   return Object.assign(error, { cause });
 }
 
+function outcomeLost(msgId: string, how: string): LedgerError {
+  return new LedgerError(
+    'OUTCOME_UNKNOWN',
+    `the outcome of message ${msgId} may have been ${how}: decide it with \`ledgermq transaction\``,
+  );
+}
+
 function checkCameFirst(msgId: string): LedgerError {
   const remedy = 'shorten the work, or raise checkImmunityTimeInSeconds';
   return new LedgerError('DEADLINE_EXCEEDED', `the work for message ${msgId} was rolled back, because a check came first: ${remedy}`);
@@ -291,6 +350,6 @@ function failedAfterCommit(msgId: string, cause: unknown): LedgerError {
 function notCommitted(msgId: string): LedgerError {
   return new LedgerError(
     'BAD_REQUEST',
-    `the work has returned without committing the statement of message ${msgId}, which is discarded. Whatever it has committed stays. Run the statement inside the transaction, in the store's database, and await the commit`,
+    `the work has returned without committing the statement of message ${msgId}, which is discarded. The rest of the work may be committed, so look into the database before you repeat it. Run the statement inside the transaction, in the store's database, and await the commit. If a savepoint may be rolled back, call prepare() after its release`,
   );
 }

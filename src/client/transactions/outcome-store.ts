@@ -14,9 +14,12 @@ export interface OutcomeStore<Tx> {
   commit(msgId: string, work: (tx: Tx) => unknown): Promise<boolean>;
   /**
    * Records the message as rolled back, unless it has an outcome.
+   * @param waitMs how long to wait for its transaction, if not as long as the store would
    * @returns its outcome, which is final @throws LedgerError IN_PROGRESS while its transaction runs
    */
-  decide(msgId: string): Promise<'commit' | 'rollback'>;
+  decide(msgId: string, waitMs?: number): Promise<'commit' | 'rollback'>;
+  /** Whether the table was created after this time, in ms since 1970. An earlier table may have had the outcome of a message from then. */
+  isCreatedAfter?(timeMs: number): Promise<boolean>;
   /** Deletes up to `limit` old outcomes. @returns their number */
   prune(olderThanMs: number, limit: number): Promise<number>;
   /** For sendInOwnTransaction(): one SQL statement without parameters that records the message as committed, or fails if it has an outcome. */
@@ -26,3 +29,10 @@ export interface OutcomeStore<Tx> {
 }
 
 export const OUTCOMES_TABLE = 'ledgermq_outcomes';
+
+/** The id of the row whose time is that of the table's creation. It is pruned like an outcome, when no message from before is open. */
+export const CREATION_ID = 'table created';
+
+/** @param table quoted */
+export const creationRow = (table: string): string =>
+  `INSERT INTO ${table} (msg_id, outcome) VALUES ('${CREATION_ID}', 'none') ON CONFLICT DO NOTHING`;

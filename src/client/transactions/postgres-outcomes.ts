@@ -12,12 +12,12 @@ import {
   rolledBackText,
 } from '../databases/postgres.ts';
 import { quotedTableName } from '../databases/table-name.ts';
-import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
+import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
 /**
  * The store of a database producer whose work changes a PostgreSQL database.
  *
- *     const store = new PostgresOutcomes(pool);
+ *     const store = new PostgresOutcomes(pool, { table: 'ledgermq.outcomes' });
  *     await store.createTable();
  */
 export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<C> {
@@ -33,15 +33,21 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
     this.#select = `SELECT FROM ${this.#table} WHERE msg_id = $1 AND outcome = $2`;
   }
 
-  /** Creates the table if it does not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
+  /** Creates the table and its schema if they do not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
   createTable(): Promise<void> {
-    return this.#transactions.createTable(this.#table, [
+    const columns = [
       'msg_id text PRIMARY KEY',
       'outcome text NOT NULL',
       'decided_at timestamptz NOT NULL DEFAULT now()',
       // The index for prune(). CREATE INDEX IF NOT EXISTS would lock the table at each start.
       'UNIQUE (decided_at, msg_id)',
-    ]);
+    ];
+    return this.#transactions.createTable(this.#table, columns, creationRow(this.#table));
+  }
+
+  isCreatedAfter(timeMs: number): Promise<boolean> {
+    const select = `SELECT FROM ${this.#table} WHERE msg_id = $1 AND decided_at > to_timestamp($2)`;
+    return this.#transactions.finds(select, [CREATION_ID, timeMs / 1_000]);
   }
 
   commit(msgId: string, work: (client: C) => unknown): Promise<boolean> {
@@ -53,13 +59,14 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
     });
   }
 
-  async decide(msgId: string): Promise<'commit' | 'rollback'> {
+  async decide(msgId: string, waitMs?: number): Promise<'commit' | 'rollback'> {
     let isCommitted = false;
-    await this.#transactions.runAfterOthers(`message ${msgId}`, async (client) => {
+    const record = async (client: C): Promise<boolean> => {
       await client.query(`INSERT INTO ${this.#table} (msg_id, outcome) VALUES ($1, 'rollback') ON CONFLICT DO NOTHING`, [msgId]);
       isCommitted = (await client.query(this.#select, [msgId, 'commit'])).rowCount === 1;
       return true;
-    });
+    };
+    await this.#transactions.runAfterOthers(`message ${msgId}`, record, waitMs);
     return isCommitted ? 'commit' : 'rollback';
   }
 

@@ -1,7 +1,7 @@
 import { sqliteText } from '../databases/literals.ts';
 import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
 import { quotedTableName } from '../databases/table-name.ts';
-import { OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
+import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
 /** The store of a database producer whose work changes an SQLite file. As with SqliteMarks, the work must be synchronous. */
 export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D> {
@@ -13,6 +13,7 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
   constructor(database: D, options: SqliteOptions = {}) {
     this.#transactions = new SqliteTransactions(database, options);
     this.#table = quotedTableName(options.table ?? OUTCOMES_TABLE);
+    if (this.#transactions.hasTable(this.#table)) return;
     // The constraint is the index for prune().
     this.#transactions.changeNow(
       `CREATE TABLE IF NOT EXISTS ${this.#table} (
@@ -22,6 +23,12 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
         UNIQUE (decided_at_s, msg_id)
       ) WITHOUT ROWID`,
     );
+    this.#transactions.changeNow(creationRow(this.#table));
+  }
+
+  isCreatedAfter(timeMs: number): Promise<boolean> {
+    const select = `SELECT 1 FROM ${this.#table} WHERE msg_id = ? AND decided_at_s > CAST(? AS REAL)`;
+    return this.#transactions.finds(select, CREATION_ID, String(timeMs / 1_000));
   }
 
   commit(msgId: string, work: (database: D) => unknown): Promise<boolean> {

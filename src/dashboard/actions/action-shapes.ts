@@ -1,8 +1,10 @@
 import { RESET_TARGET } from '../../client/admin/admin-fields.ts';
 import { GROUP_SETTINGS, PAUSE_OPTIONS } from '../../client/admin/group-controls.ts';
-import { GROUP_LIMIT } from '../../client/admin/group-limits.ts';
+import { FAIRNESS, GROUP_LIMIT } from '../../client/admin/group-limits.ts';
+import type { RemovalPlace } from '../../client/admin/job-removal.ts';
 import { type Field, flag, list, recordOf, text, whole, word } from '../../client/options/field.ts';
 import { Shape } from '../../client/options/shape.ts';
+import { REMOVABLE_STATES } from '../../protocol/operations/job-lists.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES } from '../../protocol/priorities.ts';
 import type {
   ActionName,
@@ -13,7 +15,7 @@ import type {
   JobNarrowing,
   JobPlace,
   QueueMove,
-} from '../action-api.ts';
+} from '../api/actions.ts';
 
 const offset = whole(0, Number.MAX_SAFE_INTEGER);
 const queueId = whole(0, 0xffff);
@@ -48,6 +50,16 @@ const job = new Shape<Actions['runJob']['request']>(
   'requests',
   { group: text, topic: text, msgId: text },
   { required: ['group', 'topic', 'msgId'] },
+);
+const removalPlace = new Shape<RemovalPlace>(
+  'places',
+  { brokerName: text, after: list(whole(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 'numbers') },
+  { required: ['brokerName', 'after'] },
+);
+const removal = new Shape<Actions['removeJobs']['request']>(
+  'requests',
+  { group: text, topic: text, state: word(REMOVABLE_STATES), narrowing, places: list(removalPlace, 'places') },
+  { required: ['group', 'topic', 'state', 'narrowing'] },
 );
 const letters = list(letter, 'letters');
 const queues: Field<readonly QueueMove[]> = {
@@ -88,6 +100,8 @@ export const ACTION_SHAPES: { readonly [A in ActionName]: Shape<Actions[A]['requ
   ),
   runJob: job,
   removeJob: job,
+  previewRemove: removal,
+  removeJobs: removal,
   setGroupSettings: new Shape<Actions['setGroupSettings']['request']>(
     'requests',
     { group: text, settings: GROUP_SETTINGS },
@@ -99,6 +113,11 @@ export const ACTION_SHAPES: { readonly [A in ActionName]: Shape<Actions[A]['requ
     'requests',
     { group: text, topic: text, limit: GROUP_LIMIT },
     { required: ['group', 'topic'] },
+  ),
+  setFairness: new Shape<Actions['setFairness']['request']>(
+    'requests',
+    { group: text, topic: text, fairness: FAIRNESS },
+    { required: ['group', 'topic', 'fairness'] },
   ),
   changeSchedule: new Shape<Actions['changeSchedule']['request']>(
     'requests',

@@ -1,6 +1,6 @@
-import type { Actions, DeletePreview, Done } from '../action-api.ts';
+import { readersOf } from '../answers/topics.ts';
+import type { Actions, DeletePreview, Done } from '../api/actions.ts';
 import { replicaStates } from '../diagnosis/replica-states.ts';
-import { readersOf } from '../pages/topics.ts';
 import { missingTopic } from '../readings/missing-topic.ts';
 import { badRequest, changed } from '../refusal.ts';
 import { messageIdOf } from '../search/find-message.ts';

@@ -4,6 +4,7 @@ import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import { isRetried } from '../../client/client-core.ts';
 import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
+import { readersOf } from '../answers/topics.ts';
 import type {
   Actions,
   DeadLetterAddress,
@@ -13,9 +14,8 @@ import type {
   RefusedDeadLetter,
   ReplayPreview,
   ReplayResult,
-} from '../action-api.ts';
+} from '../api/actions.ts';
 import { ANSWER_MS } from '../cluster.ts';
-import { readersOf } from '../pages/topics.ts';
 import { badRequest, changed, Refusal } from '../refusal.ts';
 import { type FoundDeadLetters, findDeadLetters } from '../search/find-dead-letters.ts';
 import type { Sources } from '../sources.ts';

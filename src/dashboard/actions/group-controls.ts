@@ -1,5 +1,5 @@
 import { assertEverywhere, GroupControlAdmin } from '../../client/admin/group-controls.ts';
-import type { Actions, Done } from '../action-api.ts';
+import type { Actions, Done } from '../api/actions.ts';
 import { ACTION_MS } from '../cluster.ts';
 import type { Sources } from '../sources.ts';
 import { durationText } from '../texts/control-texts.ts';
@@ -25,4 +25,9 @@ export async function limitGroup(sources: Sources, { group, topic, limit }: Acti
   const admin = adminOf(sources);
   assertEverywhere(await (limit === undefined ? admin.removeLimit(group, topic) : admin.limit(group, topic, limit)));
   return { message: `${group} ${limit === undefined ? 'has no limit' : 'is limited'} on ${topic}.` };
+}
+
+export async function setFairness(sources: Sources, { group, topic, fairness }: Actions['setFairness']['request']): Promise<Done> {
+  assertEverywhere(await adminOf(sources).fair(group, topic, fairness));
+  return { message: `The keys of ${topic} take ${fairness === false ? 'no ' : ''}turns in ${group}.` };
 }

@@ -1,9 +1,11 @@
 import { JobLists } from '../../client/admin/job-lists.ts';
+import { JobRemoval } from '../../client/admin/job-removal.ts';
 import { JobAdmin } from '../../client/admin/jobs.ts';
 import { MAX_CHOSEN_RETRIES } from '../../protocol/operations/jobs.ts';
-import type { Actions, Done } from '../action-api.ts';
+import type { Actions, Done } from '../api/actions.ts';
 import { ACTION_MS } from '../cluster.ts';
 import { badRequest, changed, failedGroups } from '../refusal.ts';
+import { partsOfKind } from '../search/error-kinds.ts';
 import { findJobs } from '../search/find-jobs.ts';
 import type { Sources } from '../sources.ts';
 
@@ -34,4 +36,24 @@ export async function runJob({ cluster }: Sources, { group, topic, msgId }: Acti
 export async function removeJob({ cluster }: Sources, { group, topic, msgId }: Actions['removeJob']['request']): Promise<Done> {
   if (!(await new JobAdmin(cluster, ACTION_MS).remove(group, topic, msgId))) throw changed('The job has ended meanwhile.');
   return { message: `The job is removed: ${group} will not get it.` };
+}
+
+type Removal = Actions['removeJobs']['request'];
+
+export const previewRemove = (sources: Sources, request: Removal): Answer<'previewRemove'> => removalStep(sources, request, true);
+export const removeJobs = (sources: Sources, request: Removal): Answer<'removeJobs'> => removalStep(sources, request, false);
+
+/** The brokers know fewer filters than the page's list. To ignore one would remove more than the list shows. */
+async function removalStep(
+  { cluster }: Sources,
+  { group, topic, state, narrowing, places }: Removal,
+  dryRun: boolean,
+): Answer<'removeJobs'> {
+  const { worker, error, ...exact } = narrowing;
+  const [part = '', ...more] = partsOfKind(error ?? '');
+  if (worker !== undefined) throw badRequest('Jobs cannot be removed by their worker. Empty that field.');
+  if (more.length > 0) throw badRequest('Jobs are removed by one part of their error. Shorten it to a text without “…”.');
+  const options = { state, ...exact, ...(error !== undefined && { error: part }), dryRun };
+  const { removed, next, failed } = await new JobRemoval(cluster, ACTION_MS, group, topic, options).step(places);
+  return { removed, next, failed: failedGroups(failed) };
 }

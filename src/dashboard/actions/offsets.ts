@@ -3,7 +3,7 @@ import { askAll } from '../../client/admin/every-group.ts';
 import { isTransient } from '../../client/client-core.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { Actions, QueueMove, ResetPreview, ResetResult } from '../action-api.ts';
+import type { Actions, QueueMove, ResetPreview, ResetResult } from '../api/actions.ts';
 import { ACTION_MS, ANSWER_MS, type Cluster } from '../cluster.ts';
 import { failedGroups } from '../refusal.ts';
 import type { Sources } from '../sources.ts';

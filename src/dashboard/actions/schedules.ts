@@ -1,5 +1,5 @@
 import { ScheduleAdmin } from '../../client/admin/schedules.ts';
-import type { Actions, Done } from '../action-api.ts';
+import type { Actions, Done } from '../api/actions.ts';
 import { ACTION_MS } from '../cluster.ts';
 import type { Sources } from '../sources.ts';
 

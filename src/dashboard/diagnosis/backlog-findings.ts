@@ -1,7 +1,7 @@
 import { backlogText, dropText } from '../../protocol/backlog-texts.ts';
 import { ALL_TOPICS, type BacklogPolicy, type BacklogStatus } from '../../protocol/operations/backlogs.ts';
 import type { UnreadTopic } from '../../protocol/operations/diagnosis.ts';
-import type { Problem } from '../api.ts';
+import type { Problem } from '../api/overview.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
 
 type Finding = Omit<Problem, 'forMs'>;

@@ -1,5 +1,5 @@
 import type { PopOverview } from '../../client/admin/group-merge.ts';
-import type { BlockedKeyRow, GroupBlockedKeys } from '../api.ts';
+import type { BlockedKeyRow, GroupBlockedKeys } from '../api/groups.ts';
 import type { Cluster } from '../cluster.ts';
 import { soon } from '../readings/cached.ts';
 import type { Sources } from '../sources.ts';
@@ -31,14 +31,14 @@ export function blockedKeysCause(blocked: GroupBlockedKeys | null, lag: number):
   if (blocked === null || worst === undefined) return null;
   const { keys, messages, fullQueues } = blocked;
   if (fullQueues === 0 && 2 * (keys + messages) < lag) return null;
-  const { key, topic, brokerName, queueId, offset, attempts, behind } = worst;
+  const { key, topic, attempts, behind } = worst;
   const name = key === null ? 'An ordering key' : `The ordering key ${JSON.stringify(key)}`;
-  const first = `its message at offset ${offset} of ${topic} ${brokerName}/${queueId}, which is not done after ${counted(attempts, 'attempt')}`;
-  const others = keys === 1 ? '' : ` In all, ${keys} keys are blocked, with ${messages} messages.`;
+  const first = `its first one in ${topic}, which is not done after ${counted(attempts, 'attempt')}`;
+  const others = keys === 1 ? '' : ` In all, ${keys} keys are blocked, with ${messages} jobs.`;
   const reach =
     fullQueues === 0
       ? 'Other keys are not blocked.'
-      : `No more messages can wait in ${counted(fullQueues, 'queue')}, so all keys there are blocked.`;
-  const remedy = 'Fix the handler, or lower the attempts in the settings of the group, so that the message becomes a dead letter.';
-  return `${name} is blocked, with ${counted(behind, 'message')} behind ${first}.${others} ${reach} ${remedy}`;
+      : `No more jobs can wait in ${counted(fullQueues, 'queue')}, so all keys there are blocked.`;
+  const remedy = 'Fix the handler, or lower the attempts in the settings of the queue, so that the job becomes a dead letter.';
+  return `${name} is blocked, with ${counted(behind, 'job')} behind ${first}.${others} ${reach} ${remedy}`;
 }

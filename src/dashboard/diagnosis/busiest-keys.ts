@@ -1,10 +1,10 @@
 import { busiestKeys } from '../../client/admin/busiest-keys.ts';
-import type { GroupControls } from '../../client/admin/group-controls-types.ts';
+import type { BusyKey, GroupControls } from '../../client/admin/group-controls-types.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import type { TopicKeys } from '../api.ts';
+import type { TopicKeys } from '../api/groups.ts';
 import { ANSWER_MS } from '../cluster.ts';
 import type { Sources } from '../sources.ts';
-import { HOLDS, keyText } from '../texts/key-texts.ts';
+import { holdOf, keyText } from '../texts/key-texts.ts';
 import { counted } from './findings.ts';
 import { MIN_MESSAGES } from './hot-key.ts';
 import { WATCHED_MS } from './limits.ts';
@@ -44,15 +44,20 @@ export async function keysOfFairTopics(
 export function busyKeyCause(topics: readonly TopicKeys[], { lag, oldestMs }: Pick<Workload, 'lag' | 'oldestMs'>): string | null {
   const { topic, keys: [busiest] = [], unread = 0 } = topics[0] ?? {};
   if (busiest === undefined || busiest.isKeyless || 2 * busiest.unfinished < lag) return null;
-  const { key, unfinished, retrying, oldestAgeMs, heldBy } = busiest;
+  const { key, unfinished, oldestAgeMs, heldBy } = busiest;
   const isBehind = unfinished >= MIN_MESSAGES && (oldestAgeMs ?? oldestMs) >= WATCHED_MS;
   if (heldBy === null && !isBehind) return null;
   const name = key === null ? 'One key' : `The key ${JSON.stringify(keyText(busiest))}`;
-  const unheld =
-    2 * retrying > unfinished ? 'Most wait for a retry: look at the errors of the workers.' : 'More workers would finish them sooner.';
   const others =
     unread < NOTABLE_UNREAD
       ? 'The group is fair, so other keys do not wait for it.'
       : `The keys of ${unread} later jobs are not read yet, and those wait.`;
-  return `${name} has ${counted(unfinished, 'unfinished job')} in ${topic}. ${heldBy === null ? unheld : HOLDS[heldBy].cause} ${others}`;
+  return `${name} has ${counted(unfinished, 'unfinished job')} in ${topic}. ${holdOf(busiest)?.cause ?? unheldCause(busiest)} ${others}`;
+}
+
+function unheldCause({ unfinished, retrying, postponed = 0 }: BusyKey): string {
+  if (2 * retrying > unfinished) return 'Most wait for a retry: look at the errors of the workers.';
+  return 2 * postponed > unfinished
+    ? 'Its handlers have postponed most of them with giveBack(ms).'
+    : 'More workers would finish them sooner.';
 }

@@ -3,10 +3,11 @@
 import type { PopOverview } from '../../client/admin/group-merge.ts';
 import { isReservedTopic } from '../../protocol/names.ts';
 import { acksManually, MAX_LISTED_TOPICS } from '../../protocol/operations/pops.ts';
-import type { GroupMember, GroupPace, GroupQueueRow, Trend } from '../api.ts';
-import { formatCount, formatDuration } from '../page/format.ts';
+import type { Trend } from '../api/common.ts';
+import type { GroupMember, GroupPace, GroupQueueRow } from '../api/groups.ts';
+import { formatCount, formatDuration } from '../texts/format.ts';
 import { rateTexts } from '../texts/pace-texts.ts';
-import { ACK_REMEDY, type Cause, counted, NO_CONSUMER } from './findings.ts';
+import { ACK_REMEDY, type Cause, counted, NO_CONSUMER, NO_WORKER } from './findings.ts';
 import { type KeySample, MIN_MESSAGES } from './hot-key.ts';
 import { BLOCKED, LIMITS, STREAM_BEHIND_MS, WATCHED_MS } from './limits.ts';
 import { backlogOf, directionOf } from './pace.ts';
@@ -26,14 +27,14 @@ const IDLE_MS = 30_000;
 const UNACKNOWLEDGED_MS = 5_000;
 
 const NOT_KNOWN: Cause = {
-  text: 'Not known: the brokers have no refusal and no error of a handler that explains the lag. Look at the logs of the consumers.',
+  text: 'Not known: the brokers have no refusal and no error of a handler that explains the lag. Look at the logs of the application.',
   kind: 'guess',
 };
 
 /** Why jobs may wait although handlers are free. */
 const TURNS = {
-  order: 'The group keeps an order, so more handlers help only if the jobs have many ordering keys.',
-  limits: 'Some keys have reached their limits or back off, and more handlers do not help those: `ledgermq group keys` lists them.',
+  order: 'The queue keeps an order, so more handlers help only if the jobs have many ordering keys.',
+  limits: 'Some keys have reached their limits or back off, and more handlers do not help those.',
 } as const;
 export type Turns = keyof typeof TURNS;
 
@@ -66,9 +67,10 @@ export const known = (text: string | null): Cause | null => (text === null ? nul
 
 /** Says in a few sentences why a consumer group is probably behind, or that messages fail; null if there is nothing to explain. */
 export function likelyCause(symptoms: Symptoms): Cause | null {
-  const { recentRetries } = symptoms;
+  const { recentRetries, pop } = symptoms;
   const cause = causeOfLag(symptoms);
   if (cause !== null || recentRetries === 0) return cause;
+  if (pop !== null) return known(`Jobs were retried ${counted(recentRetries, 'time')} in the last ${LIMITS.recentMs / 60_000} minutes.`);
   const failed = recentRetries === 1 ? 'A message has failed' : `Messages have failed ${formatCount(recentRetries)} times`;
   return known(
     `${failed} in the last ${LIMITS.recentMs / 60_000} minutes, and the group tries them again. The other messages are not blocked.`,
@@ -78,13 +80,18 @@ export function likelyCause(symptoms: Symptoms): Cause | null {
 function causeOfLag(symptoms: Symptoms): Cause | null {
   const { lag, members, idleMs, pop } = symptoms;
   if (lag === 0) return null;
-  if (members.length > 0) return known(leftTopic(symptoms, members, STREAM_BEHIND_MS) ?? stuckStream(symptoms)) ?? slowStream(symptoms);
+  if (members.length > 0) return known(leftTopic(symptoms, members, STREAM_BEHIND_MS)) ?? stuckStream(symptoms) ?? slowStream(symptoms);
   if (pop === null) return known(withoutConsumers(idleMs));
   // A consumer that stays paused leaves the list.
-  if (pop.consumers.length === 0) return known(`${withoutConsumers(idleMs)} If one is running, it is paused or cannot reach the brokers.`);
+  if (pop.consumers.length === 0) return known(`${NO_WORKER}. Start one. If one is running, it is paused or cannot reach the brokers.`);
   const listsAllTopics = pop.consumers.every(({ topics }) => topics.length < MAX_LISTED_TOPICS);
   const left = listsAllTopics ? leftTopic(symptoms, pop.consumers, WATCHED_MS) : null;
-  return known(left ?? slowDelivery(symptoms, pop) ?? pausedConsumers(pop) ?? failedJobs(symptoms, pop)) ?? busyWorkers(symptoms, pop);
+  return (
+    known(left ?? forgottenAck(pop) ?? pausedConsumers(pop)) ??
+    failedJobs(symptoms, pop) ??
+    longJob(symptoms, pop) ??
+    busyWorkers(symptoms, pop)
+  );
 }
 
 function withoutConsumers(idleMs: number): string {
@@ -92,29 +99,29 @@ function withoutConsumers(idleMs: number): string {
 }
 
 /** A topic that the group has consumed before, and for which it still has offsets. */
-function leftTopic({ group, queues }: Symptoms, consumers: readonly Pick<GroupMember, 'topics'>[], behindMs: number): string | null {
+function leftTopic({ group, queues, pop }: Symptoms, consumers: readonly Pick<GroupMember, 'topics'>[], behindMs: number): string | null {
   const read = new Set(consumers.flatMap(({ topics }) => topics));
   const left = queues.find(({ topic, oldestMs }) => (oldestMs ?? 0) >= behindMs && !read.has(topic) && !isReservedTopic(topic));
   if (left === undefined) return null;
   const forget = `\`ledgermq group forget ${group} --topic ${left.topic}\` removes its backlog there`;
-  return `No consumer of the group reads ${left.topic}. Start one. If the group has left the topic for good, ${forget}.`;
+  return `No ${pop === null ? 'consumer' : 'worker'} of the group reads ${left.topic}. Start one. If the group has left the topic for good, ${forget}.`;
 }
 
 // Streams
 
-function stuckStream(symptoms: Symptoms): string | null {
+function stuckStream(symptoms: Symptoms): Cause | null {
   const { queues, idleMs, blocked, strategy } = symptoms;
   if (queues.every(({ lag, owner }) => lag === 0 || owner === null) && strategy !== 'byClients')
-    return 'No member owns the queues that have messages: look at the subscriptions of the members.';
+    return known('No member owns the queues that have messages: look at the subscriptions of the members.');
   const first = blockingQueue(symptoms);
   if (first !== null) {
     const others = blocked.length === 1 ? '' : ` ${blocked.length - 1} more ${blocked.length === 2 ? 'queue is' : 'queues are'} blocked.`;
     const message = `The message at offset ${first.end - first.lag} blocks the queue ${placeOf(first)}`;
-    return `${message}: the handler of ${first.owner} fails on it again and again, or hangs.${others}`;
+    return known(`${message}: the handler of ${first.owner} fails on it again and again, or hangs.${others}`);
   }
   const idle = idleMs < IDLE_MS ? null : `No member has committed anything for ${duration(idleMs)}: the handlers hang, or take very long.`;
   const place = mostOf(symptoms, idle === null);
-  return place === null && idle === null ? null : [place, idle].filter((text) => text !== null).join(' ');
+  return idle === null ? known(place) : { text: place === null ? idle : `${place} ${idle}`, kind: 'guess' };
 }
 
 function slowStream(symptoms: Symptoms): Cause | null {
@@ -183,29 +190,35 @@ function pausedConsumers({ consumers, waiting, postponed = 0, retrying }: PopOve
   if (waiting === postponed || retrying > 0 || consumers.some(({ inProgress }) => inProgress > 0)) return null;
   const sinceMs = consumers.reduce((least, { idleMs }) => Math.min(least, idleMs), Number.POSITIVE_INFINITY);
   if (sinceMs < IDLE_MS) return null;
-  return `No consumer has asked for messages for ${duration(sinceMs)}. Look for a pause() without resume(), or a process that is stopped.`;
+  return `No worker has asked for jobs for ${duration(sinceMs)}. Look for a pause() without resume(), or a process that is stopped.`;
 }
 
-/** The consumer that has never acknowledged a message, or else the message that has been in progress for too long. */
-function slowDelivery({ pace }: Symptoms, { consumers, messages }: PopOverview): string | null {
+/** A worker that has never acknowledged a job. */
+function forgottenAck({ consumers, messages }: PopOverview): string | null {
   const silent = consumers.filter(({ kind, acknowledged }) => acksManually(kind) && acknowledged === 0);
   for (const { consumer, delivered } of silent) {
     const ageMs = messages.find((message) => message.consumer === consumer)?.ageMs ?? 0;
     if (ageMs < UNACKNOWLEDGED_MS) continue;
-    const what = `The consumer ${consumer} has received ${counted(delivered, 'message')} and acknowledged none for ${duration(ageMs)}.`;
+    const what = `The worker ${consumer} has received ${counted(delivered, 'job')} and acknowledged none for ${duration(ageMs)}.`;
     return `${what} Unless its work takes that long, ${ACK_REMEDY}.`;
   }
-  const [oldest] = messages;
-  if (oldest === undefined || (oldest.ageMs ?? 0) < Math.max(BLOCKED.oldestMs, UNUSUALLY_LONG * (pace?.handlingMs ?? 0))) return null;
-  const held = `has been with ${oldest.consumer || 'its consumer'} for ${duration(oldest.ageMs ?? 0)}, in attempt ${oldest.attempt}`;
-  return `The message at offset ${oldest.offset} of ${placeOf(oldest)} ${held}: the work on it hangs, or takes very long. Look at the log of that consumer.`;
+  return null;
 }
 
-function failedJobs({ group, lag, queues }: Symptoms, { retrying, postponed = 0 }: PopOverview): string | null {
+function longJob({ pace }: Symptoms, { messages: [oldest] }: PopOverview): Cause | null {
+  if (oldest === undefined || (oldest.ageMs ?? 0) < Math.max(BLOCKED.oldestMs, UNUSUALLY_LONG * (pace?.handlingMs ?? 0))) return null;
+  const held = `has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}, in attempt ${oldest.attempt}`;
+  return {
+    text: `A job of ${oldest.topic} ${held}: the work on it hangs, or takes very long. Look at the log of that worker.`,
+    kind: 'guess',
+  };
+}
+
+function failedJobs({ lag, queues }: Symptoms, { retrying, postponed = 0 }: PopOverview): Cause | null {
   if (retrying === 0 || retrying < (lag - postponed) * MOST) return null;
-  const place = `${group} --topic ${queues.reduce((a, b) => (b.lag > a.lag ? b : a)).topic}`;
-  const remedy = `\`ledgermq group jobs ${place} --state retrying\` lists their errors, and \`ledgermq group retry ${place}\` runs them now`;
-  return `Most of the lag are jobs that failed and wait for their next attempt. ${remedy}.`;
+  const { topic } = queues.reduce((a, b) => (b.lag > a.lag ? b : a));
+  const text = retrying === 1 ? 'One job waits for its next attempt.' : `${counted(retrying, 'job')} wait for their next attempt.`;
+  return { text, kind: 'known', remedy: { act: 'retry', topic } };
 }
 
 function busyWorkers(symptoms: Symptoms, { inProgress }: PopOverview): Cause | null {
@@ -235,10 +248,13 @@ function paceCause({ pace, trend, recentRetries, pop }: Symptoms, state: readonl
   const kind = pace !== null && failures < (FAILING * pace.finishedPerS * pace.overMs) / 1_000 ? 'measured' : 'guess';
   if (direction === 'falling') {
     const gone = pace?.goneInMs == null ? '' : `: at this rate, the backlog is gone in ${formatDuration(Math.max(pace.goneInMs, 1_000))}`;
-    return { text: [...state, `The group is catching up${gone}.`].join(' '), kind };
+    return { text: [...state, `The ${pop === null ? 'group' : 'queue'} is catching up${gone}.`].join(' '), kind };
   }
   const rates = pace === null ? '' : ` (${rateTexts(pace).join(' against ')})`;
-  return { text: [...state, `Messages arrive ${COMPARISONS[direction]} they are finished${rates}.`, remedy].join(' '), kind };
+  return {
+    text: [...state, `${pop === null ? 'Messages' : 'Jobs'} arrive ${COMPARISONS[direction]} they are finished${rates}.`, remedy].join(' '),
+    kind,
+  };
 }
 
 const oldestOf = (queues: readonly GroupQueueRow[]): GroupQueueRow | undefined =>

@@ -11,7 +11,7 @@ import type {
   UnreadTopic,
 } from '../../protocol/operations/diagnosis.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { Evidence } from '../api.ts';
+import type { Evidence } from '../api/common.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 
 /** The diagnoses of all broker groups together. */

@@ -2,7 +2,8 @@
 
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { HandlerError, Refused } from '../../protocol/operations/diagnosis.ts';
-import type { Evidence, Problem } from '../api.ts';
+import type { Evidence } from '../api/common.ts';
+import type { Problem } from '../api/overview.ts';
 import { handlerErrorText, refusedText } from './evidence-texts.ts';
 
 const MAX_SHOWN = 10;
@@ -60,9 +61,9 @@ export function refusalCause({ refusals }: Evidence, concerns: (row: Refused) =>
 }
 
 /** @param isBehind the failed message may still wait for its retry, so an older error counts, too */
-export function handlerCause({ handlerErrors }: Evidence, group: string, isBehind: boolean): string | null {
+export function handlerCause({ handlerErrors }: Evidence, group: string, isBehind: boolean, noun: 'message' | 'job'): string | null {
   const row = handlerErrors.find((each) => each.group === group && (isBehind || each.agoMs < CURRENT_MS));
-  return row === undefined ? null : handlerErrorText(row);
+  return row === undefined ? null : handlerErrorText(row, noun);
 }
 
 /** Throttled sends have a finding of their own, and consumers that lock queues keep asking until the owner has finished. */

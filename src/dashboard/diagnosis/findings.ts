@@ -1,7 +1,9 @@
 import type { QueueLag } from '../../client/admin/backlog.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../protocol/names.ts';
 import type { FilterUse, OpenTransactions } from '../../protocol/operations/diagnosis.ts';
-import type { Problem } from '../api.ts';
+import type { PopCounts } from '../../protocol/operations/pops.ts';
+import type { Problem } from '../api/overview.ts';
+import type { Remedy } from '../api/queues.ts';
 import { backlogFindings, policyOf } from './backlog-findings.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
 import { handlerCause, refusalCause } from './evidence.ts';
@@ -76,9 +78,9 @@ export function ackFindings(unacknowledged: ClusterDiagnosis['unacknowledged']):
   return [...Map.groupBy(unacknowledged, ({ group }) => group)].map(([group, consumers]): Finding => {
     const { consumer, isManual, expired, acknowledged } = consumers.reduce((a, b) => (b.expired > a.expired ? b : a));
     const acked = acknowledged === 0 ? 'none' : acknowledged.toLocaleString('en-US');
-    const others = consumers.length === 1 ? '' : ` The group has ${consumers.length} such consumers.`;
+    const others = consumers.length === 1 ? '' : ` The group has ${consumers.length} such workers.`;
     const why = isManual ? ACK_REMEDY : 'its handler hangs or blocks the process, so look at its log and restart it';
-    const remedy = `The consumer ${consumer} has let ${counted(expired, 'message')} expire, and acknowledged ${acked}: ${why}.${others} Expired messages are delivered again, and end as dead letters.`;
+    const remedy = `The worker ${consumer} has let ${counted(expired, 'message')} expire, and acknowledged ${acked}: ${why}.${others} Expired messages are delivered again, and end as dead letters.`;
     return { ...about('group', group), kind: 'notAcknowledged', title: 'Messages not acknowledged', remedy };
   });
 }
@@ -101,7 +103,7 @@ export function subscriptionFindings({ partlyRead, unlikeFilters }: Pick<Cluster
 /** Fair groups with more waiting jobs or keys than their leaders have room for. */
 export function fairnessFindings({ outOfRoom, unfair }: Pick<ClusterDiagnosis, 'outOfRoom' | 'unfair'>): Finding[] {
   const ignored = unfair.map(({ group, topic }): Finding => {
-    const remedy = `Its consumers read ${topic} in order by queue, so keys take no turns and their limits do not apply. \`ledgermq group set ${group} --order key\` keeps the order of each key, and allows both.`;
+    const remedy = `Its workers read ${topic} in order by queue, so keys take no turns and their limits do not apply. \`ledgermq group set ${group} --order key\` keeps the order of each key, and allows both.`;
     return { ...about('group', group), kind: 'fairnessIgnored', title: 'Fairness has no effect', remedy };
   });
   const full = outOfRoom.map(({ group, topic, queues }): Finding => {
@@ -139,12 +141,17 @@ export function retentionFindings(
 }
 
 export const NO_CONSUMER = 'No consumer is connected';
+export const NO_WORKER = 'No worker is connected';
 
 /** Why a consumer group is behind, by its own state. */
 export interface Cause {
   readonly text: string;
-  /** `measured`: the rates show it, and failures are too rare to matter. `guess`: any evidence is a better answer. */
-  readonly kind: 'known' | 'measured' | 'guess';
+  /**
+   * `measured`: the figures show it, so only a current error of a handler is added. `unrelated`: no such error has a part in it.
+   * `guess`: any evidence is a better answer.
+   */
+  readonly kind: 'known' | 'measured' | 'unrelated' | 'guess';
+  readonly remedy?: Remedy;
 }
 
 /**
@@ -154,7 +161,7 @@ export interface Cause {
 export function withFindings(
   cause: Cause | null,
   diagnosis: ClusterDiagnosis,
-  { group, queues }: { readonly group: string; readonly queues: readonly QueueLag[] },
+  { group, queues, pop }: { readonly group: string; readonly queues: readonly QueueLag[]; readonly pop: PopCounts | null },
   viewer: Viewer,
 ): string | null {
   const isOwn = (row: { readonly group: string }): boolean => row.group === group;
@@ -162,7 +169,7 @@ export function withFindings(
   const expiries = textsOf(ackFindings(diagnosis.unacknowledged.filter(isOwn)));
   const reads = (name: string): boolean => queues.some(({ topic }) => topic === name);
   const text = cause?.text ?? null;
-  const isDeserted = text?.startsWith(NO_CONSUMER) === true;
+  const isDeserted = [NO_CONSUMER, NO_WORKER].some((start) => text?.startsWith(start));
   const refused = refusalCause(diagnosis, isOwn);
   // A consumer that is refused at its login or its route has not named its group yet.
   const early = isDeserted
@@ -170,10 +177,11 @@ export function withFindings(
     : null;
   const hint = early === null ? text : `${text} If one is running, this may be why. ${early}`;
   const isMeasured = cause?.kind === 'measured';
+  const mayRetry = pop === null ? cause !== null || queues.some(({ lag }) => lag > 0) : pop.retrying > 0;
   const evidence = [
     refused,
     ...textsOf(subscriptionFindings(diagnosis).filter(({ object }) => object === group)),
-    handlerCause(diagnosis, group, !isMeasured && (cause !== null || queues.some(({ lag }) => lag > 0))),
+    cause?.kind === 'unrelated' ? null : handlerCause(diagnosis, group, !isMeasured && mayRetry, pop === null ? 'message' : 'job'),
     ...textsOf(filterFindings(diagnosis.filters.filter(isOwn), viewer, cause === null ? 1 : MIN_SKIPPED)),
     ...expiries,
   ].filter((each) => each !== null);

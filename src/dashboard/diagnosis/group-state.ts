@@ -7,14 +7,18 @@ import { type GroupDetails, inspectGroup } from '../../client/admin/partial-list
 import { LedgerError } from '../../protocol/errors.ts';
 import { retryTopicOf } from '../../protocol/names.ts';
 import { strategyOf } from '../../protocol/operations/groups.ts';
-import type { MessagePlace } from '../action-api.ts';
-import type { GroupBlockedKeys, GroupMember, GroupPace, GroupQueueRow, Plot, TopicKeys, Trend } from '../api.ts';
+import type { MessagePlace } from '../api/actions.ts';
+import type { Plot, Trend } from '../api/common.ts';
+import type { GroupBlockedKeys, GroupMember, GroupPace, GroupQueueRow, TopicKeys } from '../api/groups.ts';
+import type { QueueRow } from '../api/queues.ts';
 import { ANSWER_MS } from '../cluster.ts';
 import { trendIn } from '../readings/history.ts';
+import { readJobQueues } from '../readings/job-queues.ts';
 import { SERIES } from '../readings/lists.ts';
 import { askHistory, type Histories, plotOf } from '../readings/recent-plot.ts';
 import type { Sources } from '../sources.ts';
 import { controlsCause } from '../texts/control-texts.ts';
+import { troubleCause } from '../texts/health-texts.ts';
 import { blockedKeysCause, withKeys } from './blocked-keys.ts';
 import { busyKeyCause, keysOfFairTopics } from './busiest-keys.ts';
 import { blockingQueue, hotQueue, known, likelyCause, type Turns } from './cause.ts';
@@ -22,6 +26,7 @@ import type { Cause } from './findings.ts';
 import { sampleKeys } from './hot-key.ts';
 import { BLOCKED } from './limits.ts';
 import { directionOf, paceOf, popRetriesOf } from './pace.ts';
+import { queueCause } from './queue-cause.ts';
 import { recentFailures } from './recent-failures.ts';
 
 /** A consumer group as it is now, and why it is behind. */
@@ -37,6 +42,8 @@ export interface GroupNow {
   readonly filtered?: number;
   readonly strategy: string | null;
   readonly cause: Cause | null;
+  readonly queue?: QueueRow;
+  readonly isPartial?: true;
   readonly controls: GroupControls | null;
   readonly blockedAt: MessagePlace | null;
   readonly queues: readonly GroupQueueRow[];
@@ -58,7 +65,12 @@ const UNUSED = 'The group has controls, but no consumer has used it yet, or it h
 /** @throws LedgerError GROUP_NOT_FOUND */
 export async function groupNow(sources: Sources, group: string): Promise<GroupNow> {
   const { cluster, lists, backlogs } = sources;
-  const [{ details, backlog, controls }, groups] = await Promise.all([readGroup(sources, group), lists.groups.get()]);
+  const [{ details, backlog, controls }, groups, judged] = await Promise.all([
+    readGroup(sources, group),
+    lists.groups.get(),
+    readJobQueues(cluster, { group, countsDelayed: false }),
+  ]);
+  const [queue, failed] = [judged.queues.get(group), [...details.failed, ...backlog.failed]];
   const state = groups.value.groups.get(group);
   const [histories, failures] = await Promise.all([askHistory(cluster, { group }), recentFailures(cluster, state ? [state] : [])]);
   const recentRetries = (failures.retries.get(group) ?? 0) + popRetriesOf(histories);
@@ -86,7 +98,9 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const blockedKeys = await withKeys(sources, pop?.blocked ?? null);
   const busiestKeys = await keysOfFairTopics(sources, controls, lagOf);
   const keyCause = blockedKeysCause(blockedKeys, backlog.lag) ?? busyKeyCause(busiestKeys, workload);
-  const heldBack = (controls && controlsCause(controls, lagOf)) ?? (pop?.consumers.length ? keyCause : null);
+  const ofControls = controls && controlsCause(controls, lagOf, pop !== null);
+  const heldBack: Cause | null = (ofControls && { ...ofControls, kind: 'known' }) ?? known(pop?.consumers.length ? keyCause : null);
+  const ofQueue = queue === undefined || ofControls?.remedy.act === 'resume' ? null : await queueCause(sources, queue, controls);
   const blocking = heldBack === null ? blockingQueue({ queues, blocked }) : null;
   // Keys may contain personal data.
   const hot = sources.viewer.isReadOnly || members.length === 0 || blocking !== null ? null : hotQueue(backlog.lag, queues);
@@ -100,15 +114,26 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     ...(filtered > 0 && { filtered }),
     controls,
     cause:
-      known(heldBack ?? (isUnused ? UNUSED : null)) ??
-      likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), turns: turnsOf(controls, pop, busiestKeys), blocked, keys }),
+      ofQueue ??
+      heldBack ??
+      known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
+      likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), turns: turnsOf(controls, pop, busiestKeys), blocked, keys }) ??
+      known(queue?.trouble ? troubleCause(queue.trouble) : null),
+    ...(queue !== undefined && { queue }),
+    ...(failed.length > 0 && { isPartial: true }),
     blockedAt: blocking === null ? null : nextMessageOf(blocking),
     ...(blockedKeys !== null && { blockedKeys }),
     ...(busiestKeys.length > 0 && { busiestKeys }),
     history: noted ?? lists.history.plot(SERIES.lag + group, 'lag'),
     histories,
-    failed: [...details.failed, ...backlog.failed],
+    failed,
   };
+}
+
+/** The lag and the consumers may all be at a broker group that is silent. */
+function unanswered([silent]: readonly FailedGroup[], { lag, members, pop }: Pick<GroupNow, 'lag' | 'members' | 'pop'>): string | null {
+  if (silent === undefined || (lag > 0 && members.length + (pop?.consumers.length ?? 0) > 0)) return null;
+  return `Not known: broker group ${silent.brokerName} did not answer in time.`;
 }
 
 function turnsOf(controls: GroupControls | null, pop: PopOverview | null, busiestKeys: readonly TopicKeys[]): Turns | null {

@@ -1,4 +1,4 @@
-import type { GroupQueueRow } from '../api.ts';
+import type { GroupQueueRow } from '../api/groups.ts';
 import type { Cluster } from '../cluster.ts';
 import { soon } from '../readings/cached.ts';
 

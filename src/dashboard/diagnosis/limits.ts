@@ -1,6 +1,6 @@
 /** From here on something is a problem: the thresholds of k8s/monitoring/rules.yaml. A test compares them. */
 export const LIMITS = {
-  /** Age of the oldest message that a consumer group has not committed: LedgerMQConsumerLag. */
+  /** Age of the oldest message that a consumer group has not committed, or the time for which a job queue is in trouble: LedgerMQConsumerLag. */
   oldestMs: 300_000,
   /** Distance of a replica from its leader, in log entries: LedgerMQReplicaLagging. */
   behindEntries: 10_000,

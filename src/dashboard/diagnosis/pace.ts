@@ -2,7 +2,8 @@
 
 import { HISTORY_STEP_MS, HISTORY_VALUES, type HistoryResponse, type NotedPace } from '../../protocol/operations/history.ts';
 import type { PopCounts } from '../../protocol/operations/pops.ts';
-import type { GroupPace, Plot, Trend } from '../api.ts';
+import type { Plot, Trend } from '../api/common.ts';
+import type { GroupPace } from '../api/groups.ts';
 import { type Histories, sumAt } from '../readings/recent-plot.ts';
 import { STREAM_BEHIND_MS, WATCHED_MS } from './limits.ts';
 

@@ -1,7 +1,7 @@
-import { consumerCountOf } from '../../client/admin/group-merge.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
-import type { Problem, ReplicaRow, Sends, Trend } from '../api.ts';
-import type { GroupState } from '../readings/lists.ts';
+import type { ReplicaRow } from '../api/brokers.ts';
+import type { Trend } from '../api/common.ts';
+import type { Problem, Sends } from '../api/overview.ts';
 import type { Finding } from './findings.ts';
 import { LIMITS } from './limits.ts';
 import { storesNothing } from './replica-states.ts';
@@ -163,29 +163,13 @@ export function sendProblems(sends: ReadonlyMap<string, Sends>): Finding[] {
   });
 }
 
-/** Problems of consumer groups, oldest messages first. */
-export function groupProblems(
-  groups: readonly (GroupState & { readonly oldestMs: number | null; readonly newDeadLetters: number })[],
-): Finding[] {
-  const late = groups.filter(({ oldestMs }) => (oldestMs ?? 0) > LIMITS.oldestMs).toSorted((a, b) => (b.oldestMs ?? 0) - (a.oldestMs ?? 0));
-  const lagging = late.slice(0, MAX_LISTED).map((state): Finding => {
-    const { group, oldestMs } = state;
-    const about = { object: group, link: { page: 'group', name: group }, severity: 'warning', forMs: oldestMs ?? 0 } as const;
-    if (consumerCountOf(state) === 0)
-      return { ...about, kind: 'noMembers', title: 'No consumer', remedy: 'Start a consumer of this group.' };
-    return {
-      ...about,
-      kind: 'consumerLag',
-      title: 'Consumer lag',
-      remedy: 'The page of the group shows which queues and members are behind.',
-    };
-  });
+/** Consumer groups with new dead letters. */
+export function deadLetterProblems(groups: readonly { readonly group: string; readonly newDeadLetters: number }[]): Finding[] {
   const dying = groups.filter(({ newDeadLetters }) => newDeadLetters > 0).slice(0, MAX_LISTED);
-  const dead = dying.map(({ group }): Finding => {
+  return dying.map(({ group }): Finding => {
     const remedy =
-      'Look at the reason of the last failure, mend the consumer, then retry the letters, for example with `ledgermq dlq retry`.';
+      'Look at the reason of the last failure, mend the handler, then replay the letters on their page or with `ledgermq dlq retry`.';
     const link = { page: 'deadLetters', name: group } as const;
     return { kind: 'deadLetters', severity: 'warning', title: 'New dead letters', object: group, link, remedy };
   });
-  return [...lagging, ...dead];
 }

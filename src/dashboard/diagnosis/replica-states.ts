@@ -1,6 +1,6 @@
 import { type ReplicaView, unverifiedLeader } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
-import type { ReplicaRow } from '../api.ts';
+import type { ReplicaRow } from '../api/brokers.ts';
 import { replicaKey } from '../readings/rates.ts';
 import { LIMITS } from './limits.ts';
 

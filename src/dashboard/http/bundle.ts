@@ -11,10 +11,10 @@ export interface PageBundle {
 
 const PACKAGE_DIRECTORY = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
-/** Bundles src/dashboard/page with its libraries into one script. Needs the development dependencies of this project. */
+/** Bundles src/dashboard/browser with its libraries into one script. Needs the development dependencies of this project. */
 export async function bundlePage(): Promise<PageBundle> {
   const bundle = await rolldown({
-    input: join(import.meta.dirname, '../page/main.ts'),
+    input: join(import.meta.dirname, '../browser/main.ts'),
     platform: 'browser',
     transform: { target: 'es2022' },
     onLog: (level, log, next) => next(level === 'warn' ? 'error' : level, log),

@@ -1,5 +1,7 @@
+import type { HttpAnswer, WithBody } from '../../gateway/requests/messages.ts';
+
 /** A request of the page, whichever way it comes: through the port of `ledgermq dashboard`, or through the admin port of a broker. */
-export interface PageRequest {
+export interface PageRequest extends WithBody {
   readonly method: string;
   /** Path and query. */
   readonly url: string;
@@ -10,16 +12,9 @@ export interface PageRequest {
   readonly address: string;
   /** Whether the browser's connection has TLS. */
   readonly isEncrypted: boolean;
-  /** @returns null if the body has more than `maxBytes` */
-  body(maxBytes: number): Promise<Uint8Array | null>;
 }
 
-export interface PageResponse {
-  readonly status: number;
-  readonly headers: Readonly<Record<string, string>>;
-  /** Parts are made as fast as the browser reads them. */
-  readonly body: Uint8Array | AsyncIterable<Uint8Array>;
-}
+export type PageResponse = HttpAnswer;
 
 /** Answers requests of the page. It never rejects. */
 export type AnswerRequest = (request: PageRequest) => Promise<PageResponse>;

@@ -3,7 +3,7 @@ import { BrowserGuard } from '../../gateway/browser-guard.ts';
 import type { Listener } from '../../io/net.ts';
 import { httpModule } from '../../io/node/http-module.ts';
 import { listenerOf, remoteAddressOf } from '../../io/node/sockets.ts';
-import type { Failure } from '../api.ts';
+import type { Failure } from '../api/common.ts';
 import type { AnswerRequest, PageRequest, PageResponse } from './exchange.ts';
 import type { TrustedProxies } from './proxies.ts';
 

@@ -1,4 +1,4 @@
-import { PAGE_CSS, PAGE_HTML } from '../page/document.ts';
+import { PAGE_CSS, PAGE_HTML } from '../browser/document.ts';
 import { pageScript } from './page-script.ts';
 import type { PageFiles } from './service.ts';
 

@@ -1,7 +1,7 @@
-import { answerAction, answerPage } from '../answers.ts';
-import type { PageBase } from '../api.ts';
-import { exportedDeadLetters } from '../pages/dead-letters.ts';
-import { wantedMessage } from '../pages/messages.ts';
+import { exportedDeadLetters } from '../answers/dead-letters.ts';
+import { answerAction, answerPage } from '../answers/dispatch.ts';
+import { wantedMessage } from '../answers/messages.ts';
+import type { PageBase } from '../api/common.ts';
 import { badRequest, failureOf, Refusal, withoutMessages } from '../refusal.ts';
 import { Query } from '../rows.ts';
 import type { Sources } from '../sources.ts';

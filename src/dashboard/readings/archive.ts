@@ -1,7 +1,7 @@
 import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
-import type { BrokerGroupSummary } from '../api.ts';
+import type { BrokerGroupSummary } from '../api/overview.ts';
 import type { Finding } from '../diagnosis/findings.ts';
 
 /** As in the alert LedgerMQArchiveBehind. */

@@ -1,4 +1,4 @@
-import type { Plot, Trend } from '../api.ts';
+import type { Plot, Trend } from '../api/common.ts';
 
 /** Distance between two values that are kept. */
 const STEP_MS = 15_000;

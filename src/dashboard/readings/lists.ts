@@ -10,6 +10,7 @@ import { type Replicas, replicaStates } from '../diagnosis/replica-states.ts';
 import { OVERDUE_MS } from '../texts/schedule-texts.ts';
 import { Cached } from './cached.ts';
 import { History } from './history.ts';
+import { type JobQueues, readJobQueues } from './job-queues.ts';
 import { type LogEnds, logEnds, logRates, Rates, replicaKey } from './rates.ts';
 
 export type TopicPart = TopicList['topics'][number];
@@ -50,6 +51,9 @@ export class Lists {
   readonly history = new History();
   readonly topics: Cached<Topics>;
   readonly groups: Cached<Groups>;
+  readonly jobQueues: Cached<JobQueues>;
+  /** The same with the delayed jobs, which cost the leaders more. */
+  readonly countedJobQueues: Cached<JobQueues>;
   readonly replicas: Cached<Replicas>;
   readonly diagnosis: Cached<ClusterDiagnosis>;
   readonly schedules: Cached<ScheduleList>;
@@ -63,6 +67,8 @@ export class Lists {
     this.#cluster = cluster;
     this.topics = new Cached(cluster.clock, () => this.#readTopics());
     this.groups = new Cached(cluster.clock, () => this.#readGroups());
+    this.jobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: false }));
+    this.countedJobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: true }));
     this.replicas = new Cached(cluster.clock, () => this.#readReplicas());
     this.diagnosis = new Cached(cluster.clock, () => readDiagnosis(cluster));
     const schedules = new ScheduleAdmin(cluster, ANSWER_MS);

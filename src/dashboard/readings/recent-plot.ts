@@ -1,7 +1,7 @@
 import { askAll, type FailedGroup, type GroupAnswer, type GroupPort } from '../../client/admin/every-group.ts';
 import { HISTORY_STEP_MS, HISTORY_VALUES, type HistoryResponse } from '../../protocol/operations/history.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
-import type { Plot } from '../api.ts';
+import type { Plot } from '../api/common.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 
 /**

@@ -1,5 +1,5 @@
 import type { ReceivedMessage } from '../../client/message.ts';
-import type { BodyStart, MessageContent } from '../api.ts';
+import type { BodyStart, MessageContent } from '../api/messages.ts';
 
 const MAX_TEXT_BYTES = 64 * 1024;
 const MAX_BINARY_BYTES = 4 * 1024;

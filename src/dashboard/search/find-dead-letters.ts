@@ -2,7 +2,8 @@ import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter
 import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import type { Clock } from '../../io/clock.ts';
-import type { DeadLetterFilter } from '../action-api.ts';
+import type { DeadLetterFilter } from '../api/actions.ts';
+import { hasParts, partsOfKind } from './error-kinds.ts';
 
 export interface FoundDeadLetters {
   /** Newest first. */
@@ -57,5 +58,5 @@ function isMatch(
   const wanted = text.trim().toLowerCase();
   if (wanted === '') return true;
   const labels = message.hasSoundProperties ? [message.tag, ...message.keys] : [];
-  return [reason, origin.topic, member, msgId, ...labels].some((each) => each?.toLowerCase().includes(wanted));
+  return [reason, origin.topic, member, msgId, ...labels].some((each) => hasParts(each ?? '', partsOfKind(wanted)));
 }

@@ -1,7 +1,6 @@
-import type { JobPage, ListedJob } from '../../client/admin/job-list-types.ts';
-import { JobLists } from '../../client/admin/job-lists.ts';
-import { type ListedState, MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
-import type { JobNarrowing } from '../action-api.ts';
+import { type AnyState, type JobIn, JobLists, type PageOf } from '../../client/admin/job-lists.ts';
+import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
+import type { JobNarrowing } from '../api/actions.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import { hasParts, partsOfKind } from './error-kinds.ts';
 
@@ -12,7 +11,7 @@ export interface JobSearch {
   /** '' for delayed messages, which need no group. */
   readonly group: string;
   readonly topic: string;
-  readonly state: ListedState;
+  readonly state: AnyState;
   readonly narrowing: JobNarrowing;
   readonly cursor: string | null;
   /** The search ends with the page in which this number is reached. */
@@ -22,21 +21,21 @@ export interface JobSearch {
 }
 
 /** Reads pages of a list until enough jobs match. The brokers narrow by tag, keys and one part of the error; the rest happens here. */
-export async function findJobs(cluster: Cluster, search: JobSearch): Promise<JobPage> {
+export async function findJobs(cluster: Cluster, search: JobSearch): Promise<PageOf<AnyState>> {
   const { group, topic, state, enough, searchTimeoutMs } = search;
   const { worker, error = '', ...exact } = search.narrowing;
   const parts = partsOfKind(error);
   const [longest] = parts.toSorted((a, b) => b.length - a.length);
   const wanted = { state, ...exact, ...(longest !== undefined && { error: longest }) };
-  const isMatch = ({ consumer, reason = '' }: ListedJob): boolean =>
+  const isMatch = ({ consumer, reason = '' }: JobIn<AnyState>): boolean =>
     (worker === undefined || consumer === worker) && hasParts(reason, parts);
   const lists = new JobLists(cluster, LIST_MS);
   const untilMs = cluster.clock.monotonicMs() + searchTimeoutMs;
-  const jobs: ListedJob[] = [];
+  const jobs: JobIn<AnyState>[] = [];
   for (let { cursor } = search, isSparse = false; ; ) {
     const limit = Math.min(MAX_LISTED_JOBS, isSparse ? Infinity : enough - jobs.length);
-    const { next, failed, ...page } = await lists.list(group, topic, { ...wanted, limit, cursor });
-    const matches: readonly ListedJob[] = page.jobs.filter(isMatch);
+    const { next, failed, ...page } = await lists.page(group, topic, { ...wanted, limit, cursor });
+    const matches: readonly JobIn<AnyState>[] = page.jobs.filter(isMatch);
     jobs.push(...matches);
     if (next === null || jobs.length >= enough || cluster.clock.monotonicMs() >= untilMs) return { jobs, next, failed };
     isSparse = page.jobs.length === limit && matches.length === 0;

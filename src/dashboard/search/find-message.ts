@@ -4,7 +4,7 @@ import { topicsWithKey } from '../../client/admin/key-topics.ts';
 import { ANY_MESSAGE_ID, type FoundMessage, foundMessage, isOwnMessageId } from '../../client/admin/message-search.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { MessagePlace } from '../action-api.ts';
+import type { MessagePlace } from '../api/actions.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import { badRequest } from '../refusal.ts';
 

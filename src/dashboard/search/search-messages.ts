@@ -1,7 +1,7 @@
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import { findByAnyId, isOwnMessageId, type KeySearch, type SeenMessage, searchKey } from '../../client/admin/message-search.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import type { SearchedGroup } from '../api.ts';
+import type { SearchedGroup } from '../api/messages.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import type { TopicState } from '../readings/lists.ts';
 import { missingTopic } from '../readings/missing-topic.ts';

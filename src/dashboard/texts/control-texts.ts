@@ -1,5 +1,7 @@
 /** The controls of a consumer group in words, for the command line and the page. Durations are written as they can be typed. */
+
 import type { GroupControls, GroupLimit, GroupLimitUse, GroupPause, KeyLimit } from '../../client/admin/group-controls-types.ts';
+import type { Remedy } from '../api/queues.ts';
 
 const UNITS: readonly (readonly [name: string, ms: number])[] = [
   ['d', 86_400_000],
@@ -26,7 +28,7 @@ export function rateText({ messages, perMs = 1_000 }: GroupLimit): string {
 export function pauseText({ leftMs, isBackOff }: GroupPause): string {
   if (leftMs === null) return 'until it is resumed';
   const [name, unitMs] = UNITS.find(([, each]) => leftMs >= 2 * each) ?? ['s', 1_000];
-  return `for another ${Math.ceil(leftMs / unitMs)}${name}${isBackOff ? ', because a consumer called backOff()' : ''}`;
+  return `for another ${Math.ceil(leftMs / unitMs)}${name}${isBackOff ? ', because a handler called backOff()' : ''}`;
 }
 
 export function limitText(limit: GroupLimitUse): string {
@@ -55,11 +57,20 @@ export function controlRows({ settings, pause, limits }: GroupControls): [name: 
 }
 
 /** Names a pause, or a limit that holds messages back. @param lagOf messages of a topic that the group has not finished */
-export function controlsCause({ group, pause, limits }: GroupControls, lagOf: (topic: string) => number): string | null {
+export function controlsCause(
+  { pause, limits }: GroupControls,
+  lagOf: (topic: string) => number,
+  hasJobs = false,
+): { readonly text: string; readonly remedy: Remedy } | null {
+  const [group, messages, consumers] = hasJobs ? ['queue', 'jobs', 'workers'] : ['group', 'messages', 'consumers'];
   if (pause !== null)
-    return `The group is paused ${pauseText(pause)}. It gets no messages; \`ledgermq group resume ${group}\` ends the pause.`;
+    return {
+      text: `The ${group} is paused ${pauseText(pause)}. Its ${consumers} get no ${messages}.`,
+      remedy: { act: 'resume', topic: '' },
+    };
   const limit = limits.find(({ topic, reached, inProgress }) => reached !== null && lagOf(topic) > inProgress);
   if (limit === undefined) return null;
-  const what = limit.reached === 'rate' ? `a rate of ${rateText(limit)}` : `${limit.concurrency} messages at once`;
-  return `The group is limited to ${what} on ${limit.topic}, and has reached that. More consumers do not help; \`ledgermq group limit\` changes the limit.`;
+  const what = limit.reached === 'rate' ? `a rate of ${rateText(limit)}` : `${limit.concurrency} ${messages} at once`;
+  const text = `The ${group} is limited to ${what} on ${limit.topic}, and has reached that. More ${consumers} do not help.`;
+  return { text, remedy: { act: 'limit', topic: limit.topic } };
 }

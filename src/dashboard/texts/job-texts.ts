@@ -1,4 +1,4 @@
-import type { JobState } from '../../protocol/operations/jobs.ts';
+import type { JobState, JobWait } from '../../client/results/job-state.ts';
 
 export const JOB_STATE_TEXTS: { readonly [State in JobState['state']]: string } = {
   delayed: 'delayed',
@@ -19,16 +19,28 @@ export const DUPLICATE_ID_HINT: string =
 
 const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
+const MAX_NOTE_CHARACTERS = 200;
+
+/** The beginning of a result or of progress. */
+export function noteText(value: unknown): string {
+  const json = JSON.stringify(value);
+  return json.length > MAX_NOTE_CHARACTERS ? `${json.slice(0, MAX_NOTE_CHARACTERS).toWellFormed()}…` : json;
+}
+
+export const waitText = ({ ended, jobs, next }: JobWait): string => `job ${ended + 1} of ${jobs} (${next.msgId} in ${next.topic})`;
+
 /** What is known besides the state, for the page and the command line. It has users' text. */
-export function jobDetails(job: JobState, timeText: (ms: number) => string): string {
-  const { state, attempts, consumer, dueAtMs, before, reason, letter } = job;
-  if (state === 'finished') return 'acknowledged, filtered or skipped';
+export function jobDetails(job: JobState, timeText: (ms: number) => string, noun: 'message' | 'job' = 'message'): string {
+  const { state, attempts, consumer, dueAtMs, before, reason, letter, progress, result, waitsFor } = job;
+  if (state === 'finished') return result === undefined ? 'acknowledged, filtered or skipped' : `result ${noteText(result)}`;
   if (state === 'unknown') return reason ?? 'its retry or dead letter may have been dropped, or its batch has too many retries to follow';
   const parts = [
     attempts !== undefined && (state === 'inProgress' ? `attempt ${attempts}` : `after ${counted(attempts, 'attempt')}`),
     consumer !== undefined && `at ${consumer}`,
-    dueAtMs !== undefined && `due ${timeText(dueAtMs)}`,
-    before !== undefined && (before === 0 ? 'next in its queue' : `${counted(before, 'message')} before it`),
+    progress !== undefined && `progress ${noteText(progress)}`,
+    waitsFor !== undefined && `waits for ${waitText(waitsFor)}`,
+    dueAtMs !== undefined && `${waitsFor === undefined ? 'due' : 'next look'} ${timeText(dueAtMs)}`,
+    before !== undefined && (before === 0 ? 'next in its queue' : `${counted(before, noun)} before it`),
     state === 'deadLetter' && letter === undefined && 'since deleted',
     letter !== undefined && letter.replays > 0 && counted(letter.replays, 'replay'),
   ];

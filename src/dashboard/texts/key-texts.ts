@@ -5,13 +5,29 @@ import type { BusyKey } from '../../client/admin/group-controls-types.ts';
 const MAX_KEY_CHARACTERS = 100;
 
 /** What holds a key back: its name in a table, and a sentence about the key. */
-export const HOLDS: Readonly<Record<NonNullable<BusyKey['heldBy']>, { readonly name: string; readonly cause: string }>> = {
-  concurrency: { name: 'concurrency', cause: 'It has reached the concurrency of a key; `ledgermq group limit` changes that.' },
-  rate: { name: 'rate', cause: 'It has reached the rate of a key; `ledgermq group limit` changes that.' },
-  backOff: { name: 'back-off', cause: 'It rests, because a handler has called backOff().' },
+interface Hold {
+  readonly name: string;
+  readonly cause: string;
+}
+
+export function holdOf({ heldBy, arePostponed }: BusyKey): Hold | null {
+  return heldBy === null ? null : HOLDS[arePostponed === true ? 'postponed' : heldBy];
+}
+
+const HOLDS: Readonly<Record<NonNullable<BusyKey['heldBy']> | 'postponed', Hold>> = {
+  concurrency: { name: 'concurrency', cause: 'It has reached the concurrency of a key; `ledgermq group fair` changes that.' },
+  rate: { name: 'rate', cause: 'It has reached the rate of a key; `ledgermq group fair` changes that.' },
+  backOff: {
+    name: 'back-off',
+    cause: 'It rests, because a handler has called backOff(); `ledgermq message run` with one of its jobs ends that.',
+  },
   retries: {
     name: 'its retries',
     cause: 'So many of them wait for a retry that it starts no new ones: look at the errors of the workers.',
+  },
+  postponed: {
+    name: 'postponed jobs',
+    cause: 'Its handlers have postponed so many with giveBack(ms) that it starts no new ones: add delayed jobs instead.',
   },
   order: { name: 'order', cause: 'They run in order, one at a time.' },
 };

@@ -1,6 +1,6 @@
 /** The pace of a consumer group in words, for the command line, the page and the causes. */
-import type { GroupPace } from '../api.ts';
-import { formatDuration, formatRate } from '../page/format.ts';
+import type { GroupPace } from '../api/groups.ts';
+import { formatDuration, formatRate } from './format.ts';
 
 /** Arrivals and completions, in the same unit. Slow ones are given per minute, because "< 0.1/s" could not be compared. */
 export function rateTexts({ arrivedPerS, finishedPerS }: GroupPace): readonly [arrived: string, finished: string] {

@@ -1,10 +1,10 @@
 import { getCompileCacheDir } from 'node:module';
-import { setFlagsFromString } from 'node:v8';
-import { isMainThread, Worker } from 'node:worker_threads';
+import { Worker } from 'node:worker_threads';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { TlsKeys } from '../../io/net.ts';
 import { type AcceptedSocket, transferListOf } from '../../io/node/socket-port.ts';
 import { within } from '../../io/waits.ts';
+import { enlargeYoungGeneration } from '../young-generation.ts';
 import type { Protocol } from './gateway.ts';
 import type { GatewayCounts } from './gateway-counts.ts';
 import type { SigningUser, SigningUsers } from './logins.ts';
@@ -48,11 +48,6 @@ interface Waiting {
 
 const LOOK_FOR_KEYS_MS = 30_000;
 const CLOSE_MS = 5_000;
-/**
- * A replica runs with a young generation of 1 MiB. The gateway makes objects for each message, and they live until it is acknowledged: in
- * so small a space each would be copied twice. A flag overrides a worker's `resourceLimits`, and applies to all threads that start later.
- */
-const YOUNG_GENERATION_FLAG = '--max-semi-space-size=16';
 
 /** The gateway for RocketMQ's clients, in a thread of its own. */
 export class GatewayThread {
@@ -81,8 +76,7 @@ export class GatewayThread {
     // Threads use the process's cache of compiled code only if this variable names it.
     const cache = getCompileCacheDir();
     if (cache !== undefined) env['NODE_COMPILE_CACHE'] = cache;
-    // A broker that is itself a thread runs in an application, whose flags are not ours to change.
-    if (isMainThread) setFlagsFromString(YOUNG_GENERATION_FLAG);
+    enlargeYoungGeneration();
     this.#worker = new Worker(program, { workerData: data, name: 'rocketmq-gateway', env });
     this.#clock = clock;
     this.#events = events;

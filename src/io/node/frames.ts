@@ -11,6 +11,7 @@ import { raceDials, sharedLookup } from './dial-race.ts';
 import { type DialFailure, failureOf } from './dial-reasons.ts';
 import type { DialTls } from './dial-tls.ts';
 import { httpModule } from './http-module.ts';
+import { IDLE_CONNECTION_MS, UPLOAD_MS } from './http-routes.ts';
 import { brokerLookup } from './names.ts';
 import { PacedCorking } from './paced-corking.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
@@ -223,7 +224,8 @@ function answerHttp({ method, headers }: IncomingMessage, response: ServerRespon
     response.end(`${text}\n`);
   };
   if (headers['sec-websocket-key'] !== undefined) send(400, 'A proxy has removed the headers Upgrade and Connection: let it pass them on.');
-  else if (method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS') send(400, 'LedgerMQ native protocol: WebSocket only.');
+  else if (method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS')
+    send(400, 'LedgerMQ native protocol: WebSocket only. To add a job, POST it to /v1/queues/QUEUE/jobs.');
   else if (isReady()) send(200, 'LedgerMQ is ready. Clients connect to this port with WebSocket; metrics are on the admin port.');
   else send(503, 'LedgerMQ is not ready. /readyz on the admin port says why.');
 }
@@ -238,9 +240,18 @@ export async function listenFrames(
   tls?: PortTls,
 ): Promise<Listener> {
   const handshakeMs = bounds?.handshakeMs ?? HANDSHAKE_TIMEOUT_MS;
-  // By default Node checks for slow clients only every 30 s.
-  const timeouts = { requestTimeout: handshakeMs, headersTimeout: handshakeMs, connectionsCheckingInterval: handshakeMs / 10 };
-  const server = httpModule().createServer(timeouts, (request, response) => answerHttp(request, response, bounds?.isReady));
+  const options = {
+    headersTimeout: handshakeMs,
+    requestTimeout: Math.max(UPLOAD_MS, handshakeMs),
+    keepAliveTimeout: IDLE_CONNECTION_MS,
+    // By default Node checks for slow clients only every 30 s.
+    connectionsCheckingInterval: handshakeMs / 10,
+    // Java's client offers HTTP/2 in this way with each request.
+    shouldUpgradeCallback: ({ headers }: IncomingMessage): boolean => headers.upgrade !== 'h2c',
+  };
+  const server = httpModule().createServer(options, (request, response) => {
+    if (bounds?.httpRoutes?.(request, response) !== true) answerHttp(request, response, bounds?.isReady);
+  });
   if (tls !== undefined) addTls(server, tls, { plainAnswer: TLS_REQUIRED_ANSWER, asksForCertificate: true, handshakeMs });
   if (bounds !== undefined) boundSockets(server, bounds);
   const upgrades = new WebSocketServer({

@@ -56,9 +56,10 @@ export interface ConsumeQueue {
   /**
    * Reads units from the one that holds `fromOffset` (or the first after it) on, at most `maxUnits` and into.capacity.
    * Recent units are read synchronously, older ones from the files. May return fewer units than there are.
+   * @param readsAhead for consumers: further units of the files stay in memory, so that the next reads are synchronous
    * @returns the number of units; 0 at the end. Rejects with LedgerError INTERNAL when the files are damaged, after calling onDamage().
    */
-  readUnits(fromOffset: number, maxUnits: number, into: UnitBatch): number | Promise<number>;
+  readUnits(fromOffset: number, maxUnits: number, into: UnitBatch, readsAhead?: boolean): number | Promise<number>;
 
   /** First offset whose batch has a log time >= logTimeMs, at least minOffset; nextOffset when there is none. */
   offsetAtTime(logTimeMs: number): number | Promise<number>;

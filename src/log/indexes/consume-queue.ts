@@ -2,8 +2,9 @@ import { assert } from '../../base/assert.ts';
 import { readU53 } from '../../base/bytes.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { LoadedFiles, QueueFiles } from './consume-queue-files.ts';
-import { endOffsetOf, takeUnit, UnitTail } from './consume-queue-tail.ts';
+import { endOffsetOf, UnitTail } from './consume-queue-tail.ts';
 import { type ConsumeQueue, QueueUnit, CONSUME_QUEUE_UNIT_BYTES as UNIT, type UnitBatch } from './consume-queue-types.ts';
+import { UnitWindow, type UnitWindows, WINDOW_UNITS } from './unit-windows.ts';
 
 /** A binary search in the files ends by reading the last units at once, when there are at most this many: one block. */
 const SCAN_UNITS = 100;
@@ -15,6 +16,7 @@ const SMALL_FILE_UNITS = 100;
 /** Callbacks and settings from the ConsumeQueues that owns the queue. */
 export interface QueueOwner {
   readonly hotUnits: number;
+  readonly windows: UnitWindows;
   /** The topic was deleted. All its queues share this flag, because a deletion has no time to visit 65,535 of them. */
   readonly isRemoved: boolean;
   markDirty(queue: StoredConsumeQueue): void;
@@ -39,6 +41,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
   #halfPosition = -1;
   /** For readers of old units: the offset that they read next → its unit. Made at the first need: most queues have no such reader. */
   #cursors: Map<number, number> | null = null;
+  /** The units that were read ahead, oldest first. Also made at the first need. */
+  #windows: UnitWindow[] | null = null;
 
   private constructor(owner: QueueOwner, topic: string, queueId: number, files: QueueFiles) {
     this.#owner = owner;
@@ -75,7 +79,12 @@ export class StoredConsumeQueue implements ConsumeQueue {
     this.#tail = new UnitTail(this.#owner.hotUnits, files.end);
     this.#lastPosition = -1;
     this.#halfPosition = -1;
+    this.#forgetReads();
+  }
+
+  #forgetReads(): void {
     this.#cursors = null;
+    this.#windows = null;
   }
 
   get topicId(): number {
@@ -114,12 +123,15 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return this.#firstOffset <= minOffset && this.nextOffset === nextOffset;
   }
 
-  readUnits(fromOffset: number, maxUnits: number, into: UnitBatch): number | Promise<number> {
+  readUnits(fromOffset: number, maxUnits: number, into: UnitBatch, readsAhead = false): number | Promise<number> {
     into.length = 0;
     const tail = this.#tail;
     if (this.removed || fromOffset >= this.nextOffset || this.#isEmpty || maxUnits <= 0) return 0;
     const inTail = tail.first < tail.end && fromOffset >= tail.field(tail.first, QueueUnit.baseOffset);
-    if (!inTail && this.files.first < tail.first) return this.#readCold(fromOffset, maxUnits, into);
+    if (!inTail && this.files.first < tail.first) {
+      const count = Math.min(maxUnits, into.capacity);
+      return readsAhead ? this.#readAhead(fromOffset, count, into) : this.#readCold(fromOffset, count, into, null);
+    }
     // The unit that holds the offset is the last one that starts at or before it.
     const after = tail.lowerBound(QueueUnit.baseOffset, fromOffset + 1);
     return tail.read(Math.max(after - 1, tail.first), maxUnits, into);
@@ -162,7 +174,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
     const end = inTail > this.#tail.first ? inTail : await this.#searchFiles(QueueUnit.position, position);
     this.#tail.truncate(Math.max(Math.min(end, this.#tail.end), this.files.first));
     if (end < this.files.end) await this.files.truncate(end);
-    this.#cursors = null;
+    this.#forgetReads();
     await this.#readEnds();
   }
 
@@ -181,7 +193,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
       if ((await this.#fieldAt(second - 1, QueueUnit.position)) >= position) return;
       await this.files.removeOldestFile();
       this.#firstOffset = await this.#fieldAt(second, QueueUnit.baseOffset);
-      this.#cursors = null;
+      this.#forgetReads();
     }
     const { files } = this;
     if (!this.mayTrim(position)) return;
@@ -237,7 +249,21 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return low;
   }
 
-  async #readCold(fromOffset: number, maxUnits: number, into: UnitBatch): Promise<number> {
+  /** A window serves a read only if it has as many units as the files would give. A short answer looks like the end of a backlog. */
+  #readAhead(fromOffset: number, maxUnits: number, into: UnitBatch): number | Promise<number> {
+    this.#windows ??= [];
+    const window = this.#windows.findLast((each) => each.reaches(fromOffset));
+    if (window !== undefined) {
+      const unit = window.unitOf(fromOffset);
+      const count = Math.min(maxUnits, this.files.end - unit);
+      if (unit >= this.files.first && count > 0 && unit + count <= window.end) return window.read(unit, count, into);
+      this.#remember(fromOffset, fromOffset, unit);
+    }
+    return this.#readCold(fromOffset, maxUnits, into, this.#windows);
+  }
+
+  /** @param windows gets a window from this offset on. If units are dropped during the read, the queue no longer uses that list */
+  async #readCold(fromOffset: number, maxUnits: number, into: UnitBatch, windows: UnitWindow[] | null): Promise<number> {
     return this.#guard(async () => {
       // Before a repetition, a trim may have removed all files.
       if (this.files.first >= this.#tail.first) return await this.readUnits(fromOffset, maxUnits, into);
@@ -246,11 +272,11 @@ export class StoredConsumeQueue implements ConsumeQueue {
         cursor !== undefined && cursor >= this.files.first
           ? cursor
           : Math.max((await this.#searchFiles(QueueUnit.baseOffset, fromOffset + 1)) - 1, this.files.first);
-      const block = new Uint8Array(Math.min(maxUnits, into.capacity, Math.max(this.files.end - unit, 1)) * UNIT);
-      const units = await this.files.read(unit, block);
-      into.length = 0;
-      for (let i = 0; i < units; i++) takeUnit(block, i * UNIT, into);
-      this.#remember(fromOffset, endOffsetOf(block, (units - 1) * UNIT), unit + units);
+      const block = new Uint8Array(Math.min(windows === null ? maxUnits : WINDOW_UNITS, Math.max(this.files.end - unit, 1)) * UNIT);
+      const window = new UnitWindow(unit, block.subarray(0, (await this.files.read(unit, block)) * UNIT));
+      if (windows !== null) this.#owner.windows.add(window, windows);
+      const units = window.read(unit, maxUnits, into);
+      this.#remember(fromOffset, window.endOffset(unit + units - 1), unit + units);
       return units;
     }, 0);
   }

@@ -6,6 +6,7 @@ import { DamagedQueueError, QueueFiles } from './consume-queue-files.ts';
 import type { ConsumeQueue } from './consume-queue-types.ts';
 import { FileWork } from './file-work.ts';
 import { OpenFiles } from './open-files.ts';
+import { UnitWindows } from './unit-windows.ts';
 
 export interface ConsumeQueuesOptions {
   readonly disk: Disk;
@@ -69,6 +70,7 @@ export class ConsumeQueues {
     this.#files = new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES);
     this.#owner = {
       hotUnits: options.hotUnits ?? HOT_UNITS,
+      windows: new UnitWindows(),
       markDirty: (queue) => this.#dirty.add(queue),
       clear: (queue) => this.#clear(queue),
       onDamage: (queue, cause) => {
@@ -293,8 +295,8 @@ export class ConsumeQueues {
   #topicNamed(name: string): StoredTopic {
     let topic = this.#topics.get(name);
     if (topic === undefined) {
-      const { hotUnits, markDirty, clear, onDamage } = this.#owner;
-      topic = { hotUnits, markDirty, clear, onDamage, queues: new Map(), isRemoved: false };
+      const { hotUnits, windows, markDirty, clear, onDamage } = this.#owner;
+      topic = { hotUnits, windows, markDirty, clear, onDamage, queues: new Map(), isRemoved: false };
       this.#topics.set(name, topic);
     }
     return topic;

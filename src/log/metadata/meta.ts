@@ -4,6 +4,7 @@ import { LogForeign, LogRefused } from '../errors.ts';
 
 /** DIR/meta.json: identity of the directory's replica. Written before the replica sends its first message, and when the group is formed. */
 export interface Meta {
+  /** 1, or the feature level from 11 on. Every release refuses a format that it does not know before it changes anything. */
   readonly formatVersion: number;
   readonly clusterId: string;
   readonly brokerName: string;
@@ -35,6 +36,9 @@ export type MetaIdentity = Pick<Meta, 'clusterId' | 'brokerName' | 'replicaId'>;
 export const META_FORMAT_VERSION = 1;
 /** Format while the files of a former incarnation are moved away. Older releases refuse it; they would use those files as their own. */
 const MOVING_FORMAT_VERSION = 2;
+/** Formats in this range are feature levels; see src/server/storage/level-guard.ts. */
+export const FIRST_LEVEL_FORMAT = 11;
+const NEWEST_LEVEL_FORMAT = 11;
 const NAME = 'meta.json';
 const TEMPORARY = 'meta.json.tmp';
 /**
@@ -73,7 +77,7 @@ export async function loadMeta(disk: Disk, directory: string, identity: MetaIden
   const meta = parseMeta(await readText(disk, `${directory}/${NAME}`), directory);
   // The process that created meta.json may have been killed before it synced the directory. Without meta.json the directory is refused.
   await disk.syncDirectory(directory);
-  const format = meta.setAside === undefined ? META_FORMAT_VERSION : MOVING_FORMAT_VERSION;
+  const format = Math.min(formatOf(meta), NEWEST_LEVEL_FORMAT);
   if (meta.formatVersion !== format) {
     throw new LogForeign(
       `${directory} has format ${meta.formatVersion}, but this release reads format ${format}; start the release that wrote it`,
@@ -100,10 +104,15 @@ export async function createMeta(disk: Disk, directory: string, identity: MetaId
 
 /** Replaces meta.json atomically and durably. Keeps fields that this version does not know. Rejects with a DiskError. */
 export async function replaceMeta(disk: Disk, directory: string, meta: Meta): Promise<Meta> {
-  const formatVersion = meta.setAside === undefined ? META_FORMAT_VERSION : MOVING_FORMAT_VERSION;
-  const updated: Meta = { ...meta, formatVersion };
+  const updated: Meta = { ...meta, formatVersion: formatOf(meta) };
   await write(disk, directory, updated);
   return updated;
+}
+
+/** A directory that was emptied by a move begins at the first format again. */
+function formatOf({ formatVersion, setAside }: Meta): number {
+  if (setAside !== undefined) return MOVING_FORMAT_VERSION;
+  return formatVersion >= FIRST_LEVEL_FORMAT ? formatVersion : META_FORMAT_VERSION;
 }
 
 function write(disk: Disk, directory: string, meta: Meta): Promise<void> {

@@ -10,6 +10,7 @@ import {
   NOTHING_RECORDED,
   type OpenedRecords,
   type Recorded,
+  type RecordedEnd,
   type RecordFile,
   type WriteRecord,
 } from './write-record.ts';
@@ -35,6 +36,8 @@ export interface WriteRecorderOptions {
   readonly trusts: 'all' | 'copies' | 'nothing';
   /** Default: no ring is created, and no write relies on an existing one alone. */
   readonly ring?: RingOptions | undefined;
+  /** A ring that `last-write` hides stays as it is. Only for a log that is closed again before it takes entries; see hiddenRingEnd(). */
+  readonly keepsHiddenRing?: boolean;
 }
 
 interface Waiter {
@@ -84,13 +87,14 @@ export class WriteRecorder {
     let opened: OpenedRecords | null = null;
     try {
       if (!hasRing || names.includes(LAST_WRITE_NAME)) opened = await openWith(options, LAST_WRITE_NAME, LastWriteFile.open);
-      // Both exist if a crash interrupted the change to the ring, or if an older release was started and has left an empty file.
+      // Both exist if a crash interrupted the change to the ring, or if an older release was started.
       if (opened === null || (hasRing && opened.recorded.end === null)) {
         await opened?.file.close();
         opened = null;
         opened = await openWith(options, RING_NAME, Ring.open);
       }
-      await disk.remove(`${directory}/${opened.file instanceof Ring ? LAST_WRITE_NAME : RING_NAME}`);
+      if (opened.file instanceof Ring) await disk.remove(`${directory}/${LAST_WRITE_NAME}`);
+      else if (options.keepsHiddenRing !== true) await disk.remove(`${directory}/${RING_NAME}`);
       await disk.syncDirectory(directory);
       return new WriteRecorder(options, opened);
     } catch (error) {
@@ -167,7 +171,8 @@ export class WriteRecorder {
   }
 
   #isRingDue(): boolean {
-    return !(this.#file instanceof Ring) && this.#options.ring?.isAllowed() === true && this.#recordsUntilRing-- <= 0;
+    const { ring, keepsHiddenRing } = this.#options;
+    return !(this.#file instanceof Ring) && keepsHiddenRing !== true && ring?.isAllowed() === true && this.#recordsUntilRing-- <= 0;
   }
 
   /** @returns null when the disk has no space for it */
@@ -193,10 +198,27 @@ export class WriteRecorder {
     this.#file = ring;
     await former.close();
     const sizeBytes = await ring.write(record);
-    await disk.remove(`${directory}/${LAST_WRITE_NAME}`);
-    await disk.syncDirectory(directory);
+    await uncoverRing(disk, directory);
     return sizeBytes;
   }
+}
+
+/** The end of the log according to a ring that has `last-write` beside it. @returns null if there is no such ring, or its end is unknown */
+export async function hiddenRingEnd(disk: Disk, directory: string): Promise<RecordedEnd | null> {
+  const names = await disk.list(directory);
+  if (!names.includes(RING_NAME) || !names.includes(LAST_WRITE_NAME)) return null;
+  const file = await disk.open(`${directory}/${RING_NAME}`, { access: 'read' });
+  try {
+    return (await Ring.open(disk, file)).recorded.end;
+  } finally {
+    await file.close();
+  }
+}
+
+/** Removes `last-write` durably, so that the ring counts. */
+export async function uncoverRing(disk: Disk, directory: string): Promise<void> {
+  await disk.remove(`${directory}/${LAST_WRITE_NAME}`);
+  await disk.syncDirectory(directory);
 }
 
 /** Opens or creates a file and passes it to `read`. Closes it if that fails. */

@@ -124,7 +124,10 @@ const topicLimitFields = { ...limitFields, perKey: optional(keyLimit) };
 const topicLimit = map(topicLimitFields);
 export type TopicLimit = Value<typeof topicLimit>;
 
-/** Replaces the group's limit on the topic; without rate and concurrency, removes it. GROUP_MODE_CONFLICT: the group has members. */
+/**
+ * Replaces the group's limit on the topic; without rate and concurrency, removes it. Fairness from groupFair stays.
+ * GROUP_MODE_CONFLICT: the group has members.
+ */
 export const groupLimit = operation(184, {
   needs: { group: 'Update' },
   answeredBy: 'leader',
@@ -144,8 +147,30 @@ export const groupFairLimit = operation(186, {
   response: changed,
 });
 
+/** Changes the limits of each key that it names. 0 removes one. */
+const keyChange = map({
+  concurrency: optional(limitFields.concurrency),
+  rate: optional(map({ messages: limitFields.messages, perMs: limitFields.perMs })),
+});
+export type KeyChange = Value<typeof keyChange>;
+
+/**
+ * Makes the group fair on the topic until this request or groupFairLimit changes that, and keeps its rate and concurrency. It needs
+ * feature level 11. `parts` is that of a limit.
+ */
+export const groupFair = operation(188, {
+  needs: { group: 'Update' },
+  answeredBy: 'leader',
+  isCreation: true,
+  isRemembered: true,
+  request: map({ group: name, topic: name, parts: limitFields.parts, isFair: bool, perKey: keyChange }),
+  response: changed,
+});
+
 const limitUse = map({
   ...topicLimitFields,
+  /** Its fairness is from groupFair. */
+  keepsFairness: optional(bool),
   /** Messages that are with consumers now. */
   inProgress: u32,
   /** The limit that throttles deliveries now, or did within the last seconds. */
@@ -184,8 +209,12 @@ const listedKey = map({
   waiting: u53,
   inProgress: u53,
   retrying: u53,
+  /** Those among `waiting` that were returned for a time, if there are any. */
+  postponed: optional(u53),
   /** Why its waiting messages cannot start now. */
   heldBy: optional(oneOf('concurrency', 'rate', 'backOff', 'retries', 'order')),
+  /** The `retries` that hold it are postponed jobs. Released clients refuse another value of `heldBy`. */
+  arePostponed: optional(bool),
 });
 export type ListedKey = Value<typeof listedKey>;
 

@@ -1,9 +1,14 @@
 import { bool, int, list, map, oneOf, optional, text, u16, u32, u53, type Value } from '../schema.ts';
+import { jobNotes } from './notes.ts';
 import { name, operation } from './operation.ts';
 
 export const LISTED_STATES = ['waiting', 'inProgress', 'retrying', 'delayed', 'deadLetter'] as const;
 /** The states of jobs that have a list. */
 export type ListedState = (typeof LISTED_STATES)[number];
+
+export const REMOVABLE_STATES = ['waiting', 'retrying', 'delayed', 'deadLetter'] as const;
+/** The states in which a job can be removed. */
+export type RemovableState = (typeof REMOVABLE_STATES)[number];
 
 export const MAX_LISTED_JOBS = 200;
 /** A list has so much of each body. */
@@ -36,8 +41,12 @@ const jobRow = map({
   dueAtMs: optional(u53),
   consumer: optional(text),
   reason: optional(text),
+  /** Of jobs in progress, and of postponed ones. */
+  notes: optional(jobNotes),
 });
 export type JobRow = Value<typeof jobRow>;
+
+const filters = { tag: optional(text), key: optional(text), orderingKey: optional(text), error: optional(text) };
 
 /** Raw region of the response: the first LISTED_BODY_BYTES of each body, back to back. `delayed` also allows an empty `group`. */
 export const jobList = operation(175, {
@@ -46,14 +55,12 @@ export const jobList = operation(175, {
   request: map({
     topic: name,
     group: name,
-    state: oneOf(...LISTED_STATES),
+    /** `finished`: the jobs that have left their queue. It includes dead letters, which only jobState tells apart. */
+    state: oneOf(...LISTED_STATES, 'finished'),
     limit: int(1, MAX_LISTED_JOBS),
     /** `[]`, then `next` or the place of a row. */
     after: listPlace,
-    tag: optional(text),
-    key: optional(text),
-    orderingKey: optional(text),
-    error: optional(text),
+    ...filters,
   }),
   response: map({
     jobs: list(jobRow, MAX_LISTED_JOBS),
@@ -74,5 +81,36 @@ export const jobCount = operation(176, {
     deadLetter: u53,
     /** false: `delayed` or `deadLetter` is a lower bound. */
     isComplete: bool,
+  }),
+});
+
+/** How far a removal has come. Only the broker group that made it knows what its numbers mean. */
+export const removalPlace = list(int(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 10);
+
+/**
+ * Removes the jobs that match, for about a second. Safe to repeat. It needs feature level 11. A filter tells about the contents of
+ * jobs, so it also needs Sub on the topic.
+ */
+export const jobRemoveAll = operation(179, {
+  needs: { topic: 'Pub', group: 'Sub' },
+  answeredBy: 'currentLeader',
+  isCreation: true,
+  request: map({
+    topic: name,
+    group: name,
+    /** Missing: all. */
+    state: optional(oneOf(...REMOVABLE_STATES)),
+    ...filters,
+    /** Only counts, and changes nothing. */
+    isTrial: bool,
+    /** `[]`, then `next`. */
+    after: removalPlace,
+  }),
+  response: map({
+    removed: u53,
+    /** Jobs that match, but are in progress. */
+    running: u53,
+    /** Missing: the removal has ended. */
+    next: optional(removalPlace),
   }),
 });

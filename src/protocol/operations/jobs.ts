@@ -1,4 +1,5 @@
-import { bool, list, map, oneOf, optional, text, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
+import { bool, list, type MapOf, map, oneOf, optional, text, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
+import { jobNotes } from './notes.ts';
 import { name, operation } from './operation.ts';
 
 /** The states in which a job may still run, most advanced first. */
@@ -11,7 +12,7 @@ export const MAX_CHOSEN_RETRIES = 1_000;
 /** The `reason` of a retry whose failure retention has deleted from the log. */
 export const REASON_NOT_RETAINED = 'the error is no longer retained';
 
-const stateInGroup = map({
+const stateFields = {
   group: name,
   state: oneOf(...JOB_STATES),
   /** The attempts that have begun, if the job has not finished and there were any. */
@@ -26,13 +27,17 @@ const stateInGroup = map({
   reason: optional(text),
   /** deadLetter: its place, and how often it was replayed. Missing once it has been deleted. */
   letter: optional(map({ brokerName: name, offset: u53, replays: u53 })),
-});
+};
 /** What has become of a message in one consumer group. */
-export type JobState = Value<typeof stateInGroup>;
+export type JobState = MapOf<typeof stateFields>;
 
 export const isUnfinished = ({ state }: Pick<JobState, 'state'>): boolean => UNFINISHED_STATES.some((each) => each === state);
 
-const job = map({ id: textUpTo(32), topic: name, group: name });
+const notedState = map({ ...stateFields, notes: optional(jobNotes) });
+export type NotedState = Value<typeof notedState>;
+
+const jobFields = { id: textUpTo(32), topic: name, group: name };
+const job = map(jobFields);
 
 /** An empty `group` asks for all groups of the topic on which the user has Sub or Get. */
 export const jobState = operation(163, {
@@ -41,10 +46,23 @@ export const jobState = operation(163, {
   request: job,
   response: map({
     /** Missing: this broker group does not have the message. */
-    groups: optional(list(stateInGroup, MAX_JOB_GROUPS)),
+    groups: optional(list(notedState, MAX_JOB_GROUPS)),
     /** Further groups read the topic. */
     hasMore: bool,
   }),
+});
+
+export const MAX_LISTED_FAILURES = 50;
+
+const jobFailure = map({ timeMs: u53, worker: text, reason: text });
+export type JobFailure = Value<typeof jobFailure>;
+
+/** The attempts of a job that ended in a retry, newest first, as far as the log has them. They are indexed from feature level 11 on. */
+export const jobFailures = operation(226, {
+  needs: { topic: 'Sub', group: ['Sub', 'Get'] },
+  answeredBy: 'currentLeader',
+  request: map({ topic: name, group: name, queueId: u16, offset: u53 }),
+  response: map({ failures: list(jobFailure, MAX_LISTED_FAILURES) }),
 });
 
 /** Safe to repeat: a job that was removed before counts as removed. */
@@ -52,11 +70,15 @@ export const jobRemove = operation(164, {
   needs: { topic: 'Pub', group: 'Sub' },
   answeredBy: 'currentLeader',
   isCreation: true,
-  request: job,
+  /** `force`: also if a worker has it. That needs feature level 11; older brokers ignore the field. */
+  request: map({ ...jobFields, force: optional(bool) }),
   response: map({ isRemoved: bool }),
 });
 
-/** Makes a retry due for its group, or puts a delayed job into its queue for all groups. `isStarted` false: the job is neither. */
+/**
+ * Makes a retry or a postponed job due for its group and ends the rest of its key, or puts a delayed job into its queue for all groups.
+ * `isStarted` false: the job does not wait for a time.
+ */
 export const jobRun = operation(177, {
   needs: { topic: 'Pub', group: 'Sub' },
   answeredBy: 'currentLeader',

@@ -1,9 +1,10 @@
-import { bool, int, list, map, oneOf, optional, text, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
+import { bool, int, list, MAX_LIST, map, oneOf, optional, text, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { namedTags } from './diagnosis.ts';
+import { BATCH_FIELDS, batchesOfFlat, flat, flattenBatches } from './flat.ts';
 import { controlsNotice, MAX_BACK_OFF_MS } from './group-controls.ts';
 import { pulledReference } from './messages.ts';
-import { name, operation } from './operation.ts';
+import { type BodyCodec, name, operation } from './operation.ts';
 import { MAX_REASON } from './retries.ts';
 
 /** Maximum number of messages in one pop: a larger batch is delivered in parts. */
@@ -68,8 +69,18 @@ const popRequest = map({
   wasRefused: optional(bool),
   /** The answer may have messages of this many queues, in `more`. Missing: 1. Ignored below feature level 10, and with `ordered`. */
   maxQueues: optional(int(1, MAX_POP_QUEUES)),
+  /** The client stores results, and holds back jobs that wait for others. A marked job queue refuses other pops (notes.ts). */
+  knowsNotes: optional(bool),
+  /** The client reads an answer with `isFlat`. Older brokers ignore it. */
+  knowsFlat: optional(bool),
+  /** Asks for `servedInMs`. Older brokers ignore it. */
+  isTimed: optional(bool),
 });
 export type PopRequest = Value<typeof popRequest>;
+
+const namedBatches = list(map({ baseOffset: u53, logTimeMs: u53, position: u53, sizeBytes: u32, reference: optional(pulledReference) }));
+const eitherBatches: typeof namedBatches = (wire, field) =>
+  Array.isArray(wire) && typeof wire[0] === 'number' ? batchesOfFlat(flat(wire, 0, BATCH_FIELDS, MAX_LIST), 0) : namedBatches(wire, field);
 
 const deliveryFields = {
   queueId: u16,
@@ -84,7 +95,7 @@ const deliveryFields = {
   acked: list(u32),
   /** Number of earlier deliveries. */
   attempts: u16,
-  batches: list(map({ baseOffset: u53, logTimeMs: u53, position: u53, sizeBytes: u32, reference: optional(pulledReference) })),
+  batches: eitherBatches,
 };
 const popDelivery = map(deliveryFields);
 /** The messages of one queue in an answer. */
@@ -110,8 +121,22 @@ const popResponse = map({
   rate: optional(map({ costMs: u53, expired: list(u53) })),
   /** With messages, if the group has controls. */
   controls: optional(controlsNotice),
+  /** On the wire, each list of batches without a reference is flat, as in the answer to a pull. */
+  isFlat: optional(bool),
+  /** With messages: the time from the pop's arrival to this answer, rounded up. The rest of the client's wait is its round trip. */
+  servedInMs: optional(u53),
 });
 export type PopResponse = Value<typeof popResponse>;
+
+function flattened(delivery: PopDelivery): object {
+  const { batches } = delivery;
+  return batches.some(({ reference }) => reference !== undefined) ? delivery : { ...delivery, batches: flattenBatches(batches, []) };
+}
+
+const popAnswer: BodyCodec<PopResponse> = {
+  encode: (body) => (body.isFlat === true ? { ...flattened(body), ...(body.more && { more: body.more.map(flattened) }) } : body),
+  decode: (wire) => popResponse(wire, 'body'),
+};
 
 /** Raw region of the response: the batches, back to back. */
 export const pop = operation(80, {
@@ -121,7 +146,7 @@ export const pop = operation(80, {
   movesMessages: true,
   isRemembered: true,
   request: popRequest,
-  response: popResponse,
+  response: popAnswer,
 });
 
 const receiptFields = { queueId: u16, checkpoint: u53, offset: u53 };
@@ -166,6 +191,8 @@ const popChangeRequest = map({
   begun: optional(bool),
   /** With `begun` false: returns [offset, offset + count), except acknowledged messages. Missing: one message. Older brokers ignore it. */
   count: optional(u32),
+  /** With `begun` false: the job waits for others, so its delivery is refunded to the rate. Only in a marked job queue. */
+  isWaiting: optional(bool),
   /**
    * `working`: the consumer still has the message. `failed`: the message waits for its retry. `isolated`: the consumer now runs nothing but
    * this message. Missing: `failed` if the change shortens the invisible time, else `working`. Ignored below feature level 8.
@@ -210,8 +237,8 @@ export const popEnd = operation(83, {
 });
 
 /**
- * The consumer gives up a message: it becomes a dead letter of the group, without further attempts. RECEIPT_EXPIRED: as for popAck; after a
- * change of leader, the message may be delivered again instead.
+ * The consumer gives up a message: it becomes a dead letter of the group, without further attempts. RECEIPT_EXPIRED: as for popAck. Below
+ * feature level 11, after a change of leader the message may be delivered again instead.
  */
 export const popDeadLetter = operation(84, {
   needs: { topic: 'Sub', group: 'Sub' },
@@ -245,18 +272,24 @@ const popRenewRequest = map({
   isHeard: bool,
   /** Time since the delivery. */
   ageMs: u32,
+  /** A `handler` renews its own delivery. While it is `open`, the leader counts it among the group's consumers. Older brokers ignore it. */
+  worker: optional(oneOf('open', 'closing')),
 });
 export type PopRenewRequest = Value<typeof popRenewRequest>;
 
 /**
- * A gateway keeps a delivery invisible for its consumer. Unlike popChange, this keeps the receipts valid. From feature level 8 on.
+ * A worker, or a gateway for its consumer, keeps a delivery invisible. Unlike popChange, this keeps the receipts valid. From feature level 8 on.
  * `isRenewed` false: the consumer is silent. RECEIPT_EXPIRED: none of the messages is left, or the consumer may never have got them.
  */
 export const popRenew = operation(85, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
   request: popRenewRequest,
-  response: map({ isRenewed: bool }),
+  response: map({
+    isRenewed: bool,
+    /** With `worker`: those of `offsets` that the delivery does not have any more. */
+    lost: optional(list(u53, MAX_POP_MESSAGES)),
+  }),
 });
 
 /** A gateway has heard from a consumer, or with `isBroken` has lost its connection. All gateways derive the same number for a consumer. */
@@ -363,5 +396,5 @@ export type PopDescription = Value<typeof popDescription>;
 /** The cause of RECEIPT_EXPIRED. Results of acknowledgements are numbers, so clients need it, too. */
 export function receiptExpiredText({ topic, queueId, offset }: { topic?: string; queueId?: number; offset?: number }): string {
   const message = offset === undefined ? 'the message' : `the message at offset ${offset} in queue ${queueId} of ${topic}`;
-  return `${message} is already acknowledged, or was delivered again after its invisible time: raise invisibleMs, or call changeInvisibleTime() while it is handled`;
+  return `${message} is already acknowledged, was removed, or was delivered again after its invisible time; in that case raise invisibleMs, or call changeInvisibleTime() while it is handled`;
 }

@@ -1,6 +1,6 @@
 import type { PulledBatch } from '../pulled-batch.ts';
 import { u16, u32, u53 } from '../schema.ts';
-import { flat } from './flat.ts';
+import { BATCH_FIELDS, batchesOfFlat, flat, flattenBatches } from './flat.ts';
 import { type BodyCodec, name, operation } from './operation.ts';
 
 export interface PullRequest {
@@ -42,7 +42,6 @@ export const MAX_PULL_BATCHES = 65_536;
 export const MAX_TAG_HASHES = 256;
 const REQUEST_FIELDS = 9;
 const RESPONSE_FIELDS = 3;
-const BATCH_FIELDS = 4;
 
 /** [topic, queueId, offset, maxBytes, maxMessages, waitMs, group, member, epoch, tagHash…] */
 const request: BodyCodec<PullRequest> = {
@@ -74,26 +73,15 @@ const request: BodyCodec<PullRequest> = {
 /** [minOffset, maxOffset, nextOffset, (baseOffset, logTimeMs, position, sizeBytes)…] */
 const response: BodyCodec<PullResponse> = {
   encode(body) {
-    const wire: number[] = [body.minOffset, body.maxOffset, body.nextOffset];
-    for (const batch of body.batches) wire.push(batch.baseOffset, batch.logTimeMs, batch.position, batch.sizeBytes);
-    return wire;
+    return flattenBatches(body.batches, [body.minOffset, body.maxOffset, body.nextOffset]);
   },
   decode(value) {
     const wire = flat(value, RESPONSE_FIELDS, BATCH_FIELDS, MAX_PULL_BATCHES);
-    const batches: PulledBatch[] = [];
-    for (let at = RESPONSE_FIELDS; at < wire.length; at += BATCH_FIELDS) {
-      batches.push({
-        baseOffset: u53(wire[at], 'baseOffset'),
-        logTimeMs: u53(wire[at + 1], 'logTimeMs'),
-        position: u53(wire[at + 2], 'position'),
-        sizeBytes: u32(wire[at + 3], 'sizeBytes'),
-      });
-    }
     return {
       minOffset: u53(wire[0], 'minOffset'),
       maxOffset: u53(wire[1], 'maxOffset'),
       nextOffset: u53(wire[2], 'nextOffset'),
-      batches,
+      batches: batchesOfFlat(wire, RESPONSE_FIELDS),
     };
   },
 };

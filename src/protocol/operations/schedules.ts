@@ -31,6 +31,8 @@ export const scheduleTiming = map({
   startAtMs: optional(time),
   endAtMs: optional(time),
   missed: oneOf(...MISSED_POLICIES),
+  /** A group. From feature level 11 on; older brokers drop the field. */
+  skipIfUnfinishedIn: optional(name),
 });
 export type ScheduleTiming = Value<typeof scheduleTiming>;
 

@@ -75,6 +75,8 @@ export const topicList = operation(33, {
     numbered: optional(bool),
     /** In place of `topics`: those whose number has this remainder by TOPIC_NUMBERS, including retries and dead letters. */
     number: optional(int(0, TOPIC_NUMBERS - 1)),
+    /** Names a broker group, for `confined`. Older brokers ignore it. */
+    confinedTo: optional(name),
   }),
   response: map({
     topics: list(topicDescription),
@@ -84,6 +86,8 @@ export const topicList = operation(33, {
     mark: optional(oneOf(...GROUP_MARKS)),
     /** For named topics: topicPut can change their messageType in this group. */
     changesType: optional(bool),
+    /** The topics that have queues only in the group `confinedTo`, as gossip has them. */
+    confined: optional(list(map({ ...topicRouteFields, replication: int(0, 3) }))),
   }),
 });
 

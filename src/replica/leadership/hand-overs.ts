@@ -99,6 +99,11 @@ export class HandOvers {
     );
   }
 
+  /** Whether another voter has the log before `position`, or has not said recently that it lacks it. */
+  mayHaveLogBefore(position: number): boolean {
+    return this.#candidates().some(({ health }) => (health?.filesStart ?? 0) < position);
+  }
+
   /** Voters that are in sync. */
   inSync(): ReplicaId[] {
     return this.#candidates()

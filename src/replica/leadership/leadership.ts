@@ -28,6 +28,8 @@ export interface PeerHealth {
   readonly isApplying?: boolean;
   /** Start of the log after the trims that it has applied. Missing: an older release. */
   readonly logStart?: number;
+  /** Position of the oldest entry in its files. Missing: an older release, or the log was not recovered yet. */
+  readonly filesStart?: number;
 }
 
 /** Another voter, as the leader sees it. */

@@ -1,6 +1,8 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { Message, ReplicaId } from '../../raft/types.ts';
-import { CommitStreak, STREAK_GAP_MS } from '../commit-streak.ts';
+import { CommitStreak } from '../commit-streak.ts';
+
+const HOLD_MS = 10;
 
 interface Line {
   readonly streak: CommitStreak;
@@ -64,8 +66,8 @@ export class CommitNotices {
     const nowMs = this.#clock.monotonicMs();
     if (!line.streak.extend(nowMs)) return false;
     line.held = notice;
-    line.dueMs = nowMs + STREAK_GAP_MS;
-    this.#timer ??= this.#clock.setTimer(STREAK_GAP_MS, this.#releaseDue);
+    line.dueMs = nowMs + HOLD_MS;
+    this.#timer ??= this.#clock.setTimer(HOLD_MS, this.#releaseDue);
     return true;
   }
 

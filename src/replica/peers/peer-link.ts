@@ -24,6 +24,7 @@ const wireHealth = map({
   diskPosition: optional(u53),
   isApplying: optional(bool),
   logStart: optional(u53),
+  filesStart: optional(u53),
   isDuplicate: optional(bool),
 });
 

@@ -19,6 +19,7 @@ import { decodeMembership, type GroupMembership } from '../membership/membership
 import { discardHalfInstalled, removeInstallNote } from '../snapshots/snapshot-transfer.ts';
 import type { StateMachine } from '../types.ts';
 import { lostHeads } from './lost-start.ts';
+import { undoOlderRun } from './older-run.ts';
 
 export interface RecoverOptions {
   readonly disk: Disk;
@@ -135,12 +136,12 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
   const trusts = isRecorded ? 'all' : hasRecords ? 'copies' : 'nothing';
   const lastRunWasBuffered = bufferedBoot !== null;
   const findings: Findings = { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost };
-  const opened = await restoreAndOpen(options, findings, Number.MAX_SAFE_INTEGER).catch((error: unknown) => {
-    // The newest snapshots include entries that the log has lost. Use an older one; a leader sends the missing entries again.
-    if (error instanceof LogShortened && error.endPosition !== null) return restoreAndOpen(options, findings, error.endPosition);
-    throw error;
-  });
-  const { log, recorder, restored, groupIndex, memberships } = opened;
+  if (hasRecords) {
+    const open = (): Promise<OpenedLog> => openNewest(options, { ...findings, keepsHiddenRing: true });
+    await undoOlderRun({ disk, directory: `${directory}/raft`, hardState, open });
+    durableEndPosition = (hardState.load() ?? stored).durableEndPosition;
+  }
+  const { log, recorder, restored, groupIndex, memberships } = await openNewest(options, { ...findings, durableEndPosition });
   if (before === null && log.lastIndex > 0) {
     await log.close();
     throw gone;
@@ -174,6 +175,8 @@ interface Findings {
   readonly lastRunWasBuffered: boolean;
   /** The machine stopped during a run with asynchronous flush. */
   readonly tailLost: boolean;
+  /** See WriteRecorderOptions. */
+  readonly keepsHiddenRing?: boolean;
 }
 
 interface OpenedLog extends Pick<Recovered, 'log' | 'groupIndex' | 'memberships'> {
@@ -182,10 +185,18 @@ interface OpenedLog extends Pick<Recovered, 'log' | 'groupIndex' | 'memberships'
   readonly restored: SnapshotMeta | null;
 }
 
+function openNewest(options: RecoverOptions, findings: Findings): Promise<OpenedLog> {
+  return restoreAndOpen(options, findings, Number.MAX_SAFE_INTEGER).catch((error: unknown) => {
+    // The newest snapshots include entries that the log has lost. Use an older one; a leader sends the missing entries again.
+    if (error instanceof LogShortened && error.endPosition !== null) return restoreAndOpen(options, findings, error.endPosition);
+    throw error;
+  });
+}
+
 /** Restores the newest usable snapshot at or before `maxPosition`, then opens the log and verifies it from there. */
 async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPosition: number): Promise<OpenedLog> {
   const { disk, clock, directory, stateMachine, derived } = options;
-  const { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost } = findings;
+  const { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost, keepsHiddenRing = false } = findings;
   const restored = await restoreState(snapshots, options, start, options.repair, maxPosition);
   await derived.dropUnclaimed();
   const groupIndex = new GroupIndex(
@@ -202,7 +213,14 @@ async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPo
   if (restoredMembership !== null) {
     found(restoredMembership.index, decodeMembership(restoredMembership.body));
   }
-  const recorder = await WriteRecorder.open({ disk, directory: `${directory}/raft`, flush: options.flush, trusts, ring: options.ring });
+  const recorder = await WriteRecorder.open({
+    disk,
+    directory: `${directory}/raft`,
+    flush: options.flush,
+    trusts,
+    ring: options.ring,
+    keepsHiddenRing,
+  });
   const log = await CommitLog.open(
     {
       disk,

@@ -25,6 +25,8 @@ const MAX_REPLAY_MS = 1_000;
 const USUAL_INTERVAL_BYTES = 256 * 1024 * 1024;
 /** Applying must also have taken this many times as long as the last snapshot, so that a large state is not saved constantly. */
 const MIN_GAIN = 10;
+/** Snapshots that may wait to be saved. Each holds a state in memory, and trims and restarts need them. Beyond, no new segment is applied. */
+const MAX_PENDING = 3;
 
 export interface SnapshotsPorts {
   readonly clock: Clock;
@@ -71,6 +73,10 @@ export class Snapshots {
   readonly #ports: SnapshotsPorts;
   #work: Promise<void> = Promise.resolve();
   #pending = 0;
+  /** Resolved when fewer than MAX_PENDING are left. */
+  #caughtUp: PromiseWithResolvers<void> | null = null;
+  /** Positions of the snapshots at heads of segments that are taken, and may still be saved. */
+  readonly #unsavedHeads = new Set<number>();
   #lastPosition: number;
   /** applyMs() when the newest saved snapshot was taken, and the time needed to pack and save it. */
   #last = { applyMs: 0, tookMs: 0 };
@@ -94,6 +100,8 @@ export class Snapshots {
   #notBeforeMs = 0;
   /** The last advanced() that left the log's new start unsaved. isOld: one flush has passed without a further entry, so the group is idle. */
   #unsaved: { readonly index: number; readonly logTimeMs: number; readonly position: number; isOld: boolean } | null = null;
+  /** Callers of saveNext(). */
+  #askers: { readonly position: number; resolve(isSaved: boolean): void }[] = [];
 
   constructor(ports: SnapshotsPorts) {
     this.#ports = ports;
@@ -103,9 +111,22 @@ export class Snapshots {
     this.#flushLater();
   }
 
-  /** Start of the part of the log whose files still take space. It moves when a trim has deleted all of them. */
+  /**
+   * Start of the part of the log whose files still take space. It moves when a trim has deleted all of them. If the snapshot at the state's
+   * start is lost, no deletion is to come before a later trim, and retention must not wait for one: the files before it do not count then.
+   */
   get filesBegin(): number {
-    return this.#trimmingFrom ?? this.#ports.log.start.position;
+    const { log, stateMachine, store } = this.#ports;
+    const head = stateMachine.startPosition() + BLOCK_BYTES;
+    const isLost = head > log.start.position && !this.#unsavedHeads.has(head) && !store.list().some(({ position }) => position === head);
+    return this.#trimmingFrom ?? (isLost ? head : log.start.position);
+  }
+
+  /** @returns null if the next segment may be applied; else it has to wait for the result, because too many snapshots are not saved */
+  lag(): Promise<void> | null {
+    if (this.#pending < MAX_PENDING) return null;
+    this.#caughtUp ??= Promise.withResolvers<void>();
+    return this.#caughtUp.promise;
   }
 
   /** The state machine has applied `appliedIndex`, the last entry of a group. The next group begins, or will begin, at `position`. */
@@ -113,7 +134,8 @@ export class Snapshots {
     const start = this.#ports.stateMachine.startPosition();
     const due = position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart || this.#isReplayLong();
     this.#unsaved = start > this.#savedStart ? { index: appliedIndex, logTimeMs, position, isOld: false } : null;
-    if (due && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs) this.#take(appliedIndex, logTimeMs, null);
+    const isWanted = due || this.#askers.length > 0;
+    if (isWanted && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs) this.#take(appliedIndex, logTimeMs, null);
     if (start > this.#trimAsked) {
       this.#trimAsked = start;
       // If the snapshot that the trim needs is saved only later, #flush() tries again.
@@ -125,6 +147,11 @@ export class Snapshots {
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void {
     const position = basePosition + BLOCK_BYTES;
     if (!this.#ports.store.list().some((meta) => meta.position === position)) this.#take(appliedIndex, logTimeMs, position);
+  }
+
+  /** Makes a snapshot due. @returns true when the present state or a later one is saved, and false after stop() */
+  saveNext(): Promise<boolean> {
+    return new Promise((resolve) => this.#askers.push({ position: this.#ports.appliedPosition(), resolve }));
   }
 
   /** The leader has applied a trim to `position`. This replica may not have that entry yet. */
@@ -166,6 +193,7 @@ export class Snapshots {
   async stop(): Promise<void> {
     this.#stopped = true;
     await this.#work;
+    for (const { resolve } of this.#askers.splice(0)) resolve(false);
   }
 
   #isReplayLong(): boolean {
@@ -183,12 +211,13 @@ export class Snapshots {
     // The files may not be trimmed to `start` yet, nor to an earlier start.
     const mayBeginAt = (base: number): boolean => base <= start || (places?.includes(base) ?? true);
     this.#pending++;
+    if (headPosition !== null) this.#unsavedHeads.add(headPosition);
     this.#run(async () => {
       const beganMs = clock.monotonicMs();
       const state = packing instanceof Uint8Array ? packing : await scheduler.run(packing, { priority: 'background' });
       const taken = { index, logTimeMs, headPosition, state, stateDigest, mayBeginAt };
       try {
-        if (!(await this.#save(taken))) return;
+        if (!(await this.#trySave(taken))) return;
         this.#savedStart = Math.max(this.#savedStart, start);
         this.#last = { applyMs, tookMs: clock.monotonicMs() - beganMs };
       } catch (error) {
@@ -199,7 +228,10 @@ export class Snapshots {
         if (headPosition !== null) this.#saveLater(taken);
         throw error;
       } finally {
-        this.#pending--;
+        if (--this.#pending < MAX_PENDING) {
+          this.#caughtUp?.resolve();
+          this.#caughtUp = null;
+        }
       }
     });
   }
@@ -209,13 +241,20 @@ export class Snapshots {
     this.#ports.clock.setTimer(NO_SPACE_RETRY_MS, () => {
       this.#run(async () => {
         try {
-          await this.#save(taken);
+          await this.#trySave(taken);
         } catch (error) {
           if (isOutOfSpace(error)) this.#saveLater(taken);
           throw error;
         }
       });
     });
+  }
+
+  /** @returns false if the snapshot was given up. After a rejection, it may be tried again */
+  async #trySave(taken: Taken): Promise<boolean> {
+    const isSaved = await this.#save(taken);
+    if (taken.headPosition !== null) this.#unsavedHeads.delete(taken.headPosition);
+    return isSaved;
   }
 
   async #save({ index, logTimeMs, headPosition, state, stateDigest, mayBeginAt }: Taken): Promise<boolean> {
@@ -242,6 +281,8 @@ export class Snapshots {
     await this.#syncDerived(position);
     await store.save({ index, term: boundary.term, position, logTimeMs, previousChecksum: boundary.previousChecksum, stateDigest }, state);
     this.#lastPosition = Math.max(this.#lastPosition, position);
+    for (const asker of this.#askers) if (asker.position <= position) asker.resolve(true);
+    this.#askers = this.#askers.filter((asker) => asker.position > position);
     if (headPosition !== null) await log.summarizeSegments(headPosition);
     // The files can begin behind the state's start, and at a place that is merged later.
     await store.removeBefore(position, (one) => this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES)));
@@ -323,6 +364,8 @@ export class Snapshots {
     const start = stateMachine.startPosition();
     if (start > log.start.position) await this.#trim(start);
     await this.#makeRoom();
+    // A waiting snapshot writes the derived files anyway. With thousands of queues, a write before it would delay it by seconds.
+    if (this.#pending > 0 && !this.#noSpace) return;
     await derived.flush(this.#flushableEnd);
     if (this.#noSpace) onEvent('derived files written again', {});
     this.#noSpace = false;

@@ -1,19 +1,19 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { extname, join } from 'node:path';
 import type { BrokerConfig } from '../../config.ts';
 import { refused, send, serve } from '../../dashboard/http/http.ts';
 import type { TrustedProxies } from '../../dashboard/http/proxies.ts';
 import { asksForData } from '../../dashboard/http/request-path.ts';
-import type { ThreadData } from '../../dashboard/thread/messages.ts';
-import { DashboardThread } from '../../dashboard/thread/thread.ts';
+import type { LoginNotice, PageHead, ThreadData } from '../../dashboard/thread/messages.ts';
+import { RequestThread } from '../../gateway/requests/request-thread.ts';
 import type { Clock } from '../../io/clock.ts';
+import { programFile } from '../../io/node/programs.ts';
 import { remoteAddressOf } from '../../io/node/sockets.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import type { BrokerAccess } from '../security/broker-access.ts';
 import { reportRefusedToken } from '../security/refused-token.ts';
 import { ownCluster } from './own-cluster.ts';
 
-const WORKER = join(import.meta.dirname, '../../dashboard/thread', `worker${extname(import.meta.filename)}`);
+const WORKER = programFile('dashboard');
 /** The connections of the admin port are also for health checks. */
 const MAX_REQUESTS = 16;
 
@@ -36,13 +36,18 @@ export function dashboardOf(
 ): BrokerDashboard | null {
   if (config.dashboard === 'off') return null;
   const hasUsers = config.clientAccess !== 'open';
-  const thread = new DashboardThread(WORKER, () => threadDataOf(config, hasUsers, options.signingKey?.originKey), clock, {
-    onLogin: (outcome, user, address) => {
+  const thread = new RequestThread<PageHead, LoginNotice>({
+    name: 'dashboard',
+    program: WORKER,
+    data: () => threadDataOf(config, hasUsers, options.signingKey?.originKey),
+    clock,
+    onNotice: ({ outcome, user, address }) => {
       event(outcome === 'succeeded' ? 'dashboard login' : 'dashboard login failed', { user, address });
       // The broker that checks a password logs its failure itself.
       if (outcome === 'limited') event('login failed', { user, address, reason: 'too many logins to the dashboard have failed' });
     },
     onEnded: (error) => event('dashboard ended', { error }),
+    unanswered: () => refused(503, 'BUSY', 'The dashboard of this broker has ended, and starts again. Try again.'),
   });
   let open = 0;
   return {

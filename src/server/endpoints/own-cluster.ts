@@ -1,14 +1,6 @@
 import { hostPort, isLoopback } from '../../base/host-port.ts';
 import type { BrokerConfig } from '../../config.ts';
-
-/** How a thread of this broker reaches the cluster as a client. */
-export interface OwnCluster {
-  readonly endpoints: readonly string[];
-  /** Where to reach brokers, by the address that they tell their clients. Missing: there. */
-  readonly innerAddresses?: Readonly<Record<string, string>>;
-  /** Files with certificates of brokers or of their CAs. Missing: connections have no TLS. */
-  readonly trusted?: readonly string[];
-}
+import type { OwnCluster } from '../../gateway/requests/own-brokers.ts';
 
 export function ownCluster(config: BrokerConfig): OwnCluster {
   const trusted = config.clientTls === 'off' ? {} : { trusted: trustedFiles(config) };

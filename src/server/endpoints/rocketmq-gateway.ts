@@ -1,4 +1,3 @@
-import { extname, join } from 'node:path';
 import type { AccessOptions, Logins } from '../../broker/access/logins.ts';
 import { remotingAddressOf } from '../../config/remoting-addresses.ts';
 import { remotingPortOf, rocketmqPortOf } from '../../config/rocketmq-port.ts';
@@ -8,6 +7,7 @@ import type { GatewayCounts } from '../../gateway/rocketmq/gateway-counts.ts';
 import { GatewayThread, type GatewayThreadOptions } from '../../gateway/rocketmq/thread.ts';
 import type { Timer } from '../../io/clock.ts';
 import type { Io } from '../../io/io.ts';
+import { programFile } from '../../io/node/programs.ts';
 import { type AcceptedSocket, canMoveSockets, SocketPort } from '../../io/node/socket-port.ts';
 import { untilBeat } from '../../io/waits.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
@@ -15,7 +15,7 @@ import { descriptorShares } from '../descriptors.ts';
 import type { BrokerTls } from '../security/broker-tls.ts';
 import { ownCluster } from './own-cluster.ts';
 
-const WORKER = join(import.meta.dirname, '../../gateway/rocketmq', `worker${extname(import.meta.filename)}`);
+const WORKER = programFile('rocketMq');
 
 export interface RocketMqPorts {
   readonly tls: BrokerTls;

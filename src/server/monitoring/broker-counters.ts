@@ -3,6 +3,7 @@ import { BucketCounts } from '../../metrics/bucket-counts.ts';
 import { METRICS } from '../../metrics/definitions.ts';
 import type { EventFields, EventName } from '../../metrics/events.ts';
 import { MAX_SERIES_PER_METRIC } from '../../metrics/registry.ts';
+import type { NoteKind } from '../../protocol/operations/notes.ts';
 import { TransactionCounters } from './transaction-counters.ts';
 
 export class TopicIn {
@@ -60,6 +61,7 @@ export class BrokerCounters implements BrokerMetrics {
   discardedTransactions = 0;
   /** Delayed messages that were enqueued and dequeued, by topic. */
   readonly timers = new Map<string, TopicTimers>();
+  readonly notes: Record<NoteKind, number> = { result: 0, progress: 0, wait: 0 };
   coldBytes = 0;
   damagedReads = 0;
   forcedRemovals = 0;
@@ -130,6 +132,10 @@ export class BrokerCounters implements BrokerMetrics {
 
   jobsHandled(group: string, messages: number, handlingMs: number): void {
     this.#jobsOf(group).handlingSeconds.observe(handlingMs / 1_000, messages);
+  }
+
+  notesWritten(kind: NoteKind, notes: number): void {
+    this.notes[kind] += notes;
   }
 
   #jobsOf(group: string): JobCounts {

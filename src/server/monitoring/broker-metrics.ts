@@ -101,6 +101,19 @@ export function bindBroker(
   bindBacklogs(registry, view);
   bindDedup(registry, view);
   bindSchedules(registry, view);
+  bindJobHealth(registry, view);
+}
+
+function bindJobHealth(registry: MetricsRegistry, view: ServerView): void {
+  registry.source('ledgermq_job_queue_trouble_seconds', function* (emit) {
+    for (const { group, topic, trouble } of view.broker?.jobQueues() ?? []) yield emit((trouble?.forMs ?? 0) / 1_000, group, topic);
+  });
+  registry.source('ledgermq_job_queue_trouble', function* (emit) {
+    for (const { group, topic, trouble } of view.broker?.jobQueues() ?? []) yield trouble && emit(1, group, topic, trouble.kind);
+  });
+  registry.source('ledgermq_job_queue_runnable_jobs', function* (emit) {
+    for (const { group, topic, samples } of view.broker?.jobQueues() ?? []) yield emit(samples.at(-1)?.ready ?? 0, group, topic);
+  });
 }
 
 function bindSchedules(registry: MetricsRegistry, view: ServerView): void {
@@ -310,7 +323,7 @@ function bindPops(registry: MetricsRegistry, view: ServerView, sampled: Sampled)
   });
 }
 
-function bindPace(registry: MetricsRegistry, { jobs }: BrokerCounters, sampled: Sampled): void {
+function bindPace(registry: MetricsRegistry, { jobs, notes }: BrokerCounters, sampled: Sampled): void {
   for (const count of ['arrived', 'finished'] as const) {
     registry.source(`ledgermq_consumer_${count}_messages_total`, function* (emit) {
       for (const { group, topic, [count]: messages } of sampled.flows.values())
@@ -324,6 +337,9 @@ function bindPace(registry: MetricsRegistry, { jobs }: BrokerCounters, sampled: 
   }
   registry.source('ledgermq_consumer_retries_total', function* (emit) {
     for (const [group, { retries }] of jobs) yield emit(retries, group);
+  });
+  registry.source('ledgermq_job_notes_total', function* (emit) {
+    for (const [kind, count] of Object.entries(notes)) yield emit(count, kind);
   });
 }
 

@@ -3,17 +3,19 @@
  * Raft's heartbeats, and an exception in the broker ends only that thread. Nothing here touches signals, the umask or the exit of the
  * process.
  */
-import { extname, join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { resolve as absolutePath } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { OLDEST_BROKER_NODE, refusalOf } from '../../base/node-version.ts';
 import { ConfigError, type ConfigKey, type Configuration, type ReplicaAddress, type SETTINGS } from '../../config.ts';
 import { FORMER_PROCESS_MS, lockDirectory } from '../../io/node/directory-lock.ts';
+import { programFile } from '../../io/node/programs.ts';
 import { LOCK_NAME } from '../../log/metadata/meta.ts';
 import { ownEndpoint } from '../endpoints/own-cluster.ts';
 import { localConfiguration } from './configuration.ts';
 import { explainStart } from './start-failure.ts';
 
-const WORKER = join(import.meta.dirname, `worker${extname(import.meta.filename)}`);
+const WORKER = programFile('broker');
 
 type Given<S> = S extends { kind: 'number' }
   ? number | string
@@ -52,16 +54,21 @@ export type FromBroker =
 export async function startBroker(settings: BrokerSettings = {}): Promise<RunningBroker> {
   const refusal = refusalOf(process.versions.node, OLDEST_BROKER_NODE);
   if (refusal !== null) throw new Error(`to run a broker, ${refusal}`);
+  if (!existsSync(WORKER)) {
+    const remedy = "keep ledgermq out of bundles, with --external:ledgermq for esbuild or serverExternalPackages: ['ledgermq'] for Next.js";
+    throw new ConfigError([`the broker's thread needs the file ${WORKER}, which is missing: ${remedy}`]);
+  }
   if (typeof settings !== 'object' || settings === null || Array.isArray(settings))
     throw new ConfigError(["startBroker() takes an object of settings, like { dataDir: './data/broker' }"]);
   const configuration = localConfiguration({ options: settings, env: process.env });
-  const { config } = configuration;
+  // The thread shares the application's working directory, which may change.
+  const config = { ...configuration.config, dataDir: absolutePath(configuration.config.dataDir) };
   const lock = await lockDirectory(config.dataDir, LOCK_NAME, FORMER_PROCESS_MS).catch((error: unknown) => {
     throw explainStart(error, config);
   });
   const { promise: started, resolve: onStarted } = Promise.withResolvers<Worker>();
   // The lock outlasts the thread, and with it every write.
-  const exited = runThread(configuration, onStarted).finally(() => lock[Symbol.dispose]());
+  const exited = runThread({ ...configuration, config }, onStarted).finally(() => lock[Symbol.dispose]());
   const worker = await Promise.race([started, exited]);
   if (!(worker instanceof Worker)) throw worker;
   const ended = new Promise<Error>((resolve) => {
@@ -87,7 +94,8 @@ function runThread(configuration: Configuration, onStarted: (worker: Worker) => 
     let failure: Error | null = null;
     worker.on('message', (message: FromBroker) => {
       if (message.kind === 'started') onStarted(worker);
-      else failure ??= message.problems === null ? message.error : new ConfigError(message.problems);
+      // Node posts messages of its own, for example under --watch.
+      else if (message.kind === 'failed') failure ??= message.problems === null ? message.error : new ConfigError(message.problems);
     });
     worker.on('error', (error: Error) => {
       failure ??= error;

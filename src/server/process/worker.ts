@@ -7,6 +7,7 @@ import { nodeIo } from '../../io/node/io.ts';
 import { sleep } from '../../io/waits.ts';
 import type { Server } from '../replica-server.ts';
 import { startServer } from '../start-server.ts';
+import { directoryLost } from './directory-watch.ts';
 import type { FromBroker } from './start-broker.ts';
 import { explainStart } from './start-failure.ts';
 
@@ -31,6 +32,7 @@ async function untilServing(server: Server, { replicas, replicaId }: BrokerConfi
 async function run({ config, settings, warnings }: Configuration): Promise<void> {
   const io = nodeIo();
   const server = await startServer(config, io, { settings, warnings }).catch((error: unknown) => fail(explainStart(error, config)));
+  void directoryLost(config.dataDir).then(fail);
   void server.ended.then((error) => fail(explainStart(error, config)));
   await untilServing(server, config, io.clock);
   notify({ kind: 'started' });

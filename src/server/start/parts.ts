@@ -18,12 +18,14 @@ import type { ServerEvents, ServerOptions } from '../server-options.ts';
 import type { DataDirectory } from '../storage/data-directory.ts';
 import type { DerivedStores } from '../storage/derived-files.ts';
 import type { DiskUse } from '../storage/disk-use.ts';
+import type { LevelGuard } from '../storage/level-guard.ts';
 import type { QuarantineWatch } from '../storage/quarantine-watch.ts';
 
 /** The first phase opens these. A replica that sets its directory aside opens them again. */
 export interface Storage {
   readonly derived: DerivedStores;
   readonly stateMachine: BrokerStateMachine;
+  readonly levelGuard: LevelGuard;
   readonly repair: RepairService;
   /** Whether this start found the note of `raft recover`. */
   readonly isForced: boolean;

@@ -7,6 +7,7 @@ import { RepairService } from '../../replica/repair/repair-service.ts';
 import { MS_PER_HOUR } from '../broker-settings.ts';
 import type { GroupPeers } from '../cluster/group-peers.ts';
 import { DerivedStores } from '../storage/derived-files.ts';
+import { LevelGuard } from '../storage/level-guard.ts';
 import { segmentReuseOf } from '../storage/segment-reuse.ts';
 import type { Host, Storage } from './parts.ts';
 
@@ -31,14 +32,14 @@ export async function openStorage(host: Host, isForced: boolean, linkUp: (storag
     onEvent: host.event,
     failed: host.failed,
   });
-  const storage: Storage = { derived, stateMachine, repair, isForced };
+  const storage: Storage = { derived, stateMachine, levelGuard: new LevelGuard(stateMachine), repair, isForced };
   return storage;
 }
 
 /** @param onMembership called with each newer membership that the recovery finds */
 export function recoverLog(
   host: Host,
-  { derived, stateMachine, repair, isForced }: Storage,
+  { derived, stateMachine, levelGuard, repair, isForced }: Storage,
   onMembership: (index: number, membership: GroupMembership) => void,
 ): Promise<Recovered> {
   const { config, options, directory, hotTail } = host;
@@ -59,12 +60,12 @@ export function recoverLog(
     ...(options.reserveBytes === undefined ? {} : { reserveBytes: options.reserveBytes }),
     ...(options.holeWriteBytes === undefined ? {} : { holeWriteBytes: options.holeWriteBytes }),
     fillScale: options.fillScale,
-    mayCompress: () => mayCompress(stateMachine),
+    mayCompress: () => mayCompress(levelGuard),
     ring: {
-      isAllowed: () => stateMachine.featureLevel >= FEATURE_LEVELS.v10,
+      isAllowed: () => levelGuard.level >= FEATURE_LEVELS.v10,
       hasPeers: () => (host.parts().peers?.otherVoters().length ?? 0) > 0,
     },
-    reuse: segmentReuseOf(config, stateMachine),
+    reuse: segmentReuseOf(config, levelGuard),
     stateMachine,
     derived,
     repair,
@@ -89,6 +90,6 @@ export function reportRecovery(host: Host, { log, applied }: Recovered, startedM
   });
 }
 
-export function mayCompress({ featureLevel }: BrokerStateMachine): boolean {
-  return featureLevel >= FEATURE_LEVELS.v9;
+export function mayCompress({ level }: LevelGuard): boolean {
+  return level >= FEATURE_LEVELS.v9;
 }

@@ -29,7 +29,7 @@ export async function storeFormation(host: Host, formedWith: Readonly<Record<str
 /** @param forced see startRaft() */
 export function makeReplica(
   host: Host,
-  { derived, stateMachine, repair, recovered, peers }: Connected,
+  { derived, stateMachine, levelGuard, repair, recovered, peers }: Connected,
   raft: Raft,
   forced: boolean,
 ): Replica {
@@ -63,13 +63,20 @@ export function makeReplica(
     onForced: () => removeRecoverNote(disk, config.dataDir),
     ...majorityLossOf(config, disk, host.failed),
     mayChangeMembership: () => stateMachine.featureLevel >= FEATURE_LEVELS.v2,
-    mayCompress: () => mayCompress(stateMachine),
+    mayCompress: () => mayCompress(levelGuard),
+    onApplied: () => levelGuard.applied(),
     onMembership: async () => {
       peers.membershipChanged();
       if (!hasLostMembership(host)) await directory.noteOthers(replica.membership(), replica.membershipIndex);
     },
     onEvent: host.event,
     onFailed: (error) => directory.afterFailure(error, () => host.failed(error)),
+  });
+  levelGuard.start({
+    markDirectory: (level) => directory.markLevel(level),
+    saveSnapshot: () => replica.saveSnapshot(),
+    raised: () => replica.compressCommitted(),
+    failed: host.failed,
   });
   return replica;
 }

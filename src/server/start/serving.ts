@@ -134,6 +134,7 @@ export function listen(
     relays: relaysOf(config, io, gossip.routing, formedWith),
     clientAddress: options.clientAddress,
     isReady,
+    httpRoutes: options.httpJobs?.routes,
     host: config.host,
     port: config.port,
     limits: gatewayLimitsOf(config, descriptors.clientConnections),

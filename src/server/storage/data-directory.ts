@@ -2,6 +2,7 @@ import type { BrokerConfig } from '../../config.ts';
 import type { Timer } from '../../io/clock.ts';
 import { isOutOfSpace } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
+import { sleep } from '../../io/waits.ts';
 import { IdentityLost, LogCorrupt, LogShortened } from '../../log/errors.ts';
 import { createMeta, loadMeta, type Meta, type MetaPeer, replaceMeta } from '../../log/metadata/meta.ts';
 import { copyAhead, copyMeta, loadAhead, repairMeta } from '../../log/metadata/meta-copy.ts';
@@ -12,7 +13,7 @@ import { type GroupMembership, memberOf } from '../../replica/membership/members
 import { finishQuarantine, quarantine } from '../../replica/recovery/quarantine.ts';
 
 const INCARNATION_BYTES = 16;
-/** Pause before voters are noted again that a full disk has refused. */
+/** Pause before a change that a full disk has refused is tried again. */
 const NOTE_AGAIN_MS = 1_000;
 
 /**
@@ -103,6 +104,25 @@ export class DataDirectory {
 
   async formed(formedWith: Readonly<Record<string, string>>): Promise<void> {
     await this.#change({ formedWith });
+  }
+
+  /**
+   * Makes a feature level the directory's format, and waits for space if the disk is full. Rejects with any other DiskError.
+   * @returns false if the directory was closed before that
+   */
+  async markLevel(level: number): Promise<boolean> {
+    while (!this.#isClosed) {
+      const marked = this.#work.then(() => (this.meta.formatVersion < level ? this.#change({ formatVersion: level }) : undefined));
+      this.#work = marked.catch(() => undefined);
+      try {
+        await marked;
+        return true;
+      } catch (error) {
+        if (!isOutOfSpace(error)) throw error;
+      }
+      await sleep(this.#io.clock, NOTE_AGAIN_MS);
+    }
+    return false;
   }
 
   /** Index of the newest membership that was noted in meta.json; 0: none. */

@@ -6,7 +6,7 @@ import type { ReportEvent } from '../../metrics/events.ts';
 
 const INTERVAL_MS = 5_000;
 /** Besides the reserve, the log needs the segment that is being written, one to delete, and one as a margin below the thresholds. */
-const MIN_SEGMENTS = RESERVE_SEGMENTS + 3;
+export const MIN_SEGMENTS = RESERVE_SEGMENTS + 3;
 
 /** Warns of a volume on which sends would stop before retention has a segment to delete. */
 export async function checkVolume(

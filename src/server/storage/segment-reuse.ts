@@ -9,11 +9,11 @@ const MARGIN_PERCENT = 5;
 /** When a replica writes the files of deleted segments again: not while a downgrade is possible, and not on a disk that needs the space. */
 export function segmentReuseOf(
   { retentionDiskPercent }: Pick<BrokerConfig, 'retentionDiskPercent'>,
-  state: { readonly featureLevel: number },
+  guard: { readonly level: number },
 ): SegmentReuse {
   const deletingPercent = retentionDiskPercent > 0 ? retentionDiskPercent : DISK_THRESHOLDS.cleaning;
   return {
-    isAllowed: () => state.featureLevel >= FEATURE_LEVELS.v7,
+    isAllowed: () => guard.level >= FEATURE_LEVELS.v7,
     maxUsedPercent: Math.min(deletingPercent, DISK_THRESHOLDS.cleaning) - MARGIN_PERCENT,
   };
 }

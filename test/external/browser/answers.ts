@@ -1,17 +1,11 @@
-import type { Actions } from '../../../src/dashboard/action-api.ts';
-import type {
-  DeadLetterRow,
-  GroupRow,
-  JobRow,
-  MessageContent,
-  MessageRow,
-  PageBase,
-  Pages,
-  Plot,
-  Rows,
-  ScheduleRow,
-  TopicRow,
-} from '../../../src/dashboard/api.ts';
+import type { Actions } from '../../../src/dashboard/api/actions.ts';
+import type { PageBase, Plot, Rows } from '../../../src/dashboard/api/common.ts';
+import type { DeadLetterRow } from '../../../src/dashboard/api/dead-letters.ts';
+import type { GroupRow } from '../../../src/dashboard/api/groups.ts';
+import type { JobRow } from '../../../src/dashboard/api/jobs.ts';
+import type { MessageContent, MessageRow } from '../../../src/dashboard/api/messages.ts';
+import type { Pages } from '../../../src/dashboard/api/pages.ts';
+import type { ScheduleRow, TopicRow } from '../../../src/dashboard/api/topics.ts';
 import type { JobState } from '../../../src/protocol/operations/jobs.ts';
 
 /** Text that a page must not take for markup, lines or a direction. */
@@ -37,12 +31,15 @@ const BASE: PageBase = {
     'runJob',
     'runRetries',
     'removeJob',
+    'previewRemove',
+    'removeJobs',
     'cancelDelayed',
     'transferLeadership',
     'setGroupSettings',
     'pauseGroup',
     'resumeGroup',
     'limitGroup',
+    'setFairness',
     'changeSchedule',
     'createTopic',
     'sendMessage',
@@ -209,6 +206,35 @@ const BUSY_KEY = {
 } as const;
 
 export const ANSWERS: Pages = {
+  queues: {
+    ...BASE,
+    matching: 2,
+    total: 2,
+    page: 1,
+    pages: 1,
+    sort: 'rank',
+    order: 'asc',
+    troubled: 1,
+    rows: ['<b>mails</b>', 'a-queue-with-a-very-long-name-'.repeat(4)].map((group, rank) => ({
+      group,
+      rank,
+      topics: [group],
+      trouble: rank === 0 ? { kind: 'failingWorker', topic: group, forMs: 125 * MINUTE, worker: '<img>' } : null,
+      isJudged: true,
+      heldBy: null,
+      waiting: 1_204_000,
+      dependent: 0,
+      inProgress: 64,
+      retrying: 12_000,
+      delayed: null,
+      deadLetters: 0,
+      workers: 3,
+      finishedPerMin: 240_000,
+      failedPerMin: 30_000,
+      finished: [30_000, 50_000],
+      failed: [0, 10_000],
+    })),
+  },
   overview: {
     ...BASE,
     problems: [
@@ -560,12 +586,15 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
   runJob: { message: 'The job can run now.' },
   runRetries: { started: 54, failed: [] },
   removeJob: { message: 'The job is removed.' },
+  previewRemove: { removed: 12_000, next: [], failed: [] },
+  removeJobs: { removed: 11_990, next: [], failed: [] },
   cancelDelayed: { message: 'The message will not be delivered.' },
   setGroupSettings: { message: 'The settings of billing are saved.' },
   pauseGroup: { message: 'billing is paused until it is resumed.' },
   resumeGroup: { message: 'billing gets messages again.' },
   changeSchedule: { message: 'The schedule nightly is paused.' },
   limitGroup: { message: 'billing is limited on orders.' },
+  setFairness: { message: 'The keys of orders take turns in billing.' },
   transferLeadership: { message: 'Replica 2 leads a.' },
   sendMessage: { message: 'The message is stored in orders.', msgId: '0'.repeat(32) },
   createTopic: { message: 'Created orders.' },

@@ -1,10 +1,11 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
-import type { ActionName, ActionRequest, Actions } from '../../../src/dashboard/action-api.ts';
-import type { Failure, PageName, Pages } from '../../../src/dashboard/api.ts';
+import type { ActionName, ActionRequest, Actions } from '../../../src/dashboard/api/actions.ts';
+import type { Failure } from '../../../src/dashboard/api/common.ts';
+import type { PageName, Pages } from '../../../src/dashboard/api/pages.ts';
+import { PAGE_CSS, PAGE_HTML } from '../../../src/dashboard/browser/document.ts';
 import { bundlePage } from '../../../src/dashboard/http/bundle.ts';
-import { PAGE_CSS, PAGE_HTML } from '../../../src/dashboard/page/document.ts';
 import { ACTION_ANSWERS, ANSWERS } from './answers.ts';
 
 const POLICY =

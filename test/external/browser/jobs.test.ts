@@ -81,8 +81,8 @@ test('a group of workers opens with its retries, their errors and their workers'
   const trouble = troubleOf(page);
   await page.goto(`${origin}/#/groups/sender`);
   await page.getByRole('heading', { name: 'Most frequent errors' }).waitFor();
-  expect(await page.getByRole('navigation', { name: 'States' }).textContent()).toBe(
-    'Waiting 0In progress 0Retrying 10,000Delayed 3Dead letters 1',
+  expect(await page.getByRole('navigation', { name: 'States' }).textContent()).toMatch(
+    /^Waiting 0Running 0Retrying 10,000Delayed 3Dead letters 1Finished/,
   );
   expect(await page.locator('.jobs tbody tr').first().innerText()).toMatch(/order-\d+.*\{"order":.*Error: .*web-[12].*in \d+ (min|h)/s);
   expect(await page.getByRole('table', { name: 'Queues' }).count()).toBe(0);
@@ -125,7 +125,8 @@ test('the failing host is found among 10,000 retries, and only its jobs are run,
   // A job of another host would have failed a second time.
   await page.goto(`${origin}/#/messages?key=order-4005`);
   await page.getByRole('rowheader').getByRole('link').click();
-  await page.getByText(/after 1 attempt,.*shop5\.example/).waitFor();
+  await page.getByText('after 1 attempt,').waitFor();
+  expect(await page.getByRole('cell', { name: 'shop5.example' }).count()).toBe(1);
 });
 
 test('a delayed job is run early, and all other retries at once', PATIENT, async () => {
@@ -144,8 +145,23 @@ test('a delayed job is run early, and all other retries at once', PATIENT, async
   await page.getByText('8,999 jobs can run now.').waitFor();
   await page.getByRole('cell', { name: 'now', exact: true }).first().waitFor();
   await tab('Dead letters').click();
-  await page.getByRole('link', { name: 'order-1', exact: true }).click();
+  await page.getByRole('button', { name: 'Replay all…' }).waitFor();
+  await takePictures(page, 'jobs-dead', false);
+  await page
+    .getByRole('row', { name: /order-1 .*410 Gone/ })
+    .getByRole('rowheader')
+    .getByRole('link')
+    .click();
   await page.getByRole('button', { name: 'Edit and replay…' }).waitFor();
+});
+
+test('the finished jobs come newest first over all queues, and a dead letter is not among them', PATIENT, async () => {
+  await page.goto(`${origin}/#/jobs/sender?state=finished`);
+  await expect.poll(async () => (await jobKeys())[0], PATIENT).toBe('order-3');
+  const first = await jobKeys();
+  await page.getByRole('link', { name: 'Next' }).click();
+  await expect.poll(async () => (await jobKeys()).filter((key) => !first.includes(key)).length, PATIENT).toBe(10);
+  expect(delivered).toEqual(expect.arrayContaining([...first, ...(await jobKeys())]));
 });
 
 test('the messages of a topic begin with its delayed ones, and a finished job is not called waiting', PATIENT, async () => {

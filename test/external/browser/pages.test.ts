@@ -10,6 +10,7 @@ const WIDE_TABLES = '[...document.querySelectorAll(".scroll")].filter((each) => 
 /** The address of each page, and a figure or name that only its answer has. */
 const PAGES = {
   overview: ['', 'Start the replicas that are down'],
+  queues: ['jobs', 'A worker fails'],
   groups: ['groups', '12,400'],
   group: ['groups/billing', 'owned by web-2@1'],
   jobs: ['groups/billing?state=retrying', "(reading '…')"],
@@ -30,7 +31,8 @@ const DIALOGS = [
   ['groups/billing', 'Pause…', 'Running handlers finish'],
   ['schedules', 'Resume…', 'not made up for'],
   ['groups/billing', 'Settings…', 'the last one repeats'],
-  ['groups/billing', 'Limit…', 'with consumers at once'],
+  ['groups/billing', 'Limit…', 'running at once'],
+  ['groups/billing', 'Fairness…', 'keys take turns'],
   ['groups/billing?state=retrying', 'Run now…', 'still count'],
   ['groups/billing?state=retrying', 'Remove…', 'no way back'],
   ['topics', 'Create topic…', 'ordering key'],

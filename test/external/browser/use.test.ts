@@ -2,7 +2,7 @@ import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { ACTION_ANSWERS, ANSWERS, BODY, HOSTILE } from './answers.ts';
 import { type CannedHost, startCannedHost } from './canned-host.ts';
-import { launchChromium } from './chromium.ts';
+import { launchChromium, takePicture } from './chromium.ts';
 
 const TOKEN = 'abcdefghijklmnop1234';
 const REFRESH_MS = 5_000;
@@ -69,10 +69,10 @@ test("a group's controls are shown, and its dialogs begin with them and send wha
   await dialog.getByLabel('Order').selectOption('queue');
   await confirm('Save settings');
   await page.getByRole('button', { name: 'Limit…' }).click();
-  await dialog.getByLabel('Messages with consumers').fill('many');
+  await dialog.getByLabel('Jobs running').fill('many');
   await dialog.getByText('Use a whole number.').waitFor();
   expect(await dialog.getByRole('button', { name: 'Save limit' }).isDisabled()).toBe(true);
-  await dialog.getByLabel('Messages with consumers').fill('4');
+  await dialog.getByLabel('Jobs running').fill('4');
   await confirm('Save limit');
   await page.getByRole('button', { name: 'Resume…' }).click();
   await confirm('Resume group');
@@ -519,7 +519,7 @@ describe('actions', () => {
   });
 });
 
-test('a group that pops shows its jobs first, then its consumers and blocked keys, and its queues on request', async () => {
+test('a group that pops shows its jobs first, then its workers and blocked keys, and its queues on request', async () => {
   const counts = { inProgress: 1, delivered: 9, acknowledged: 0, expired: 8 };
   const consumers = [{ consumer: HOSTILE, address: '10.0.0.7:4', kind: 'push', topics: ['orders'], idleMs: 2_000, ...counts }] as const;
   const place = { topic: 'orders', brokerName: 'a', queueId: 3, offset: 812 };
@@ -529,11 +529,11 @@ test('a group that pops shows its jobs first, then its consumers and blocked key
   host.answers.group = { ...ANSWERS.group, members: [], memberCount: 0, pop, blockedKeys };
   await open('groups/billing');
   expect(await page.getByRole('table', { name: 'Blocked keys' }).textContent()).toMatch(/<img src=x.*orders a\/3 at 812970/);
-  expect(await page.getByRole('table', { name: 'Consumers' }).textContent()).toMatch(/<img src=x.*gRPC push/);
+  expect(await page.getByRole('table', { name: 'Workers' }).textContent()).toMatch(/<img src=x.*gRPC push/);
   expect(await page.getByRole('navigation', { name: 'States' }).textContent()).toMatch(/Waiting 12,345.*Retrying 54Delayed 40,200\+/);
   expect(await page.locator('section h2').first().textContent()).toBe('Jobs');
   expect(await page.getByRole('table', { name: 'Queues' }).count()).toBe(0);
-  await page.getByRole('button', { name: 'Queues and offsets' }).click();
+  await page.getByRole('button', { name: 'Where the jobs are stored' }).click();
   await page.getByRole('table', { name: 'Queues' }).waitFor();
 });
 
@@ -552,6 +552,29 @@ test('matching retries are run in pieces, and a piece that fails is sent again w
   expect(host.actions.flatMap((act) => (act.act === 'runRetries' ? act.only : []))).toEqual(ACTION_ANSWERS.previewRun.places);
 });
 
+test('the jobs of a narrowed list are counted, and then removed in steps', async () => {
+  const places = [{ brokerName: 'a', after: [0, 1, 2] }];
+  await page.route(/ui\/api\/act/, (route) => {
+    const request = route.request().postDataJSON();
+    const isFirst = request.act === 'removeJobs' && request.places === undefined;
+    return isFirst ? route.fulfill({ json: { removed: 7, next: places, failed: [] } }) : route.continue();
+  });
+  const pop = { waiting: 12_345, inProgress: 0, retrying: 54, consumers: [], consumerCount: 0, messages: [] };
+  host.answers.group = { ...ANSWERS.group, members: [], memberCount: 0, pop };
+  await open('groups/billing?state=retrying&orderingKey=acme');
+  await page.getByRole('button', { name: 'Remove all that match…' }).click();
+  const remove = page.getByRole('button', { name: 'Remove 12,000 jobs' });
+  await remove.waitFor();
+  await takePicture(page, 'dialog-remove-all', false);
+  await remove.click();
+  await page.getByText('Removed 11,997 jobs.').waitFor();
+  const request = { group: 'billing', topic: 'orders', state: 'retrying', narrowing: { orderingKey: 'acme' } };
+  expect(host.actions).toEqual([
+    { act: 'previewRemove', ...request },
+    { act: 'removeJobs', ...request, places },
+  ]);
+});
+
 test('a fair group shows its five busiest keys as text, and the others on request', async () => {
   await open('groups/billing');
   const table = page.getByRole('table', { name: 'Busiest keys in orders' });
@@ -561,13 +584,26 @@ test('a fair group shows its five busiest keys as text, and the others on reques
   await table.getByText('(a key in queue a/3)').waitFor();
 });
 
+test('fairness is set apart from the limit, and an emptied field removes that limit of the keys', async () => {
+  const limits = [{ topic: 'orders', messages: 9, fair: true, perKey: { messages: 100, perMs: 60_000 }, inProgress: 2, reached: null }];
+  host.answers.group = { ...ANSWERS.group, controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false } };
+  await open('groups/billing');
+  await page.getByRole('button', { name: 'Fairness…' }).click();
+  await page.getByLabel('Rate of each key').fill('');
+  await page.getByLabel('Jobs of each key at once').fill('5');
+  await page.getByRole('button', { name: 'Save fairness' }).click();
+  await expect
+    .poll(() => host.actions)
+    .toEqual([{ act: 'setFairness', group: 'billing', topic: 'orders', fairness: { messages: 0, concurrency: 5 } }]);
+});
+
 test('a change of the limit keeps the limits of the keys', async () => {
   const limit = { fair: true, perKey: { messages: 100, perMs: 60_000, concurrency: 5 } };
   const limits = [{ topic: 'orders', ...limit, inProgress: 2, reached: null }];
   host.answers.group = { ...ANSWERS.group, controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false } };
   await open('groups/billing');
   await page.getByRole('button', { name: 'Limit…' }).click();
-  await page.getByLabel('Messages with consumers at once').fill('40');
+  await page.getByLabel('Jobs running at once').fill('40');
   await page.getByRole('button', { name: 'Save limit' }).click();
   await expect
     .poll(() => host.actions)

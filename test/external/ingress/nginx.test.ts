@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { openDashboard } from '../../../src/cli/commands/open-dashboard.ts';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
-import type { BrokersPage } from '../../../src/dashboard/api.ts';
+import type { BrokersPage } from '../../../src/dashboard/api/brokers.ts';
 import { TestCluster } from '../../integration/e2e/test-cluster.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { NginxProcess, siteIn } from '../../tools/support/nginx.ts';

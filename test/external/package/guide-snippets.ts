@@ -17,6 +17,7 @@ declare global {
   const pool: import('pg').Pool, redis: import('ioredis').Redis;
   const db: Record<'insert', (...given: unknown[]) => Promise<void>> & { transaction<R>(work: (tx: OrmTransaction) => Promise<R>): Promise<R> };
   const orders: object, bookings: object, marks: mq.PostgresMarks<import('pg').PoolClient>;
+  const store: mq.PostgresOutcomes<import('pg').PoolClient>;
   interface OrmTransaction {
     execute(statement: string): Promise<unknown>;
     insert(table: object): { values(row: object): Promise<unknown> & { returning(): Promise<[{ id: number }]> } };

@@ -2,7 +2,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, lstatSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -14,7 +14,7 @@ import { LedgerClient } from '../../../src/index.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { IS_FULL } from '../../tools/tiers.ts';
 import { NEST_VERSIONS, nestProject, startInstance, suffixOf } from './nest.ts';
-import { BOTH_WAYS, JEST_TEST, LOADED_FILES, ROUND_TRIP, TYPED } from './programs.ts';
+import { BOTH_WAYS, JEST_TEST, LOADED_FILES, ROUND_TRIP, STACK, TYPED } from './programs.ts';
 import { Project, type Started, TIMEOUT_MS } from './projects.ts';
 import { COMPILERS, KINDS, ROOT, tenLines } from './ten-lines.ts';
 
@@ -44,6 +44,12 @@ const filesIn = (directory: string): string[] =>
   readdirSync(directory, { recursive: true, encoding: 'utf8' })
     .filter((name) => statSync(join(directory, name)).isFile())
     .sort();
+const bundles = (): string[] =>
+  filesIn(installed('dist'))
+    .filter((name) => name.endsWith('.js'))
+    .map((name) => installed('dist', name));
+/** In a bundle, a comment names the source of each module. */
+const sourcesOf = (bundle: string): string[] => readFileSync(bundle, 'utf8').match(/(?<=^\/\/ )\S+\.[cm]?[jt]s$/gm) ?? [];
 
 /** Installs from a repository of the working tree, so that uncommitted changes are tested, too. */
 async function installFromGit(): Promise<Project> {
@@ -66,7 +72,9 @@ async function installTarball(): Promise<void> {
   app.write('tls.pem', cert + key);
   app.write('trip.mjs', ROUND_TRIP);
   const tls = { LEDGERMQ_CLIENT_TLS: 'optional', LEDGERMQ_TLS_CERT_FILE: app.path('tls.pem') };
-  cluster = await app.start(app.bin('ledgermq'), [...DEV, '--json', '--dir', join(dir, 'shared')], tls);
+  mkdirSync(join(dir, 'archive'));
+  const archive = { LEDGERMQ_ARCHIVE_URL: join(dir, 'archive'), LEDGERMQ_ARCHIVE_KEY_FILE: 'none' };
+  cluster = await app.start(app.bin('ledgermq'), [...DEV, '--json', '--dir', join(dir, 'shared')], { ...tls, ...archive });
   endpoint = (JSON.parse(cluster.line) as { endpoints: [string] }).endpoints[0];
 }
 
@@ -119,12 +127,27 @@ describe('the installed package', () => {
     expect(blocks.reduce((sum, count) => sum + count, 0) * BLOCK_BYTES).toBeLessThan(MAX_INSTALLED_BYTES);
   });
 
-  test('has no copy of a library and imports no source file', () => {
-    const compiled = filesIn(installed('dist')).filter((name) => name.endsWith('.js'));
-    expect(compiled.length).toBeGreaterThan(50);
-    expect(compiled.filter((name) => name.includes('node_modules'))).toEqual([]);
-    const importsSource = /(import|require)\(["']\.[^"']*\.ts["']/;
-    expect(compiled.filter((name) => importsSource.test(readFileSync(installed('dist', name), 'utf8')))).toEqual([]);
+  test('has each module once, no copy of a library, no import of a source file, and no getters between its bundles', () => {
+    const sources = bundles().flatMap(sourcesOf);
+    expect(sources.length).toBeGreaterThan(500);
+    expect(sources.filter((name, at) => name.includes('node_modules') || sources.indexOf(name) !== at)).toEqual([]);
+    for (const unwanted of [/(import|require)\(["']\.[^"']*\.ts["']/, /defineProperty\(exports, ["']/])
+      expect(bundles().filter((file) => unwanted.test(readFileSync(file, 'utf8')))).toEqual([]);
+  });
+
+  test('a stack trace has the names of the source, and leads to a readable line', async () => {
+    const { stdout } = await app.run(process.execPath, ['-e', STACK], { ENDPOINT: endpoint });
+    const frame = /^LedgerError: .* at LedgerClient\.jobs \((.+?):(\d+):/s;
+    expect(stdout).toMatch(frame);
+    const [, file = '', line] = frame.exec(stdout) ?? [];
+    expect(readFileSync(file, 'utf8').split('\n')[Number(line) - 1]?.trim()).toBe('this.#assertOpen();');
+  });
+
+  test('runs the threads of the archive and of jobs over HTTP', async () => {
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' };
+    const answer = await fetch(`${endpoint.replace('ws:', 'http:')}/v1/queues/over-http/jobs`, request);
+    expect(answer.ok, await answer.text()).toBe(true);
+    await vi.waitFor(() => expect(filesIn(join(dir, 'archive'))).not.toEqual([]), WAIT);
   });
 
   test("serves the dashboard's page with the licences of its libraries, and has them in a file", async () => {
@@ -137,13 +160,16 @@ describe('the installed package', () => {
     }
   });
 
-  test("the client loads neither the broker nor the broker's libraries", async () => {
+  test("the client loads few files, and neither the broker nor the broker's libraries", async () => {
     app.write('loaded.cjs', LOADED_FILES);
     const files = JSON.parse((await app.run(process.execPath, ['loaded.cjs'], { ENDPOINT: endpoint })).stdout) as string[];
     expect(files).toContain(installed('dist', 'index.js'));
-    const ofBroker =
-      /node_modules\/(pino|@nestjs|@bufbuild|@opentelemetry|commander|ledgermq\/dist\/(broker|gateway|log|raft|replica|server))\//;
-    expect(files.filter((file) => ofBroker.test(file))).toEqual([]);
+    expect(files.filter((file) => /node_modules\/(pino|@nestjs|@bufbuild|@opentelemetry|commander)\//.test(file))).toEqual([]);
+    const own = files.filter((file) => file.startsWith(installed('dist')));
+    expect(own.length).toBeLessThan(25);
+    const sources = own.flatMap(sourcesOf);
+    expect(sources).toContain('src/client/ledger-client.ts');
+    expect(sources.filter((name) => /^src\/(broker|gateway|log|raft|replica|server)\//.test(name))).toEqual([]);
   });
 
   test('require and import give the same classes', async () => {

@@ -87,6 +87,12 @@ const { LedgerClient } = require('ledgermq');
 new LedgerClient({ endpoints: process.env.ENDPOINT }).close().then(() => console.log(JSON.stringify(Object.keys(require.cache))));
 `;
 
+/** Prints the stack of an error that the client throws. */
+export const STACK = `
+const client = new (require('ledgermq').LedgerClient)({ endpoints: process.env.ENDPOINT });
+client.close().then(() => client.jobs('mails')).catch((error) => console.log(error.stack));
+`;
+
 /** Only compiled. Each line depends on a detail of inference or assignability. */
 export const HABITS = `
 import type * as mq from 'ledgermq';

@@ -38,9 +38,10 @@ const RELEASES = [
   { name: 'level-7', changed: SINCE_LEVEL_8 },
   { name: 'level-8', changed: [] },
   { name: 'level-9', changed: [] },
+  { name: 'level-10', changed: [] },
 ];
 /** Examples that print measurements or dates. */
-const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out/;
+const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;
 
 /** A copy of the package. Files below it reach the build as `ledgermq`, through the `exports` of its package.json. */

@@ -44,11 +44,11 @@ export class PrometheusServer {
   }
 
   /** @param targets HOST:PORT of the replicas' admin ports */
-  static async start(targets: readonly string[]): Promise<PrometheusServer> {
+  static async start(targets: readonly string[], rulesFile: string = RULES_FILE): Promise<PrometheusServer> {
     const dir = mkdtempSync(join(tmpdir(), 'ledgermq-prometheus-'));
     const config = {
       global: { scrape_interval: '1s', scrape_timeout: '1s', evaluation_interval: '1s' },
-      rule_files: [RULES_FILE],
+      rule_files: [rulesFile],
       scrape_configs: [{ job_name: 'ledgermq', static_configs: [{ targets }] }],
     };
     writeFileSync(join(dir, 'prometheus.yml'), stringify(config));

@@ -34,12 +34,12 @@ describe('promtool', () => {
     expect(exit).toBe(0);
   });
 
-  test('the query for KEDA counts each broker group of its namespace once, also while two of its replicas report a backlog, and only jobs that are due', async () => {
+  test('the query for KEDA counts each broker group of its namespace once, also while two of its replicas report a backlog, and only jobs that could run', async () => {
     const example = parse(readFileSync(join(ROOT, 'k8s', 'examples', 'keda-workers.yaml'), 'utf8')) as {
       spec: { triggers: [{ metadata: { query: string } }] };
     };
     const lag = (labels: string, values: number, namespace = 'ledgermq', part = 'lag') => ({
-      series: `rocketmq_consumer_${part}_messages{namespace="${namespace}",cluster="ledgermq",${labels}}`,
+      series: `rocketmq_consumer_${part}_messages{namespace="${namespace}",cluster="ledgermq",is_retry="false",${labels}}`,
       values: `${values}`,
     });
     const input_series = [
@@ -48,9 +48,14 @@ describe('promtool', () => {
       lag('node_id="b",replica_id="1",consumer_group="billing",topic="orders"', 40),
       lag('node_id="b",replica_id="1",consumer_group="audit",topic="orders"', 9000),
       lag('node_id="a",replica_id="1",consumer_group="billing",topic="orders"', 7000, 'staging'),
-      ...Object.entries({ lag: 5000, ready: 5, inflight: 2 }).map(([part, messages]) =>
+      ...Object.entries({ lag: 5000, ready: 4000, inflight: 2 }).map(([part, messages]) =>
         lag('node_id="c",replica_id="1",consumer_group="billing",topic="orders"', messages, 'ledgermq', part),
       ),
+      {
+        series:
+          'ledgermq_job_queue_runnable_jobs{namespace="ledgermq",cluster="ledgermq",node_id="c",replica_id="1",consumer_group="billing",topic="orders"}',
+        values: '5',
+      },
     ];
     const query = { expr: example.spec.triggers[0].metadata.query, eval_time: '0m', exp_samples: [{ labels: '{}', value: 347 }] };
     const file = join(scratch, 'keda.test.yaml');

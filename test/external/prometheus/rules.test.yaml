@@ -989,6 +989,7 @@ tests:
     interval: 15s
     input_series:
       - { series: 'ledgermq_gateway_connections_refused_total{cluster="c",node_id="a",replica_id="1",reason="TOO_MANY"}', values: '9+0x60' }
+      - { series: 'ledgermq_gateway_connections_refused_total{cluster="c",node_id="a",replica_id="1",reason="NOT_READY"}', values: '0+1x60' }
     alert_rule_test:
       - alertname: LedgerMQConnectionsRefused
         eval_time: 10m
@@ -1012,6 +1013,29 @@ tests:
     alert_rule_test:
       - alertname: LedgerMQConsumerLag
         eval_time: 10m
+        exp_alerts: []
+  - name: 'LedgerMQConsumerLag fires for a job queue in trouble, and not for a healthy one with an old job'
+    interval: 15s
+    input_series:
+      - { series: 'rocketmq_consumer_lag_latency_milliseconds{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '900000+15000x60' }
+      - { series: 'ledgermq_job_queue_trouble_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '0+0x60' }
+      - { series: 'ledgermq_job_queue_trouble_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="mails",topic="mails"}', values: '0+15x60' }
+    alert_rule_test:
+      - alertname: LedgerMQConsumerLag
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { cluster: c, consumer_group: mails, topic: mails, kind: jobs, severity: warning }
+            exp_annotations:
+              summary: 'Job queue mails has been in trouble for 12m 0s in mails'
+              runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
+  - name: 'LedgerMQConsumersGone does not (no job could run)'
+    interval: 15s
+    input_series:
+      - { series: 'rocketmq_consumer_lag_messages{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '5+0x60' }
+      - { series: 'ledgermq_job_queue_runnable_jobs{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '0+0x60' }
+    alert_rule_test:
+      - alertname: LedgerMQConsumersGone
+        eval_time: 12m
         exp_alerts: []
   - name: 'LedgerMQConsumersGone fires'
     interval: 15s

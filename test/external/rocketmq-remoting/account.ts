@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { complaintsOf, keepBusy } from '../../integration/e2e/complaints.ts';
 import { until } from '../../integration/e2e/test-cluster.ts';
-import type { Language, Received, Subscription } from './commands.ts';
+import type { How, Language, Received, Subscription } from './commands.ts';
+import { FailureInCpp } from './cpp.ts';
 import type { Client } from './scenarios.ts';
 import { consume, numbers, type Stage, send, untilAll, WAIT_MS } from './stage.ts';
 
@@ -10,23 +11,26 @@ const OUTAGE = { messages: 100, handleMs: 1_000 };
 /** The gateway gives up a send-back after 2.5 s, and the client for Go after 3 s. */
 const GIVEN_UP_MS = 3_000;
 
-const kindsOf = (language: Language): Subscription['kind'][] => [
-  'push',
-  'orderly',
-  'broadcasting',
-  ...(language === 'go' ? [] : ['lite' as const]),
-];
+const KINDS: Readonly<Record<Language, readonly Subscription['kind'][]>> = {
+  java4: ['push', 'orderly', 'broadcasting', 'lite'],
+  java5: ['push', 'orderly', 'broadcasting', 'lite'],
+  go: ['push', 'orderly', 'broadcasting'],
+  // Its broadcasting consumers begin at the end, and would miss the first messages.
+  cpp: ['push', 'orderly'],
+};
+
+const waysOf = (language: Language): How[] => ['sync', 'oneway', ...(language === 'cpp' ? [] : ['transaction' as const])];
 
 /** Must be the first test: the cluster remembers the faults that others cause. */
 export function describeHealthy(stageOf: () => Stage, clientsOf: () => readonly Client[]): void {
   async function run({ language, stage, driver }: Client): Promise<void> {
     const topic = await stage.topic(`${language}-healthy`);
     const nameOf = (kind: string): string => `${topic}-${kind}`;
-    const kinds = kindsOf(language);
+    const kinds = KINDS[language];
     const received = await Promise.all(kinds.map((kind) => consume(driver, nameOf(kind), { ...stage.there.access, topic, kind })));
     const sent: string[] = [];
     await keepBusy(async (n) => {
-      for (const how of ['sync', 'oneway', 'transaction'] as const) {
+      for (const how of waysOf(language)) {
         sent.push(`${how} ${n}`);
         await send(driver, language, how, [{ topic, body: `${how} ${n}`, properties: { local: 'commit', checked: 'commit' } }]);
       }
@@ -90,11 +94,14 @@ export function describeOutage(stageOf: () => Stage, clientsOf: () => readonly C
     const stage = stageOf();
     const groups = clientsOf().map((client) => new FailingGroups(client));
     await Promise.all(groups.map((each) => each.send()));
+    await using cpp = await FailureInCpp.begin(stage);
     await Promise.all(groups.map((each) => each.start()));
     await stage.cluster.whileAlone(stage.here.replicas, async () => {
+      await cpp.sendBack();
       const givenUpMs = Date.now() + GIVEN_UP_MS;
       await Promise.all(groups.map((each) => each.untilHandledAfter(givenUpMs)));
     });
     await Promise.all(groups.map((each) => each.check()));
+    await cpp.check();
   });
 }

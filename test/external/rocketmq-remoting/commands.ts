@@ -73,7 +73,7 @@ export interface Received {
 }
 
 export type RemotingDriver = Driver<Command, Result, Received>;
-export type Language = 'java4' | 'java5' | 'go';
+export type Language = 'java4' | 'java5' | 'go' | 'cpp';
 
 /** RocketMQ's remoting port of a broker is this much above its own port. */
 const PORT_OFFSET = 3;
@@ -87,6 +87,7 @@ export function remotingAddress(endpoint: string): string {
 export function programOf(folder: Language | 'spring'): string[] {
   const directory = installed(folder, import.meta.dirname);
   if (folder === 'go') return [join(directory, 'driver')];
+  if (folder === 'cpp') return [join(directory, 'bin/python'), join(import.meta.dirname, 'cpp/driver.py')];
   const source = join(import.meta.dirname, folder === 'spring' ? 'spring/Application.java' : 'Driver.java');
   // The optimising compiler would take more processor time than the scenarios.
   return ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp', join(directory, '*'), source];

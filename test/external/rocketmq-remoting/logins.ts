@@ -64,8 +64,8 @@ export function describeLogins(languages: readonly Language[], driverOf: (langua
       ]);
       await driver.ask({ do: 'stop', client });
     }
-    // The released client for Go has no TLS.
-    const access = { ...as('shop'), tls: language !== 'go' };
+    // These releases for Go and C++ have no TLS.
+    const access = { ...as('shop'), tls: language.startsWith('java') };
     await driver.ask({ do: 'produce', client: 'shop', ...access });
     await send(driver, 'shop', 'sync', [{ topic, body: 'signed' }]);
     const received = await consume(driver, `billing-${language}`, { ...access, topic, failures: 1 });

@@ -1,4 +1,6 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { mkdtempDisposableSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { until } from '../../integration/e2e/test-cluster.ts';
 import type { Access, RemotingDriver } from './commands.ts';
@@ -23,7 +25,7 @@ export function describeMqadmin(clientOf: () => Client): void {
     const client = clientOf();
     const { admin, there } = client.stage;
     expect(await run(client, 'clusterList')).toMatch(/local +a +0 +127\S+ +LedgerMQ.*\nlocal +b /);
-    await run(client, 'updateTopic -c local -t managed -r 3 -w 3 -a +message.type=FIFO');
+    await run(client, 'updateTopic -c local -t managed -r 3 -w 3 -o true -a +message.type=FIFO,+queue.type=BatchCQ');
     await run(client, 'updateTopic -c local -t managed -r 4 -w 4 -p 4');
     const described = { perm: 4, messageType: 'fifo', queues: { length: 4 } };
     expect(await admin.topics(['managed'])).toMatchObject([described, described]);
@@ -68,6 +70,25 @@ export function describeMqadmin(clientOf: () => Client): void {
     expect(await run(client, 'consumerProgress -g watchers')).toMatch(/Diff Total: 8\b/);
     await run(client, 'deleteSubGroup -c local -g watchers');
     await expect(stage.admin.describeGroup('watchers')).rejects.toMatchObject({ code: 'GROUP_NOT_FOUND' });
+  });
+
+  test.concurrent('mqadmin exports topics and groups, and imports them', async () => {
+    const client = clientOf();
+    const { admin } = client.stage;
+    using folder = mkdtempDisposableSync(join(tmpdir(), 'ledgermq-export-'));
+    await admin.createTopic('exported', { queues: 2, messageType: 'fifo' });
+    await admin.setGroupSettings('exported', { maxAttempts: 4 });
+    await run(client, `exportMetadata -c local -f ${folder.path}`);
+    const { topicConfigTable, subscriptionGroupTable } = JSON.parse(readFileSync(join(folder.path, 'metadata.json'), 'utf8'));
+    const list = join(folder.path, 'list.json');
+    writeFileSync(list, JSON.stringify([{ ...topicConfigTable.exported, topicName: 'imported' }]));
+    await run(client, `updateTopicList -c local -f ${list}`);
+    writeFileSync(list, JSON.stringify([{ ...subscriptionGroupTable.exported, groupName: 'imported' }]));
+    await run(client, `updateSubGroupList -c local -f ${list}`);
+    // The export adds up the queues of all broker groups.
+    const described = { messageType: 'fifo', queues: { length: 4 } };
+    expect(await admin.topics(['imported'])).toMatchObject([described, described]);
+    expect((await admin.groupControls('imported')).groups).toMatchObject([{ settings: { maxAttempts: 4 }, isUneven: false }]);
   });
 
   test.concurrent('mqadmin finds the messages of both broker groups by their ids and keys', async () => {

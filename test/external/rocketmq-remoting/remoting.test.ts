@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, test, vi } from 'vitest';
 import { describeHealthy, describeOutage } from './account.ts';
 import { type Language, programOf, type RemotingDriver, startDriver } from './commands.ts';
+import { describeCpp } from './cpp.ts';
 import { Load, OrderlyPair } from './failover.ts';
 import { describeLogins } from './logins.ts';
 import { describeMqadmin } from './mqadmin.ts';
@@ -9,20 +10,27 @@ import { describeSpring, startSpring } from './spring.ts';
 import { consume, Stage, untilAll } from './stage.ts';
 
 const LANGUAGES = ['java4', 'java5', 'go'] as const;
+const ALL_LANGUAGES = [...LANGUAGES, 'cpp'] as const;
 const TEST_MS = 400_000;
 /** The scenarios run at the same time, since most of them wait. */
 vi.setConfig({ maxConcurrency: 16, testTimeout: TEST_MS, hookTimeout: TEST_MS });
 
-const programs = { java4: programOf('java4'), java5: programOf('java5'), go: programOf('go'), spring: programOf('spring') };
+const programs = {
+  java4: programOf('java4'),
+  java5: programOf('java5'),
+  go: programOf('go'),
+  cpp: programOf('cpp'),
+  spring: programOf('spring'),
+};
 const drivers = new Map<Language | 'spring' | 'stopped', RemotingDriver>();
 const driverOf = (name: Language | 'spring' | 'stopped'): RemotingDriver => drivers.get(name) as RemotingDriver;
 let stage: Stage;
 
 beforeAll(async () => {
   stage = await Stage.start();
-  for (const language of LANGUAGES) drivers.set(language, startDriver(programs[language]));
+  for (const language of ALL_LANGUAGES) drivers.set(language, startDriver(programs[language]));
   drivers.set('spring', await startSpring(programs.spring, stage));
-  await Promise.all(LANGUAGES.map((language) => driverOf(language).ask({ do: 'produce', client: language, ...stage.here.access })));
+  await Promise.all(ALL_LANGUAGES.map((language) => driverOf(language).ask({ do: 'produce', client: language, ...stage.here.access })));
 });
 
 afterAll(async () => {
@@ -30,20 +38,22 @@ afterAll(async () => {
   await stage?.stop();
 });
 
-const allClients = (): Client[] => LANGUAGES.map((language) => ({ language, stage, driver: driverOf(language) }));
+const clientsOf = (languages: readonly Language[]) => (): Client[] =>
+  languages.map((language) => ({ language, stage, driver: driverOf(language) }));
 
-describeHealthy(() => stage, allClients);
+describeHealthy(() => stage, clientsOf(ALL_LANGUAGES));
 describe.concurrent.each(LANGUAGES)('%s', (language) => {
   const clientOf = (): Client => ({ language, stage, driver: driverOf(language) });
   describeSends(clientOf);
   describeConsumers(language, clientOf);
   describeOtherProtocols(clientOf);
 });
+describe.concurrent('cpp', () => describeCpp(() => ({ language: 'cpp', stage, driver: driverOf('cpp') })));
 describe.concurrent('Spring Boot', () => describeSpring(() => driverOf('spring')));
-describe.concurrent('with logins', () => describeLogins(LANGUAGES, driverOf));
+describe.concurrent('with logins', () => describeLogins(ALL_LANGUAGES, driverOf));
 // Not beside the others: mqadmin waits only 5 s for a response.
 describe('java5', () => describeMqadmin(() => ({ language: 'java5', stage, driver: driverOf('java5') })));
-describeOutage(() => stage, allClients);
+describeOutage(() => stage, clientsOf(LANGUAGES));
 
 describe('while the leaders are killed', () => {
   const loads = new Map<string, Load[]>();

@@ -20,7 +20,7 @@ const FIELDS = { tag: 'paid', keys: ['k-1', 'k-2'], properties: { region: 'Züri
  * Declares a test with a topic of its own, whose name is also free for a group and a client. It has its own producer too: the client for
  * Java looks up one route at a time, and a send that waits 3 s for its turn fails.
  */
-function scenario(title: string, name: string, clientOf: () => Client, run: (scene: Scene) => Promise<void>): void {
+export function scenario(title: string, name: string, clientOf: () => Client, run: (scene: Scene) => Promise<void>): void {
   test.concurrent(title, async () => {
     const client = clientOf();
     const topic = await client.stage.topic(`${client.language}-${name}`);
@@ -30,7 +30,7 @@ function scenario(title: string, name: string, clientOf: () => Client, run: (sce
   });
 }
 
-class Scene {
+export class Scene {
   readonly client: Client;
   readonly topic: string;
 
@@ -62,7 +62,7 @@ class Scene {
   }
 }
 
-const plain = (texts: readonly string[]): { body: string }[] => texts.map((body) => ({ body }));
+export const plain = (texts: readonly string[]): { body: string }[] => texts.map((body) => ({ body }));
 
 export function describeSends(clientOf: () => Client): void {
   scenario('synchronous, asynchronous, one-way, batched and compressed messages arrive', 'sends', clientOf, async (scene) => {

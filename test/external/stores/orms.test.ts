@@ -1,9 +1,11 @@
 /** The guide's recipes with real libraries and PostgreSQL. Install the libraries with `npm ci --prefix test/external/stores/orms`. */
-import { execFileSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { idempotentInOwnTransaction, LedgerClient, PostgresMarks, PostgresOutcomes } from '../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
 import { PostgresServer } from './postgres-server.ts';
@@ -42,7 +44,7 @@ beforeAll(async () => {
   broker = await startTestBroker();
   client = new LedgerClient({ endpoints: broker.endpoint, logger: false });
   pool = new pg.Pool({ host: postgres.host, user: 'postgres' });
-  [store, marks] = [new PostgresOutcomes(pool), new PostgresMarks(pool)];
+  [store, marks] = [new PostgresOutcomes(pool, { table: 'ledgermq.outcomes' }), new PostgresMarks(pool, { table: 'ledgermq.done' })];
   await Promise.all([pool.query('CREATE TABLE orders (id text PRIMARY KEY, total int)'), store.createTable(), marks.createTable()]);
 }, 120_000);
 afterAll(async () => {
@@ -67,6 +69,24 @@ async function expectInBoth(topic: string, expected: readonly number[]): Promise
   const delivered = (await consumer.pop(10, 0)).map((message) => message.json());
   expect({ saved: await totals(topic), delivered }).toEqual({ saved: expected, delivered: expected });
 }
+
+test("drizzle-kit push drops an unknown table of the default schema, but not the guide's", async () => {
+  await pool.query('CREATE DATABASE pushed');
+  const pushed = new pg.Pool({ host: postgres.host, user: 'postgres', database: 'pushed' });
+  onTestFinished(() => pushed.end());
+  // Otherwise drizzle-kit asks whether the unknown table is to be renamed.
+  await pushed.query('CREATE TABLE orders (id text PRIMARY KEY)');
+  const guide = readFileSync(join(import.meta.dirname, '../../../docs/guide/transactions.md'), 'utf8');
+  const tables = [...guide.matchAll(/new Postgres\w+\(pool(?:, \{ table: '(.*?)' \})?\)/g)].map(
+    ([, table]) => table ?? 'ledgermq_outcomes',
+  );
+  for (const table of [...tables, 'unknown']) await new PostgresOutcomes(pushed, { table }).createTable();
+  const env = { ...process.env, PGHOST: postgres.host, PGUSER: 'postgres' };
+  const flags = ['--force', '--dialect=postgresql', '--schema=drizzle-schema.mjs', '--url=postgresql:///pushed'];
+  await promisify(execFile)(process.execPath, [join(FOLDER, 'node_modules/drizzle-kit/bin.cjs'), 'push', ...flags], { cwd: FOLDER, env });
+  const { rows } = await pushed.query('SELECT relid::regclass::text AS name FROM pg_stat_user_tables');
+  expect(new Set(rows.map(({ name }) => name))).toEqual(new Set(['orders', ...tables]));
+}, 120_000);
 
 describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) => {
   let library: Library;

@@ -31,6 +31,7 @@ beforeAll(async () => {
   pool = new pg.Pool({ host: postgres.host, user: 'postgres' });
   store = new PostgresOutcomes(pool);
   await pool.query('CREATE TABLE orders (id text PRIMARY KEY, total int)');
+  await pool.query('CREATE ROLE tenant; GRANT INSERT ON orders TO tenant');
   await Promise.all([store.createTable(), store.createTable(), new PostgresMarks(pool).createTable()]);
 });
 afterAll(async () => {
@@ -101,6 +102,43 @@ describe.concurrent('a database producer', () => {
     await expectInBoth(topic, [5]);
   });
 
+  const SERIALIZABLE = 'SET TRANSACTION ISOLATION LEVEL SERIALIZABLE';
+  test.each([
+    [['SET LOCAL ROLE tenant'], 'RESET ROLE', 'tenant read committed'],
+    [['SET LOCAL ROLE tenant'], 'SELECT', 'tenant read committed'],
+    [['SET search_path = nowhere'], 'RESET search_path', 'postgres read committed'],
+    [[SERIALIZABLE, 'SET LOCAL ROLE tenant'], 'RESET ROLE', 'tenant serializable'],
+    [['SET LOCAL ROLE tenant', SERIALIZABLE], 'RESET ROLE', 'tenant serializable'],
+    [['SET LOCAL ROLE tenant', "SET LOCAL transaction_isolation = 'serializable'"], 'RESET ROLE', 'tenant serializable'],
+    [[`/* route: orders; */ ${SERIALIZABLE}; -- it's traced`], 'SELECT', 'postgres serializable'],
+    [["SET LOCAL app.tenant = 'a;--b'", SERIALIZABLE], 'SELECT', 'postgres serializable'],
+    [['BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL ROLE tenant;'], 'COMMIT', 'tenant repeatable read'],
+  ])('commits work that begins with %j and ends with %s', async (first, last, expected) => {
+    const topic = await newTopic();
+    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
+      for (const text of first) await tx.query(text);
+      await tx.query('INSERT INTO public.orders VALUES ($1, 5)', [topic]);
+      const { rows } = await tx.query("SELECT current_user || ' ' || current_setting('transaction_isolation') AS modes");
+      await tx.query(last);
+      return rows[0].modes;
+    });
+    expect(result).toBe(expected);
+    await expectInBoth(topic, [5]);
+  });
+
+  test('lets work lock a table before its snapshot is taken', async () => {
+    const topic = await newTopic();
+    await pool.query('CREATE TABLE seats (id int)');
+    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
+      await tx.query('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ');
+      await tx.query('LOCK TABLE seats IN ACCESS SHARE MODE');
+      // Stands for a writer that commits while the lock is awaited.
+      await pool.query('INSERT INTO seats VALUES (1)');
+      return (await tx.query('SELECT FROM seats')).rowCount;
+    });
+    expect(result).toBe(1);
+  });
+
   test('keeps the message of work that commits and then fails', async () => {
     const topic = await newTopic();
     const work = (tx: PostgresClient): Promise<unknown> => tx.query(`BEGIN; INSERT INTO orders VALUES ('${topic}', 5); COMMIT; SELECT 1/0`);
@@ -148,6 +186,37 @@ describe('the outcomes', () => {
     expect(onError).not.toHaveBeenCalled();
   });
 
+  test('the checks of one long transaction take two connections', async () => {
+    const topic = await newTopic();
+    const own = new pg.Pool({ host: postgres.host, user: 'postgres' });
+    onTestFinished(() => own.end());
+    const watched = new PostgresOutcomes(own);
+    const saved = Promise.withResolvers<unknown>();
+    const decide = watched.decide.bind(watched);
+    const checks = vi.spyOn(watched, 'decide').mockImplementation((...args) => saved.promise.then(() => decide(...args)));
+    // The first send prunes, which takes a connection, too.
+    vi.spyOn(watched, 'prune').mockResolvedValue(0);
+    await using producer = client.databaseProducer({ group: topic, store: watched, checkTimeoutMs: 60_000 });
+    await producer.sendInOwnTransaction(async (prepare) => {
+      const statements = await Promise.all([1, 2, 3, 4].map(() => prepare({ topic, body: '' }, { checkImmunityTimeInSeconds: 0 })));
+      const tx = await pool.connect();
+      saved.resolve(await tx.query(`BEGIN; ${statements.join(';')}`));
+      await until('all are checked', () => checks.mock.settledResults.filter(({ type }) => type === 'rejected').length >= 4);
+      await tx.query('COMMIT');
+      tx.release();
+    });
+    expect(own.totalCount).toBe(2);
+  });
+
+  test('a store creates its schema, and knows whether its table is younger than a message', async () => {
+    const own = new PostgresOutcomes(pool, { table: 'fresh.outcomes' });
+    await Promise.all([own.createTable(), own.createTable()]);
+    expect([await own.isCreatedAfter(0), await own.isCreatedAfter(Date.now() + 3_600_000)]).toEqual([true, false]);
+    await own.prune(0, 9);
+    await own.createTable();
+    expect(await own.isCreatedAfter(0)).toBe(false);
+  });
+
   test('do not make serializable transactions conflict, and neither do the marks', async () => {
     // Without an index, as the planner reads a small table.
     const options = '-c default_transaction_isolation=serializable -c enable_indexscan=off -c enable_bitmapscan=off';
@@ -182,15 +251,19 @@ describe('a role that cannot create tables', () => {
     await pool.query('CREATE DATABASE migrated');
     const owner = new pg.Pool({ host: postgres.host, user: 'postgres', database: 'migrated' });
     const guide = readFileSync(join(import.meta.dirname, '../../../docs/guide/transactions.md'), 'utf8');
-    await owner.query(`REVOKE CREATE ON SCHEMA public FROM PUBLIC; ${/```sql([^`]*)```/.exec(guide)?.[1]}`);
+    // A migration tool that resets its own schema runs the statements again.
+    await owner.query(`REVOKE CREATE ON SCHEMA public FROM PUBLIC; ${/```sql([^`]*)```/.exec(guide)?.[1]?.repeat(2)}`);
+    await owner.query(`CREATE TABLE ledgermq_outcomes (LIKE ledgermq.outcomes INCLUDING ALL);
+      CREATE TABLE ledgermq_done (LIKE ledgermq.done INCLUDING ALL);
+      GRANT SELECT, INSERT, UPDATE, DELETE ON ledgermq_outcomes, ledgermq_done TO app`);
     await owner.end();
     app = new pg.Pool({ host: postgres.host, user: 'app', database: 'migrated' });
   });
   afterAll(() => app.end());
 
-  test.each(['', 'public.'])('uses the tables and grants of the guide, named with "%s"', async (schema) => {
-    const outcomes = new PostgresOutcomes(app, { table: `${schema}ledgermq_outcomes` });
-    const marks = new PostgresMarks(app, { table: `${schema}ledgermq_done` });
+  test.each(['ledgermq.', 'ledgermq_', 'public.ledgermq_'])('uses the tables and grants of the guide, named %s…', async (prefix) => {
+    const outcomes = new PostgresOutcomes(app, { table: `${prefix}outcomes` });
+    const marks = new PostgresMarks(app, { table: `${prefix}done` });
     await Promise.all([outcomes.createTable(), marks.createTable()]);
     expect([await outcomes.commit('a', () => {}), await outcomes.decide('b'), await outcomes.prune(0, 9)]).toEqual([true, 'rollback', 2]);
     expect([await marks.once('g', 'a', async () => {}), await marks.prune(0)]).toEqual([true, 1]);

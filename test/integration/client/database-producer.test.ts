@@ -1,7 +1,8 @@
 /** With SQLite. test/external/stores has PostgreSQL, and processes that are killed. */
 import { DatabaseSync } from 'node:sqlite';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { LedgerClient, SqliteOutcomes } from '../../../src/index.ts';
+import { z } from 'zod';
+import { defineJobs, defineTopic, LedgerClient, SqliteOutcomes } from '../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
 
 let broker: TestBroker;
@@ -142,6 +143,20 @@ describe("the application's own transaction", () => {
     await expectInBoth([5, 6]);
   });
 
+  test.each([
+    ['a rollback to a savepoint', (kept: string, lost: string) => `BEGIN; ${kept}; SAVEPOINT s; ${lost}; ROLLBACK TO s`],
+    ['a second attempt', (kept: string, lost: string) => `BEGIN; ${lost}; ROLLBACK; BEGIN; ${kept}`],
+  ])('succeeds with the committed messages after %s', async (_what, statements) => {
+    const { topic, database, producer, expectInBoth } = await shop();
+    const { messages, rolledBack, result } = await producer.sendInOwnTransaction(async (prepare) => {
+      const [lost, kept] = [await prepare({ topic, body: '4' }), await prepare({ topic, body: '5' })];
+      database.exec(`${statements(kept, lost)}; INSERT INTO orders VALUES (1, 5); COMMIT`);
+      return lost;
+    });
+    expect([messages.length, rolledBack.map((msgId) => result.includes(msgId))]).toEqual([1, [true]]);
+    await expectInBoth([5]);
+  });
+
   test('is an error if it returns without committing the statement, which then fails', async () => {
     const { topic, database, producer, expectInBoth } = await shop();
     let statement = '';
@@ -151,6 +166,14 @@ describe("the application's own transaction", () => {
     await expect(sent).rejects.toThrow('without committing the statement');
     expect(() => database.exec(statement)).toThrow('UNIQUE');
     await expectInBoth([]);
+  });
+
+  test('says that the work may be saved if a savepoint has taken its only statement', async () => {
+    const { topic, database, producer } = await shop();
+    const sent = producer.sendInOwnTransaction(async (prepare) => {
+      database.exec(`BEGIN; INSERT INTO orders VALUES (1, 5); SAVEPOINT s; ${await prepare({ topic, body: '4' })}; ROLLBACK TO s; COMMIT`);
+    });
+    await expect(sent).rejects.toThrow(/may be committed.*savepoint/);
   });
 
   test('gets no statement if the work has not awaited it', async () => {
@@ -188,4 +211,75 @@ test('the first outcome is final, until it is pruned', async () => {
   expect([await store.commit('b', () => {}), await store.decide('b')]).toEqual([true, 'commit']);
   database.exec("UPDATE ledgermq_outcomes SET decided_at_s = decided_at_s - 7200 WHERE msg_id = 'a'");
   expect([await store.prune(3_600_000, 10), await store.decide('b')]).toEqual([1, 'commit']);
+});
+
+test('a job queue in place of a topic is registered, and checks its jobs', async () => {
+  const { topic, client, database, producer } = await shop();
+  const queue = client.jobs(defineTopic(topic, z.object({ to: z.string() })), { group: 'mailers', consumeFromWhere: 'last' });
+  const { result } = await producer.sendInTransaction({ topic: queue, body: { to: 'ann' } }, () => 5);
+  await producer.sendInOwnTransaction(async (prepare) => database.exec(await prepare({ topic: queue, body: { to: 'bob' }, tag: 'a' })));
+  // @ts-expect-error: the body does not match the schema
+  await expect(producer.sendInTransaction({ topic: queue, body: { to: 7 } }, save)).rejects.toThrow('INVALID_BODY');
+  expect([result, await queue.counts()]).toMatchObject([5, { waiting: 2 }]);
+  const mistyped = client.jobs(topic, { group: 'mialers' });
+  await expect(producer.sendInTransaction({ topic: mistyped, body: 'x' }, save)).rejects.toThrow('SECOND_GROUP');
+  await expect(queue.add({ to: 'ann' }, { tx: database } as never)).rejects.toThrow('use client.databaseProducer()');
+});
+
+test('a queue from defineJobs() takes the data of each tag', async () => {
+  const { topic, client, database, producer } = await shop();
+  const queue = client.jobs(defineJobs<{ mail: { data: { to: string } }; bill: { data: { total: number } } }>(topic));
+  await producer.sendInTransaction({ topic: queue, tag: 'mail', body: { to: 'ann' } }, save);
+  await producer.sendInOwnTransaction(async (prepare) => {
+    database.exec(await prepare({ topic: queue, tag: 'bill', body: { total: 5 } }));
+    // @ts-expect-error: the data of another tag
+    await prepare({ topic: queue, tag: 'bill', body: { to: 'ann' } });
+    // @ts-expect-error: no tag
+    await prepare({ topic: queue, body: { to: 'ann' } });
+  });
+  expect(await queue.counts()).toMatchObject({ waiting: 2 });
+});
+
+test('a job keeps its result if its queue keeps all', async () => {
+  const { topic, client, producer } = await shop();
+  const queue = client.jobs(topic, { keepResult: true });
+  const sent = await producer.sendInTransaction({ topic: queue, body: 'ann' }, save);
+  await queue.work((job) => `mailed ${job.text()}`);
+  expect(await queue.outcome(await queue.add('bob', { after: [sent] }))).toMatchObject({ state: 'finished' });
+  expect(await queue.outcome(sent)).toMatchObject({ state: 'finished', result: 'mailed ann' });
+});
+
+test('a job can keep its result, and wait for other jobs', async () => {
+  const { topic, client, database, producer } = await shop();
+  const queue = client.jobs(topic);
+  const first = await producer.sendInTransaction({ topic: queue, body: 'first', keepResult: true, delayMs: 3_600_000 }, save);
+  const { messages } = await producer.sendInOwnTransaction(async (prepare) =>
+    database.exec(await prepare({ topic: queue, body: 'second', keepResult: true, after: [first] })),
+  );
+  await queue.remove(first.msgId);
+  await queue.work(() => {});
+  expect(await Promise.all(messages.map((job) => queue.outcome(job.msgId)))).toMatchObject([{ state: 'deadLetter' }]);
+});
+
+test('a message that is older than the table of outcomes stays open, because its outcome may have been dropped', async () => {
+  const topic = `t${topics++}`;
+  const [crashing, restarted] = [open(), open()];
+  await crashing.admin().createTopic(topic, { queues: 1 });
+  const sender = crashing.transactionProducer({ group: topic, checkLocalTransaction: () => 'unknown' });
+  const database = new DatabaseSync(':memory:');
+  const store = new SqliteOutcomes(database);
+  database.exec('UPDATE ledgermq_outcomes SET decided_at_s = decided_at_s + 3600');
+  await sender.begin({ topic, body: '' }, { checkImmunityTimeInSeconds: 1 });
+  await crashing.close();
+  const { promise: reported, resolve: onError } = Promise.withResolvers<unknown>();
+  restarted.databaseProducer({ group: topic, store, onError });
+  expect(String(await reported)).toContain('table is younger than the message');
+  expect(await restarted.admin().pendingTransactions({ producerGroup: topic })).toHaveLength(1);
+});
+
+test('a store does not take an existing table for a young one', async () => {
+  const database = new DatabaseSync(':memory:');
+  expect(await new SqliteOutcomes(database).isCreatedAfter(0)).toBe(true);
+  database.exec('DELETE FROM ledgermq_outcomes');
+  expect(await new SqliteOutcomes(database).isCreatedAfter(0)).toBe(false);
 });

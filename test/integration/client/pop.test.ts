@@ -421,7 +421,7 @@ test('a handler that never ends keeps its message from others for consumeTimeout
   });
   await consumer.start();
   await clock.run(59_000);
-  expect(asked.filter((op) => op === Op.popChange).length).toBeGreaterThan(5);
+  expect(asked.filter((op) => op === Op.popRenew).length).toBeGreaterThan(5);
   expect(errors).toEqual([]);
   await clock.run(6_000);
   expect(errors).toMatchObject([{ code: 'DEADLINE_EXCEEDED' }]);

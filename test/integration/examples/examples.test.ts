@@ -40,6 +40,14 @@ describe.concurrent('examples', () => {
     ]);
   });
 
+  test('report: a part goes on after the crash of its worker, and the mail waits for all parts', async () => {
+    expect(await run('report')).toEqual([
+      'the worker died of SIGKILL after page 2',
+      'north: goes on after page 2',
+      'finished: mailed north.csv, south.csv, west.csv to ann@example.com',
+    ]);
+  });
+
   test('login codes: the expired one is skipped', async () => {
     expect(await run('login-codes')).toEqual(['ada: code expired', 'bob: code sent']);
   });

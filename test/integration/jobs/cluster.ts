@@ -1,4 +1,5 @@
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
+import type { ClientOptions } from '../../../src/client/options.ts';
 import { resolveConfig } from '../../../src/config.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { startBroker } from '../../sim/broker-process.ts';
@@ -18,15 +19,24 @@ const LONGEST_US = 2 * 3_600e6;
 export interface Cluster {
   /** Each has its own connections. */
   client(): LedgerClient;
+  /** Those of client(), for other users of the client's core. */
+  readonly options: ClientOptions & { readonly io: Io };
   readonly warnings: readonly string[];
   nowMs(): number;
   sleep(ms: number): Promise<void>;
   start(brokerName: string): void;
   kill(brokerName: string): void;
+  /** Between the application and a broker. */
+  setRoundTrip(brokerName: string, roundTripMs: number): void;
 }
 
 /** Runs an application against real brokers in simulated time, without faults. Each broker group has one replica. */
-export async function simulate<T>(seed: number, brokerNames: readonly string[], application: (cluster: Cluster) => Promise<T>): Promise<T> {
+export async function simulate<T>(
+  seed: number,
+  brokerNames: readonly string[],
+  application: (cluster: Cluster) => Promise<T>,
+  settings: object = {},
+): Promise<T> {
   const scheduler = new SimScheduler(seed);
   const net = new SimNet(scheduler);
   const fail = (error: unknown): void => scheduler.fail(error);
@@ -40,7 +50,16 @@ export async function simulate<T>(seed: number, brokerNames: readonly string[], 
   const start = (brokerName: string): void => {
     const address = { replicaId: 1, host: brokerName, port: PORT };
     const sizes = { segmentBytes: SIZE_BYTES, snapshotIntervalBytes: SIZE_BYTES, hotTailBytes: SIZE_BYTES };
-    const flags = { ...address, ...sizes, brokerName, replicas: [address], seeds: addresses.join(), dataDir: '/data', logLevel: 'silent' };
+    const flags = {
+      ...address,
+      ...sizes,
+      ...settings,
+      brokerName,
+      replicas: [address],
+      seeds: addresses.join(),
+      dataDir: '/data',
+      logLevel: 'silent',
+    };
     processes.get(brokerName)?.start((io) => void startBroker(io, resolveConfig({ flags }), fail, () => {}).catch(fail));
   };
   const results: T[] = [];
@@ -48,13 +67,19 @@ export async function simulate<T>(seed: number, brokerNames: readonly string[], 
     const warnings: string[] = [];
     const logger = { warn: (text: string) => void warnings.push(text) };
     await sleep(io, FORMING_MS);
+    const options = { endpoints: addresses.map((address) => `ws://${address}`), logger, io };
     const cluster: Cluster = {
-      client: () => new LedgerClient({ endpoints: addresses.map((address) => `ws://${address}`), logger, io }),
+      client: () => new LedgerClient(options),
+      options,
       warnings,
       nowMs: () => scheduler.nowUs / 1_000,
       sleep: (ms) => sleep(io, ms),
       start,
       kill: (brokerName) => processes.get(brokerName)?.kill('kill'),
+      setRoundTrip: (brokerName, roundTripMs) => {
+        net.links.set('application', brokerName, { distanceMs: roundTripMs / 2 });
+        net.links.set(brokerName, 'application', { distanceMs: roundTripMs / 2 });
+      },
     };
     results.push(await application(cluster));
   };

@@ -1,14 +1,15 @@
 /**
  * An idle worker and a job that may run always meet, and no limit is exceeded. Each seed draws a combination of features, runs it, and
- * judges only what the application has seen. `LEDGERMQ_JOB_SEEDS=1000` runs more of them.
+ * judges only what the application has seen. `TEST_SEEDS=1-1000` runs more of them.
  */
+
 import { expect, test } from 'vitest';
 import type { KeyLimit, PoppedMessage } from '../../../src/index.ts';
 import { Prng } from '../../sim/prng.ts';
-import { IS_FULL } from '../../tools/tiers.ts';
+import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
-const SEEDS = Number(process.env['LEDGERMQ_JOB_SEEDS'] ?? (IS_FULL ? 1_000 : 40));
+const SEEDS = seedsOr(seedsFrom(1, 40));
 const GROUP = 'workers';
 const MAX_ATTEMPTS = 3;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -239,7 +240,7 @@ function* missedMeetings(plan: Plan, peers: readonly Job[], all: readonly Run[])
   }
 }
 
-test.each(Array.from({ length: SEEDS }, (_, i) => i + 1))('workers and jobs meet within the limits, seed %i', async (seed) => {
+test.each(SEEDS)('workers and jobs meet within the limits, seed %i', async (seed) => {
   const prng = new Prng(seed);
   const plan = drawPlan(prng);
   const jobs = await simulate(seed, plan.brokerNames, (cluster) => play(cluster, plan, prng));

@@ -22,6 +22,17 @@ async function outage({ client, sleep }: Cluster, workMs = 0) {
   return { app, mails, service, ran, recover, dead, bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)) };
 }
 
+test('the count of dead letters does not depend on how many were retried before', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails, recover } = await outage(cluster);
+    await mails.addMany(Array.from({ length: 200 }, (_, i) => ({ body: `${i}` })));
+    await recover();
+    const isKept = (body: string): boolean => ['0', '70', '199'].includes(body);
+    await mails.retryAll({ filter: ({ message, reason }) => reason?.includes('down') === true && !isKept(message.text()) });
+    expect(await mails.counts()).toMatchObject({ deadLetter: 3, isComplete: true });
+    expect((await mails.list({ state: 'deadLetter', error: 'down' })).jobs).toHaveLength(3);
+  }));
+
 describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames) => {
   test('a retried job keeps its id, key and schedule, runs once, and only in its own group', () =>
     simulate(1, brokerNames, async (cluster) => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { defineTopic, type JobQueue } from '../../../src/index.ts';
+import { defineTopic, type JobQueue, NonRetryableError } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const DAY_MS = 24 * 3_600_000;
@@ -102,4 +102,20 @@ test('a typed topic takes keys, send() names the stored message, and wrong optio
     await expect(mails.add('x', { dedupUntil: 'finished' })).rejects.toThrow('dedupUntil needs a dedupKey');
     await expect(mails.add('x', { dedupKey: 'k', dedupUntil: 'done' as never })).rejects.toThrow(/finished.*started/);
     await expect(mails.add('x', { dedupKey: 'k', dedupUntil: 'started', dedupUntilFinishedBy: 'g' })).rejects.toThrow('combined');
+  }));
+
+test('a key finds its dead letter until a newer job takes it, and removes it', () =>
+  simulate(21, ['a', 'b'], async (cluster) => {
+    const queue = await queueOf(cluster);
+    const job = { dedupKey: 'export-7' };
+    await queue.work(() => Promise.reject(new NonRetryableError('too large')), { onError: () => {} });
+    await queue.add('x', { ...job, dedupUntil: 'finished' });
+    await queue.add('has only a business key', { keys: ['export-7'] });
+    await cluster.sleep(1_000);
+    expect(await queue.state(job)).toMatchObject({ state: 'deadLetter', reason: expect.stringContaining('too large') });
+    await queue.pause();
+    await queue.add('x', { ...job, dedupUntil: 'finished' });
+    expect([(await queue.state(job))?.state, await queue.remove(job)]).toEqual(['waiting', true]);
+    expect([await queue.remove(job), await queue.state(job), await queue.remove(job)]).toEqual([true, null, false]);
+    expect((await queue.counts()).deadLetter).toBe(1);
   }));

@@ -123,6 +123,30 @@ test('add() waits for a broker as long as a send does', () =>
     expect(await drain(cluster, mails)).toEqual(['b']);
   }));
 
+test('a first add() fails within a timeout that is shorter than a request', () =>
+  simulate(1, ['a'], async (cluster) => {
+    await withTopic(cluster);
+    cluster.kill('a');
+    const app = cluster.client();
+    const patient = app.jobs('mails').add('a');
+    const beganMs = cluster.nowMs();
+    await expect(app.jobs('mails', { producer: { deliveryTimeoutMs: 500 } }).add('b')).rejects.toMatchObject({ code: 'NO_ROUTE' });
+    expect(cluster.nowMs() - beganMs).toBeLessThan(600);
+    cluster.start('a');
+    await patient;
+    expect(await drain(cluster, app.jobs('mails'))).toEqual(['a']);
+  }));
+
+test('a first add() stores its job as it was at the call', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const app = await withTopic(cluster);
+    const [body, keys, properties] = [{ to: 'ann' }, ['ann'], { to: 'ann' }];
+    const added = app.jobs('mails').add(body, { keys, properties });
+    [body.to, keys[0], properties.to] = ['bob', 'bob', 'bob'];
+    const stored = await app.admin().message((await added).msgId);
+    expect([stored.json(), stored.keys, stored.properties]).toEqual([{ to: 'ann' }, ['ann'], { to: 'ann' }]);
+  }));
+
 test('popConsumer() warns of a second group, unless it says where it begins', () =>
   simulate(1, ['a'], async (cluster) => {
     const app = await withTopic(cluster);
@@ -219,4 +243,15 @@ test('wrong arguments are refused with their remedy', () =>
     const missing = { code: 'TOPIC_NOT_FOUND', message: expect.stringContaining('`ledgermq topic create mials --workers mials`') };
     await expect(app.jobs('mials').work(handler)).rejects.toMatchObject(missing);
     await expect(app.jobs('mials').add('x')).rejects.toMatchObject(missing);
+  }));
+
+test('a body or another topic among the options of a job is warned of', () =>
+  simulate(31, ['a'], async (cluster) => {
+    const { warnings } = cluster;
+    const queue = (await withTopic(cluster)).jobs('mails');
+    await queue.addMany([{ body: 'x', topic: 'mails' } as { body: string }]);
+    expect(warnings).toEqual([]);
+    await queue.add('sms', { body: 'Hello' } as object);
+    await queue.addMany([{ body: 'x', topic: 'news' } as { body: string }]);
+    expect(warnings).toEqual([expect.stringMatching(/`body`.*add\(data, { tag: name }\)/), expect.stringContaining('`topic`')]);
   }));

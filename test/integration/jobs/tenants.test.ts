@@ -55,6 +55,19 @@ test('a slow tenant and a failing one get no more than their share', async () =>
   expect(shares['quick']).toBeGreaterThan(0.9 * (HANDLERS / 3));
 });
 
+test('a slow tenant in another broker group gets no more than its share', async () => {
+  const shares = await simulate(2, ['a', 'b'], async (cluster) => {
+    const queue = await queueWith(cluster, {}, FAIR, 1);
+    for (const [key, brokerName] of Object.entries({ slow: 'a', quick: 'b' })) {
+      const job = { body: key, orderingKey: key, queue: { topic: 'hooks', brokerName, queueId: 0 } };
+      await queue.addMany(Array.from({ length: 700 }, () => job));
+    }
+    return sharesOf(cluster, queue, (key) => cluster.sleep(key === 'slow' ? 2_000 : 150));
+  });
+  expect(shares['slow']).toBeLessThan(1.1 * (HANDLERS / 2));
+  expect(shares['quick']).toBeGreaterThan(0.9 * (HANDLERS / 2));
+});
+
 test('fairness is switched on for a running worker and for the jobs that already wait', async () => {
   await simulate(3, ['a'], async (cluster) => {
     const queue = await queueWith(cluster, { flood: 3_000, quiet: 1, calm: 1 }, null, 1);
@@ -158,4 +171,61 @@ test('a limit that cannot be meant is refused with its remedy, and fair: false e
     await queue.limit({ fair: false });
     expect((await cluster.client().admin().groupControls()).groups).toEqual([]);
   });
+});
+
+test('fair() changes nothing else, and only a limit that names fairness ends it', () =>
+  simulate(9, ['a', 'b'], async (cluster) => {
+    const rate = { messages: 120, perMs: 60_000 };
+    const queue = await queueWith(cluster, {}, rate);
+    const admin = cluster.client().admin();
+    const limitAfter = async (change: Promise<void>): Promise<unknown> => {
+      await change;
+      const [controls] = (await admin.groupControls('hooks')).groups;
+      expect(controls?.isUneven).not.toBe(true);
+      return controls?.limits.map(({ topic: _, inProgress: __, reached: ___, ...limit }) => limit)[0];
+    };
+    const kept = { fair: true, keepsFairness: true, perKey: { concurrency: 5 } };
+    await queue.fair({ concurrency: 5, messages: 9 });
+    expect(await limitAfter(queue.fair({ messages: 0 }))).toEqual({ ...rate, ...kept });
+    expect(await limitAfter(queue.limit({ concurrency: 4 }))).toEqual({ concurrency: 4, ...kept });
+    expect(await limitAfter(queue.limit(null))).toEqual(kept);
+    expect(await limitAfter(queue.fair())).toEqual(kept);
+    expect(await limitAfter(queue.limit({ ...rate, fair: false }))).toEqual(rate);
+    await queue.fair();
+    expect(await limitAfter(queue.fair(false))).toEqual(rate);
+    await expect(queue.fair({ perKey: {} } as object)).rejects.toThrow('like fair({ concurrency: 5 })');
+    await expect(queue.fair({ messages: 1, perMs: 60_001 })).rejects.toThrow('at least one message a minute');
+  }));
+
+test('runNow() starts a postponed job, and ends the rest that several jobs have given one key', () =>
+  simulate(10, ['a'], async (cluster) => {
+    const queue = await queueWith(cluster, { acme: 3, down: 1 }, FAIR, 1);
+    const { msgId: postponed } = await queue.add('later', { orderingKey: 'tiny' });
+    const ran: string[] = [];
+    let isBack = false;
+    await queue.work(async (job, { attempt }) => {
+      await cluster.sleep(100);
+      if (isBack) ran.push(`${job.text()} ${attempt}`);
+      else await (job.text() === 'later' ? job.giveBack(3_600_000) : job.backOff(3_600_000, { only: 'key' }));
+    });
+    await cluster.sleep(2_000);
+    isBack = true;
+    const { msgId: behind } = await queue.add('acme', { orderingKey: 'acme' });
+    const run = async (msgId: string): Promise<unknown[]> => {
+      const isStarted = await queue.runNow(msgId);
+      await cluster.sleep(2_000);
+      return [isStarted, ...ran.splice(0)];
+    };
+    expect(await run(postponed)).toEqual([true, 'later 1']);
+    expect(await run(behind)).toEqual([true, ...Array(4).fill('acme 1')]);
+    expect(await run(behind)).toEqual([false]);
+  }));
+
+test('the jobs without a key count as one tenant, however many queues they are in', async () => {
+  const shares = await simulate(11, ['a'], async (cluster) => {
+    const queue = await queueWith(cluster, { one: 300, two: 300 }, FAIR, 8);
+    for (let i = 0; i < 24; i++) await queue.addMany(Array.from({ length: 20 }, () => ({ body: 'keyless' })));
+    return sharesOf(cluster, queue, () => cluster.sleep(400));
+  });
+  expect(Object.values(shares).map(Math.round)).toEqual([4, 4, 4]);
 });

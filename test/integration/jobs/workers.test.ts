@@ -174,6 +174,21 @@ describe('a batchHandler', () => {
     })(),
   );
 
+  test.each([[['lasting']], [[]]])('does not get the jobs that have expired while it was gathered, but %j', (lasting) =>
+    scenario(async (cluster, mails) => {
+      const [batches, expired]: [string[][], string[]] = [[], []];
+      await mails.addMany([{ body: 'brief', ttlMs: 2_000 }, ...lasting.map((body) => ({ body }))]);
+      await mails.work({
+        batchHandler: (jobs) => void batches.push(jobs.map((job) => job.text())),
+        batchWaitMs: 5_000,
+        onExpired: (job) => void expired.push(job.text()),
+      });
+      await cluster.sleep(7_000);
+      expect([batches, expired]).toEqual([lasting.map((body) => [body]), ['brief']]);
+      expect(await mails.counts()).toMatchObject({ waiting: 0, inProgress: 0 });
+    })(),
+  );
+
   test(
     'that hangs loses its place after consumeTimeoutMs',
     scenario(async (cluster, mails, app) => {

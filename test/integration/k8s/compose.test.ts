@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { resolveConfig } from '../../../src/config.ts';
-import { InnerNet } from '../../../src/gateway/rocketmq/inner-net.ts';
+import { InnerNet } from '../../../src/gateway/inner-net.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { innerAddressesOf } from '../../../src/server/endpoints/own-cluster.ts';

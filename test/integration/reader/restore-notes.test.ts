@@ -30,9 +30,9 @@ async function restore(usedMib: number): Promise<Ran> {
 
 test('a restore says which feature level the group will have', async () => {
   const { stdout, stderr } = await restore(740);
-  expect(stderr).toMatch(/will have feature level 10.*older releases cannot run it/);
+  expect(stderr).toMatch(/will have feature level 11.*older releases cannot run it/);
   expect(stderr).not.toContain('% full');
-  expect(JSON.parse(stdout)).toMatchObject({ featureLevel: 10 });
+  expect(JSON.parse(stdout)).toMatchObject({ featureLevel: 11 });
 });
 
 test('a restore warns of a disk from which retention would delete messages at once', async () => {

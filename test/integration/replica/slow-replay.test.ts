@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { Log } from '../../../src/log/types.ts';
 import type { Server } from '../../../src/server.ts';
+import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { Group } from '../../unit/replica/loaded-group.ts';
 
 const IDS = [1, 2, 3];
@@ -45,7 +46,7 @@ describe('a replica that still applies its log after a restart', () => {
     expect(group.leader?.broker?.ready).toBe(true);
   });
 
-  test.each([1, 2, 3, 4])('lets the other follower replace a silent leader (seed %i)', async (seed) => {
+  test.each(seedsOr([1, 2, 3, 4]))('lets the other follower replace a silent leader (seed %i)', async (seed) => {
     const { group, leader, slow, other } = await replaying(seed);
     group.cut(leader, slow);
     group.cut(leader, other);

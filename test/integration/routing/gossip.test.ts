@@ -3,6 +3,7 @@ import { ENCRYPTION_LEVEL, MAX_MEMBERS, type MemberRow } from '../../../src/rout
 import { encodeBroker } from '../../../src/routing/record-codec.ts';
 import type { HostPort, TopicRecord } from '../../../src/routing/records.ts';
 import { DEAD_RETENTION_MS } from '../../../src/routing/retirement.ts';
+import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { IS_FULL } from '../../tools/tiers.ts';
 import { cluster, Node, PORT, percentile, settle, World } from '../../unit/routing/world.ts';
 
@@ -174,7 +175,7 @@ describe('gossip at the bounds', () => {
   });
 
   // The first event after the sleep differs: a timer or a datagram.
-  test.each([24, 1, 2])('the dead are not brought back by one who slept a day, seed %i', (seed) => {
+  test.each(seedsOr([24, 1, 2]))('the dead are not brought back by one who slept a day, seed %i', (seed) => {
     const { world, nodes } = live(6, seed);
     const [, , , sleeper, gone] = nodes as [Node, Node, Node, Node, Node];
     const awake = nodes.filter((node) => node !== sleeper && node !== gone);

@@ -6,6 +6,7 @@ import { ByteWriter } from '../../../src/routing/byte-cursor.ts';
 import { DatagramType } from '../../../src/routing/datagram.ts';
 import type { Destination } from '../../../src/routing/records.ts';
 import { UserExchange, type UserExchangePorts } from '../../../src/routing/user-exchange.ts';
+import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
 import { FakeClock } from '../../tools/support/fake-clock.ts';
 import { recordsOf, userOf } from '../../tools/support/users.ts';
@@ -72,7 +73,7 @@ function repaired({ world, brokers }: Groups, forMs = REPAIRED_MS): boolean {
 }
 
 describe('users in gossip', () => {
-  test.each([1, 2, 3])('groups that were away get what they missed, also with a fifth of the datagrams lost, seed %i', (seed) => {
+  test.each(seedsOr([1, 2, 3]))('groups that were away get what they missed, also with a fifth of the datagrams lost, seed %i', (seed) => {
     const groups = start(seed);
     groups.world.loss = 0.2;
     put(groups, 0, LARGE, userOf('gone', { version: 2, deleted: true }), userOf('till', { version: 2, enabled: false }));

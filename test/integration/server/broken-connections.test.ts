@@ -181,6 +181,7 @@ describe.each(['off', 'required'])('resets and half-closes with TLS %s', (mode) 
     ['client port: a web page', 0, http('GET /', [...UPGRADE, 'sec-websocket-version: 13', 'origin: http://localhost']), / 403 /],
     ['client port: a malformed upgrade', 0, http('GET /', UPGRADE), / 400 /],
     ['client port: a health check', 0, http('GET /'), /ready/],
+    ['client port: a job without a login', 0, post('/v1/queues/mails/jobs'), / 401 /],
     ['client port: another protocol', 0, bytes('PING\r\n'), /^$/],
     ['client port: a malformed frame', 0, frame(Buffer.alloc(40, 0xff)), /./],
     ['client port: a frame that is too large', 0, frame(Buffer.alloc(70_000)), /^/],
@@ -198,7 +199,7 @@ describe.each(['off', 'required'])('resets and half-closes with TLS %s', (mode) 
     ['gRPC port: an unknown method', 4, grpc('Unknown'), /grpc/],
   ])('%s', async (_, above, conversation, answer) => {
     expect(await afterAllBreaks(broker.port + above, conversation, usesTls)).toMatch(answer);
-    expect(broker.events.filter(([name]) => name === 'dashboard ended' || name === 'rocketmq gateway ended')).toEqual([]);
+    expect(broker.events.filter(([name]) => /^(dashboard|rocketmq gateway|http jobs) ended$/.test(name))).toEqual([]);
   });
 
   test('a client logs in and sends', () =>

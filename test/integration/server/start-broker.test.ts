@@ -1,13 +1,14 @@
-import { spawn } from 'node:child_process';
+import { type SpawnOptions, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { resolveConfig } from '../../../src/config.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
+import { LOCK_NAME } from '../../../src/log/metadata/meta.ts';
 import { createLogger } from '../../../src/metrics/logger.ts';
 import { type BrokerSettings, ConfigError, startBroker, startServer } from '../../../src/server.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
@@ -27,7 +28,11 @@ async function takePort(port: number): Promise<AsyncDisposable> {
 }
 
 /** Runs an application that starts a broker, sends a message and then continues with `rest`. */
-async function runApplication(settings: BrokerSettings, rest: string): Promise<{ exit: unknown[]; output: string }> {
+async function runApplication(
+  settings: BrokerSettings,
+  rest: string,
+  options: Pick<SpawnOptions, 'cwd' | 'env'> = {},
+): Promise<{ exit: unknown[]; output: string }> {
   const program = `const { startBroker } = await import(process.argv[1] + '/server.ts');
     const { LedgerClient } = await import(process.argv[1] + '/index.ts');
     const view = () => JSON.stringify([process.umask(), process.eventNames().filter((name) => /SIG|uncaught|unhandled/.test(name))]);
@@ -37,7 +42,7 @@ async function runApplication(settings: BrokerSettings, rest: string): Promise<{
     await client.admin().createTopic('mails', { queues: 1 });
     await client.producer().send({ topic: 'mails', body: 'ann' });
     ${rest}`;
-  const child = spawn(process.execPath, ['--input-type=module', '-e', program, SRC], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, ['--input-type=module', '-e', program, SRC], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
   onTestFinished(() => void child.kill('SIGKILL'));
   const [exit, output] = await Promise.all([once(child, 'exit'), child.stdout.toArray()]);
   return { exit, output: output.join('') };
@@ -61,6 +66,16 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     expect(await runApplication(await freeSettings(), rest)).toEqual({ exit: [7, null], output: 'true\n' });
   });
 
+  test('ignores the messages that Node posts from each thread under --watch', async () => {
+    const settings = await freeSettings();
+    // The watcher sets this variable for the application. The dashboard has a thread of its own.
+    const env = { ...process.env, WATCH_REPORT_DEPENDENCIES: '1' };
+    const rest = `console.log((await fetch('http://127.0.0.1:${settings.port + 2}/')).status);
+      await client.close();
+      await broker.stop();`;
+    expect(await runApplication(settings, rest, { env })).toEqual({ exit: [0, null], output: '200\n' });
+  });
+
   test('reports its failure, and can be started again', async () => {
     const warning = vi.spyOn(process, 'emitWarning').mockReturnValue();
     onTestFinished(() => warning.mockRestore());
@@ -74,6 +89,26 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     rmSync(settings.dataDir, { recursive: true, force: true });
     await using again = await startBroker(settings);
     expect(again.endpoint).toBe(broker.endpoint);
+  });
+
+  test('notices a deletion in its directory although no write fails', async () => {
+    const warning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => warning.mockRestore());
+    const settings = await freeSettings();
+    await using broker = await startBroker(settings);
+    rmSync(join(settings.dataDir, LOCK_NAME));
+    expect((await broker.ended).message).toContain('was deleted or moved while the broker ran');
+  });
+
+  test('keeps its directory when the application changes its working directory', async () => {
+    const settings = await freeSettings();
+    const rest = `process.chdir(${JSON.stringify(settings.dataDir)});
+      void broker.ended.then(console.log);
+      await client.close();
+      await broker.stop();`;
+    const ended = await runApplication({ ...settings, dataDir: 'data' }, rest, { cwd: dirname(settings.dataDir) });
+    expect(ended).toEqual({ exit: [0, null], output: '' });
+    expect(readdirSync(settings.dataDir)).not.toContain('data');
   });
 
   test('does not wait for the other replicas of its group', async () => {

@@ -9,6 +9,7 @@ import { startWith } from '../../sim/broker-process.ts';
 import { SimDisk } from '../../sim/disk.ts';
 import { SimNet } from '../../sim/net.ts';
 import { type Death, SimProcess } from '../../sim/process.ts';
+import { onlyInRing } from '../../sim/ring-rot.ts';
 import { SimScheduler } from '../../sim/scheduler.ts';
 
 const DATA_DIR = '/data';
@@ -251,6 +252,7 @@ describe('flush modes and faults of all replicas at once', () => {
     for (const seed of SEEDS.slice(0, 1)) {
       const group = await loaded(seed, 'sync');
       group.crash('power');
+      expect(group.replicas.map(({ process }) => onlyInRing(process.disk))).not.toEqual([0, 0, 0]);
       group.start();
       const found = await group.readAll(group.replicas);
       expect(group.running).toHaveLength(3);

@@ -1,4 +1,5 @@
 /** The disks of the seeds are nearly empty. Here they are always 80 % full, so the leader deletes every segment that counts as consumed. */
+
 import { expect, test } from 'vitest';
 import { type BrokerMetrics, NO_METRICS } from '../../../src/broker/ports.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -11,6 +12,7 @@ import { SimDisk } from '../../sim/disk.ts';
 import { SimNet } from '../../sim/net.ts';
 import { SimProcess } from '../../sim/process.ts';
 import { SimScheduler } from '../../sim/scheduler.ts';
+import { seedsOr } from '../../tools/seeds/chosen.ts';
 
 const TOPIC = 'orders';
 const KIB = 1024;
@@ -90,7 +92,7 @@ class Group {
   }
 }
 
-test.each([1, 2, 3])(
+test.each(seedsOr([1, 2, 3]))(
   'seed %i: groups get every message, also delayed ones, while consumed segments are deleted and leaders crash',
   async (seed) => {
     const group = new Group(seed);
@@ -121,7 +123,7 @@ test.each([1, 2, 3])(
     await group.runFor(8_000);
     consume('late');
     for (let crash = 0; crash < 2; crash++) {
-      await group.runFor(4_000 + 337 * seed);
+      await group.runFor(4_000 + 337 * (seed % 4));
       group.restartLeader();
     }
     isSending = false;

@@ -12,8 +12,8 @@ import { type AnyMethod, patch } from '../../sim/canaries/canary.ts';
 import type { FaultKind } from '../../sim/fault-plan.ts';
 import { SimClock } from '../../sim/process.ts';
 import { trySeed } from '../../sim/run-seeds.ts';
+import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 
-const ROUNDS = Number(process.env['LEDGERMQ_DEADLINE_ROUNDS'] ?? 1);
 /** A quarter of the default heartbeat interval: how long work without a deadline may wait. */
 const TICK_MS = 25;
 const FAULTS: readonly (readonly FaultKind[])[] = [
@@ -21,7 +21,7 @@ const FAULTS: readonly (readonly FaultKind[])[] = [
   ['members', 'transfer'],
   ['emptied', 'kill'],
 ];
-const RUNS = Array.from({ length: ROUNDS * FAULTS.length }, (_, at) => [at + 1, FAULTS[at % FAULTS.length] as FaultKind[]] as const);
+const RUNS = seedsOr(seedsFrom(1, FAULTS.length)).map((seed) => [seed, FAULTS.at((seed - 1) % FAULTS.length) as FaultKind[]] as const);
 
 /** Replaces a method by one that also passes each result to `see`. */
 function watch<T extends object, R>(target: T, name: keyof T & string, see: (result: R) => void): () => void {

@@ -1,6 +1,9 @@
 import { describe, expect, test } from 'vitest';
+import { startBroker } from '../../sim/broker-process.ts';
 import { CANARIES, runCanary } from '../../sim/canaries.ts';
+import { trySeed } from '../../sim/run-seeds.ts';
 import { firstFailure } from '../../sim/seed-process.ts';
+import { seedsOr } from '../../tools/seeds/chosen.ts';
 
 const REPLAYED = 20;
 /** Planted bugs that every test run looks for; npm run canary looks for all. */
@@ -11,6 +14,11 @@ describe('simulation', () => {
     const failure = await firstFailure(1001, REPLAYED, 1, ['--twice']);
     expect(failure, failure ?? '').toBeNull();
   }, 300_000);
+
+  // For `npm run seeds`. The fixed seeds run in the smoke test and in `.ci/run`.
+  test.each(seedsOr([]))('seed %i passes every checker', async (seed) => {
+    expect((await trySeed(seed, startBroker)).failure?.message).toBeUndefined();
+  });
 
   test.each(IN_EVERY_TEST_RUN)(
     'canary: %s',

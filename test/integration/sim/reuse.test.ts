@@ -7,8 +7,9 @@ import type { Inode } from '../../sim/disk-image.ts';
 import type { FaultKind } from '../../sim/fault-plan.ts';
 import { Prng } from '../../sim/prng.ts';
 import { trySeed } from '../../sim/run-seeds.ts';
+import { seedsOr } from '../../tools/seeds/chosen.ts';
 
-const SEEDS = Number(process.env['LEDGERMQ_REUSE_SEEDS'] ?? 3);
+const SEEDS = 3;
 const MAX_SEEDS = 20;
 const MIN_TEARS = 10;
 const FAULTS: readonly FaultKind[][] = [[], ['powerLoss'], ['lostEnd'], ['rot'], ['transfer', 'isolate'], ['diskFull']];
@@ -32,19 +33,23 @@ function tearReusedWrites(prng: Prng, count: { tears: number }): () => void {
   );
 }
 
+async function runTorn(seed: number, count: { tears: number }): Promise<void> {
+  const undo = tearReusedWrites(new Prng(seed), count);
+  const { failure } = await trySeed(seed, startBroker, undefined, FAULTS[seed % FAULTS.length], ['reuse']).finally(undo);
+  expect(failure).toBeNull();
+}
+
+test.each(seedsOr([]))('all checks hold with torn writes, seed %i', (seed) => runTorn(seed, { tears: 0 }));
+
 test(
   'all checks hold when writes into reused files are torn',
   async ({ annotate }) => {
     const count = { tears: 0 };
     // Not every seed lives long enough to reach a reused file.
     let seed = 1;
-    for (; seed <= SEEDS || (count.tears < MIN_TEARS && seed <= MAX_SEEDS); seed++) {
-      const undo = tearReusedWrites(new Prng(seed), count);
-      const { failure } = await trySeed(seed, startBroker, undefined, FAULTS[seed % FAULTS.length], ['reuse']).finally(undo);
-      expect(failure).toBeNull();
-    }
+    for (; seed <= SEEDS || (count.tears < MIN_TEARS && seed <= MAX_SEEDS); seed++) await runTorn(seed, count);
     await annotate(`${count.tears} torn writes in ${seed - 1} seeds`);
     expect(count.tears).toBeGreaterThanOrEqual(MIN_TEARS);
   },
-  Math.max(SEEDS, MAX_SEEDS) * 30_000,
+  MAX_SEEDS * 30_000,
 );

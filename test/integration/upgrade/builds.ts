@@ -22,7 +22,9 @@ export const SECOND_RELEASE: Release = { name: 'level-7', level: 7 };
 export const THIRD_RELEASE: Release = { name: 'level-8', level: 8 };
 /** Commit 9034037a. */
 export const FOURTH_RELEASE: Release = { name: 'level-9', level: 9 };
-export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE];
+/** Commit 0bc96e5c. */
+export const FIFTH_RELEASE: Release = { name: 'level-10', level: 10 };
+export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE, FIFTH_RELEASE];
 
 /** An unpacked build of an earlier commit (see README.md). */
 export interface PinnedBuild {

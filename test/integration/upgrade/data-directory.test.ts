@@ -32,6 +32,7 @@ import {
   QUIET_BODIES,
   STOPPED_GROUP,
 } from './data-level-9.ts';
+import { checkLevel10, finishLevel10, LEVEL_10_TOPIC, type Level10Ids } from './data-level-10.ts';
 
 const idsOf = ({ name }: Release): unknown => JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
 
@@ -129,12 +130,14 @@ async function finishLevel9(client: LedgerClient): Promise<void> {
 async function finishAll(client: LedgerClient, { level }: Release): Promise<void> {
   if (level >= 8) await finishLevel8(client);
   if (level >= 9) await finishLevel9(client);
+  if (level >= 10) await finishLevel10(client);
 }
 
 async function checkAll(client: LedgerClient, endpoint: string, release: Release): Promise<void> {
   const { level } = release;
   await checkContent(client, [
     'features',
+    ...(level >= 10 ? [LEVEL_10_TOPIC] : []),
     ...(level >= 7 ? ['level-7'] : []),
     ...(level >= 8 ? Object.values(LEVEL_8_TOPICS) : []),
     ...(level >= 9 ? Object.values(LEVEL_9_TOPICS) : []),
@@ -144,6 +147,7 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
   if (level >= 7) await checkLevel7(endpoint, idsOf(release) as Level7Ids);
   if (level >= 8) await checkLevel8(client, idsOf(release) as Level8Ids);
   if (level >= 9) await checkLevel9(client, idsOf(release) as Level9Ids);
+  if (level >= 10) await checkLevel10(client, idsOf(release) as Level10Ids);
 }
 
 /** Sets a replica's clock to a time at which the lease of the popped message has ended, and the deduplication window has not. */

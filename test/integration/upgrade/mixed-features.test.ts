@@ -5,7 +5,16 @@ import { expect, onTestFinished, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
 import { LedgerClient, type PoppedMessage } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, FIRST_RELEASE, FOURTH_RELEASE, SECOND_RELEASE, THIRD_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import {
+  clientOf,
+  FIFTH_RELEASE,
+  FIRST_RELEASE,
+  FOURTH_RELEASE,
+  SECOND_RELEASE,
+  THIRD_RELEASE,
+  TODAYS_PROGRAM,
+  unpackBuild,
+} from './builds.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 const FAST = { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 100 } as const;
@@ -138,6 +147,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   const second = unpackBuild(SECOND_RELEASE, dir);
   const third = unpackBuild(THIRD_RELEASE, dir);
   const fourth = unpackBuild(FOURTH_RELEASE, dir);
+  const fifth = unpackBuild(FIFTH_RELEASE, dir);
   await using group = await UpgradeGroup.make();
   await group.start(first.program);
   await using client = new LedgerClient({ endpoints: group.endpoints });
@@ -145,6 +155,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await using secondClient = new (clientOf(second))({ endpoints: group.endpoints });
   await using thirdClient = new (clientOf(third))({ endpoints: group.endpoints });
   await using fourthClient = new (clientOf(fourth))({ endpoints: group.endpoints });
+  await using fifthClient = new (clientOf(fifth))({ endpoints: group.endpoints });
   const reaches = (level: number): Promise<void> =>
     until(`every replica is at level ${level}`, async () => (await group.levels()).every((each) => each === level));
   const useAll = async (when: string, ...older: LedgerClient[]): Promise<void> => {
@@ -186,9 +197,16 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await useAll('leads-fourth', fourthClient);
   await useJobQueue(group.endpoints, 'jobs-today');
   await missFairness(client, 'unfair-today');
+  for (const replicaId of [1, 2]) await group.replace(replicaId, fifth.program);
+  await reaches(FIFTH_RELEASE.level);
+  await group.lead(1);
+  await useAll('fifth-leads', fifthClient);
+  await useFairness(client, client, 'fair-fifth');
+  await group.lead(3);
+  await useAll('leads-fifth', fifthClient);
   for (const replicaId of [1, 2]) await group.replace(replicaId, TODAYS_PROGRAM);
   await reaches(NEWEST_FEATURE_LEVEL);
   await Promise.all([firstClient, secondClient].map((older, i) => usePriorities(client, older, `priorities-${i}`)));
   await Promise.all([secondClient, fourthClient].map((older, i) => useFairness(client, older, `fair-${i}`)));
-  await useAll('raised', firstClient, secondClient, thirdClient, fourthClient);
+  await useAll('raised', firstClient, secondClient, thirdClient, fourthClient, fifthClient);
 }, 300_000);

@@ -12,6 +12,7 @@ import { keepSomethingOfEverything } from './data-features.ts';
 import { fillLog, hasReusedSegment, keepLevel7, RETENTION_BYTES, untilSpareSegments } from './data-level-7.ts';
 import { keepLevel8 } from './data-level-8.ts';
 import { BACKLOG_AGE_MS, hasCompressedSegment, hasFirstSegment, keepLevel9, leaveBacklogs } from './data-level-9.ts';
+import { keepLevel10 } from './data-level-10.ts';
 
 /** Usage: node test/integration/upgrade/pin-data.ts BUILD. Creates builds/BUILD-data.tar.gz: a data directory of that build after a SIGKILL. */
 const [build] = process.argv.slice(2);
@@ -59,6 +60,7 @@ await client.admin().deleteTopic('gone');
 // A snapshot follows these entries, so `log inspect` compares today's way of applying them with that of the release.
 const level8 = hasLevel8 ? await keepLevel8(new (clientOf(pinned))({ endpoints: replica.endpoint, logger: false })) : {};
 const level9 = hasLevel9 ? await keepLevel9(client) : {};
+const level10 = release.level >= 10 ? await keepLevel10(client) : {};
 const sends: Promise<unknown>[] = [];
 for (let number = 0; number < MESSAGES; number++) {
   sends.push(producer.send(messageOf(number)));
@@ -68,7 +70,13 @@ await Promise.all(sends);
 if (hasLevel9) await until('a segment is compressed', () => hasCompressedSegment(dataDir), 60_000);
 const queue = { topic: 'orders', brokerName: 'a', queueId: 0 };
 await client.admin().resetOffset('billing', queue, COMMITTED);
-const kept = { ...level8, ...level9, ...(hasLevel7 ? await keepLevel7(client) : {}), ...(await keepSomethingOfEverything(client)) };
+const kept = {
+  ...level8,
+  ...level9,
+  ...level10,
+  ...(hasLevel7 ? await keepLevel7(client) : {}),
+  ...(await keepSomethingOfEverything(client)),
+};
 await client.close();
 if (hasLevel8) execFileSync(process.execPath, [pinned.program, 'archive', 'sync', '--endpoint', replica.endpoint]);
 await replica.end('SIGKILL', 0);

@@ -7,6 +7,7 @@ import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import {
   clientOf,
+  FIFTH_RELEASE,
   FIRST_RELEASE,
   FOURTH_RELEASE,
   type PinnedBuild,
@@ -26,12 +27,14 @@ let first: PinnedBuild;
 let second: PinnedBuild;
 let third: PinnedBuild;
 let fourth: PinnedBuild;
+let fifth: PinnedBuild;
 beforeAll(() => {
   dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
   first = unpackBuild(FIRST_RELEASE, dir);
   second = unpackBuild(SECOND_RELEASE, dir);
   third = unpackBuild(THIRD_RELEASE, dir);
   fourth = unpackBuild(FOURTH_RELEASE, dir);
+  fifth = unpackBuild(FIFTH_RELEASE, dir);
 });
 afterAll(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
 
@@ -41,9 +44,10 @@ async function withLoad(group: UpgradeGroup, topic: string, work: (load: Load) =
   await using oldest = new (clientOf(first))({ endpoints: group.endpoints });
   await using older = new (clientOf(second))({ endpoints: group.endpoints });
   await using old = new (clientOf(third))({ endpoints: group.endpoints });
-  await using previous = new (clientOf(fourth))({ endpoints: group.endpoints });
+  await using recent = new (clientOf(fourth))({ endpoints: group.endpoints });
+  await using previous = new (clientOf(fifth))({ endpoints: group.endpoints });
   await (topic === 'orders' ? oldest : client).admin().createTopic(topic, { queues: QUEUES });
-  const load = new Load(topic, [client, oldest, older, old, previous], QUEUES);
+  const load = new Load(topic, [client, oldest, older, old, recent, previous], QUEUES);
   await load.start();
   await work(load);
   await load.check(client);
@@ -62,10 +66,10 @@ async function administer(group: UpgradeGroup, topic: string): Promise<void> {
 }
 
 describe('rolling upgrade', () => {
-  test('from the fourth release to this one, back, and up again under load; then the level is raised and each is restarted', async () => {
+  test('from the fifth release to this one, back, and up again under load; then the level is raised and each is restarted', async () => {
     await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-    await group.start(fourth.program);
-    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FOURTH_RELEASE.level }] });
+    await group.start(fifth.program);
+    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FIFTH_RELEASE.level }] });
     await withLoad(group, 'orders', async (load) => {
       for (const replicaId of IDS) {
         await administer(group, `made-before-${replicaId}`);
@@ -74,16 +78,16 @@ describe('rolling upgrade', () => {
       }
       await group.lead(2);
       await administer(group, 'made-before-the-raise');
-      expect(await group.levels()).toEqual(IDS.map(() => FOURTH_RELEASE.level));
+      expect(await group.levels()).toEqual(IDS.map(() => FIFTH_RELEASE.level));
 
       // The old release can read everything until the feature level is raised, so a downgrade must work.
       for (const replicaId of [3, 1]) {
-        await group.replace(replicaId, fourth.program);
+        await group.replace(replicaId, fifth.program);
         await load.progress();
       }
       await group.lead(1);
       await group.lead(2);
-      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FOURTH_RELEASE.level }] });
+      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FIFTH_RELEASE.level }] });
       const asked = await group.cli('cluster', 'upgrade', '--level', String(NEWEST_FEATURE_LEVEL));
       expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
       for (const replicaId of [1, 3]) {
@@ -127,12 +131,12 @@ describe('rolling upgrade', () => {
       await tooOld.end('SIGTERM', 20_000);
       tooOld.program = first.program;
       tooOld.spawn(() => undefined);
-      // Either side may speak first on a connection: the others reject the old replica, or it reads their level and exits.
+      // It refuses the directory. If that has not got its format yet, the others reject the old replica, or it reads their level and exits.
       await until(
         'it is kept out',
         () =>
           group.replica(1).logTail().includes(`its release supports feature level ${FIRST_RELEASE.level}`) ||
-          (!tooOld.running && tooOld.logTail().includes('start the newer release')),
+          (!tooOld.running && new RegExp(`has format ${NEWEST_FEATURE_LEVEL}|start the newer release`).test(tooOld.logTail())),
       );
       await load.progress();
       expect(await tooOld.isReady()).toBe(false);

@@ -62,6 +62,10 @@ export class UpgradeGroup {
     for (const replica of this.replicas) await this.#ready(replica);
   }
 
+  async kill(): Promise<void> {
+    await Promise.all(this.replicas.map((replica) => replica.end('SIGKILL', STOP_GRACE_MS)));
+  }
+
   /** Stops one replica with SIGTERM and restarts it with `program` on the same data. Waits until it serves and has caught up. */
   async replace(replicaId: number, program: string): Promise<void> {
     const replica = this.replica(replicaId);

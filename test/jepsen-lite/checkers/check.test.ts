@@ -24,7 +24,7 @@ describe('checkers', () => {
         const result = check(lines);
         expect(result.checkers.flatMap(({ anomalies }) => anomalies)).toEqual([]);
       }),
-      { numRuns: 150, seed: 1 },
+      { numRuns: 150 },
     );
     expect(check(new ModelHistory(3, STEPS).lines)).toMatchObject({ verdict: 'valid', reasons: [] });
   });
@@ -39,7 +39,7 @@ describe('checkers', () => {
         spoilt++;
         expect(found(lines)).toEqual([checker]);
       }),
-      { numRuns: 60, seed: 1 },
+      { numRuns: 60 },
     );
     // Some histories cannot be made wrong in this way, but most must be usable.
     expect(spoilt).toBeGreaterThan(20);

@@ -15,6 +15,7 @@ import { type Anomaly, type Checker, feed, type OperationCounts } from './operat
 import { PriorityChecker } from './priority.ts';
 import { ReceivedChecker } from './received.ts';
 import { ReorderedChecker } from './reordered.ts';
+import { ReservationsChecker } from './reservations.ts';
 import { SchedulesChecker } from './schedules.ts';
 import { SeenLog } from './seen-log.ts';
 import { SkippedChecker } from './skipped.ts';
@@ -94,6 +95,7 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
     new SchedulesChecker(),
     new PriorityChecker(windows),
     new TenantsChecker(),
+    new ReservationsChecker(),
     new StalledChecker(),
     metadata,
   ];

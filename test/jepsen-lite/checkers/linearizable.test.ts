@@ -45,7 +45,7 @@ describe('linearizability of topic metadata', () => {
         verdicts[`${expected}`]++;
         expect(linearizable(TOPIC_MODEL, operations).verdict).toBe(expected ? 'linearizable' : 'not linearizable');
       }),
-      { numRuns: 3_000, seed: 1 },
+      { numRuns: 3_000 },
     );
     // The comparison is only meaningful with enough histories of both kinds.
     expect(Math.min(verdicts.true, verdicts.false)).toBeGreaterThan(300);

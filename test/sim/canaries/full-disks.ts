@@ -1,13 +1,30 @@
+import { CopyCosts, type Survey } from '../../../src/broker/retention/backlog/copy-costs.ts';
 import { BacklogExpiry } from '../../../src/broker/retention/backlog/expiry.ts';
 import { DiskGuard } from '../../../src/broker/retention/disk-guard.ts';
 import type { Cost } from '../../../src/broker/retention/plan.ts';
 import { TrimCosts } from '../../../src/broker/retention/trim-costs.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
-import { fillDisks } from '../full-disks.ts';
+import { fillDisks, keepWithinRule, workInReserve } from '../full-disks.ts';
 import { SEGMENT_BYTES } from '../small-disks.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const FULL_DISK_CANARIES: readonly Canary[] = [
+  {
+    name: 'a backlog is copied only if all of it fits into the free space',
+    breaks: 'sends go on while all that must be kept fits into its share of the volume',
+    caughtBy: ['full for good'],
+    scenario: (seed) => keepWithinRule(seed, 1),
+    plant: () =>
+      patch(
+        CopyCosts.prototype,
+        'survey',
+        (original) =>
+          async function (this: CopyCosts, ...args: never[]) {
+            const survey = (await original.apply(this, args)) as Survey;
+            return { ...survey, reaches: survey.reaches.filter(({ copyBytes }) => copyBytes <= SEGMENT_BYTES) };
+          },
+      ),
+  },
   {
     name: 'expired messages of a stopped group pin the log',
     breaks: 'a full disk is never final: messages that no consumer would get are no backlog',
@@ -19,7 +36,7 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
     name: 'workers stop at one free segment',
     breaks: 'a full disk is never final: consuming leads out of it',
     caughtBy: ['full for good'],
-    scenario: (seed) => fillDisks(seed, ['peak']),
+    scenario: workInReserve,
     plant: () =>
       patch(
         DiskGuard.prototype,

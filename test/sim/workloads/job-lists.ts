@@ -13,6 +13,8 @@ import { clientOf, ensureTopic, finishing, insist, sleep, unlessLedgerError, typ
 const QUEUE = 'listed-jobs';
 /** Longer than any run. */
 const HOUR_MS = 3_600_000;
+/** The tag of the jobs that removeAll() removes. */
+const DOOMED = 'doomed';
 const MAX_JOBS = 150;
 /** In the order in which a job moves while no worker runs, so none can slip between two lists. */
 const IN_QUEUES = ['inProgress', 'retrying', 'waiting'] as const;
@@ -45,13 +47,14 @@ async function add(io: Io, stage: Stage, referee: ListReferee): Promise<void> {
   const producer = stage.nextProducer();
   let n = 0;
   const addOne = async (delayMs: number): Promise<void> => {
+    const isDoomed = prng.chance(0.3);
     referee.added++;
     stage.referee.fabricated.sent(producer, n);
-    const { msgId } = await queue.add(encodeBody(producer, 0, n++, 0), { delayMs });
+    const { msgId } = await queue.add(encodeBody(producer, 0, n++, 0), { delayMs, ...(isDoomed && { tag: DOOMED }) });
     await sleep(io, prng.exponential(300));
     if (prng.chance(0.1)) await queue.remove(msgId);
     else if (prng.chance(0.2)) await queue.runNow(msgId);
-    else if (delayMs === HOUR_MS) referee.delayed.add(msgId);
+    else if (delayMs === HOUR_MS && !isDoomed) referee.delayed.add(msgId);
   };
   while (stage.open && referee.added < MAX_JOBS) {
     const delayMs = prng.pick([0, 0, 500, HOUR_MS]);
@@ -126,6 +129,7 @@ async function watch(io: Io, stage: Stage, referee: ListReferee): Promise<void> 
   while (stage.open) {
     const call = prng.chance(0.2) ? queue.runRetries() : checkDelayed(queue, referee, prng.between(2, 9), () => sleep(io, 100));
     await call.catch(unlessLedgerError);
+    if (prng.chance(0.3)) await queue.removeAll({ tag: DOOMED }).catch(unlessLedgerError);
     await sleep(io, prng.exponential(1_000));
   }
   await insist(io, () => checkDelayed(queue, referee, 4));

@@ -1,6 +1,6 @@
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
 import type { PopChangeRequest, PopDelivery, PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
-import { Op } from '../../../src/protocol/operations.ts';
+import { Op, type ResponseBody } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';
 import type { RequestKey } from '../../../src/protocol/request-key.ts';
 import { BrokerHarness, makeBatch } from './fake-broker.ts';
@@ -78,9 +78,12 @@ export class PopBroker extends BrokerHarness {
   }
 
   /** The reason of each dead letter; empty if it has none. */
-  reasons(): string[] {
+  async reasons(): Promise<string[]> {
     const count = this.machine.topics.named('%DLQ%g')?.queues[0]?.nextOffset ?? 0;
-    return Array.from({ length: count }, (_, offset) => this.machine.deadLetterReasons.of('g', offset, offset + 1)[0]?.reason ?? '');
+    const session = this.session();
+    const id = this.request(session, Op.deadLetterMarks, { group: 'g', from: 0, to: count });
+    const { reasons = [] } = await this.answer<ResponseBody<'deadLetterMarks'>>(session, id);
+    return Array.from({ length: count }, (_, at) => reasons.find(({ offset }) => offset === at)?.reason ?? '');
   }
 
   pass(ms: number): void {

@@ -53,6 +53,7 @@ export function popGroups(
     if (op === Op.popAck) return { body: { errors: request.receipts.map(() => 0) } };
     if (op === Op.popChange) return { body: { checkpoint: 1, ...(returnsMany && { count: request.count ?? 1 }) } };
     if (op === Op.popDeadLetter) return { body: {} };
+    if (op === Op.popRenew) return { body: { isRenewed: true, lost: [] } };
     if (op === Op.popEnd) {
       if (!knowsPopEnd) throw new LedgerError('UNKNOWN_OPERATION');
       ends++;

@@ -114,9 +114,50 @@ test('a message whose renewal comes too late aborts its handler, and is reported
   const { clock, core, errors, told, consumer } = await started({ invisibleMs: 1_000, handler }, ['a'], pops(1));
   const { askLeader } = core;
   core.askLeader = (name, op, body) =>
-    op === Op.popChange ? Promise.reject(new LedgerError('RECEIPT_EXPIRED')) : askLeader(name, op, body);
+    op === Op.popRenew ? Promise.reject(new LedgerError('RECEIPT_EXPIRED')) : askLeader(name, op, body);
   await clock.run(5_000);
   expect([told(), errors.length, consumer.handlerStatistics()[0]?.count]).toEqual([[], 1, 1]);
+});
+
+describe('the renewal of three running jobs', () => {
+  async function renewing(answer: (sleep: (ms: number) => Promise<void>) => Promise<object>) {
+    const signals: AbortSignal[] = [];
+    const handler = (_message: unknown, { signal }: ConsumeContext): Promise<void> => {
+      signals.push(signal);
+      return never();
+    };
+    const worker = await started({ invisibleMs: 3_000, concurrency: 3, handler }, ['a'], pops(1));
+    const renewals: unknown[] = [];
+    const { askLeader } = worker.core;
+    worker.core.askLeader = async (name, op, body) => {
+      if (op !== Op.popRenew) return askLeader(name, op, body);
+      renewals.push(body);
+      return { body: await answer(worker.sleep) } as never;
+    };
+    return { ...worker, renewals, aborted: () => signals.map(({ aborted }) => aborted) };
+  }
+
+  test('is one request, and only the job that another worker has taken is aborted', async () => {
+    const { clock, renewals, aborted, errors, told } = await renewing(async () => ({ isRenewed: true, lost: [1] }));
+    await clock.run(2_500);
+    expect(renewals).toMatchObject([{ offsets: [0, 1, 2] }, { offsets: [0, 2] }]);
+    expect([aborted(), errors.length, told()]).toEqual([[false, true, false], 1, []]);
+  });
+
+  test.each(['UNKNOWN_OPERATION', 'FEATURE_LEVEL'] as const)('is a request for each job after %s', async (code) => {
+    const { clock, renewals, errors, told } = await renewing(() => Promise.reject(new LedgerError(code)));
+    await clock.run(2_500);
+    expect([renewals.length, told(), errors]).toEqual([1, Array(6).fill('hide 3000'), []]);
+  });
+
+  test.each([
+    [100, false],
+    [2_500, true],
+  ])('is checked job by job only if an older broker answers too late (after %i ms)', async (answerMs, isChecked) => {
+    const { clock, told } = await renewing((sleep) => sleep(answerMs).then(() => ({ isRenewed: true })));
+    await clock.run(3_900);
+    expect(told().length > 0).toBe(isChecked);
+  });
 });
 
 test.each([

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
-import type { ReplayResult, ResetPreview, ResetResult } from '../../../src/dashboard/action-api.ts';
-import { answerAction } from '../../../src/dashboard/answers.ts';
+import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
+import type { ReplayResult, ResetPreview, ResetResult } from '../../../src/dashboard/api/actions.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { ReplicaView } from '../../../src/client/admin/replicas.ts';
-import type { BrokerGroupSummary } from '../../../src/dashboard/api.ts';
+import type { BrokerGroupSummary } from '../../../src/dashboard/api/overview.ts';
 import { archiveProblems, withArchiveLag } from '../../../src/dashboard/readings/archive.ts';
 import type { RaftStatus } from '../../../src/protocol/operations/replicas.ts';
 import { Op } from '../../../src/protocol/operations.ts';

@@ -29,6 +29,7 @@ test.each<[Partial<BusyKey>, number, number, RegExp | null]>([
   [{}, 1_000, 0, /^The key "ann@example.com" has 900 unfinished jobs in hooks\. More workers .* other keys do not wait/],
   [{ heldBy: 'backOff', unfinished: 3 }, 3, 0, /It rests/],
   [{ retrying: 800 }, 1_000, 0, /Most wait for a retry/],
+  [{ postponed: 800 }, 1_000, 0, /have postponed most/],
   [{}, 1_500, 600, /keys of 600 later jobs are not read/],
   [{ unfinished: 38, oldestAgeMs: 30_000 }, 42, 0, /has 38 unfinished jobs/],
   [{ oldestAgeMs: 200 }, 1_000, 0, null],

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
-import { answerPage } from '../../../src/dashboard/answers.ts';
-import type { PageName, Pages } from '../../../src/dashboard/api.ts';
+import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import type { PageName, Pages } from '../../../src/dashboard/api/pages.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
@@ -162,12 +162,12 @@ describe('a pop consumer', () => {
       expect(await cause()).toBeNull();
       pass(12_000);
       await pop({ consumer });
-      expect(await cause()).toMatch(/worker-1 has received 1 message and acknowledged none/);
+      expect(await cause()).toMatch(/worker-1 has received 1 job and acknowledged none/);
       expect([await cause(), await problems()]).toEqual([expect.stringContaining('call ack()'), []]);
       pass(9_000);
       const again = await pop({ consumer });
       expect(await problems()).toEqual(only(/^notAcknowledged g: .*worker-1 has let 1 message expire, and acknowledged none/));
-      expect((await page('overview')).toWatch).toMatchObject([{ group: 'g', cause: expect.stringContaining('has let 1 message expire') }]);
+      expect(await cause()).toContain('has let 1 message expire');
       ack(again);
       expect([await cause(), await problems()]).toEqual([null, []]);
     },
@@ -181,7 +181,7 @@ describe('a pop consumer', () => {
     pass(12_000);
     expect(await cause()).toBeNull();
     pass(20_000);
-    expect(await cause()).toMatch(/^The message at offset 1 of jobs a\/0 has been with .* for 32 s, in attempt 1: .*hangs/);
+    expect(await cause()).toMatch(/^A job of jobs has been with .* for 32 s, in attempt 1: .*hangs/);
   });
 
   test('that is connected is not reported as missing, however far it is behind', async () => {
@@ -192,7 +192,7 @@ describe('a pop consumer', () => {
     session.closed = true;
     expect([await problems(), await cause()]).toEqual([
       only(/^noMembers g/),
-      'No consumer is connected. Start one. If one is running, it is paused or cannot reach the brokers.',
+      'No worker is connected. Start one. If one is running, it is paused or cannot reach the brokers.',
     ]);
   });
 
@@ -201,7 +201,7 @@ describe('a pop consumer', () => {
     ack(await pop({ consumer: { kind: 'handler' } }));
     expect(await cause()).toBeNull();
     pass(31_000);
-    expect(await cause()).toMatch(/^No consumer has asked for messages for 31 s. Look for a pause/);
+    expect(await cause()).toMatch(/^No worker has asked for jobs for 31 s. Look for a pause/);
   });
 });
 

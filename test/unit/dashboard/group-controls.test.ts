@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { GroupControls } from '../../../src/client/admin/group-controls-types.ts';
-import { answerAction, answerPage } from '../../../src/dashboard/answers.ts';
-import type { GroupPage } from '../../../src/dashboard/api.ts';
+import { answerAction, answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import type { GroupPage } from '../../../src/dashboard/api/groups.ts';
 import { Query } from '../../../src/dashboard/rows.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { delaysMsOf, durationMsOf, rateOf } from '../../../src/dashboard/texts/control-input.ts';
@@ -57,7 +57,9 @@ describe("the controls on a group's page", () => {
   test('a limit is the cause only if it is reached and messages wait', () => {
     const causeOf = (reached: 'rate' | 'concurrency' | null, lag: number): string | null => {
       const limits = [{ topic: 'orders', messages: 100, perMs: 60_000, concurrency: 5, inProgress: 5, reached }];
-      return controlsCause({ group: 'g', settings: {}, pause: null, limits, isUneven: false } satisfies GroupControls, () => lag);
+      return (
+        controlsCause({ group: 'g', settings: {}, pause: null, limits, isUneven: false } satisfies GroupControls, () => lag)?.text ?? null
+      );
     };
     expect(causeOf('rate', 6)).toContain('a rate of 100/m on orders');
     expect(causeOf('concurrency', 6)).toContain('5 messages at once on orders');

@@ -264,6 +264,7 @@ test('problems begin where the alerts do', () => {
   const { groups } = parse(text) as { groups: { rules: { alert?: string; expr: string }[] }[] };
   const expr = (alert: string): string => groups.flatMap(({ rules }) => rules).find((rule) => rule.alert === alert)?.expr ?? '';
   const limit = (alert: string): number => Number(/> ([\d.]+)$/.exec(expr(alert))?.[1]);
+  expect(expr('LedgerMQConsumerLag')).toContain(`/ 1000 > ${LIMITS.oldestMs / 1_000}`);
   expect(LIMITS).toEqual({
     oldestMs: limit('LedgerMQConsumerLag') * 1_000,
     behindEntries: limit('LedgerMQReplicaLagging'),

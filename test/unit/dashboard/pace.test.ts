@@ -1,7 +1,10 @@
+import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { answerPage } from '../../../src/dashboard/answers.ts';
-import type { GroupPage } from '../../../src/dashboard/api.ts';
+import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import { overviewPage } from '../../../src/dashboard/answers/overview.ts';
+import type { GroupPage } from '../../../src/dashboard/api/groups.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
+import { causeWithCommand } from '../../../src/dashboard/texts/health-texts.ts';
 import { HISTORY_STEP_MS } from '../../../src/protocol/operations/history.ts';
 import type { PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -31,6 +34,8 @@ async function pass(seconds: number): Promise<void> {
       broker.replica.settle();
       if (broker.clock.wallMs() % HISTORY_STEP_MS < 1_000) await broker.noteHistory();
     }
+    // The leaders judge their queues in the background.
+    await setImmediate();
   }
 }
 
@@ -80,7 +85,7 @@ describe('workers', () => {
     await work(60, 5, 7);
     const { cause, pace, rates, times } = await page();
     expect(cause).toBe(
-      'The handlers are busy: 4 jobs in progress, 39 waiting. A job takes 5 s. Messages arrive faster than they are finished (1.4/s against 0.8/s). Add workers, or raise their concurrency.',
+      'The handlers are busy: 4 jobs in progress, 39 waiting. A job takes 5 s. Jobs arrive faster than they are finished (1.4/s against 0.8/s). Add workers, or raise their concurrency.',
     );
     expect(pace).toMatchObject({ handlingMs: 5_000, backlog: 39, goneInMs: null });
     expect(pace?.waitMs).toBeGreaterThan(10_000);
@@ -107,7 +112,7 @@ describe('workers', () => {
     const { cause, pace, trend } = await page();
     expect([pace, trend]).toMatchObject([{ arrivedPerS: 0, backlog: 480 }, 'falling']);
     expect(pace?.goneInMs).toBeCloseTo(600_000, -1);
-    expect(cause).toMatch(/The group is catching up: at this rate, the backlog is gone in (9|10) min\.$/);
+    expect(cause).toMatch(/The queue is catching up: at this rate, the backlog is gone in (9|10) min\.$/);
   });
 
   test('add up over broker groups, and have no pace while one of these is away', async () => {
@@ -134,7 +139,7 @@ describe('workers', () => {
     await fail(1);
     expect((await page()).cause).toMatch(/^The handlers are busy.*SMTP 421\.$/);
     await fail(20);
-    expect((await page()).cause).toMatch(/^The handler of \S+ failed on a message of jobs just now: SMTP 421\.$/);
+    expect((await page()).cause).toMatch(/^The handler of \S+ failed on a job of jobs just now: SMTP 421\.$/);
   });
 
   test('have their retries counted at once, and for ten minutes', async () => {
@@ -143,7 +148,7 @@ describe('workers', () => {
     (await pop(1)).ack();
     await pass(15);
     for (let job = 0; job < 2; job++) (await pop(1)).ack();
-    expect(await page()).toMatchObject({ recentRetries: 3, cause: expect.stringMatching(/^Messages have failed 3 times/) });
+    expect(await page()).toMatchObject({ recentRetries: 3, cause: expect.stringMatching(/^Jobs were retried 3 times/) });
     await pass(630);
     expect(await page()).toMatchObject({ recentRetries: 0, cause: null });
   });
@@ -151,7 +156,9 @@ describe('workers', () => {
   test('whose jobs wait for a retry are told how to list and run them', async () => {
     send(3);
     (await pop(3)).change({ state: 'failed', invisibleMs: 600_000 });
-    expect((await page()).cause).toMatch(/`ledgermq group jobs g --topic jobs --state retrying`.*`ledgermq group retry g --topic jobs`/);
+    expect(causeWithCommand(await page())).toMatch(
+      /`ledgermq group jobs g --topic jobs --state retrying`.*`ledgermq group retry g --topic jobs`/,
+    );
   });
 
   test('that postpone their jobs are not behind', async () => {
@@ -166,7 +173,62 @@ describe('workers', () => {
     await cluster.commit('g', 'old', 'a', 0, 0);
     send(1, 'a', 'old');
     await work(10, 5, 4);
-    expect((await page()).cause).toMatch(/^No consumer of the group reads old\..*`ledgermq group forget g --topic old`/);
+    expect((await page()).cause).toMatch(/^No worker of the group reads old\..*`ledgermq group forget g --topic old`/);
+  });
+});
+
+describe('the health of a job queue', () => {
+  const trouble = async (): Promise<string | null> => (await page()).queue?.trouble?.kind ?? null;
+  const problems = async (): Promise<string[]> => (await overviewPage(sourcesOf(cluster.port()))).problems.map(({ title }) => title);
+
+  test('trouble is a problem after five minutes, and ends when the workers catch up', async () => {
+    await work(280, 5, 7);
+    expect([await trouble(), await problems()]).toEqual(['behind', []]);
+    await work(70, 5, 7);
+    expect(await problems()).toEqual(['Behind']);
+    await work(80, 5, 0);
+    expect([await trouble(), await problems()]).toEqual([null, []]);
+  });
+
+  test.each([
+    [0, null],
+    [1, 'behind'],
+  ])('a long bulk with %i new jobs behind it in each round: %s', async (arriving, expected) => {
+    send(900);
+    await work(100, 5, arriving);
+    expect(await trouble()).toBe(expected);
+  });
+
+  test.each([
+    ['one job fails again and again', 1, { state: 'failed' }, null],
+    ['all jobs fail', 5, { state: 'failed' }, 'failing'],
+    ['one job is postponed', 1, { begun: false }, null],
+    ['all jobs are postponed', 5, { begun: false }, 'postponed'],
+    ['all jobs wait for others', 5, { begun: false, isWaiting: true }, null],
+  ])('%s', async (_, jobs, how, expected) => {
+    send(jobs);
+    await pass(5);
+    for (let round = 0; round < 35; round++) {
+      for (let job = 0; job < jobs; job++) (await pop(1)).change({ ...how, invisibleMs: 9_000 });
+      await pass(10);
+    }
+    expect([await trouble(), (await problems()).length]).toEqual([expected, expected === null ? 0 : 1]);
+  });
+
+  test('a leader that finds a queue deserted dates that by its oldest job', async () => {
+    send(2);
+    await pass(400);
+    (await pop(1)).ack();
+    (workers.get('a') as FakeSession).closed = true;
+    await pass(20);
+    expect(await problems()).toEqual(['No worker']);
+  });
+
+  test('a silent broker group is not taken for a missing worker', async () => {
+    await work(30, 5, 7);
+    await cluster.commit('g', 'jobs', 'b', 0, 0);
+    cluster.groups.away.add('a');
+    expect(await page()).toMatchObject({ isPartial: true, cause: 'Not known: broker group a did not answer in time.' });
   });
 });
 

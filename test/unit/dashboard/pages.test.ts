@@ -1,8 +1,11 @@
 import { beforeEach, describe, expect, test } from 'vitest';
-import { answerPage } from '../../../src/dashboard/answers.ts';
-import type { BrokersPage, GroupPage, GroupsPage, OverviewPage, TopicsPage } from '../../../src/dashboard/api.ts';
+import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import { sendsOf } from '../../../src/dashboard/answers/overview.ts';
+import type { BrokersPage } from '../../../src/dashboard/api/brokers.ts';
+import type { GroupPage, GroupsPage } from '../../../src/dashboard/api/groups.ts';
+import type { OverviewPage } from '../../../src/dashboard/api/overview.ts';
+import type { TopicsPage } from '../../../src/dashboard/api/topics.ts';
 import { sendProblems } from '../../../src/dashboard/diagnosis/problems.ts';
-import { sendsOf } from '../../../src/dashboard/pages/overview.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { FakeCluster, query, replica } from './fake-cluster.ts';
@@ -184,11 +187,11 @@ test('with many groups, the overview answers before their backlogs are read, and
   };
   sources = sourcesOf({ ...port, askLeader });
   const first = await page<OverviewPage>('overview');
-  expect([first.isFilling, first.checked[2]]).toEqual([true, '0 of 300 consumer groups without messages older than 5 min']);
+  expect([first.isFilling, first.checked[2]]).toEqual([true, '0 of 300 consumer groups not behind for more than 5 min']);
   gate.resolve();
   await sources.backlogs.complete([...(await sources.lists.groups.get()).value.groups.values()]);
   const later = await page<OverviewPage>('overview');
-  expect([later.isFilling, later.checked[2]]).toEqual([false, '300 consumer groups without messages older than 5 min']);
+  expect([later.isFilling, later.checked[2]]).toEqual([false, '300 consumer groups not behind for more than 5 min']);
   // What was read before a pause says nothing about now.
   gate = Promise.withResolvers();
   cluster.clock.advance(1_800_000);

@@ -3,6 +3,7 @@ import { type Command, decodeCommand, encodeCommand, levelOf } from '../../../sr
 import { golden, PINNED_LEVELS } from './golden.ts';
 import { PACKED_USER } from './state-7.ts';
 import { PRIORITY_TOPIC, SCHEDULE } from './state-8.ts';
+import { FAIR_LIMIT } from './state-10.ts';
 
 const TIME_MS = 1_800_000_000_000;
 
@@ -221,6 +222,26 @@ const LEVEL_9: readonly Command[] = [
   { type: 'dedupRelease', keys: [[1, [1, 2, 3, 2 ** 31], '01'.repeat(16)]] },
   { type: 'featureLevelRaise', level: 9 },
 ];
+const TIMER = { position: 2 ** 40, messageIndex: 3, level: 0, dueMs: TIME_MS, topicId: 1, timerPosition: 2 ** 41 } as const;
+const LEVEL_10: readonly Command[] = [
+  { type: 'popTakeMany', group: 'audit', topicId: 1, invisibleMs: 60_000, takes: [[2, 5, 32]], picks: [[3, 9, [0, 3], [7]]] },
+  { type: 'popAckRanges', group: 'audit', topicId: 1, ranges: [[2, 77, 5, 32]] },
+  { type: 'popBackOff', ...POPPED, checkpoint: 77, from: 5, to: 9, invisibleMs: 1000 },
+  { type: 'popRescueSome', ...POPPED, checkpoint: 77, from: 5, distances: [0, 3], invisibleMs: 60_000, attempts: 4, deaths: 3, phase: 1 },
+  { type: 'popFail', receipt: ['audit', 1, 2, 77, 6], invisibleMs: 500, member: 'c@1', reason: 'Error: no such account' },
+  { type: 'delayRun', ...TIMER },
+  { type: 'backlogExpire', ...POPPED, from: 5, to: 9 },
+  { type: 'timersMove', units: [2 ** 29, 2 ** 28, TIME_MS] },
+  { type: 'workersRegister', group: 'audit', topicId: 1, begin: 'first' },
+  { type: 'workersSeen', group: 'audit' },
+  { type: 'groupBegan', group: 'audit', beginnings: [[1, 2, 5]] },
+  FAIR_LIMIT,
+  { type: 'delayCancelIn', ...TIMER },
+  { type: 'deadLetterRemove', group: 'billing', offsets: [0, 2 ** 33] },
+  { type: 'jobKeysSweep' },
+  { type: 'sendBackLate', ...SENT_BACK, messages: [[5, -1, 0]] },
+  { type: 'featureLevelRaise', level: 10 },
+];
 const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [1, LEVEL_1],
   [2, LEVEL_2],
@@ -229,6 +250,7 @@ const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [7, LEVEL_7],
   [8, LEVEL_8],
   [9, LEVEL_9],
+  [10, LEVEL_10],
 ]);
 
 describe('golden files', () => {

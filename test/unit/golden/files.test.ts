@@ -8,6 +8,7 @@ import { ConsumeQueues } from '../../../src/log/indexes/consume-queues.ts';
 import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
 import { createMeta, loadMeta, type MetaIdentity, replaceMeta } from '../../../src/log/metadata/meta.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader, SNAPSHOT_HEADER_BYTES } from '../../../src/log/metadata/snapshot-format.ts';
+import { RING_BYTES, Ring, readRing } from '../../../src/log/recovery/ring.ts';
 import { checkSegmentHeader, encodeSegmentHeader } from '../../../src/log/segments/segment.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 import { golden } from './golden.ts';
@@ -80,6 +81,20 @@ describe('golden files', () => {
     const pinned = golden('delivery-5', only(encodeDelivery(Uint8Array.of(1, 2, 3), rows))).get('bytes') as Uint8Array;
     const read = new Delivery(pinned, 4096);
     expect([[...read.command], read.references]).toEqual([[1, 2, 3], rows]);
+  });
+
+  test('the ring is written and read as ever', async () => {
+    const { disk, directory } = tempDisk();
+    const file = await disk.open(join(directory, 'ring'), { access: 'readwrite', create: true });
+    const copy = Uint8Array.from({ length: 4096 }, (_, at) => (at < 600 ? 1 + (at % 255) : 0));
+    const record = { position: 2 ** 40, endPosition: 2 ** 40 + copy.length, index: 77, term: 3, copy };
+    await (await Ring.create(disk, file)).write(record);
+    await file.close();
+    const bytes = new Uint8Array(readFileSync(join(directory, 'ring')));
+    expect(bytes).toHaveLength(RING_BYTES);
+    // The record, and the first blank sector.
+    bytes.set(golden('ring-10', only(bytes.slice(0, 4096 + 512))).get('bytes') as Uint8Array);
+    expect(readRing(bytes)).toMatchObject({ end: record, copies: [{ position: record.position }] });
   });
 
   test('a ConsumeQueue file is written and read as ever', async () => {

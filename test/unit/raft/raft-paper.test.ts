@@ -383,6 +383,14 @@ describe('thesis', () => {
     expect(scenario.at(1).reads).toEqual([{ context: 5, index: 1 }]);
   });
 
+  test('a single voter stays the leader while its disk stores nothing', () => {
+    const scenario = cluster(1);
+    scenario.wait(5000);
+    expect([scenario.at(1).raft.role, scenario.at(1).raft.term]).toEqual(['leader', 1]);
+    scenario.sync(1);
+    expect(scenario.at(1).raft.commitIndex).toBe(1);
+  });
+
   test('3.10 transfer: no proposals meanwhile, the target takes over within a round, the old leader follows', () => {
     const scenario = led();
     expect(scenario.at(1).raft.transferLeadership(2)).toBe(true);

@@ -12,6 +12,7 @@ function rig(
     hotTo?: number;
     prepare?: StateMachine['prepare'];
     segmentStarts?: () => void;
+    segmentWaits?: () => Promise<void> | null;
     checksPerTurn?: number;
   } = {},
 ) {
@@ -78,6 +79,7 @@ function rig(
       } as unknown as StateMachine,
       segmentBytes: options.segmentStarts === undefined ? 1024 * 1024 : 4096 + 250,
       segmentStarts: options.segmentStarts ?? (() => undefined),
+      segmentWaits: options.segmentWaits ?? (() => null),
       advanced: () => undefined,
       failed: (error) => failures.push(error),
     },
@@ -93,6 +95,22 @@ function rig(
 const upTo = (last: number, first = 1): number[] => Array.from({ length: last - first + 1 }, (_, at) => first + at);
 
 describe('applier', () => {
+  test.each([1, 100])('waits before a new segment, and then goes on; entries are in memory from %i on', async (hotFrom) => {
+    const saved = Promise.withResolvers<void>();
+    let lag: Promise<void> | null = saved.promise;
+    const segmentStarts = vi.fn();
+    const { clock, applier, applied } = rig({ hotFrom, segmentStarts, segmentWaits: () => lag });
+    applier.commit(4);
+    await clock.run(100);
+    applier.commit(6);
+    await clock.run(100);
+    expect([applied, segmentStarts.mock.calls.length]).toEqual([[1, 2], 0]);
+    lag = null;
+    saved.resolve();
+    await clock.run(100);
+    expect([applied, segmentStarts.mock.calls.length]).toEqual([upTo(6), 1]);
+  });
+
   test('applies each entry once and in order, also when a commit arrives from inside a callback', async () => {
     const { clock, applier, applied, announced, listen } = rig();
     listen((index) => applier.commit(index === 3 ? 5 : index));
@@ -267,6 +285,7 @@ describe("a follower's commits", () => {
     }
     await clock.run(20);
     expect(announced.splice(0)).toEqual([30, 40]);
+    await clock.run(30);
     applier.commitSoon(41);
     expect(applied).toEqual(upTo(41));
   });

@@ -36,3 +36,8 @@ test('a follower applies what it has collected as soon as it campaigns', async (
   for (let step = 0; step < 1_000 && follower.role().role === 'follower'; step++) await group.pass(0.1);
   expect([follower.role().role, collected(follower)]).toEqual(['candidate', 0]);
 });
+
+test('a follower that collects commits has caught up when it is first asked', async () => {
+  const { follower } = await inStreak();
+  expect(follower.caughtUp).toBe(true);
+});

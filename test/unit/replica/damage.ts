@@ -32,6 +32,11 @@ export function groupsOf(group: Group, id: number): FoundGroup[] {
   return [];
 }
 
+/** Whether the replica's start has found that its log lost acknowledged entries, which neither the ring nor a peer has restored. */
+export function startedUnderFloor(group: Group, id: number): boolean {
+  return (group.servers.get(id)?.recovered?.log.recovery.voteFloor ?? 0) > 0;
+}
+
 /** A broker group that started with one replica and got two more. */
 export async function grown(seed: number, beforeGrowing = (_group: Group): void => {}): Promise<Group> {
   const group = new Group(seed);

@@ -88,6 +88,16 @@ describe("a replica's maintenance", () => {
     expect(ticks.at(-1)).toBe(726);
   });
 
+  test('reports the stuck disk of the only voter, which stays the leader', async () => {
+    const groups = new GroupIndex({ startIndex: 0, startTerm: 0, startPosition: 0 });
+    const membership = { voters: [1], learners: [], outgoing: null };
+    const raft = new Raft(configOf(1, { electionTimeoutMs: 60_000, membership }), { term: 0, votedFor: 0 }, groups, 0);
+    const { clock, events, write } = rig({ raft });
+    write();
+    await clock.run(610);
+    expect([events.length, raft.role]).toEqual([1, 'leader']);
+  });
+
   test("does not set Raft's time back when closing the last write group takes time", async () => {
     const { clock, raft, state, ticks, write } = rig();
     state.endTerm = () => {

@@ -29,6 +29,8 @@ export interface Candidate {
   readonly offset: number | null;
   /** Missing: it was not needed for the order. */
   readonly located?: Located;
+  /** With `offset` null: its timer. Level 0 is the wheel. */
+  readonly timer?: { readonly level: number; readonly position: number; readonly messages: number };
   /** The time for the row, if it is not that of `located`. */
   readonly sinceMs?: number;
 }

@@ -5,7 +5,7 @@ import { reachedIn, stateOfCheckpoint } from '../job-state.ts';
 import type { Scope } from './candidates.ts';
 import { deadJobs } from './dead.ts';
 
-/** Up to this many letters are always read. */
+/** Up to this many letters are read while there is time: some may be of a topic that was deleted. */
 const FEW_LETTERS = 1_024;
 
 /** Counts from the tables alone. So the jobs that have expired, or that a filter rejects, count until the group has passed them. */
@@ -16,7 +16,7 @@ export function* countInQueues({ context, group, topic }: Scope): Task<Record<'w
     const { queueId, minOffset, nextOffset } = queue;
     const reached = Math.min(nextOffset, reachedIn(state, group, queue));
     counts.waiting += nextOffset - reached - state.retries.countSentBack(group, queueKey(topic.id, queueId), reached, nextOffset);
-    counts.waiting -= state.pop.removed.between(placeOf(group, queue), reached, nextOffset).length;
+    counts.waiting -= state.pop.removed.countBetween(placeOf(group, queue), reached, nextOffset);
     const popped = state.pop.queue(group, topic.id, queueId);
     counts.waiting += popped === undefined ? 0 : popped.waiting.size - popped.waiting.countBelow(minOffset);
     const logTimeMs = replica.logTimeMs();
@@ -36,13 +36,14 @@ export async function countDead(scope: Scope, endMs: number): Promise<{ readonly
   const { groups, retries, topics } = context.state;
   const all = retries.countDead(group) ?? 0;
   const isOther = (key: number): boolean => topicIdOf(key) !== topic.id && topics.withId(topicIdOf(key))?.internal !== true;
-  if (all === 0 || (all > FEW_LETTERS && ![...(groups.named(group)?.offsets.keys() ?? [])].some(isOther)))
-    return { messages: all, isComplete: true };
+  const isOnlyTopic = ![...(groups.named(group)?.offsets.keys() ?? [])].some(isOther);
+  const exact = { messages: all, isComplete: true };
+  if (all === 0 || (all > FEW_LETTERS && isOnlyTopic)) return exact;
   let messages = 0;
   for await (const letter of deadJobs(scope, [])) {
-    if (context.clock.monotonicMs() >= endMs) return { messages, isComplete: false };
+    if (context.clock.monotonicMs() >= endMs) return isOnlyTopic ? exact : { messages, isComplete: false };
     const offset = 'offset' in letter ? letter.offset : null;
-    if (offset !== null && retries.marks(group, offset, offset + 1).length === 0) messages++;
+    if (offset !== null && retries.isDead(group, offset)) messages++;
   }
   return { messages, isComplete: true };
 }

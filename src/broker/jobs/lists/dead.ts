@@ -13,7 +13,10 @@ export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<
   for (let end = Math.min(queue.nextOffset, -(after[1] ?? Number.NEGATIVE_INFINITY)); end > queue.minOffset; end -= PER_PART) {
     if (context.scheduler.shouldYield()) await context.scheduler.pause('request');
     const part: (Candidate | Pick<Candidate, 'place'>)[] = [];
-    for (let offset = Math.max(queue.minOffset, end - PER_PART); offset < end; offset++) {
+    const first = Math.max(queue.minOffset, end - PER_PART);
+    for (let offset = first; offset < end; offset++) {
+      // Letters that were retried or removed are not read, except for one place at which a page can end.
+      if (offset > first && !context.state.retries.isDead(group, offset)) continue;
       const located = await locator.locate(queue, offset);
       if (located === null) continue;
       const place = [0 - located.timeMs, 0 - offset];

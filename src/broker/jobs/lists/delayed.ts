@@ -26,6 +26,8 @@ interface Timer {
   /** [due time, position] */
   readonly place: readonly [number, number];
   readonly unit: TimerUnit;
+  /** 0: it is in the wheel. */
+  readonly level: number;
 }
 
 /** Timers in the order of their places, with the kind of order of each. */
@@ -63,7 +65,7 @@ async function earliestTimers({ context }: Scope, [fromMs = 0, order = Order.byI
     let read = 0;
     for await (const units of timersIn(walk, queue, offset, (timeMs) => timeMs + waitMs >= fromMs)) {
       const later = units.filter(({ timeMs, position }) => timeMs + waitMs > fromMs || position >= fromPosition);
-      for (const unit of later) earliest.add({ place: [unit.timeMs + waitMs, unit.position], unit });
+      for (const unit of later) earliest.add({ place: [unit.timeMs + waitMs, unit.position], unit, level });
       // A level is sorted, so its further timers are not among the earliest.
       read += later.length;
       if (read > PER_PASS) break;
@@ -73,7 +75,7 @@ async function earliestTimers({ context }: Scope, [fromMs = 0, order = Order.byI
     if (!earliest.mayKeep(bucket * BUCKET_MS)) break;
     const waits = (dueMs: number, position: number): boolean => isWanted(dueMs, position) && state.timers.isWaiting(dueMs, position);
     for await (const units of timersIn(walk, wheel.known(bucket), 0, waits))
-      for (const unit of units) earliest.add({ place: [unit.timeMs, unit.position], unit });
+      for (const unit of units) earliest.add({ place: [unit.timeMs, unit.position], unit, level: 0 });
   }
   return earliest;
 }
@@ -103,13 +105,14 @@ async function* jobsOf({ context, reader, topic }: Scope, { timers }: Part): Asy
     .map((timer, i) => ({ ...timer, reference: references[i] as DeliveryReference }))
     .filter(({ reference }) => reference.topicId === topic.id && reference.attempts === 0);
   const ids = await waiting.firstIdsOf(own.map(({ reference }) => reference));
-  const batches = own.map(({ place: [dueMs, position], order, reference }, i) => {
-    return { place: [dueMs, order, ...(order === Order.byId ? (ids[i] as number[]) : [position])], timeMs: dueMs, reference };
+  const batches = own.map(({ place: [dueMs, position], order, level, reference }, i) => {
+    const timer = { level, position, messages: reference.count };
+    return { place: [dueMs, order, ...(order === Order.byId ? (ids[i] as number[]) : [position])], timeMs: dueMs, timer, reference };
   });
-  for (const { place, timeMs, reference } of batches.sort((a, b) => comparePlaces(a.place, b.place))) {
+  for (const { place, timeMs, timer, reference } of batches.sort((a, b) => comparePlaces(a.place, b.place))) {
     const queue = topic.queues[reference.queueId];
     const first = reference.messageIndex === WHOLE_BATCH ? 0 : reference.messageIndex;
     for (let messageIndex = first; queue !== undefined && messageIndex < first + reference.count; messageIndex++)
-      yield { place: [...place, messageIndex], queue, offset: null, located: { reference: { ...reference, messageIndex }, timeMs } };
+      yield { place: [...place, messageIndex], queue, offset: null, timer, located: { reference: { ...reference, messageIndex }, timeMs } };
   }
 }

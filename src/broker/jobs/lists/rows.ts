@@ -11,18 +11,29 @@ import { SqlFilter } from '../../../protocol/sql-filter/sql-filter.ts';
 import { timeOfDayOf } from '../../delay/clock-wait.ts';
 import { type BatchFilter, firstWanted } from '../../pull/batch-filter.ts';
 import type { DeliveryReference } from '../../references/delivery.ts';
-import { failureAt } from '../failures.ts';
+import { type Failure, failureAt, LetterFailures } from '../failures.ts';
 import type { JobStates, State } from '../job-state.ts';
-import type { Candidate, Scope } from './candidates.ts';
+import type { Candidate, Located, Scope } from './candidates.ts';
 
 /** Batches that one request keeps. Retries are not in the order of the log, so their list returns to a batch many times. */
 const MAX_KEPT_BYTES = 4 * 1024 * 1024;
+const LETTERS_PER_READ = 64;
 /** They bound the size of a row, whatever a client has stored. */
 const MAX_SHOWN = { keys: 16, characters: 512 } as const;
 
 export interface Row {
   readonly job: JobRow;
   readonly bodyStart: Uint8Array;
+}
+
+/** Which jobs of a group and topic are asked for. */
+export type Wanted = Omit<RequestBody<'jobList'>, 'limit' | 'after'>;
+
+/** A candidate that is asked for. */
+interface Match {
+  readonly state: State;
+  readonly located: Located;
+  readonly batch: Batch;
 }
 
 interface Batch {
@@ -36,31 +47,52 @@ interface Batch {
 export class Rows {
   readonly #scope: Scope;
   readonly #states: JobStates;
-  readonly #request: RequestBody<'jobList'>;
+  readonly #request: Wanted;
   readonly #filter: BatchFilter;
+  readonly #letters: LetterFailures;
   readonly #batches = new Map<number, Batch>();
   #keptBytes = 0;
 
-  constructor(scope: Scope, states: JobStates, request: RequestBody<'jobList'>) {
+  constructor(scope: Scope, states: JobStates, request: Wanted) {
     this.#scope = scope;
     this.#states = states;
     this.#request = request;
+    this.#letters = new LetterFailures(scope, scope.group, LETTERS_PER_READ);
     const used = request.state === 'deadLetter' ? undefined : scope.context.observations.filters.of(request.group, request.topic);
     this.#filter = { tagHashes: used?.tagHashes ?? [], sql: used?.sql === undefined ? null : new SqlFilter(used.sql) };
   }
 
   /** @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
   async of(candidate: Candidate): Promise<Row | null> {
-    const { place, queue, offset } = candidate;
+    const match = await this.#match(candidate);
+    return match && this.#rowOf(candidate, match);
+  }
+
+  /** Whether the list has a row for it. @throws as of() */
+  async has(candidate: Candidate): Promise<boolean> {
+    return (await this.#match(candidate)) !== null;
+  }
+
+  /** Whether it is in the state, as counts see it: even if it has expired, or the group's filter rejects it. It reads no message. */
+  counts(candidate: Candidate): boolean {
+    return this.#stateOf(candidate, Number.POSITIVE_INFINITY) !== null;
+  }
+
+  async #match(candidate: Candidate): Promise<Match | null> {
     const before = this.#stateOf(candidate, Number.POSITIVE_INFINITY);
     if (before === null || !(await this.#hasError(before))) return null;
-    const located = candidate.located ?? (await this.#scope.locator.locate(queue, offset as number));
+    const located = candidate.located ?? (await this.#scope.locator.locate(candidate.queue, candidate.offset as number));
     if (located === null) return null;
     const batch = await this.#batchOf(located.reference);
     const index = located.reference.messageIndex;
     const state = this.#stateOf(candidate, batch.messages.wholeProperty(index, Property.expiresAtMs) ?? Number.POSITIVE_INFINITY);
-    if (state === null || !this.#isWanted(batch, index)) return null;
-    const { attempts = 0, dueAtMs, consumer, reason } = { ...state, ...(await failureAt(this.#scope, state.failurePosition)) };
+    return state !== null && this.#isWanted(batch, index) ? { state, located, batch } : null;
+  }
+
+  async #rowOf(candidate: Candidate, { state, located, batch }: Match): Promise<Row> {
+    const { place, queue, offset } = candidate;
+    const index = located.reference.messageIndex;
+    const { attempts = 0, dueAtMs, consumer, reason } = { ...state, ...(await this.#failureOf(state)) };
     const body = this.#bodyOf(batch, index);
     const optional = {
       ...namesOf(batch.messages, index),
@@ -96,10 +128,14 @@ export class Rows {
     return state.state === this.#request.state ? state : null;
   }
 
-  async #hasError({ reason, failurePosition }: State): Promise<boolean> {
+  #failureOf({ letter, failurePosition }: State): Promise<Failure> {
+    return letter === undefined ? failureAt(this.#scope, failurePosition) : this.#letters.at(letter.offset);
+  }
+
+  async #hasError(state: State): Promise<boolean> {
     const { error } = this.#request;
     if (error === undefined) return true;
-    const text = reason ?? (await failureAt(this.#scope, failurePosition)).reason;
+    const text = state.reason ?? (await this.#failureOf(state)).reason;
     return text?.toLowerCase().includes(error.toLowerCase()) === true;
   }
 

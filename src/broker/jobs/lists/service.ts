@@ -6,44 +6,40 @@
  *
  * A page is no snapshot: it pauses, and reads the files. It ends at its limit of rows or of time, and says how far it has come.
  */
+
 import { LedgerError } from '../../../protocol/errors.ts';
 import { topicNotFound } from '../../../protocol/names.ts';
 import type { ListedState, ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { DelayedCounts } from '../../diagnosis/delayed-counts.ts';
-import type { ConsumerRegistry } from '../../pop/consumer-registry.ts';
+import type { PopService } from '../../pop/service.ts';
+import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Reader } from '../../pull/reader.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
+import type { Session } from '../../session.ts';
 import { JobStates } from '../job-state.ts';
+import type { NoteService } from '../notes/service.ts';
 import { Readership } from '../readership.ts';
-import { type Candidates, Locator, type Scope } from './candidates.ts';
+import { BulkRemoval } from '../removal/bulk-removal.ts';
+import { Locator, type Scope } from './candidates.ts';
 import { countDead, countInQueues } from './counts.ts';
-import { deadJobs } from './dead.ts';
-import { delayedJobs } from './delayed.ts';
-import { poppedJobs } from './popped.ts';
 import { type Row, Rows } from './rows.ts';
-import { waitingJobs } from './waiting.ts';
+import { CANDIDATES } from './sources.ts';
 
 const MAX_READ_MS = 1_000;
 /** A page has this long for its rows, even if finding the first candidate took all its time. */
 const MIN_ROWS_MS = 200;
-
-const CANDIDATES: Readonly<Record<ListedState, Candidates>> = {
-  waiting: waitingJobs,
-  inProgress: poppedJobs('inProgress'),
-  retrying: poppedJobs('retrying'),
-  delayed: delayedJobs,
-  deadLetter: deadJobs,
-};
 
 interface Parts {
   readonly context: BrokerContext;
   readonly reader: Reader;
   readonly entries: StoredEntries;
   readonly delayedCounts: DelayedCounts;
-  readonly consumers: ConsumerRegistry;
+  readonly commands: PendingCommands;
+  readonly pops: PopService;
+  readonly notes: NoteService;
 }
 
 interface Page {
@@ -55,12 +51,14 @@ export class JobListService {
   readonly #parts: Parts;
   readonly #states: JobStates;
   readonly #readership: Readership;
+  readonly #removal: BulkRemoval;
   #running = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#states = new JobStates(parts.context, parts.consumers);
-    this.#readership = new Readership(parts.context, parts.consumers);
+    this.#states = new JobStates(parts.context, parts.pops.registry);
+    this.#readership = new Readership(parts.context, parts.pops.registry);
+    this.#removal = new BulkRemoval({ ...parts, states: this.#states });
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND, GROUP_MODE_CONFLICT, BAD_NAME, BUSY, REPAIRING, NOT_READY */
@@ -88,6 +86,14 @@ export class JobListService {
     });
   }
 
+  /** @throws LedgerError NO_PERMISSION, FEATURE_LEVEL, TOO_MANY, and as list() */
+  removeAll(session: Session, request: RequestBody<'jobRemoveAll'>): Promise<ResponseBody<'jobRemoveAll'>> {
+    return this.#serve(request, async (scope, endMs) => {
+      this.#readership.checkWorkers(request.group, scope.topic);
+      return this.#removal.step(session, scope, request, endMs);
+    });
+  }
+
   async #serve<T>({ topic: name, group }: RequestBody<'jobCount'>, work: (scope: Scope, endMs: number) => Promise<T>): Promise<T> {
     const { context, reader } = this.#parts;
     const { clock, leadership, limits, state } = context;
@@ -109,6 +115,12 @@ export class JobListService {
     }
   }
 
+  async #withNotes({ topic, group }: Scope, state: ListedState | 'finished', row: Row): Promise<Row> {
+    const { job } = row;
+    if (state !== 'inProgress' && (state !== 'waiting' || job.dueAtMs === undefined)) return row;
+    return { ...row, job: { ...job, ...(await this.#parts.notes.of(topic, job.msgId, { group, state })) } };
+  }
+
   /** It passes at least one place, however long that takes, so every page makes progress. */
   async #page(scope: Scope, request: RequestBody<'jobList'>, endMs: number): Promise<Page> {
     const { clock, scheduler } = scope.context;
@@ -122,7 +134,7 @@ export class JobListService {
       const isOver = (isCandidate && rows.length === request.limit) || clock.monotonicMs() >= untilMs;
       if (isOver && passed !== null) return { rows, next: passed };
       const row = isCandidate ? await maker.of(candidate) : null;
-      if (row !== null) rows.push(row);
+      if (row !== null) rows.push(await this.#withNotes(scope, request.state, row));
       passed = candidate.place;
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }

@@ -2,6 +2,7 @@ import { placeIn, sortedInSteps } from '../../../base/sorted.ts';
 import type { Task } from '../../../base/task.ts';
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
 import { MAX_PRIORITIES } from '../../../protocol/priorities.ts';
+import { placeOf } from '../../pop/pop-queue.ts';
 import type { QueueState } from '../../topics/state.ts';
 import { reachedIn, stateOfCheckpoint } from '../job-state.ts';
 import type { Candidate, Scope } from './candidates.ts';
@@ -63,6 +64,8 @@ async function firstFrom(scope: Scope, queue: QueueState, returned: Float64Array
       returned[placeIn(returned, least - 1)] ?? Number.POSITIVE_INFINITY,
     );
     if (offset >= queue.nextOffset) return null;
+    least = context.state.pop.removed.of(placeOf(group, queue))?.firstMissing(offset) ?? offset;
+    if (least > offset) continue;
     const located = await locator.locate(queue, offset);
     if (located !== null) return { place: [rankOf(queue), located.timeMs, queue.queueId, offset], queue, offset, located };
     if (context.state.topics.queue(topic.id, queue.queueId) !== queue || !context.leadership.ready) return null;

@@ -100,6 +100,19 @@ function rowOf(queue: QueueState, index: KeyIndex, key: Key): Row {
   const inProgress = key.inProgress + counts.finishing;
   const retrying = counts.retrying + counts.due;
   const heldBy = size > inProgress + counts.retrying + counts.postponed ? index.holdOf(key) : null;
-  const listed = { isKeyless, queueId: queue.queueId, offset, waiting: size - inProgress - retrying, inProgress, retrying };
-  return { queue, size, listed: heldBy === null ? listed : { ...listed, heldBy } };
+  const listed = {
+    isKeyless,
+    queueId: queue.queueId,
+    offset,
+    waiting: size - inProgress - retrying,
+    inProgress,
+    retrying,
+    ...(counts.postponed > 0 && { postponed: counts.postponed }),
+  };
+  return {
+    queue,
+    size,
+    listed:
+      heldBy === null ? listed : { ...listed, heldBy, ...(heldBy === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) },
+  };
 }

@@ -1,6 +1,7 @@
 import { shortCrc32 } from '../../../base/short-crc.ts';
 import { Property } from '../../../protocol/properties.ts';
-import type { Reader, ReadResult } from '../../pull/reader.ts';
+import type { ReadResult } from '../../pull/pull-result.ts';
+import type { Reader } from '../../pull/reader.ts';
 import type { QueueState } from '../../topics/state.ts';
 import { messagesOf, propertyRange } from '../read-messages.ts';
 import { NO_KEY } from './key.ts';
@@ -14,7 +15,7 @@ const NO_SESSION = { closed: false, congested: false } as const;
 export async function readForKeys(reader: Reader, queue: QueueState, only: readonly number[]): Promise<ReadResult | null> {
   const [offset, endOffset] = [only[0] as number, (only.at(-1) as number) + 1];
   const bounds = { maxBytes: READ_BYTES, maxMessages: Number.POSITIVE_INFINITY, maxExcess: 1 };
-  return await reader.read(queue, { offset, endOffset, only, ...bounds, tagHashes: [], sql: null, session: NO_SESSION });
+  return await reader.read(queue, { offset, endOffset, only, ...bounds, tagHashes: [], sql: null, sharesReads: true, session: NO_SESSION });
 }
 
 /**

@@ -1,9 +1,11 @@
 import { SortedList } from '../../../base/sorted-list.ts';
+import type { LimitShare } from '../../controls/limit-share.ts';
 import { type Checkpoint, Phase } from '../checkpoints.ts';
 import type { PopQueue, QueueWatcher, Skipped } from '../pop-queue.ts';
-import { type EndState, type Hold, type Job, type JobState, Key, type Rule } from './key.ts';
+import { type EndState, type Hold, type Job, type JobState, Key, NO_KEY, type Rule } from './key.ts';
 import { KeyLines } from './key-lines.ts';
 import { KeyRates } from './key-rates.ts';
+import { KeylessTenant } from './keyless-tenant.ts';
 import { OffsetRuns } from './offset-runs.ts';
 import type { ServedRequest } from './pop-order.ts';
 
@@ -19,11 +21,17 @@ export interface JobFilter {
   readonly onlyRetries: boolean;
 }
 
-/** The best job of a queue. Of two offers, the one with fewer jobs in progress wins, and then the one with the lower turn. */
+/** The best job of a queue. Its tenant is its key, or all jobs without one. */
 export interface Offer extends Omit<Job, 'state'> {
+  /** The jobs that its tenant has in progress. */
   readonly inProgress: number;
+  readonly tenantTurn: number;
+  /** That of its key. For jobs without one, it lets their queues take turns. */
   readonly turn: number;
 }
+
+/** The better offer comes first. */
+export const byOffer = (a: Offer, b: Offer): number => a.inProgress - b.inProgress || a.tenantTurn - b.tenantTurn || a.turn - b.turn;
 
 const byPlace = (a: Key, b: Key): number => a.rank - b.rank || a.order - b.order;
 /** Turns are compared across queues. Only their order has a meaning. */
@@ -40,6 +48,7 @@ let lastTurn = 0;
  * in no list until its next change.
  */
 export class KeyIndex implements QueueWatcher {
+  expectsTakesTo = 0;
   readonly #queue: PopQueue;
   readonly #keys = new Map<number, Key>();
   readonly #lines = new KeyLines();
@@ -52,10 +61,14 @@ export class KeyIndex implements QueueWatcher {
   readonly #retrying = new SortedList(byPlace);
   /** The keys that wait for their rate, and those that are only kept for it. Their rank is the log time at which that ends. */
   readonly #timed = new SortedList(byPlace);
+  /** The keys that rest, or have too many retries, even if none of their jobs waits. */
+  readonly #stopped = new Set<Key>();
   readonly #rates: KeyRates;
   /** Chosen jobs that do not count towards the rate. */
   readonly #exempt = new WeakSet<Job>();
   #rule: Rule;
+  /** null: the group is not fair. */
+  #keyless: KeylessTenant | null;
   #heldCount = 0;
   #orderedUntilMs = Number.NEGATIVE_INFINITY;
   /** The log time up to which the states of the jobs are right. */
@@ -65,6 +78,7 @@ export class KeyIndex implements QueueWatcher {
     this.#queue = queue;
     this.#nowMs = logTimeMs;
     this.#rule = { isOrdered: perKey === undefined, limit: perKey };
+    this.#keyless = KeylessTenant.of(perKey);
     this.#rates = new KeyRates(perKey, Math.min(logTimeMs, queue.lastDeliveryMs));
     for (const checkpoint of queue.checkpoints.values()) this.placed(checkpoint);
   }
@@ -96,6 +110,7 @@ export class KeyIndex implements QueueWatcher {
     if (isOrdered === this.#rule.isOrdered && limit === this.#rule.limit) return;
     const keepsPlaces = (limit === undefined) === (this.#rule.limit === undefined);
     this.#rule = { isOrdered, limit };
+    this.#keyless = KeylessTenant.of(limit);
     this.#rates.change(limit, this.#keys.values(), this.#nowMs);
     // Two keys must never have the same place in a list, but the places with and without fairness may coincide.
     if (!keepsPlaces) for (const key of this.#keys.values()) this.#place(key, null, 0, 0);
@@ -154,6 +169,15 @@ export class KeyIndex implements QueueWatcher {
     }
   }
 
+  /** For a message that was delivered before its key was read. That was its key's turn. */
+  learnTaken(offset: number, hash: number): void {
+    if (!this.#unreadStarted.has(offset)) return;
+    const key = this.#keyOf(hash);
+    key.turn = ++lastTurn;
+    if (key.isKeyless && this.#keyless !== null) this.#keyless.turn = key.turn;
+    this.learn(offset, hash);
+  }
+
   /** Forgets up to `count` waiting messages that retention has deleted. @returns whether more are left */
   forgetBelow(minOffset: number, count: number): boolean {
     for (let left = count; left > 0 && this.#lines.first < minOffset; left--) this.finished(this.#lines.first);
@@ -175,13 +199,30 @@ export class KeyIndex implements QueueWatcher {
     return this.knowsStarted && this.#ready.first !== undefined;
   }
 
+  /** For a fair group without limits for keys: whether a new job might have to wait for its key. */
+  get holdsAnyKey(): boolean {
+    return this.#rule.isOrdered || this.#stopped.size > 0;
+  }
+
   /** In a fair group, the next job of the key whose turn it is. Else the oldest waiting message whose key is free. */
   offer(filter: JobFilter): Offer | null {
+    if (!this.knowsStarted) return null;
     const keys = filter.onlyRetries ? this.#retrying : this.#ready;
-    const key = this.knowsStarted ? keys.find((one) => this.#nextOf(one, filter) !== undefined) : undefined;
-    if (key === undefined) return null;
-    const offset = this.#nextOf(key, filter) as number;
-    return { key, offset, checkpoint: this.#jobs.get(offset)?.checkpoint ?? null, inProgress: key.inProgress, turn: key.turn };
+    // Its place in the lists ignores the other queues.
+    const keyless = this.#keyless === null ? undefined : this.#keys.get(NO_KEY);
+    const best = this.#offerOf(
+      keys.find((key) => key !== keyless && this.#nextOf(key, filter) !== undefined),
+      filter,
+    );
+    const other = keyless?.list === this.#ready ? this.#offerOf(keyless, filter) : null;
+    return best === null || (other !== null && byOffer(other, best) < 0) ? other : best;
+  }
+
+  #offerOf(key: Key | undefined, filter: JobFilter): Offer | null {
+    const offset = key && this.#nextOf(key, filter);
+    if (key === undefined || offset === undefined) return null;
+    const { inProgress, turn: tenantTurn } = (key.isKeyless && this.#keyless) || key;
+    return { key, offset, checkpoint: this.#jobs.get(offset)?.checkpoint ?? null, inProgress, tenantTurn, turn: key.turn };
   }
 
   /** A retry goes before its key's line. Without fairness, the search finds retries as for any pop. */
@@ -199,7 +240,9 @@ export class KeyIndex implements QueueWatcher {
   choose({ key, offset, checkpoint }: Offer): Job {
     if (checkpoint === null) this.#lines.delete(key.line, offset);
     key.turn = ++lastTurn;
-    return this.#set({ key, offset, checkpoint, state: 'chosen' });
+    const job = this.#set({ key, offset, checkpoint, state: 'chosen' });
+    if (key.isKeyless) this.#keyless?.chosen(job);
+    return job;
   }
 
   /** The job will not run: the filter rejects it, or it has expired. */
@@ -212,6 +255,7 @@ export class KeyIndex implements QueueWatcher {
     const { key, offset, checkpoint } = job;
     if (this.#jobs.get(offset) !== job) return;
     key.turn = Math.min(key.turn, turn);
+    if (key.isKeyless) this.#keyless?.released(job);
     if (checkpoint !== null) this.#settle(key, offset, checkpoint);
     else {
       if (this.#queue.waiting.has(offset)) this.#lines.add(key.line, offset);
@@ -237,6 +281,11 @@ export class KeyIndex implements QueueWatcher {
     return () => {
       for (const job of jobs) if (this.#jobs.get(job.offset) === job) this.#settle(job.key, job.offset, checkpoint);
     };
+  }
+
+  /** The rate to which the delivery of a message was charged. */
+  bucketAt(offset: number): LimitShare | null {
+    return this.#jobs.get(offset)?.key.bucket ?? null;
   }
 
   /** Number of a checkpoint's messages that may be delivered again together, in order by key. */
@@ -340,6 +389,9 @@ export class KeyIndex implements QueueWatcher {
     const heldCount = hold === null || hold === 'order' ? 0 : key.line.length;
     this.#heldCount += heldCount - key.heldCount;
     key.heldCount = heldCount;
+    if (key.counts.resting > 0 || key.hasTooManyRetries) this.#stopped.add(key);
+    else if (this.#stopped.size > 0) this.#stopped.delete(key);
+    if (key.isKeyless) this.#keyless?.changed(this.#queue, this, key);
     if (key.size === 0) {
       // With a new bucket, the key could send its next message early.
       const keptMs = key.bucket?.emptyInMs(nowMs) ?? 0;

@@ -82,8 +82,13 @@ export class Key {
 
   /** Each retry has a checkpoint. Without this bound, one failing key could use up those of its group. */
   get hasTooManyRetries(): boolean {
-    const { retrying, postponed, resting, due } = this.counts;
-    return !this.isKeyless && retrying + postponed + resting + due >= StateLimits.maxKeyRetries;
+    const { retrying, resting, due } = this.counts;
+    return !this.isKeyless && (retrying + resting + due >= StateLimits.maxKeyRetries || this.hasTooManyPostponed);
+  }
+
+  /** Postponed jobs have checkpoints, too. They are no sign of a fault, so a key may have more of them. */
+  get hasTooManyPostponed(): boolean {
+    return this.counts.postponed >= StateLimits.maxKeyPostponed;
   }
 
   /** For order by key: whether nothing that is unfinished precedes the head of the line, except jobs that are finishing. */

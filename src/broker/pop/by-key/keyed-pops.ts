@@ -16,6 +16,9 @@
  *     chooses      the oldest messages of one queue        by turns, among all queues (turns.ts)
  *     retries      as for any pop                          from the front of their key's line, with `popRescueSome`
  *
+ * A fair group without limits for keys skips these steps while it has nothing to choose. A parked pop then takes the jobs in the write group
+ * of their sends, and the index learns their keys from its answer (followTakes()).
+ *
  * ## Invariants
  *
  *  - Apply knows no keys. It only checks that picked messages still wait, and a reset makes that false.
@@ -32,7 +35,9 @@ import type { BrokerContext } from '../../context.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { QueueState } from '../../topics/state.ts';
-import { NO_IDS, type PopQueue } from '../pop-queue.ts';
+import type { Done } from '../outcome.ts';
+import type { Take } from '../plans.ts';
+import { NO_IDS, type PopQueue, placeOf } from '../pop-queue.ts';
 import { type Choice, KeyChoice, plainChoice } from './choice.ts';
 import { NO_KEY } from './key.ts';
 import { keyHashesOf, readForKeys } from './key-hashes.ts';
@@ -43,6 +48,8 @@ import type { WaitingRoom } from './waiting-room.ts';
 
 /** Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room for few keys. */
 const READ_MESSAGES = { min: 64, max: 4_096 } as const;
+/** Removed jobs that one look passes. Apply takes a step for each. */
+const MAX_PASSED_REMOVED = 4_096;
 const ANY_JOB = { skipped: NO_IDS, onlyRetries: false } as const;
 
 /** `pick`: waiting messages can be delivered. `prepare`: KeyedPops.prepare() may find some. */
@@ -108,7 +115,7 @@ export class KeyedPops {
   }
 
   async #prepare(source: Source, request: ServedRequest): Promise<void> {
-    const { leadership, replica, scheduler } = this.#context;
+    const { leadership, replica, scheduler, state } = this.#context;
     const { group, queue, from } = source;
     const before = this.#popped(source);
     const isTrimmed = hasTrimmed(queue, before);
@@ -117,7 +124,8 @@ export class KeyedPops {
     if (isTrimmed || KeyIndex.of(before)?.hasUnread !== true) {
       // Order by key looks twice as far each time, so it passes a flood in a few entries.
       const wanted = request.perKey === undefined ? Math.max(MAX_POP_MESSAGES, before?.waiting.size ?? 0) : Number.POSITIVE_INFINITY;
-      const count = isTrimmed ? 0 : Math.min(wanted, queue.nextOffset - from);
+      const removed = state.pop.removed.of(placeOf(group, queue))?.lowest(MAX_PASSED_REMOVED + 1, undefined, from);
+      const count = isTrimmed ? 0 : Math.min(wanted, (removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset) - from);
       await this.#commands.commit({ type: 'popLook', group, topicId: queue.topic.id, queueId: queue.queueId, from, count });
     }
     if (scheduler.shouldYield()) await scheduler.pause('request');
@@ -168,6 +176,27 @@ export class KeyedPops {
   /** For a fair group. Call it in the turn in which the bids were made. */
   takeTurns(group: string, bids: readonly Bid[], maxMessages: number, maxQueues: number): KeyChoice[] {
     return takeTurns(bids, maxMessages, maxQueues, ({ queue, index }) => new KeyChoice(queue, index, () => this.#popped({ group, queue })));
+  }
+
+  /**
+   * Keeps the indexes of a fair group across takes that are about to be proposed. Otherwise each take would cost a read of the keys of all
+   * jobs in progress. Keys that the answer lacks are read as usual.
+   * @returns the function that ends the attempt in place of `done`
+   */
+  followTakes(group: string, takes: readonly Take[], done: Done): Done {
+    for (const { queue, from, count } of takes) {
+      const index = KeyIndex.of(this.#popped({ group, queue }));
+      if (index !== null) index.expectsTakesTo = from + count;
+    }
+    return (outcome) => {
+      for (const { queue, messages, read } of outcome.kind === 'deliver' ? outcome.parts : []) {
+        const index = KeyIndex.of(this.#popped({ group, queue }));
+        const hashOf = keyHashesOf(read);
+        for (let offset = messages.baseOffset; offset < messages.baseOffset + messages.count; offset++)
+          index?.learnTaken(offset, hashOf(offset));
+      }
+      done(outcome);
+    };
   }
 
   #popped({ group, queue }: Omit<Source, 'from'>): PopQueue | undefined {

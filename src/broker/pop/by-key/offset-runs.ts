@@ -14,6 +14,10 @@ export class OffsetRuns {
     return this.#size;
   }
 
+  get runCount(): number {
+    return this.#rows.size;
+  }
+
   /** Infinity if the set is empty. */
   get first(): number {
     return this.#size === 0 ? NONE : this.firstFrom(0);
@@ -27,6 +31,11 @@ export class OffsetRuns {
   /** The first one at or after an offset; Infinity if there is none. */
   firstFrom(offset: number): number {
     return Math.max(offset, this.#rows.get(this.#rows.keyFrom(offset + 1), START) ?? NONE);
+  }
+
+  /** The first offset from this one on that is not in the set. */
+  firstMissing(offset: number): number {
+    return this.has(offset) ? this.#rows.keyFrom(offset + 1) : offset;
   }
 
   has(offset: number): boolean {

@@ -10,6 +10,10 @@ export interface ServedRequest extends PopRequest {
 /** Whether the pop is served from the index of keys (keyed-pops.ts). */
 export const isKeyed = ({ byKey, perKey }: ServedRequest): boolean => byKey !== undefined || perKey !== undefined;
 
+/** Whether a job may have to wait because another one of its key has started. */
+export const isLimitedByKey = ({ byKey, perKey }: ServedRequest): boolean =>
+  byKey !== undefined || (perKey !== undefined && (perKey.concurrency > 0 || perKey.messages > 0));
+
 /**
  * A pop with the order in which it is served. The result has `byKey` if that order is by key; then it is not `ordered`, and `maxMessages`
  * counts as for any other pop.

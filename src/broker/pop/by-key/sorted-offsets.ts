@@ -48,5 +48,5 @@ export class SortedOffsets {
   }
 }
 
-/** Without the functions that change the set. */
-export type ReadonlyOffsets = Pick<SortedOffsets, 'size' | 'first' | 'all' | 'has' | 'countBelow'>;
+/** Any set of offsets, without the functions that change it. */
+export type ReadonlyOffsets = Pick<SortedOffsets, 'size' | 'has' | 'countBelow'>;

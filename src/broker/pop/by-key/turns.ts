@@ -2,7 +2,7 @@ import { SortedList } from '../../../base/sorted-list.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { KeyChoice } from './choice.ts';
 import type { Job, Key } from './key.ts';
-import type { JobFilter, KeyIndex, Offer } from './key-index.ts';
+import { byOffer, type JobFilter, type KeyIndex, type Offer } from './key-index.ts';
 
 /** Jobs that a pop may pass over. It bounds the work that leads to no delivery. */
 const MAX_PASSED = 32;
@@ -15,7 +15,7 @@ export interface Bid {
   readonly offer: Offer;
 }
 
-export const byTurn = ({ offer: a }: Bid, { offer: b }: Bid): number => a.inProgress - b.inProgress || a.turn - b.turn;
+export const byTurn = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a, b);
 
 /**
  * Shares out the places of one pop: each goes to the key that then has the fewest jobs in progress, in whichever queue.
@@ -37,6 +37,13 @@ export function takeTurns(bids: readonly Bid[], places: number, maxQueues: numbe
   let level = 0;
   for (let bid = open.first; bid !== undefined && taken < places; bid = open.first) {
     const { queue, index, filter, offer } = bid;
+    // The jobs without a key may have got a place in another queue since this offer.
+    const fresh = offer.key.isKeyless && taken > 0 ? index.offer(filter) : offer;
+    if (fresh === null || byOffer(fresh, offer) !== 0) {
+      open.delete(bid);
+      if (fresh !== null) open.add({ ...bid, offer: fresh });
+      continue;
+    }
     const isDue = taken + passed.length < places && passed.length < MAX_PASSED;
     if (isDue) level = offer.inProgress;
     else if (offer.inProgress > level) break;

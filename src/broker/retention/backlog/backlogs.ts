@@ -5,9 +5,9 @@
  *  - Nothing is stored for a backlog. This file derives it from offsets and popped messages.
  *  - Apply enforces the promise: it refuses a trim that would pass a kept backlog, and counts the messages that a trim drops
  *    (`../log-trims.ts`, `drops.ts`). So the leader may plan from a state that has changed since.
- *  - The leader copies a small backlog to the log's head before it trims (`copy-costs.ts`, `../relocation`). The copies are retained
- *    units, as those of an extended retention are.
- *  - A large backlog pins the log. `watch.ts` names it, and `../disk-guard.ts` refuses sends when the disks are full.
+ *  - The leader copies a backlog to the log's head before it trims, a large one in steps (`copy-costs.ts`, `../plan.ts`, `../relocation`).
+ *    The copies are retained units, as those of an extended retention are.
+ *  - A backlog that takes most of the log pins it. `watch.ts` names it, and `../disk-guard.ts` refuses sends when the disks are full.
  */
 
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../base/task.ts';
@@ -106,11 +106,15 @@ export class Backlogs {
     const { pop, retries } = this.#state;
     if (queue.topic.name === dlqTopicOf(group)) return end - from - retries.countReplayed(group, from, end);
     // Removed jobs before the cursor are acknowledged already.
-    const removed = pop.removed.between(placeOf(group, queue), Math.max(from, popped?.cursor ?? 0), end);
-    if (popped !== null) return end - from - (popped.doneAhead(from) - popped.doneAhead(end)) - removed.length;
+    const removed = pop.removed.countBetween(placeOf(group, queue), Math.max(from, popped?.cursor ?? 0), end);
+    if (popped !== null) return end - from - (popped.doneAhead(from) - popped.doneAhead(end)) - removed;
     const key = queueKey(queue.topic.id, queue.queueId);
-    const onlyRemoved = removed.filter((offset) => !retries.isSentBack(group, key, offset));
-    return end - from - retries.countSentBack(group, key, from, end) - onlyRemoved.length;
+    const sentBack = retries.countSentBack(group, key, from, end);
+    const twice =
+      sentBack === 0
+        ? []
+        : pop.removed.between(placeOf(group, queue), from, end).filter((offset) => retries.isSentBack(group, key, offset));
+    return end - from - sentBack - removed + twice.length;
   }
 
   of(group: GroupState): Backlog[] {
@@ -166,9 +170,8 @@ export class Backlogs {
     const pops = this.#state.pop.queue(name, queue.topic.id, queue.queueId);
     const popped = pops?.isPopping() === true ? pops : null;
     // A queue without an offset was added while the group was away, and is read from its first message.
-    let from = Math.max(queue.minOffset, popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0);
-    const removed = this.#state.pop.removed.of(placeOf(name, queue));
-    while (removed?.has(from) === true) from++;
+    const done = Math.max(queue.minOffset, popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0);
+    const from = this.#state.pop.removed.of(placeOf(name, queue))?.firstMissing(done) ?? done;
     return from < queue.nextOffset ? { group: name, queue, from, isKept, popped } : null;
   }
 
@@ -176,7 +179,8 @@ export class Backlogs {
   #deadLetters(queue: QueueState, moment: Moment, old: Offsets): Backlog | null {
     const { topic, retained, minOffset, nextOffset } = queue;
     const group = topic.name.slice(DLQ_TOPIC_PREFIX.length);
-    const firstYoungCopy = retained?.begin === minOffset ? (retained.offsetAtTime(this.#oldestLetterMs(moment)) ?? retained.end) : 0;
+    const firstYoungCopy =
+      retained?.begin === minOffset ? (retained.unitAtTime(this.#oldestLetterMs(moment))?.baseOffset ?? retained.end) : 0;
     const from = Math.max(minOffset, firstYoungCopy, old.get(topic.id)?.[0] ?? 0);
     return from < nextOffset && this.#isKept(group, topic) ? { group, queue, from, isKept: true, popped: null } : null;
   }

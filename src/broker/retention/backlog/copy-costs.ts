@@ -1,10 +1,13 @@
 import { UnitBatch } from '../../../log/indexes/consume-queue-types.ts';
+import { isDlqTopic } from '../../../protocol/names.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { WaitingReferences, WaitingUnit } from '../../delay/waiting-references.ts';
 import { StateLimits } from '../../limits.ts';
 import { REFERENCE_BYTES } from '../../references/delivery.ts';
 import { type QueueState, queueIdOf, type TopicState, topicIdOf } from '../../topics/state.ts';
-import { MAX_COPIED_SHARE, type Reach } from '../plan.ts';
+import type { RetainedUnit } from '../extended/retained-unit.ts';
+import { BATCHES_PER_RUN, runSpanMs } from '../extended/runs.ts';
+import { COPIED_SHARES, type Reach } from '../plan.ts';
 import { offsetsOf } from '../state.ts';
 import type { KeptOffsets } from './backlogs.ts';
 
@@ -17,13 +20,17 @@ interface Cost {
   bytes: number;
   /** Stored in the state. */
   units: number;
+  /** Those that are copied for the first time. */
+  batches?: number;
 }
 
 export interface Survey {
-  /** Ascending. They end where the copies would not fit on the disks or into the state. */
+  /** Ascending. They end where the copies could pay for no trim, or would not fit into the state. */
   readonly reaches: readonly Reach[];
-  /** For each topic, the share of that room which its backlog takes. */
+  /** For each topic, the share of that maximum which its backlog takes. */
   readonly shares: ReadonlyMap<TopicState, number>;
+  /** Batches that have no copy yet, and so no reference. */
+  readonly batches: number;
 }
 
 /** Finds out, at the leader, what it costs to copy the kept backlogs out of the oldest segments. It reads indexes, and no bodies. */
@@ -31,8 +38,9 @@ export class CopyCosts {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
   /** The cost of a range of offsets never changes, and a backlog that pins the log is surveyed at each check. */
-  readonly #ranges = new Map<string, Cost>();
-  /** The log's start at the last survey. After a trim, the remembered ranges are of no use. */
+  #ranges = new Map<string, Cost>();
+  /** Those from before the last trim. What no survey has needed since then is forgotten with the next one. */
+  #olderRanges = new Map<string, Cost>();
   #startPosition = 0;
 
   constructor(context: BrokerContext, references: WaitingReferences) {
@@ -45,25 +53,24 @@ export class CopyCosts {
     return replica.diskBytes(state.startPosition(), position);
   }
 
-  /** @param roomBytes space for copies on the disks */
-  async survey(kept: KeptOffsets, upTo: number, roomBytes: number): Promise<Survey> {
+  async survey(kept: KeptOffsets, upTo: number): Promise<Survey> {
     const { scheduler, state } = this.#context;
-    const maxBytes = Math.max(1, Math.min(roomBytes, MAX_COPIED_SHARE * this.#bytesBefore(upTo)));
+    const maxBytes = Math.max(1, COPIED_SHARES.short * this.#bytesBefore(upTo));
     const [reaches, shares, total] = [[] as Reach[], new Map<TopicState, number>(), { bytes: 0, units: 0 }];
+    const survey = { reaches, shares, batches: 0 };
     /** @returns whether all copies so far fit */
-    const add = ({ topic }: QueueState, { bytes, units }: Cost): boolean => {
+    const add = ({ topic }: QueueState, { bytes, units, batches = 0 }: Cost): boolean => {
       shares.set(topic, (shares.get(topic) ?? 0) + Math.max(bytes / maxBytes, units / StateLimits.maxRetainedUnits));
       total.bytes += bytes;
       total.units += units;
+      survey.batches += batches;
       return total.bytes <= maxBytes && (units === 0 || total.units <= StateLimits.maxRetainedUnits);
     };
     const copies = await this.#copiesBySegment(kept, (queue, units) => add(queue, { bytes: 0, units }));
     const surveyed = new Map<QueueState, number>();
     let base = state.startPosition();
-    if (base !== this.#startPosition) this.#ranges.clear();
-    this.#startPosition = base;
     for (const start of state.segments.starts.filter(({ position }) => position <= upTo)) {
-      for (const [queue, bytes] of copies.get(base) ?? []) if (!add(queue, { bytes, units: 0 })) return { reaches, shares };
+      for (const [queue, bytes] of copies.get(base) ?? []) if (!add(queue, { bytes, units: 0 })) return survey;
       const ends = offsetsOf(start);
       for (let i = 0; i < ends.length; i += 2) {
         if (scheduler.shouldYield(1)) await scheduler.pause('background');
@@ -73,13 +80,13 @@ export class CopyCosts {
         const from = surveyed.get(queue) ?? firstUncopied(queue, kept.get(queue) as number);
         if (from >= end) continue;
         surveyed.set(queue, end);
-        if (!add(queue, await this.#ofRange(queue, from, end))) return { reaches, shares };
+        if (!add(queue, await this.#ofRange(queue, from, end))) return survey;
       }
       base = start.position;
       reaches.push({ position: base, freedBytes: this.#bytesBefore(base), copyBytes: total.bytes, units: total.units });
       if (scheduler.shouldYield()) await scheduler.pause('background');
     }
-    return { reaches, shares };
+    return survey;
   }
 
   /** @returns by the place at which their span begins, then by queue: the bytes of earlier copies that are still needed */
@@ -93,10 +100,11 @@ export class CopyCosts {
       if (scheduler.shouldYield(1)) await scheduler.pause('background');
       const units = queue.retained?.unitsFrom(from) ?? [];
       if (units.length > 0) count(queue, units.length);
-      for (const [at, { position, sizeBytes }] of units.entries()) {
+      for (const [at, unit] of units.entries()) {
+        const [{ position, sizeBytes }, before] = [unit, units[at - 1]];
         const base = state.segments.placeOf(position);
         const queues = bySegment.get(base) ?? new Map<QueueState, number>();
-        const bytes = REFERENCE_BYTES + (units[at - 1]?.position === position ? 0 : sizeBytes);
+        const bytes = referenceBytesOf(queue, unit, before) + (before?.position === position ? 0 : sizeBytes);
         bySegment.set(base, queues.set(queue, (queues.get(queue) ?? 0) + bytes));
         if (scheduler.shouldYield(1)) await scheduler.pause('background');
       }
@@ -106,11 +114,15 @@ export class CopyCosts {
 
   /** Stops counting when the state has no room for the units. */
   async #ofRange(queue: QueueState, from: number, to: number): Promise<Cost> {
-    const { scheduler } = this.#context;
-    const name = `${queue.topic.id} ${queue.queueId} ${from} ${to}`;
-    const known = this.#ranges.get(name);
-    if (known !== undefined) return known;
-    const cost = { bytes: 0, units: 0 };
+    const { scheduler, state } = this.#context;
+    const spanMs = runSpanMs(queue.topic.name, state.retentions.of(queue.topic) !== undefined, state.featureLevel);
+    const name = `${queue.topic.id} ${queue.queueId} ${from} ${to} ${spanMs}`;
+    if (this.#startPosition !== state.startPosition())
+      [this.#startPosition, this.#olderRanges, this.#ranges] = [state.startPosition(), this.#ranges, new Map()];
+    const known = this.#ranges.get(name) ?? this.#olderRanges.get(name);
+    if (known !== undefined) return this.#remember(name, known);
+    const cost = { bytes: 0, units: 0, batches: 0 };
+    let run = { batches: 0, endMs: 0 };
     const read = new UnitBatch(Math.min(UNITS_PER_READ, to - from));
     for (let offset = from; offset < to && cost.units <= StateLimits.maxRetainedUnits; ) {
       const length = await queue.index.readUnits(offset, read.capacity, read);
@@ -121,17 +133,35 @@ export class CopyCosts {
         if (sizeBytes === REFERENCE_BYTES) referring.push({ position, sizeBytes, count, tagBloom: read.tagBloom[i] as number });
         else cost.bytes += sizeBytes;
         cost.bytes += REFERENCE_BYTES;
-        cost.units++;
+        cost.batches++;
+        const logTimeMs = read.logTimeMs[i] as number;
+        if (++run.batches > BATCHES_PER_RUN || logTimeMs >= run.endMs) {
+          cost.units++;
+          run = { batches: 1, endMs: logTimeMs + spanMs };
+        }
         offset = (read.baseOffset[i] as number) + count;
       }
-      const batches = new Map((await this.#references.of(referring)).map(({ position, sizeBytes }) => [position, sizeBytes]));
+      const references = await this.#references.of(referring);
+      for (const { storedReason } of references) cost.bytes += storedReason?.sizeBytes ?? 0;
+      const batches = new Map(references.map(({ position, sizeBytes }) => [position, sizeBytes]));
       for (const sizeBytes of batches.values()) cost.bytes += sizeBytes;
       if (scheduler.shouldYield(length)) await scheduler.pause('background');
     }
-    if (this.#ranges.size >= MAX_REMEMBERED_RANGES) this.#ranges.clear();
+    return this.#remember(name, cost);
+  }
+
+  #remember(name: string, cost: Cost): Cost {
+    if (this.#ranges.size >= MAX_REMEMBERED_RANGES && !this.#ranges.has(name)) this.#ranges.clear();
     this.#ranges.set(name, cost);
     return cost;
   }
+}
+
+/** Dead letters are copied with their reasons, so the first run of an entry counts all of that entry. */
+function referenceBytesOf({ topic }: QueueState, { count, run }: RetainedUnit, before: RetainedUnit | undefined): number {
+  if (run === undefined) return REFERENCE_BYTES;
+  const isFirstOfLetters = isDlqTopic(topic.name) && run.position !== before?.run?.position;
+  return isFirstOfLetters ? run.sizeBytes : Math.min(run.sizeBytes, count * REFERENCE_BYTES);
 }
 
 /** Where the copying of a backlog continues. If a group has moved back before the copies of a trim that failed, it begins again. */

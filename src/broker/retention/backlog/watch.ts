@@ -145,15 +145,15 @@ export class BacklogWatch implements Deadline, Lifecycle {
     return borders;
   }
 
-  /** Backlogs pin the log if they are too large to be copied out of its older half. */
+  /** Backlogs pin the log if they take too much of it to be copied, or are the largest part of what does. Those in its older half count. */
   async #pinning(kept: KeptOffsets): Promise<Borders> {
-    const { scheduler, state } = this.#context;
+    const { observations, scheduler, state } = this.#context;
     const { starts } = state.segments;
     const borders = new Map<QueueState, number>();
-    const middle = starts[starts.length >> 1]?.position;
+    const [middle, last] = [starts[starts.length >> 1]?.position, starts.at(-1)?.position ?? 0];
     if (middle === undefined || kept.size === 0 || this.#disks.usedPercent < DISK_THRESHOLDS.reporting) return borders;
-    const { reaches, shares } = await this.#costs.survey(kept, middle, this.#disks.roomBytes);
-    if (reaches.at(-1)?.position === middle) return borders;
+    const { reaches, shares } = await this.#costs.survey(kept, last);
+    if (reaches.at(-1)?.position === last && observations.retentionWait?.reason !== 'backlog') return borders;
     const ends = await scheduler.run(state.segments.offsetsAt(middle, scheduler), { priority: 'background' });
     const largest = [...shares.values()].reduce((a, b) => Math.max(a, b), 0);
     for (const [topic, share] of shares) {

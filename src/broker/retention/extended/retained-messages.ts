@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.ts';
 import { sortedInSteps } from '../../../base/sorted.ts';
 import type { Budget, Task } from '../../../base/task.ts';
+import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { dlqTopicOf } from '../../../protocol/names.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
@@ -17,8 +18,9 @@ import type { Backlogs } from '../backlog/backlogs.ts';
 import { type Drops, Losses } from '../backlog/drops.ts';
 import type { RETAIN_COMMANDS, TrimReason } from '../commands.ts';
 import type { Segments } from '../state.ts';
-import { RetainedQueue, type RetainedUnit } from './retained-queue.ts';
+import { RETAINED_COLUMNS, RetainedQueue } from './retained-queue.ts';
 import { type LogTrim, type RetainedTrim, retainedAfter } from './retained-trim.ts';
+import { joined, RunReader, runSpanMs, unitsOf } from './runs.ts';
 import type { ExtendedRetentions } from './state.ts';
 
 /** The parts of the state machine that the table uses. */
@@ -27,7 +29,8 @@ export interface RetainedMessagesPorts {
   readonly retentions: ExtendedRetentions;
   readonly backlogs: Backlogs;
   readonly drops: Drops;
-  readonly segments: Pick<Segments, 'startPosition'>;
+  readonly segments: Pick<Segments, 'startPosition' | 'baseOf'>;
+  featureLevel(): number;
   /** Indexes the reference, so that the message that it delivers can be found by its id. @param position of the reference */
   indexReference(reference: DeliveryReference, position: number, logTimeMs: number): void;
 }
@@ -43,6 +46,7 @@ const COPYING_FACTOR = 2;
 export class RetainedMessages implements LargeStateTable, CommandHandler<typeof RETAIN_COMMANDS> {
   readonly name = 'kept';
   readonly level = FEATURE_LEVELS.v5;
+  readonly runs = new RunReader();
   readonly #ports: RetainedMessagesPorts;
   /** Queues with retained messages, by queueKey. */
   #queues = new Map<number, QueueState>();
@@ -109,8 +113,11 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     if (queue === undefined) return refused('QUEUE_NOT_FOUND');
     if (placed.references.length === 0 || logTimesMs.length !== placed.references.length || from + count > queue.nextOffset)
       return refused('BAD_REQUEST');
-    if (this.#size + placed.references.length > COPYING_FACTOR * StateLimits.maxRetainedUnits) return refused('TOO_MANY');
-    const { retentions, segments } = this.#ports;
+    const { retentions, segments, featureLevel } = this.#ports;
+    const spanMs = command.type === 'keep' ? 0 : runSpanMs(queue.topic.name, retentions.of(queue.topic) !== undefined, featureLevel());
+    const run = { position: entry.position, sizeBytes: ENTRY_HEADER_BYTES + entry.body.length };
+    const units = joined(unitsOf(from, logTimesMs, placed), run, spanMs, (position) => segments.baseOf(position));
+    if (this.#size + units.length > COPYING_FACTOR * StateLimits.maxRetainedUnits) return refused('TOO_MANY');
     const begin = command.type === 'keep' ? (queue.retained?.begin ?? queue.logMinOffset) : queue.minOffset;
     // The proposal came from a late leader: the messages were dropped meanwhile, or the log was trimmed after their copies.
     const late = from < begin || placed.references.some(({ position }) => position < segments.startPosition);
@@ -118,24 +125,9 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     // A gap means that the earlier copies are consumed, or that the quota has no room for them: the trim would drop them anyway.
     const continued = queue.retained !== null && from >= queue.retained.begin && from <= queue.retained.end ? queue.retained : null;
     if (continued === null && command.type === 'retain' && !this.#giveUpCopies(queue, command, entry)) return refused('FENCED');
-    let baseOffset = from;
-    const units = placed.references.map((reference, i): RetainedUnit => {
-      const referencePosition = placed.referencePosition(i);
-      const { position, sizeBytes, tagBloom } = reference;
-      const unit = {
-        baseOffset,
-        count: reference.count,
-        referencePosition,
-        position,
-        sizeBytes,
-        tagBloom,
-        logTimeMs: logTimesMs[i] as number,
-      };
-      baseOffset += reference.count;
-      this.#ports.indexReference(reference, referencePosition, entry.logTimeMs);
-      return unit;
-    });
-    const retained = continued ?? new RetainedQueue();
+    for (const [i, reference] of placed.references.entries())
+      this.#ports.indexReference(reference, placed.referencePosition(i), entry.logTimeMs);
+    const retained = continued ?? new RetainedQueue(this.runs);
     this.#size -= queue.retained?.units.length ?? 0;
     retained.put(units);
     this.#size += retained.units.length;
@@ -163,6 +155,8 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
 
   /** Applies a result of after(). */
   trim({ queues, size, rests }: RetainedTrim): void {
+    // Some of the entries are gone.
+    this.runs.clear();
     for (const [queue, rest] of rests) queue.retained = rest;
     this.#queues = queues;
     this.#size = size;
@@ -178,6 +172,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   clear(): void {
     for (const queue of this.#queues.values()) queue.retained = null;
     this.#queues.clear();
+    this.runs.clear();
     this.#size = 0;
   }
 
@@ -185,25 +180,20 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     const rows: CapturedTable[] = [];
     for (const key of yield* sortedInSteps(this.#queues.keys(), budget)) {
       const { retained } = this.#queues.get(key) as QueueState;
-      const units = CapturedTable.ofBytes(yield* (retained as RetainedQueue).pack(budget));
-      rows.push(
-        new CapturedTable((out) => {
-          out.list(2);
-          out.value(key);
-          return units.write(out);
-        }),
-      );
+      const { bytes, columns } = yield* (retained as RetainedQueue).pack(budget);
+      const row = [CapturedTable.of(key), CapturedTable.ofBytes(bytes)];
+      rows.push(CapturedTable.ofList(columns === RETAINED_COLUMNS.plain ? row : [...row, CapturedTable.of(columns)]));
       if (budget.shouldYield()) yield;
     }
     return CapturedTable.ofList(rows);
   }
 
   unpack(packed: unknown): void {
-    for (const [key, bytes] of packed as [number, Uint8Array][]) {
+    for (const [key, bytes, columns] of packed as [number, Uint8Array, number?][]) {
       const queue = this.#ports.topics.queue(topicIdOf(key), queueIdOf(key));
       assert(queue !== undefined, 'what is kept is of a topic that is there');
-      queue.retained ??= new RetainedQueue();
-      this.#size += queue.retained.unpack(bytes);
+      queue.retained ??= new RetainedQueue(this.runs);
+      this.#size += queue.retained.unpack(bytes, columns);
       this.#queues.set(key, queue);
     }
   }

@@ -4,7 +4,8 @@ import type { LongerRetention } from '../../../protocol/operations/retentions.ts
 import { StateLimits } from '../../limits.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { KeptOffsets } from '../backlog/backlogs.ts';
-import type { RetainedQueue, RetainedUnit } from './retained-queue.ts';
+import type { RetainedQueue } from './retained-queue.ts';
+import type { RetainedUnit } from './retained-unit.ts';
 import type { ExtendedRetentions } from './state.ts';
 
 /** A trim of the log, as far as it affects retained messages. */

@@ -5,15 +5,14 @@ import type { LongerRetention } from '../../../protocol/operations/retentions.ts
 import type { BrokerContext } from '../../context.ts';
 import type { WaitingReferences, WaitingUnit } from '../../delay/waiting-references.ts';
 import { StateLimits } from '../../limits.ts';
-import { type DeliveryReference, REFERENCE_BYTES } from '../../references/delivery.ts';
+import type { DeliveryReference } from '../../references/delivery.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { KeptOffsets } from '../backlog/backlogs.ts';
 import { firstUncopied } from '../backlog/copy-costs.ts';
-import type { RetainedUnit } from './retained-queue.ts';
+import { endOf, type RetainedUnit } from './retained-unit.ts';
+import { BATCHES_PER_RUN } from './runs.ts';
 
 const UNITS_PER_READ = 4_096;
-/** Maximum number of units in one entry. */
-const UNITS_PER_ROUND = 1_024;
 /** Precision with which the messages that fit into a quota are chosen. The state drops the excess at the trim. */
 const BUCKET_MS = 10_000;
 
@@ -44,6 +43,18 @@ export interface RetentionRound {
 type QueueRange = Omit<QueuePlan, 'again'>;
 
 type Unit = WaitingUnit & Pick<RetainedUnit, 'baseOffset' | 'logTimeMs'>;
+
+/** Reads units as ConsumeQueue.readUnits() does. */
+type UnitSource = (from: number, maxUnits: number, into: UnitBatch) => number | Promise<number>;
+
+const inLog =
+  ({ index }: QueueState): UnitSource =>
+  (from, maxUnits, into) =>
+    index.readUnits(from, maxUnits, into);
+const inCopies =
+  (queue: QueueState): UnitSource =>
+  (from, maxUnits, into) =>
+    queue.retained?.readUnits(from, Number.POSITIVE_INFINITY, maxUnits, into) ?? 0;
 
 interface Bucket {
   bytes: number;
@@ -154,14 +165,14 @@ export class RetentionPlanner {
         if (logTimeMs >= oldestMs) quota.add(logTimeMs, sizeBytes, copy < position);
       }
       for (let offset = from; offset < to; ) {
-        const read = await this.#read(queue, offset, to, UNITS_PER_READ);
+        const read = await this.#read(inLog(queue), offset, to, UNITS_PER_READ);
         if (read.length === 0) break;
         const young = read.filter(({ logTimeMs }) => logTimeMs >= oldestMs);
         const references = await this.#references.of(young);
         references.forEach(({ sizeBytes }, i) => {
           quota.add((young[i] as Unit).logTimeMs, sizeBytes, true);
         });
-        offset = endOf(read);
+        offset = endOf(read.at(-1) as Unit);
       }
     }
     const { sinceMs, units, copyBytes } = await scheduler.run(quota.choose(maxBytes, maxUnits, scheduler), { priority: 'background' });
@@ -182,63 +193,53 @@ export class RetentionPlanner {
   /** The rounds of a plan, in the order of offsets: those of a queue must be proposed one after the other. */
   async *rounds({ queues }: RetentionPlan): AsyncGenerator<RetentionRound> {
     for (const { queue, again, from, to } of queues) {
-      for (const run of runsOf(again)) yield this.#round(queue, run.map(asReference));
-      for (let offset = from; offset < to; ) {
-        const units = await this.#read(queue, offset, to, UNITS_PER_ROUND);
-        if (units.length === 0) break;
-        yield this.#round(queue, units);
-        offset = endOf(units);
-      }
+      for (const range of rangesOf(again)) yield* this.#rounds(queue, inCopies(queue), range.from, range.to);
+      yield* this.#rounds(queue, inLog(queue), from, to);
     }
   }
 
-  async #round(queue: QueueState, units: readonly Unit[]): Promise<RetentionRound> {
-    const references = await this.#references.of(units);
-    return { queue, from: (units[0] as Unit).baseOffset, references, logTimesMs: units.map(({ logTimeMs }) => logTimeMs) };
+  async *#rounds(queue: QueueState, source: UnitSource, from: number, to: number): AsyncGenerator<RetentionRound> {
+    for (let offset = from; offset < to; ) {
+      const units = await this.#read(source, offset, to, BATCHES_PER_RUN);
+      if (units.length === 0) return;
+      const references = await this.#references.of(units);
+      yield { queue, from: (units[0] as Unit).baseOffset, references, logTimesMs: units.map(({ logTimeMs }) => logTimeMs) };
+      offset = endOf(units.at(-1) as Unit);
+    }
   }
 
-  /** Reads units from one offset up to another. The event loop can run other work first. */
-  async #read(queue: QueueState, from: number, to: number, maxUnits: number): Promise<Unit[]> {
+  /** Reads consecutive units from one offset up to another. The event loop can run other work first. */
+  async #read(source: UnitSource, from: number, to: number, maxUnits: number): Promise<Unit[]> {
     await this.#context.scheduler.pause('background');
-    const length = await queue.index.readUnits(from, maxUnits, this.#units);
+    const read = this.#units;
     const units: Unit[] = [];
-    for (let i = 0; i < length && (this.#units.baseOffset[i] as number) < to; i++) {
-      units.push({
-        baseOffset: this.#units.baseOffset[i] as number,
-        position: this.#units.position[i] as number,
-        sizeBytes: this.#units.sizeBytes[i] as number,
-        count: this.#units.count[i] as number,
-        tagBloom: this.#units.tagBloom[i] as number,
-        logTimeMs: this.#units.logTimeMs[i] as number,
-      });
+    for (let offset = from; offset < to && units.length < maxUnits; ) {
+      const length = await source(offset, maxUnits - units.length, read);
+      const begin = length === 0 ? to : (read.baseOffset[0] as number);
+      if (begin >= to || (units.length > 0 && begin !== offset)) break;
+      for (let i = 0; i < length && (read.baseOffset[i] as number) < to; i++) {
+        units.push({
+          baseOffset: read.baseOffset[i] as number,
+          position: read.position[i] as number,
+          sizeBytes: read.sizeBytes[i] as number,
+          count: read.count[i] as number,
+          tagBloom: read.tagBloom[i] as number,
+          logTimeMs: read.logTimeMs[i] as number,
+        });
+      }
+      offset = endOf(units.at(-1) as Unit);
     }
     return units;
   }
 }
 
-const endOf = (units: readonly Unit[]): number => {
-  const { baseOffset, count } = units.at(-1) as Unit;
-  return baseOffset + count;
-};
-const asReference = ({ baseOffset, referencePosition, count, tagBloom, logTimeMs }: RetainedUnit): Unit => ({
-  baseOffset,
-  position: referencePosition,
-  sizeBytes: REFERENCE_BYTES,
-  count,
-  tagBloom,
-  logTimeMs,
-});
-
-/** Splits units into runs without gaps, none longer than a round. */
-function* runsOf(units: readonly RetainedUnit[]): Generator<RetainedUnit[]> {
-  let run: RetainedUnit[] = [];
+/** The offsets of units, as ranges without gaps. */
+function rangesOf(units: readonly RetainedUnit[]): { readonly from: number; readonly to: number }[] {
+  const ranges: { readonly from: number; to: number }[] = [];
   for (const unit of units) {
-    const last = run.at(-1);
-    if (last !== undefined && (last.baseOffset + last.count !== unit.baseOffset || run.length >= UNITS_PER_ROUND)) {
-      yield run;
-      run = [];
-    }
-    run.push(unit);
+    const last = ranges.at(-1);
+    if (last?.to === unit.baseOffset) last.to = endOf(unit);
+    else ranges.push({ from: unit.baseOffset, to: endOf(unit) });
   }
-  if (run.length > 0) yield run;
+  return ranges;
 }

@@ -1,16 +1,22 @@
 import { readU16, readU32, readU53 } from '../../../base/bytes.ts';
-import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
+import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { EntryType } from '../../../replica/types.ts';
 import { type BrokerContext, refusalCode } from '../../context.ts';
 import type { StoredBatch, WaitingReferences } from '../../delay/waiting-references.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import type { DeliveryReference } from '../../references/delivery.ts';
+import { type DeliveryReference, REFERENCE_BYTES } from '../../references/delivery.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 
 /** Maximum size and number of copies in flight: they must not fill the log's pipeline and delay what clients send. */
 const WINDOW_BYTES = 1024 * 1024;
-const WINDOW_ENTRIES = 256;
+export const WINDOW_ENTRIES = 256;
+/** For each copy: its fields in the command, and its part of the padding of a window. */
+const FIELD_BYTES = 32;
+
+/** Space that the copies of so many batches, out of a log of this size, may take beyond what they replace: references and padding. */
+export const growthOf = (batches: number, logBytes: number): number =>
+  batches * (REFERENCE_BYTES + FIELD_BYTES) + (logBytes / WINDOW_BYTES) * BLOCK_BYTES;
 
 export interface Copy {
   readonly position: number;

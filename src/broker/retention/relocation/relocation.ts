@@ -3,12 +3,13 @@ import type { BrokerContext } from '../../context.ts';
 import type { WaitingReferences } from '../../delay/waiting-references.ts';
 import { StateLimits } from '../../limits.ts';
 import type { DeliveryReference } from '../../references/delivery.ts';
+import { LetterReasons } from '../../retries/letter-reasons.ts';
 import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
 import type { HalfMessage } from '../../transactions/half-messages.ts';
 import type { KeptOffsets } from '../backlog/backlogs.ts';
-import { type RetentionPlan, RetentionPlanner } from '../extended/retention-planner.ts';
+import { type RetentionPlan, RetentionPlanner, type RetentionRound } from '../extended/retention-planner.ts';
 import type { Copies, Trim } from '../plan.ts';
-import type { Copier, Copy } from './copier.ts';
+import { type Copier, type Copy, WINDOW_ENTRIES } from './copier.ts';
 import { NeededBatches } from './needed-batches.ts';
 import { type RelocatedUnit, RelocationScan } from './relocation-scan.ts';
 
@@ -38,6 +39,7 @@ export class Relocation {
   readonly #order: Order;
   readonly #scan: RelocationScan;
   readonly #planner: RetentionPlanner;
+  readonly #reasons: LetterReasons;
   /** Batches that references point at: those that the scan finds, and those of references that are applied meanwhile. */
   readonly #names = new NeededBatches();
   #hasBegun = false;
@@ -50,6 +52,7 @@ export class Relocation {
     this.#order = order;
     this.#scan = new RelocationScan(context, references, position, queuesFrom);
     this.#planner = new RetentionPlanner(context, references);
+    this.#reasons = new LetterReasons(context, references.ranges);
     relocated.onRefer = (name, place, sizeBytes) => {
       if (place >= segments.startPosition && place < position) this.#names.add(name, sizeBytes);
     };
@@ -97,10 +100,23 @@ export class Relocation {
     return this.#context.scheduler.run(this.#planner.withBacklogs(plan, kept, position, queuesFrom), { priority: 'background' });
   }
 
+  /** Small rounds share their writes. With a padded write for each of many queues, copies would take far more space than they free. */
   async #retain(plan: RetentionPlan): Promise<void> {
+    const rounds: RetentionRound[] = [];
+    for await (const round of this.#planner.rounds(plan)) {
+      const batches = rounds.reduce((sum, { references }) => sum + references.length, 0);
+      // A queue's round must not follow one that was refused.
+      if (batches >= WINDOW_ENTRIES || round.queue === rounds.at(-1)?.queue) await this.#retainTogether(rounds.splice(0));
+      rounds.push({ ...round, references: await this.#reasons.addTo(round.queue, round.from, round.references) });
+    }
+    await this.#retainTogether(rounds);
+  }
+
+  async #retainTogether(rounds: readonly RetentionRound[]): Promise<void> {
     const { cause, isForced } = this.#order.trim;
-    for await (const { queue, from, references, logTimesMs } of this.#planner.rounds(plan)) {
-      const copies = await this.#copier.copy(references);
+    const copies = await this.#copier.copy(rounds.flatMap(({ references }) => references));
+    const isChecked = this.#context.state.featureLevel >= FEATURE_LEVELS.v9;
+    const commit = ({ queue, from, references, logTimesMs }: RetentionRound): Promise<void> => {
       const place = { topicId: queue.topic.id, queueId: queue.queueId };
       const copied = references.map((reference) => ({
         ...reference,
@@ -108,9 +124,9 @@ export class Relocation {
         position: (copies.get(reference.position) as Copy).position,
       }));
       const fields = { ...place, from, logTimesMs };
-      const isChecked = this.#context.state.featureLevel >= FEATURE_LEVELS.v9;
-      await this.#copier.commit(isChecked ? { type: 'retain', ...fields, cause, isForced } : { type: 'keep', ...fields }, copied);
-    }
+      return this.#copier.commit(isChecked ? { type: 'retain', ...fields, cause, isForced } : { type: 'keep', ...fields }, copied);
+    };
+    await Promise.all(rounds.map(commit));
   }
 
   async #moveHalfMessages(): Promise<void> {

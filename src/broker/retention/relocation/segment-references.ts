@@ -1,6 +1,9 @@
 import type { SegmentBases } from '../state.ts';
 import type { PendingReferences } from './pinned-segments.ts';
 
+/** In place of the base of a lost batch. References to those are not counted. */
+export const NO_SEGMENT = -1;
+
 /** Counts references into the log by segment, so that no trim removes bytes that something pending still needs. */
 export class SegmentReferences implements PendingReferences {
   readonly #segments: SegmentBases;
@@ -26,7 +29,11 @@ export class SegmentReferences implements PendingReferences {
 
   add(position: number): void {
     const base = this.#segments.baseOf(position);
-    this.#counts.set(base, (this.#counts.get(base) ?? 0) + 1);
+    if (base !== NO_SEGMENT) this.#counts.set(base, (this.#counts.get(base) ?? 0) + 1);
+  }
+
+  forget(isGone: (base: number) => boolean): void {
+    for (const base of [...this.#counts.keys()]) if (isGone(base)) this.#counts.delete(base);
   }
 
   referBefore(position: number): boolean {
@@ -37,7 +44,7 @@ export class SegmentReferences implements PendingReferences {
   /** @param released pairs [base, count] @returns whether there are so many references */
   canRelease(released: readonly number[]): boolean {
     for (let i = 0; i < released.length; i += 2) {
-      if (!((released[i + 1] as number) <= (this.#counts.get(released[i] as number) ?? 0))) return false;
+      if (released[i] !== NO_SEGMENT && !((released[i + 1] as number) <= (this.#counts.get(released[i] as number) ?? 0))) return false;
     }
     return true;
   }

@@ -10,6 +10,7 @@ import { CapturedTable } from '../../state/packed-writer.ts';
 import { type CommandHandler, type CommandResult, type LargeStateTable, refused } from '../../state/state-table.ts';
 import type { RELOCATE_COMMANDS } from '../commands.ts';
 import type { Segments } from '../state.ts';
+import { NO_SEGMENT } from './segment-references.ts';
 
 /** The parts of the state machine that the table uses. */
 export interface RelocatedBatchesPorts {
@@ -128,10 +129,20 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     return name === undefined ? undefined : { name, storedMs: this.#places.get(name, STORED_MS) as number };
   }
 
+  /** Whether the batch was removed without a copy (`../lost-start.ts`). Always false below feature level 11. */
+  isLost(name: number): boolean {
+    return this.placeOf(name) < this.#ports.segments.startPosition && this.#ports.featureLevel() >= FEATURE_LEVELS.v11;
+  }
+
+  /** Whether the table has a batch from this removed segment. */
+  hasNamesIn(base: number): boolean {
+    return this.#goneBases.includes(base);
+  }
+
   /** Base of the segment in which a name lies; also of a removed one, as long as the table has a batch from it. */
   baseOf(name: number): number {
     if (name >= this.#ports.segments.startPosition) return this.#ports.segments.baseOf(name);
-    return greatestUpTo(this.#goneBases, name) ?? 0;
+    return this.isLost(name) ? NO_SEGMENT : (greatestUpTo(this.#goneBases, name) ?? 0);
   }
 
   /** Records that a reference, which is being applied, points at a batch. What the leader gathered before is not complete any more. */

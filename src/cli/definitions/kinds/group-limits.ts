@@ -5,9 +5,15 @@ import { Shape } from '../../../client/options/shape.ts';
 import { checkTopicName, checkUserGroupName } from '../../../protocol/names.ts';
 import { controlsOf, listControls } from '../controls.ts';
 import { duration } from '../fields.ts';
-import { invalid, type Kind, needAll } from '../kind.ts';
+import { changedFields, type Existing, invalid, type Kind, needAll } from '../kind.ts';
+import { needNoMembers, needTopic } from '../needs.ts';
 
 type Definition = GroupLimit & { readonly group: string; readonly topic: string };
+
+interface ExistingLimit extends Existing<Definition> {
+  /** Its fairness is from `group fair`, and outlasts a definition that does not name fairness. */
+  readonly keepsFairness: boolean;
+}
 
 const KNOWN = { rate: 'messages and perMs' };
 const PER_KEY = new Shape<KeyLimit>(KEY_LIMIT.name, { ...KEY_LIMIT.fields, perMs: duration }, { known: KNOWN });
@@ -17,7 +23,7 @@ const SHAPE = new Shape<Definition>(
   { required: ['group', 'topic'], known: { ...KNOWN, name: 'group' } },
 );
 
-export const LIMITS_OF_GROUPS: Kind<Definition> = {
+export const LIMITS_OF_GROUPS: Kind<Definition, ExistingLimit> = {
   section: 'groupLimits',
   entry: {
     read(value) {
@@ -26,7 +32,7 @@ export const LIMITS_OF_GROUPS: Kind<Definition> = {
       checkTopicName(topic);
       const stored = storedLimitOf(given);
       if (limitsNothing(stored)) throw invalid('give messages with perMs, concurrency, fair or perKey');
-      return { group, topic, ...groupLimitOf(stored) };
+      return { group, topic, ...groupLimitOf(stored), ...(given.fair === false && { fair: false }) };
     },
   },
   nameOf: ({ group, topic }) => `limit of group ${group} on ${topic}`,
@@ -37,14 +43,26 @@ export const LIMITS_OF_GROUPS: Kind<Definition> = {
     const described = topics.length === 0 ? [] : await target.session.topics().describe(topics);
     // Each broker group that has the topic enforces a share.
     return [...Map.groupBy(shares, this.nameOf).values()].map((all) => {
-      const definition = all[0] as Definition;
+      const { keepsFairness = false, ...definition } = all[0] as (typeof all)[number];
       const places = described.filter(({ topic }) => topic === definition.topic).length;
-      return { definition, isUneven: all.length < places || new Set(all.map((each) => JSON.stringify(each))).size > 1 };
+      const isUneven = all.length < places || new Set(all.map((each) => JSON.stringify(each))).size > 1;
+      const isKept = keepsFairness && (definition.messages ?? definition.concurrency) === undefined;
+      return { definition, isUneven, isKept, keepsFairness };
     });
   },
+  differences(wanted, { definition, keepsFairness }) {
+    const { fair = false, perKey: _, ...amounts } = definition;
+    if (wanted.fair === undefined) return changedFields(wanted, keepsFairness ? amounts : definition);
+    return changedFields(wanted, { ...definition, fair });
+  },
   async put({ group, topic, ...limit }, _existing, target) {
-    const hasTopic = target.defines(`topic ${topic}`) || (await target.session.topics().describe([topic])).length > 0;
-    if (!hasTopic) throw invalid(`neither the file nor the cluster has the topic ${topic}`);
+    const brokerNames = (await needTopic(topic, target))?.brokerNames ?? [];
+    const { concurrency = brokerNames.length } = limit;
+    if (concurrency < brokerNames.length)
+      throw invalid(
+        `each broker group of the topic needs a share, so concurrency must be at least ${brokerNames.length}, not ${concurrency}`,
+      );
+    await needNoMembers(group, brokerNames, target);
     return async () => void needAll(await controlsOf(target).limit(group, topic, limit));
   },
   remove({ definition: { group, topic } }, target) {

@@ -1,15 +1,16 @@
 import { forgetTopic } from '../../../client/admin/backlog-policies.ts';
-import { ADMIN_TIMEOUT_MS, askAll, type GroupPort } from '../../../client/admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS, askAll } from '../../../client/admin/every-group.ts';
+import { asFeatureLevel } from '../../../client/admin/group-controls.ts';
+import { type JobQueueRow, jobQueuesAt } from '../../../client/admin/queue-moves.ts';
 import { newestRecord } from '../../../client/admin/topic-plan.ts';
 import type { QueueNames } from '../../../client/jobs/register-workers.ts';
 import { text, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkTopicName, checkUserGroupName } from '../../../protocol/names.ts';
-import { Op, type ResponseBody } from '../../../protocol/operations.ts';
+import { Op } from '../../../protocol/operations.ts';
 import { registerQueue } from '../../connection/job-queues.ts';
-import { invalid, type Kind, needAll } from '../kind.ts';
-
-type Row = ResponseBody<'jobQueueList'>['queues'][number];
+import { invalid, type Kind, needAll, type Target } from '../kind.ts';
+import { needNoMembers, needTopic } from '../needs.ts';
 
 const SHAPE = new Shape<Partial<QueueNames> & { topic: string }>(
   'job queues',
@@ -17,14 +18,30 @@ const SHAPE = new Shape<Partial<QueueNames> & { topic: string }>(
   { required: ['topic'], known: { name: 'topic', workers: 'group', from: 'consumeFromWhere' } },
 );
 
-async function rowsOf(port: GroupPort, brokerName: string): Promise<Row[]> {
-  let rows: Row[] = [];
-  for (let from: string | undefined = ''; from !== undefined; ) {
-    const { queues, next }: ResponseBody<'jobQueueList'> = (await port.askLeader(brokerName, Op.jobQueueList, { from }, ADMIN_TIMEOUT_MS))
-      .body;
-    [rows, from] = [rows.concat(queues), next];
-  }
-  return rows;
+/** All groups of workers, once for each broker group that knows them. */
+export async function listJobQueues({ session }: Target): Promise<JobQueueRow[]> {
+  const port = session.groups();
+  const { answers } = needAll(await askAll(await port.brokerNames(), (brokerName) => jobQueuesAt(port, brokerName, ADMIN_TIMEOUT_MS)));
+  return answers.flatMap(({ body }) => body);
+}
+
+/** A group that does not say where it begins must be the first one of its topic, unless it has read the topic before. */
+async function needToBeFirst({ topic, group }: QueueNames, { session, outlook }: Target): Promise<void> {
+  const { answers, failed } = await askAll((await outlook.presentTopic(topic))?.brokerNames ?? [], (brokerName) =>
+    session
+      .groups()
+      .askLeader(brokerName, Op.jobQueueRegister, { topic, group, begin: 'alone', isTrial: true }, ADMIN_TIMEOUT_MS)
+      .catch(asFeatureLevel),
+  );
+  if (answers.some(({ body }) => body.body.isKnown)) return;
+  const refusal = failed.find(({ error }) => error.code === 'SECOND_GROUP');
+  if (refusal !== undefined) throw invalid(refusal.error.detail);
+  needAll({ failed });
+  const first = outlook.workersOf(topic);
+  if (first !== undefined)
+    throw invalid(
+      `the file gives ${topic} the workers ${first}, and a second group would run the same jobs again. Say where it begins: 'first' or 'last' in consumeFromWhere`,
+    );
 }
 
 export const JOB_QUEUES: Kind<QueueNames> = {
@@ -38,21 +55,13 @@ export const JOB_QUEUES: Kind<QueueNames> = {
     },
   },
   nameOf: ({ topic, group }) => `job queue ${topic} of group ${group}`,
-  async list({ session }) {
-    const port = session.groups();
-    const { answers, failed } = await askAll(await port.brokerNames(), (brokerName) => rowsOf(port, brokerName));
-    // An older release has no registered queues.
-    needAll({ failed: failed.filter(({ error }) => error.code !== 'UNKNOWN_OPERATION') });
-    const queues = [
-      ...Map.groupBy(
-        answers.flatMap(({ body }) => body),
-        this.nameOf,
-      ).values(),
-    ];
+  async list(target) {
+    const { session } = target;
+    const queues = [...Map.groupBy(await listJobQueues(target), this.nameOf).values()];
     const groups = Map.groupBy(queues, ([row]) => row?.topic);
     const places = Map.groupBy(queues.length === 0 ? [] : await session.topics().describe([]), ({ topic }) => topic);
     return queues.map((rows) => {
-      const { topic, group } = rows[0] as Row;
+      const { topic, group } = rows[0] as JobQueueRow;
       const isShared = (groups.get(topic)?.length ?? 0) > 1;
       return {
         definition: { topic, group, ...(isShared && { consumeFromWhere: 'first' as const }) },
@@ -62,12 +71,16 @@ export const JOB_QUEUES: Kind<QueueNames> = {
   },
   // consumeFromWhere concerns only a new group.
   differences: () => [],
-  async put(names, _existing, { session, defines }) {
-    const { topic } = names;
-    const describe = () => session.topics().describe([topic]);
-    if (!defines(`topic ${topic}`) && (await describe()).length === 0)
-      throw invalid(`neither the file nor the cluster has the topic ${topic}`);
-    return async () => void needAll(await registerQueue(session, names, newestRecord(topic, await describe()).placement));
+  async put(names, existing, target) {
+    const { session, outlook } = target;
+    const { topic, group, consumeFromWhere } = names;
+    await needNoMembers(group, (await needTopic(topic, target))?.brokerNames ?? [], target);
+    if (existing === undefined && consumeFromWhere === undefined) await needToBeFirst(names, target);
+    outlook.expectWorkers(topic, group);
+    return async () => {
+      const { placement } = newestRecord(topic, await session.topics().describe([topic]));
+      needAll(await registerQueue(session, names, placement));
+    };
   },
   remove({ definition: { topic, group } }, { session, isForced }) {
     if (!isForced) throw invalid('the group would forget which jobs it has finished, and lose its backlog; add --force');

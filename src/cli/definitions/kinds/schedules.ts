@@ -5,15 +5,20 @@ import type { Schedule, ScheduleDefinition, ScheduledMessage } from '../../../cl
 import { ScheduleAdmin } from '../../../client/admin/schedules.ts';
 import { type Field, refused, text } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
+import { checkPriority } from '../../../client/producing/priority.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { checkScheduleName } from '../../../protocol/occurrence.ts';
 import { parseTime } from '../../input/times.ts';
 import { bodyFields } from '../../output/show-schedule.ts';
 import { duration } from '../fields.ts';
 import { invalid, type Kind, needAll, type Target } from '../kind.ts';
+import { needTopic } from '../needs.ts';
 
 type FileMessage = Omit<ScheduledMessage, 'topic' | 'body'> & { readonly body?: ScheduledMessage['body']; readonly bodyBase64?: string };
-type Definition = Pick<Schedule, 'name' | 'topic' | 'cron' | 'timeZone' | 'everyMs' | 'startAt' | 'endAt' | 'missed'> & {
+type Definition = Pick<
+  Schedule,
+  'name' | 'topic' | 'cron' | 'timeZone' | 'everyMs' | 'startAt' | 'endAt' | 'missed' | 'skipIfUnfinishedIn'
+> & {
   readonly message: FileMessage;
 };
 
@@ -60,10 +65,10 @@ function fileForm(name: string, definition: ScheduleDefinition): Definition {
   return { name, topic, ...times, ...span, message: { ...bodyFields(body), ...message } };
 }
 
-function definitionOf({ name, topic, cron, timeZone, everyMs, startAt, endAt, missed, message }: Schedule): Definition {
+function definitionOf({ name, topic, cron, timeZone, everyMs, startAt, endAt, missed, skipIfUnfinishedIn, message }: Schedule): Definition {
   if (message === null)
     throw new LedgerError('NO_PERMISSION', `the message of schedule ${name} needs Pub on ${topic}; choose sections with --only`);
-  return fileForm(name, { cron, timeZone, everyMs, startAt, endAt, missed, message } as ScheduleDefinition);
+  return fileForm(name, { cron, timeZone, everyMs, startAt, endAt, missed, skipIfUnfinishedIn, message } as ScheduleDefinition);
 }
 
 const adminOf = ({ session }: Target): ScheduleAdmin => new ScheduleAdmin(session.groups(), ADMIN_TIMEOUT_MS);
@@ -89,9 +94,10 @@ export const SCHEDULES: Kind<Definition> = {
     }));
   },
   async put(wanted, _existing, target) {
-    const { name, topic } = wanted;
-    const hasTopic = target.defines(`topic ${topic}`) || (await target.session.topics().describe([topic])).length > 0;
-    if (!hasTopic) throw invalid(`neither the file nor the cluster has the topic ${topic}`);
+    const { name, topic, message } = wanted;
+    const outline = await needTopic(topic, target);
+    if (outline !== undefined)
+      checkPriority({ topic, priority: message.priority ?? 0 }, outline.priorities, message.orderingKey !== undefined);
     return async () => void (await adminOf(target).set(name, clientForm(wanted)));
   },
   remove({ definition: { name, topic } }, target) {

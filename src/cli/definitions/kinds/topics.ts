@@ -1,4 +1,5 @@
 import { assertApplied } from '../../../client/admin/topic-admin.ts';
+import { homeOf } from '../../../client/admin/topic-home.ts';
 import { DEFAULT_TOPIC_QUEUES, fixedPrioritiesText, newestRecord } from '../../../client/admin/topic-plan.ts';
 import { either, recordOf, text, whole, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
@@ -8,11 +9,15 @@ import { Op } from '../../../protocol/operations.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesFault, prioritiesField } from '../../../protocol/priorities.ts';
 import { parsePerm, parseReplication, showPerm, showReplication } from '../../input/options.ts';
 import { changedFields, type Existing, invalid, type Kind, needAll, type Target } from '../kind.ts';
+import { listJobQueues } from './job-queues.ts';
 
 interface Definition {
   readonly name: string;
-  /** In each broker group that has the topic, which for a new one are all; or by broker group. */
-  readonly queues: number | Readonly<Record<string, number>>;
+  /**
+   * By broker group, or one number for each group that has the topic. A new topic is in all groups, and a new job queue in one.
+   * Missing: the default for a new topic, and any for an existing one.
+   */
+  readonly queues?: number | Readonly<Record<string, number>>;
   readonly perm: string;
   readonly messageType: 'normal' | 'fifo';
   /** Missing: the brokers' default for a new topic, and any for an existing one. */
@@ -45,22 +50,40 @@ const byGroup = (placement: readonly Place[]): Record<string, number> =>
     placement.toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1)).map(({ brokerName, queues }) => [brokerName, queues]),
   );
 
-function placementOf({ queues }: Definition, existing: readonly Place[]): Place[] {
+function placementOf({ queues }: Definition, existing: readonly Place[]): readonly Place[] {
+  if (queues === undefined) return existing;
   if (typeof queues === 'number') return existing.map(({ brokerName }) => ({ brokerName, queues }));
   return Object.entries(queues).map(([brokerName, number]) => ({ brokerName, queues: number }));
 }
 
+async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue }: Target): Promise<readonly Place[]> {
+  const { name, priorities, queues = priorities ?? DEFAULT_TOPIC_QUEUES } = wanted;
+  if (typeof queues !== 'number') return placementOf(wanted, []);
+  const closed = await outlook.closedGroups();
+  const open = session.brokers.map(({ brokerName }) => brokerName).filter((brokerName) => !closed.has(brokerName));
+  if (open.length === 0) throw invalid("all broker groups are drained; to use one again, run 'ledgermq cluster drain NAME --undo'");
+  return (isJobQueue(name) ? [homeOf(name, open)] : open).map((brokerName) => ({ brokerName, queues }));
+}
+
 /** The broker groups that get more queues. */
-function growth(wanted: Definition, existing: readonly Place[], { session }: Target): Place[] {
-  const placement = placementOf(wanted, existing);
+function growth(placement: readonly Place[], existing: readonly Place[], { session }: Target): Place[] {
   const [now, then] = [byGroup(existing), byGroup(placement)];
   const known = session.brokers.map(({ brokerName }) => brokerName);
   const unknown = placement.find(({ brokerName }) => !known.includes(brokerName));
   if (unknown !== undefined) throw invalid(`there is no broker group ${unknown.brokerName}; this cluster has ${known.join(', ')}`);
   const shrinks = existing.find(({ brokerName, queues }) => (then[brokerName] ?? 0) < queues);
   if (shrinks !== undefined)
-    throw invalid(`it has ${shrinks.queues} queues in broker group ${shrinks.brokerName}, and queues cannot be removed`);
+    throw invalid(
+      `it has ${shrinks.queues} queues in broker group ${shrinks.brokerName}, and queues cannot be removed; leave out "queues" to keep them`,
+    );
   return placement.filter(({ brokerName, queues }) => now[brokerName] !== queues);
+}
+
+async function needOpen(places: readonly Place[], { outlook }: Target): Promise<void> {
+  const closed = await outlook.closedGroups();
+  const name = places.find(({ brokerName }) => closed.has(brokerName))?.brokerName;
+  if (name !== undefined)
+    throw invalid(`broker group ${name} is ${closed.get(name)}; to use it again, run 'ledgermq cluster drain ${name} --undo'`);
 }
 
 export const TOPICS: Kind<Definition, Topic> = {
@@ -68,18 +91,20 @@ export const TOPICS: Kind<Definition, Topic> = {
   entry: {
     read(value) {
       const given = SHAPE.read(value);
-      const topic: Definition = { queues: given.priorities ?? DEFAULT_TOPIC_QUEUES, perm: 'rw', messageType: 'normal', ...given };
+      const topic: Definition = { perm: 'rw', messageType: 'normal', ...given };
       checkNewTopicName(topic.name);
-      if (typeof topic.queues !== 'number' && Object.keys(topic.queues).length === 0) throw invalid('queues names no broker group');
-      const counts = typeof topic.queues === 'number' ? [topic.queues] : Object.values(topic.queues);
+      const counts = typeof topic.queues === 'number' ? [topic.queues] : Object.values(topic.queues ?? {});
+      if (topic.queues !== undefined && counts.length === 0) throw invalid('queues names no broker group');
       const fault = prioritiesFault(topic.name, { ...topic, placement: counts.map((queues) => ({ queues })) });
       if (fault !== null) throw invalid(fault);
       return topic;
     },
   },
   nameOf: ({ name }) => `topic ${name}`,
-  async list({ session }) {
-    const { answers } = needAll(await session.leaders(Op.topicList, { topics: [] }));
+  async list(target) {
+    const { answers } = needAll(await target.session.leaders(Op.topicList, { topics: [] }));
+    // With one number, the export of a spread job queue would create it in one broker group.
+    const spelledOut = new Set(answers.length > 1 ? (await listJobQueues(target)).map(({ topic }) => topic) : []);
     return [
       ...Map.groupBy(
         answers.flatMap(({ body }) => body.topics),
@@ -89,7 +114,7 @@ export const TOPICS: Kind<Definition, Topic> = {
       const { placement, perm, messageType, replication, version, priorities } = newestRecord(name, described);
       const [first] = placement;
       const isEverywhere = placement.length === answers.length && placement.every(({ queues }) => queues === first?.queues);
-      const queues = isEverywhere && first !== undefined ? first.queues : byGroup(placement);
+      const queues = isEverywhere && first !== undefined && !spelledOut.has(name) ? first.queues : byGroup(placement);
       return {
         definition: {
           name,
@@ -110,21 +135,30 @@ export const TOPICS: Kind<Definition, Topic> = {
       { ...definition, ...wanted, queues: byGroup(placementOf(wanted, placement)), priorities: wanted.priorities ?? 0 },
       { ...definition, queues: byGroup(placement), priorities: definition.priorities ?? 0 },
     ),
-  put(wanted, existing, target) {
+  async put(wanted, existing, target) {
     const { name, messageType, queues, priorities } = wanted;
     if (existing !== undefined && existing.definition.priorities !== priorities)
       throw invalid(fixedPrioritiesText({ topic: name, ...prioritiesField(existing.definition.priorities) }));
     const settings = { perm: parsePerm(wanted.perm), messageType, priorities };
     const replication = wanted.replication === undefined ? undefined : parseReplication(wanted.replication);
-    const places = growth(wanted, existing?.placement ?? [], target);
+    const placement = existing === undefined ? await newPlacementOf(wanted, target) : placementOf(wanted, existing.placement);
+    const places = growth(placement, existing?.placement ?? [], target);
+    if (typeof queues === 'object') await needOpen(places, target);
+    target.outlook.expectTopic(name, { brokerNames: Object.keys(byGroup(placement)), priorities: priorities ?? 0 });
+    if (existing !== undefined && places.length > 0)
+      target.outlook.keyMoves.push({
+        topic: name,
+        placement: existing.placement,
+        changesGroups: placement.length > existing.placement.length,
+      });
     const topics = target.session.topics();
     return async () => {
       const [first] = existing === undefined ? places : [];
-      if (existing !== undefined) assertApplied(await topics.update(name, { ...settings, replication }));
+      if (first === undefined) assertApplied(await topics.update(name, { ...settings, replication }));
       else {
-        const definition = { ...settings, replication: replication ?? 0, queues: first?.queues ?? (queues as number) };
-        const alike = places.filter((place) => place.queues === first?.queues).map(({ brokerName }) => brokerName);
-        assertApplied(await topics.create(name, definition, first === undefined ? undefined : alike));
+        const definition = { ...settings, replication: replication ?? 0, queues: first.queues };
+        const alike = places.filter((place) => place.queues === first.queues).map(({ brokerName }) => brokerName);
+        assertApplied(await topics.create(name, definition, alike));
       }
       // One change for all groups with the same number, because each change moves ordering keys to other queues.
       for (const [number, alike] of Map.groupBy(places, (place) => place.queues)) {

@@ -4,7 +4,7 @@ import { flag, list, text, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import type { Permission } from '../../../protocol/access/permissions.ts';
 import { checkPassword, scramKeys, verifierOf } from '../../../protocol/access/scram.ts';
-import { checkedUser } from '../../../protocol/access/user.ts';
+import { ADMIN, checkedUser } from '../../../protocol/access/user.ts';
 import { deletedUser } from '../../../protocol/access/user-versions.ts';
 import { Op } from '../../../protocol/operations.ts';
 import { changedFields, type Existing, invalid, type Kind, needAll, type Target } from '../kind.ts';
@@ -61,6 +61,13 @@ async function newPassword(wanted: Definition, existing: Existing<Definition> | 
   return user.passwords.some((stored) => stored.storedKey === storedKey) ? undefined : password;
 }
 
+/** The passwords of RocketMQ's clients are sealed with a key that all brokers share. */
+async function needSigningKey({ session }: Target): Promise<void> {
+  const { answers } = needAll(await session.leaders(Op.userList, { name: ADMIN, after: '', keys: false }));
+  const keys = new Set(answers.map(({ body }) => body.passwordKey));
+  if (keys.size > 1 || keys.has('')) throw invalid('rocketmqClients needs the setting signingKeyFile, with the same file at all brokers');
+}
+
 const lockedOut = (): Error => invalid('this command runs as that user, and would lock itself out; log in as another super user');
 
 export const USERS: Kind<Definition> = {
@@ -96,6 +103,7 @@ export const USERS: Kind<Definition> = {
     const password = await newPassword(wanted, existing, target);
     const keepsNames = existing?.definition.dnsNames.every((each) => dnsNames.includes(each)) ?? true;
     if (name === target.caller && (type !== 'super' || !enabled || !keepsNames || password !== undefined)) throw lockedOut();
+    if (rocketmqClients && password !== undefined) await needSigningKey(target);
     if (existing === undefined && password === undefined && dnsNames.length === 0)
       target.warn(`user ${name} cannot log in until it has a password: add passwordFile or passwordVariable`);
     return async () => {

@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { PopSource } from '../../../client/pop/pop-source.ts';
 import { PoppedDelivery } from '../../../client/pop/popped-delivery.ts';
 import type { PoppedMessage } from '../../../client/pop/popped-message.ts';
 import type { Clock } from '../../../io/clock.ts';
@@ -13,7 +14,9 @@ import { ClientType, Code, FilterType } from './definition/rocketmq-v2_pb.ts';
 import { type IncomingMessage, incoming } from './incoming.ts';
 import { fitted, languageOf, TOO_LARGE } from './large-messages.ts';
 import type { Request, Response } from './methods.ts';
-import { POLL_MS, PopSources } from './pop-sources.ts';
+import { pollMsOf } from './poll-time.ts';
+import { groupsToReceiveFrom, popAnywhere } from './pop-anywhere.ts';
+import { PopSources } from './pop-sources.ts';
 import { numberOf } from './push-consumers.ts';
 import { formatReceiptHandle, parseReceiptHandle, type ReceiptHandle } from './receipt-handle.ts';
 import { RENEWED_MS, type Renew, Renewals } from './renewals.ts';
@@ -31,8 +34,6 @@ const MAX_GIVEN_UP = 20_000;
 /** Longer than the name of any delivery that exists. */
 const MAX_NAME_CHARACTERS = 2_048;
 const INVISIBLE_MS = { min: 10_000, max: 12 * 3_600_000 };
-/** The answer must arrive before the client gives up: messages that it does not get are invisible to others. */
-const ANSWER_MS = 500;
 /**
  * Time between two pops if the filter rejects all messages of the first. Otherwise each new message that a client does not want would cost
  * a pop of its own.
@@ -145,24 +146,39 @@ export class Receiving {
 
   async #pop(request: Request<'receiveMessage'>, call: ClientCall): Promise<readonly PoppedMessage[]> {
     const place = placeOf(request);
-    const endMs = this.#clock.monotonicMs() + Math.min(millisecondsOf(request.longPollingTimeout) ?? POLL_MS, call.timeoutMs - ANSWER_MS);
+    const endMs = this.#clock.monotonicMs() + pollMsOf(request, call);
     const wanted = Math.min(Math.max(1, request.batchSize), MAX_BATCH);
     const { expression = '', type } = request.filterExpression ?? {};
     const filter = { isSql: type === FilterType.SQL, expression };
     // Simple consumers of some languages ask for one queue only, and mean all of them.
     const queueId = request.autoRenew ? place.queueId : -1;
-    const source = await this.#sources.source(call.cluster, { ...place, queueId, invisibleMs: invisibleMsOf(request), filter });
     const { attemptId = '', autoRenew } = request;
+    const asked = { ...place, queueId, invisibleMs: invisibleMsOf(request), filter };
+    const brokerNames = autoRenew ? [place.brokerName] : await groupsToReceiveFrom(call.cluster, place.topic, place.brokerName);
+    const sources = await Promise.all(brokerNames.map((brokerName) => this.#sources.source(call.cluster, { ...asked, brokerName })));
     const attempt = autoRenew && attemptId !== '' ? { consumer: numberOf(call.client.clientId), id: numberOf(attemptId) } : undefined;
     if (attempt !== undefined) await this.#renewals.repeated(answerName(place, call), attemptId);
     const id = call.client.clientId.slice(0, MAX_ID_CHARACTERS);
     const consumer = { kind: autoRenew ? 'push' : 'simple', id, address: call.remoteAddress } as const;
+    const popUntil = (source: PopSource, count: number, untilMs: number): Promise<PoppedMessage[]> =>
+      this.#popUntil(untilMs, place, call, (waitMs) => source.pop(count, waitMs, { consumer, ...(attempt !== undefined && { attempt }) }));
+    if (sources.length === 1) return popUntil(sources[0] as PopSource, wanted, endMs);
+    return popAnywhere(call, sources, wanted, endMs, (source, count, waitMs) =>
+      popUntil(source, count, this.#clock.monotonicMs() + waitMs),
+    );
+  }
+
+  /** Pops from one broker group until it has messages that the client can get. @param endMs monotonic */
+  async #popUntil(
+    endMs: number,
+    place: Place,
+    call: ClientCall,
+    pop: (waitMs: number) => Promise<PoppedMessage[] | null>,
+  ): Promise<PoppedMessage[]> {
     for (;;) {
       const askedMs = this.#clock.monotonicMs();
       const waitMs = Math.max(0, Math.ceil(endMs - askedMs));
-      const popped = await source
-        .pop(wanted, waitMs, { consumer, ...(attempt !== undefined && { attempt }) })
-        .catch((error: unknown) => withoutDeadLetters(error, place));
+      const popped = await pop(waitMs).catch((error: unknown) => withoutDeadLetters(error, place));
       if (popped === 'none yet') {
         if (waitMs === 0 || call.signal.aborted || call.client.gone.aborted) return [];
         await call.cluster.core.sleep(Math.min(waitMs, NO_DEAD_LETTERS_REST_MS));
@@ -184,12 +200,13 @@ export class Receiving {
   /** Keeps the messages of a push consumer invisible. @returns a function that returns the messages, in case that the client does not get them */
   #deliver(popped: readonly PoppedMessage[], request: Request<'receiveMessage'>, call: ClientCall): () => Promise<void> {
     const place = placeOf(request);
-    const { group, topic, brokerName } = place;
+    const { group, topic } = place;
+    const { brokerName } = (popped[0] as PoppedMessage).queue;
     const receipts = this.#sources.receipts(call.cluster, group, topic, brokerName);
     // Without the messages, which would stay in memory as long as their handlers work.
     const deliveries = popped.map(({ attempts, receipt, delivery }) => new PoppedDelivery(attempts, receipt, receipts, delivery.controls));
     if (!request.autoRenew) return () => giveBack(deliveries);
-    const nameOfDelivery = (delivery: PoppedDelivery): string => deliveryName(call, group, topic, handleOf(delivery, request));
+    const nameOfDelivery = (delivery: PoppedDelivery): string => deliveryName(call, group, topic, handleOf(brokerName, delivery, request));
     const names: string[] = [];
     // Each queue has a checkpoint of its own.
     for (const ofQueue of Map.groupBy(deliveries, ({ receipt }) => receipt.queueId).values()) {
@@ -245,7 +262,11 @@ async function messagesOf(
   for (const one of popped) {
     const { message, attempts } = one;
     if (message.orderingKey !== undefined && one.delivery.controls?.order === undefined) call.cluster.noteMessageGroup(message.queue.topic);
-    const delivery = { receiptHandle: handleOf(one.delivery, request), deliveryAttempt: attempts + 1, invisibleDuration };
+    const delivery = {
+      receiptHandle: handleOf(one.queue.brokerName, one.delivery, request),
+      deliveryAttempt: attempts + 1,
+      invisibleDuration,
+    };
     const value = await fitted(incoming(message, namespace, delivery), languageOf(call));
     if (value === null) skip(one, placeOf(request), TOO_LARGE);
     else messages.set(one, value);
@@ -259,8 +280,7 @@ function withoutDeadLetters(error: unknown, { topic }: Place): 'none yet' {
   throw error;
 }
 
-function handleOf({ receipt, attempts, controls }: PoppedDelivery, { messageQueue, autoRenew }: Request<'receiveMessage'>): string {
-  const brokerName = messageQueue?.broker?.name ?? '';
+function handleOf(brokerName: string, { receipt, attempts, controls }: PoppedDelivery, { autoRenew }: Request<'receiveMessage'>): string {
   const isLast = autoRenew && attempts + 1 >= (controls?.maxAttempts ?? MAX_DELIVERIES);
   const retryMs = autoRenew && controls !== undefined ? retryMsOf(controls, attempts + 1) : undefined;
   return formatReceiptHandle({ brokerName, ...receipt, isLast, retryMs });

@@ -48,7 +48,12 @@ export function offsetMessageId(storeHost: Buffer, commitLogOffset: bigint): str
 }
 
 /** Finds the place that a commit-log offset stands for. @throws LedgerError MESSAGE_NOT_FOUND, or as askLeader() */
-export async function placeOf(cluster: GatewayCluster, brokerName: string, commitLogOffset: bigint): Promise<MessagePlace> {
+export async function placeOf(
+  cluster: GatewayCluster,
+  brokerName: string,
+  commitLogOffset: bigint,
+  timeoutMs: number = REQUEST_TIMEOUT_MS,
+): Promise<MessagePlace> {
   const missing = (reason: string): LedgerError =>
     new LedgerError(
       'MESSAGE_NOT_FOUND',
@@ -58,7 +63,7 @@ export async function placeOf(cluster: GatewayCluster, brokerName: string, commi
     throw missing('a delayed or transactional message can only be found by its topic and unique key');
   const [high, low] = [Number(commitLogOffset >> 32n), Number(BigInt.asUintN(32, commitLogOffset))];
   const queueId = high % MAX_QUEUES;
-  const topics = await describe(cluster, brokerName, { topics: [], number: Math.floor(high / MAX_QUEUES) });
+  const topics = await describe(cluster, brokerName, { topics: [], number: Math.floor(high / MAX_QUEUES) }, timeoutMs);
   const places = topics.flatMap(({ topic, queues }) => {
     const { minOffset = 0, maxOffset = 0 } = queues[queueId] ?? {};
     const first = minOffset + ((low - (minOffset % OFFSETS) + OFFSETS) % OFFSETS);
@@ -104,8 +109,9 @@ async function describe(
   { core }: GatewayCluster,
   brokerName: string,
   which: RequestBody<'topicList'>,
+  timeoutMs: number = REQUEST_TIMEOUT_MS,
 ): Promise<readonly TopicDescription[]> {
-  const { topics } = (await core.askLeader(brokerName, Op.topicList, { ...which, numbered: true }, REQUEST_TIMEOUT_MS)).body;
+  const { topics } = (await core.askLeader(brokerName, Op.topicList, { ...which, numbered: true }, timeoutMs)).body;
   if (topics.every(({ number }) => number !== undefined)) return topics;
   throw new LedgerError('NOT_READY', `the leader of ${brokerName} is of a release without the remoting protocol: upgrade all brokers`);
 }

@@ -17,6 +17,7 @@ import type { Answer } from './connection.ts';
 import { Fields } from './fields.ts';
 import { Locking } from './locking.ts';
 import { declarationOf, Members, subscriptionOf } from './members.ts';
+import { sendBackTimeoutMs } from './misread-errors.ts';
 import { type Committer, OffsetCommits } from './offset-commits.ts';
 import { Pulling } from './pulling.ts';
 import {
@@ -162,11 +163,14 @@ export class Consuming implements RemotingPart {
 
   async #sendBack(request: RemotingRequest): Promise<Answer> {
     const { cluster, brokerName, fields } = request;
+    const timeoutMs = sendBackTimeoutMs(request.language);
     const committer = this.#committer(request, fields.text('group'));
-    const place = await placeOf(cluster, brokerName, fields.long('offset'));
+    // A client that gives up closes its connection, and so leaves its group.
+    const member = timeoutMs > REQUEST_TIMEOUT_MS ? '' : committer.member;
+    const place = await placeOf(cluster, brokerName, fields.long('offset'), timeoutMs);
     await checkOrigin(request, place);
     const message = { offset: place.offset, delayLevel: fields.integer('delayLevel', 0), delayMs: 0, attempts: 1, mayBeLate: true };
-    await sendBack(committer, place, message, retryLimitOf(fields.integer('maxReconsumeTimes', -1)));
+    await sendBack({ ...committer, member }, place, message, retryLimitOf(fields.integer('maxReconsumeTimes', -1)), timeoutMs);
     return {};
   }
 }

@@ -55,10 +55,22 @@ export class Fields {
     return BigInt(value);
   }
 
+  /** The client for C++ writes 0 and 1. */
   boolean(name: string, fallback?: boolean): boolean {
     const value = this.text(name, fallback?.toString());
-    if (value !== 'true' && value !== 'false') throw wrong(name, 'true or false', value);
-    return value === 'true';
+    if (value === 'true' || value === '1') return true;
+    if (value === 'false' || value === '0') return false;
+    throw wrong(name, 'true or false', value);
+  }
+
+  /**
+   * A constant of an enum. The client for C++ writes its position, and the one for Go may write its name in lower case.
+   * @param names in the order of RocketMQ's declaration
+   * @returns undefined if the field is missing, or is none of them
+   */
+  constant<const N extends string>(name: string, names: readonly N[]): N | undefined {
+    const value = this.text(name, '').toUpperCase();
+    return names.find((each, position) => value === each || value === String(position));
   }
 
   object(name: string): Fields {
@@ -71,6 +83,12 @@ export class Fields {
     const list = this.#value(name, undefined);
     if (!Array.isArray(list) || !list.every(Number.isSafeInteger)) throw wrong(name, 'a list of integers', list);
     return list;
+  }
+
+  /** The names and values of an object whose values are texts. A missing object is empty. */
+  entries(name: string): [string, string][] {
+    const object = this.has(name) ? this.object(name) : new Fields({});
+    return Object.keys(object.#values).map((key) => [key, object.text(key, '')]);
   }
 
   /** A missing list is empty. */

@@ -42,7 +42,7 @@ export function declarationOf(clientId: string, fields: Fields): Declaration {
   return {
     group: fields.text('groupName'),
     clientId,
-    isBroadcasting: fields.text('messageModel', '').toUpperCase() === 'BROADCASTING',
+    isBroadcasting: fields.constant('messageModel', ['BROADCASTING', 'CLUSTERING']) === 'BROADCASTING',
     start: wantedStartOf(fields),
     subscriptions: new Map(fields.objects('subscriptionDataSet').map((each) => [each.text('topic'), subscriptionOf(each, 'subString')])),
   };

@@ -71,6 +71,7 @@ export async function sendBack(
   { topic, queueId }: { readonly topic: string; readonly queueId: number },
   { offset, delayLevel, delayMs, attempts, mayBeLate }: SentBackMessage & { readonly mayBeLate: boolean },
   maxReconsumeTimes: number,
+  timeoutMs: number = REQUEST_TIMEOUT_MS,
 ): Promise<void> {
   const message = {
     offset,
@@ -79,7 +80,7 @@ export async function sendBack(
     attempts: Math.max(1, Math.min(attempts, MAX_U16)),
   };
   const request = { group, member, topic, queueId, epoch: 0, maxReconsumeTimes, messages: [message], mayBeLate };
-  const { body } = await cluster.core.askLeader(brokerName, Op.sendBack, request, REQUEST_TIMEOUT_MS);
+  const { body } = await cluster.core.askLeader(brokerName, Op.sendBack, request, timeoutMs);
   const [error = 0] = body.errors;
   if (error !== 0) throw itemError(body, error, `cannot send back offset ${offset}`);
 }

@@ -22,10 +22,11 @@ import { type Answer, RemotingConnection } from './connection.ts';
 import { Consuming } from './consuming.ts';
 import { Fields } from './fields.ts';
 import { type Frame, FrameFlag, MAX_HEADER_BYTES } from './frame.ts';
-import { wouldBeMisread } from './misread-errors.ts';
+import { safeAnswer } from './misread-errors.ts';
 import { ClusterCommands } from './mqadmin/cluster.ts';
 import { GROUP_COMMANDS } from './mqadmin/groups.ts';
 import { MessageCommands } from './mqadmin/messages.ts';
+import { TOPIC_UPDATES } from './mqadmin/topic-updates.ts';
 import { TOPIC_COMMANDS } from './mqadmin/topics.ts';
 import { NameService } from './name-service.ts';
 import type { Handler, RemotingPart, RemotingRequest } from './request.ts';
@@ -75,7 +76,7 @@ export class RemotingService {
     const addresses = new BrokerAddresses(options.addresses, options.brokerName);
     const transactions = new Transactions(options.producerGroups, addresses);
     const sending = new Sending({ senders: options.senders, addresses, transactions, parts: () => this.#parts });
-    const mqadmin = [new ClusterCommands(addresses), TOPIC_COMMANDS, GROUP_COMMANDS, new MessageCommands(addresses)];
+    const mqadmin = [new ClusterCommands(addresses), TOPIC_COMMANDS, TOPIC_UPDATES, GROUP_COMMANDS, new MessageCommands(addresses)];
     this.#parts = [new NameService(addresses), sending, transactions, new Consuming(options.clock, addresses), ...mqadmin];
     this.#options = options;
     this.#clients = new Clients(this.#parts);
@@ -152,7 +153,7 @@ export class RemotingService {
       answer = refusalOf(error);
     }
     this.#calls.count(handler?.name ?? 'other', RESPONSE_NAMES.get(answer.code ?? ResponseCode.SUCCESS) ?? 'OTHER', startedMs);
-    return wouldBeMisread(frame, answer) ? null : answer;
+    return safeAnswer(frame, answer);
   }
 
   /** @throws RemotingError if the broker is stopping, and the client should make this request elsewhere */

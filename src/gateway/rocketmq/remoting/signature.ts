@@ -8,7 +8,7 @@ const LATE_FIELD = '_UNIQUE_KEY_QUERY';
 const LAST_VERSION_WITH_LATE_FIELD = 399;
 
 export const REMOTING_LOGIN: LoginForm<Frame> = {
-  credentialsOption: 'AclClientRPCHook in Java, WithCredentials in Go',
+  credentialsOption: 'AclClientRPCHook in Java, WithCredentials in Go, setSessionCredentials in C++',
   tlsOption: 'setUseTLS(true) in Java',
   signatureOf,
 };

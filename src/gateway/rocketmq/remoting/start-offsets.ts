@@ -22,14 +22,23 @@ interface Part extends Omit<MessageQueue, 'queueId'> {
   readonly queueIds: readonly number[];
 }
 
+const CONSUME_TYPES = ['CONSUME_ACTIVELY', 'CONSUME_PASSIVELY'] as const;
+const CONSUME_FROM = [
+  'CONSUME_FROM_LAST_OFFSET',
+  'CONSUME_FROM_LAST_OFFSET_AND_FROM_MIN_WHEN_BOOT_FIRST',
+  'CONSUME_FROM_MIN_OFFSET',
+  'CONSUME_FROM_MAX_OFFSET',
+  'CONSUME_FROM_FIRST_OFFSET',
+  'CONSUME_FROM_TIMESTAMP',
+] as const;
 const NO_RANGE = { minOffset: 0, maxOffset: 0, timeOffset: 0, youngOffset: 0 } as const;
 
 /** @param consumer its part of a heartbeat */
 export function wantedStartOf(consumer: Fields): WantedStart {
-  const from = consumer.text('consumeFromWhere', '');
+  const from = consumer.constant('consumeFromWhere', CONSUME_FROM);
   if (from === 'CONSUME_FROM_TIMESTAMP') return 'time';
   // Pull consumers for Java name the last offset, whatever their setting is.
-  return from === 'CONSUME_FROM_LAST_OFFSET' && consumer.text('consumeType', '') === 'CONSUME_PASSIVELY' ? 'end' : 'unknown';
+  return from === 'CONSUME_FROM_LAST_OFFSET' && consumer.constant('consumeType', CONSUME_TYPES) === 'CONSUME_PASSIVELY' ? 'end' : 'unknown';
 }
 
 /** @returns null if the client must apply its consumeFromWhere */

@@ -1,3 +1,4 @@
+import { writeFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import { Load } from './load.ts';
 import { clientsOutside } from './outside.ts';
@@ -75,6 +76,22 @@ export function badUpgrade(site: Site): void {
   });
 }
 
+/** A release that is rolled back to an older image after its feature level has risen. */
+export function lateRollback(site: Site): void {
+  site.scenario('a late rollback stops only one pod, and the newer image brings it back', async () => {
+    const forward = runbook('kubernetes.md', 'A rollback after the level has risen')(0);
+    await site.run('helm install ledgermq ./k8s -n ledgermq --create-namespace --wait --timeout 10m');
+    const load = await Load.start(site);
+    const untouched = (await site.podIds()).slice(0, 2);
+    await site.run('helm upgrade ledgermq ./k8s -n ledgermq --set image.tag=released');
+    await until('the older image to crash', async () => ((await site.pods())[2]?.status.containerStatuses?.[0]?.restartCount ?? 0) > 0);
+    await site.run(forward);
+    await site.settled(3);
+    expect((await site.podIds()).slice(0, 2)).toEqual(untouched);
+    return load.check();
+  });
+}
+
 /** Applies the secrets of a rendering without access to Kubernetes twice, as Argo CD does at each sync. */
 async function secretFromJob(site: Site): Promise<void> {
   await site.run(`kubectl create namespace ${site.namespace}`);
@@ -92,10 +109,21 @@ async function secretFromJob(site: Site): Promise<void> {
 /** A release with security and two groups of one replica. */
 export function secureRelease(site: Site): void {
   site.scenario('helm install with security, and helm test', async () => {
-    await site.run(`${runbook('kubernetes.md', 'Secure with Helm')(0)} --set replicas=1 --set 'groups={a,b}'`);
+    const values = {
+      definitions: { users: [{ name: 'shop', passwordFile: '/passwords/shop' }] },
+      extra: {
+        volumes: [{ name: 'passwords', secret: { secretName: 'passwords', defaultMode: 0o440 } }],
+        volumeMounts: [{ name: 'passwords', mountPath: '/passwords' }],
+      },
+    };
+    writeFileSync(site.path('users.json'), JSON.stringify(values));
+    await site.run(`${runbook('kubernetes.md', 'Secure with Helm')(0)} --set replicas=1 --set 'groups={a,b}' -f users.json`);
+    await site.kubectl('create secret generic passwords --from-literal=shop="$(openssl rand -hex 16)"');
     await makeCertificate(site);
     await site.settled(2);
     await site.knowsGroups(2);
+    await site.kubectl('wait --for=condition=Complete job -l app.kubernetes.io/component=definitions --timeout=5m');
+    await site.kubectl('exec ledgermq-a-0 -- env LEDGERMQ_USER=shop LEDGERMQ_PASSWORD_FILE=/passwords/shop ledgermq topic list');
     expect(await site.run(TEST)).toContain('hello from helm-test');
   });
 

@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import type { MessagePage, MessagesPage } from '../../../../src/dashboard/api.ts';
+import type { MessagePage, MessagesPage } from '../../../../src/dashboard/api/messages.ts';
 import { runbook } from './runbook.ts';
 import { type Shell, until, type Variables } from './shell.ts';
 import type { Site } from './site.ts';

@@ -2,15 +2,16 @@ import { beforeAll, describe } from 'vitest';
 import { IS_FULL } from '../../../tools/tiers.ts';
 import { ROOT } from '../tools.ts';
 import { backupAndRestore } from './backup.ts';
-import { badUpgrade, firstRelease, secureRelease } from './helm.ts';
+import { badUpgrade, firstRelease, lateRollback, secureRelease } from './helm.ts';
 import { Load } from './load.ts';
 import { Operations } from './operations.ts';
 import { secureClientOutside } from './outside.ts';
 import { securedLater, secureProduction } from './security.ts';
 import { PATIENCE_MS, Shell } from './shell.ts';
 import { Site } from './site.ts';
+import { subchart } from './subchart.ts';
 
-/** Scenarios mostly wait for pods, so four sequences of them run side by side, in separate namespaces. */
+/** Scenarios mostly wait for pods, so several sequences of them run side by side, in separate namespaces. */
 describe('on Kubernetes', () => {
   beforeAll(async () => {
     const labels = "kubectl get nodes -o 'jsonpath={.items[*].metadata.labels.topology\\.kubernetes\\.io/zone}'";
@@ -24,9 +25,11 @@ describe('on Kubernetes', () => {
   describe('side by side', () => {
     sequence('operations', () => operations.onPods());
     if (IS_FULL) sequence('secrets', () => securedLater(new Site('secrets').use()));
+    sequence('subchart', () => subchart(new Site('subchart').use()));
     sequence('recovery', () => {
       backupAndRestore();
       describe('a bad upgrade', () => badUpgrade(new Site('rollback').use()));
+      if (IS_FULL) describe('a late rollback', () => lateRollback(new Site('late-rollback').use()));
     });
     sequence('installations', () => {
       describe('Helm', () => firstRelease(new Site('helm').use()));

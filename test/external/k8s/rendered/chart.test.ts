@@ -279,14 +279,3 @@ describe('the chart', () => {
     await expect(chartObjects(`--set ${value}`)).rejects.toThrow(reason);
   });
 });
-
-test('definitions are applied by a hook, as they are written', async () => {
-  const definitions = { jobQueues: [{ topic: 'mails' }], schedules: [{ name: 'n', message: { body: "it's_$(HOME)" } }] };
-  const flags = `${SECURE} --set-json definitions=${JSON.stringify(definitions)}`;
-  const [job] = ofKind(await chartObjects(flags), 'Job');
-  expect(job).toMatchObject({ metadata: { annotations: { 'helm.sh/hook': 'post-install,post-upgrade' } } });
-  const [container] = podsOf([job as KubeObject])[0]?.spec.containers ?? [];
-  expect(JSON.parse(container?.args?.at(-1)?.replaceAll('$$', '$') ?? '')).toEqual(definitions);
-  expect(variablesOf(container?.env)).toMatchObject({ LEDGERMQ_USER: 'admin' });
-  expect(ofKind(await chartObjects(SECURE), 'Job')).toEqual([]);
-});

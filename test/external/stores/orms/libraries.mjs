@@ -5,14 +5,13 @@
 import { createRequire } from 'node:module';
 import { PrismaPg } from '@prisma/adapter-pg';
 import { drizzle } from 'drizzle-orm/node-postgres';
-import { integer, pgTable, text } from 'drizzle-orm/pg-core';
 import createKnex from 'knex';
 import { Kysely, PostgresDialect, sql } from 'kysely';
 import pg from 'pg';
 import { DataSource, EntitySchema } from 'typeorm';
+import { orders } from './drizzle-schema.mjs';
 
 function openDrizzle(connection) {
-  const orders = pgTable('orders', { id: text().primaryKey(), total: integer() });
   const db = drizzle(new pg.Pool(connection));
   return {
     transaction: (work) => db.transaction(work),
@@ -51,13 +50,13 @@ function openKysely(connection) {
 }
 
 async function openTypeOrm({ host, user }) {
-  const orders = new EntitySchema({ name: 'orders', columns: { id: { type: 'text', primary: true }, total: { type: 'int' } } });
-  const dataSource = await new DataSource({ type: 'postgres', host, username: user, entities: [orders] }).initialize();
+  const entity = new EntitySchema({ name: 'orders', columns: { id: { type: 'text', primary: true }, total: { type: 'int' } } });
+  const dataSource = await new DataSource({ type: 'postgres', host, username: user, entities: [entity] }).initialize();
   return {
     transaction: (work) => dataSource.transaction(work),
     run: (tx, statement) => tx.query(statement),
-    save: (tx, order) => tx.insert(orders, order),
-    saveOn: (client, order) => Object.assign(dataSource.createQueryRunner(), { databaseConnection: client }).manager.save(orders, order),
+    save: (tx, order) => tx.insert(entity, order),
+    saveOn: (client, order) => Object.assign(dataSource.createQueryRunner(), { databaseConnection: client }).manager.save(entity, order),
     close: () => dataSource.destroy(),
   };
 }

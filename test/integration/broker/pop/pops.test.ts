@@ -581,7 +581,8 @@ describe('pop', () => {
     const place = { group: 'g', topic: 'T', queueId: 0, checkpoint: (await pop(broker, session)).checkpoint };
     await answered(broker, session, broker.request(session, Op.popDeadLetter, { ...place, offset: 0 }));
     await answered(broker, session, broker.request(session, Op.popDeadLetter, { ...place, offset: 1, reason: 'Error: down', member: 'm' }));
-    expect(broker.machine.deadLetterReasons.of('g', 0, 2)).toEqual([{ offset: 1, member: 'm', reason: 'Error: down' }]);
+    const marks = await answered(broker, session, broker.request(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 2 }));
+    expect(marks).toEqual({ marks: [], reasons: [{ offset: 1, member: 'm', reason: 'Error: down' }] });
   });
 
   test('with order, the next message follows when the first one is given up', async () => {

@@ -4,7 +4,9 @@ import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { apply, entryOf, NOW_MS, prepare, queuesOf, stateWith, times } from '../../../../bench/turns/states.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { RetainedQueue, type RetainedUnit } from '../../../../src/broker/retention/extended/retained-queue.ts';
+import { RetainedQueue } from '../../../../src/broker/retention/extended/retained-queue.ts';
+import type { RetainedUnit } from '../../../../src/broker/retention/extended/retained-unit.ts';
+import { RunReader } from '../../../../src/broker/retention/extended/runs.ts';
 import { plainPackr } from '../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { type QueueState, queueKey } from '../../../../src/broker/topics/state.ts';
@@ -96,7 +98,7 @@ test('a trim leaves the same retained messages, snapshot and digest with and wit
       });
       expect(prepared).toEqual(unprepared);
     }),
-    { numRuns: 400, seed: 1 },
+    { numRuns: 400 },
   );
 });
 
@@ -145,13 +147,12 @@ test('the sums of a retained queue follow its units when some are replaced', () 
   const put = fc.record({ at: fc.nat(), units: fc.array(unit, { minLength: 1, maxLength: 4 }) });
   fc.assert(
     fc.property(fc.array(put), (puts) => {
-      const retained = new RetainedQueue();
+      const retained = new RetainedQueue(new RunReader());
       for (const { at, units } of puts) {
         const from = at % (retained.end + 1);
         retained.put(units.map((one, i) => ({ ...one, baseOffset: from + i, count: 1, referencePosition: 0, tagBloom: 0, logTimeMs: 0 })));
         expect([retained.bytes, retained.messages]).toEqual([bytesOf(retained.units), retained.units.length]);
       }
     }),
-    { seed: 1 },
   );
 });

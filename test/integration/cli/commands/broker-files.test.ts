@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -10,7 +10,7 @@ import { freeBasePort } from '../../../../src/cli/local/local-ports.ts';
 import { LedgerClient } from '../../../../src/client/ledger-client.ts';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
-import { createMeta } from '../../../../src/log/metadata/meta.ts';
+import { createMeta, LOCK_NAME } from '../../../../src/log/metadata/meta.ts';
 import { explainStart } from '../../../../src/server/process/start-failure.ts';
 import { authority } from '../../../tools/support/certificates.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
@@ -169,3 +169,16 @@ describe('exit code 2, after which systemd does not start the broker again', () 
     expect([onPort('EADDRINUSE'), onPort('EADDRNOTAVAIL')]).toEqual([Exit.failed, Exit.failed]);
   });
 });
+
+test('a broker ends with an error after a deletion in its directory, although no write fails', async () => {
+  const dataDir = join(tempDisk().directory, 'data');
+  const port = await freeBasePort('127.0.0.1', 1);
+  const args = [MAIN, 'broker', `--port=${port}`, `--data-dir=${dataDir}`, '--segment-bytes=16MiB', '--auto-create-topics=on'];
+  const broker = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', 'pipe'] });
+  onTestFinished(() => void broker.kill('SIGKILL'));
+  await using client = new LedgerClient({ endpoints: `ws://127.0.0.1:${port}`, logger: false });
+  await client.producer().send({ topic: 'orders', body: 'x' });
+  rmSync(join(dataDir, LOCK_NAME));
+  const [[exit], stderr] = await Promise.all([once(broker, 'exit'), broker.stderr.toArray()]);
+  expect([exit, stderr.join('')]).toEqual([Exit.failed, expect.stringContaining('was deleted or moved')]);
+}, 60_000);

@@ -190,3 +190,65 @@ test('operators register job queues, also for a user who may only send', SLOW, a
   await run('apply', file, '--prune', '--force');
   expect((await run('diff', file)).stdout).toBe('no differences\n');
 });
+
+test('a topic that has grown keeps its queues if the file gives no number', SLOW, async () => {
+  const { broker, run } = await started();
+  await run('apply', { topics: [{ name: 'grown' }, { name: 'small', queues: 1 }] });
+  await broker.cli('topic', 'update', 'grown', '--queues', '16');
+  const topics = [{ name: 'grown', perm: 'r' }, { name: 'small' }];
+  expect(await run('apply', { topics })).toMatchObject({ exit: 0, stdout: '~ topic grown\n    perm: "rw" → "r"\n' });
+  expect(JSON.parse((await broker.cli('definitions', 'export')).stdout).topics).toMatchObject([{ queues: 16 }, { queues: 1 }]);
+});
+
+test('more queues for a job queue name the keys that move', SLOW, async () => {
+  const { broker, run } = await started();
+  await run('apply', { topics: [{ name: 'mails' }], jobQueues: [{ topic: 'mails' }] });
+  await broker.client.jobs('mails').add('hello', { orderingKey: 'ann' });
+  const grown = await run('apply', { topics: [{ name: 'mails', queues: 9 }] });
+  expect(grown).toMatchObject({ exit: 0, stderr: expect.stringContaining('moves the keys of unfinished jobs in mails') });
+});
+
+test('the first check finds what the brokers would refuse after earlier changes of the file', SLOW, async () => {
+  const { broker, run } = await started();
+  await run('apply', { topics: [{ name: 'texts' }], jobQueues: [{ topic: 'texts' }] });
+  await broker.client.consumer({ group: 'stream', topic: 'texts', handler: () => {} }).start();
+  const before = (await broker.cli('definitions', 'export')).stdout;
+  const refused = await run('apply', {
+    topics: [{ name: 'mails' }],
+    jobQueues: [{ topic: 'mails' }, { topic: 'mails', group: 'archive' }, { topic: 'texts', group: 'audit' }],
+    groupLimits: [{ group: 'stream', topic: 'texts', concurrency: 1 }],
+    schedules: [{ name: 'urgent', topic: 'mails', everyMs: '1d', message: { priority: 3 } }],
+    users: [{ name: 'java', rocketmqClients: true, passwordVariable: 'SECOND' }],
+  });
+  expect(refused).toMatchObject({ exit: 2, stdout: '' });
+  for (const reason of [
+    'of group archive: the file gives mails the workers mails',
+    'of group audit: topic texts already has a group of workers (texts)',
+    'group stream has stream consumers',
+    'mails has no priorities',
+    'user java: rocketmqClients needs the setting signingKeyFile',
+  ])
+    expect(refused.stderr).toContain(reason);
+  expect((await broker.cli('definitions', 'export')).stdout).toBe(before);
+});
+
+test('with two broker groups, a new job queue is in one, unless the file names both', SLOW, async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const apply = (file: object, ...flags: string[]): Promise<Ran> =>
+    cli(['definitions', 'apply', '-', ...flags, '--endpoint', String(cluster.local.endpoints)], {}, JSON.stringify(file));
+  const file = {
+    topics: [{ name: 'events' }, { name: 'mails', queues: 2 }, { name: 'spread', queues: { a: 2, b: 2 } }],
+    jobQueues: [{ topic: 'mails' }, { topic: 'spread' }],
+  };
+  const limited = (topic: string): object => ({ ...file, groupLimits: [{ group: topic, topic, concurrency: 1 }] });
+  expect(await apply(limited('spread'))).toMatchObject({ exit: 2, stdout: '', stderr: expect.stringContaining('at least 2') });
+  expect(await apply(file, '--only', 'topics')).toMatchObject({ exit: 0 });
+  expect(await apply(limited('mails'))).toMatchObject({ exit: 0 });
+  const [events, mails, spread] = JSON.parse((await cluster.cli('definitions', 'export')).stdout).topics;
+  expect([events.queues, Object.values(mails.queues), spread.queues]).toEqual([8, [2], { a: 2, b: 2 }]);
+
+  expect(await cluster.cli('cluster', 'drain', 'b')).toMatchObject({ exit: 0 });
+  const late = await apply({ topics: [{ name: 'first' }, { name: 'second', queues: { b: 1 } }] });
+  expect(late).toMatchObject({ exit: 2, stdout: '', stderr: expect.stringContaining('broker group b is drained') });
+});

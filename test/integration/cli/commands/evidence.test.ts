@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { answerAction } from '../../../../src/dashboard/answers.ts';
+import { answerAction } from '../../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../../src/dashboard/sources.ts';
 import { LedgerClient } from '../../../../src/index.ts';

@@ -26,9 +26,9 @@ test('explain names a limit, and a pause before it', async () => {
   await client.producer().sendBatch(['a', 'b', 'c'].map((body) => ({ topic: 'mails', body })));
   expect((await group('limit mailer --topic mails --rate 1/h --concurrency 5')).stdout).toContain('1/h and 5 at once');
   expect(await client.popConsumer({ group: 'mailer', topic: 'mails' }).pop()).toHaveLength(1);
-  expect((await group('explain mailer')).stdout).toMatch(/likely cause +The group is limited to a rate of 1\/h on mails/);
+  expect((await group('explain mailer')).stdout).toMatch(/likely cause +The queue is limited to a rate of 1\/h on mails/);
   expect(await group('pause mailer')).toMatchObject({ exit: 0, stderr: '' });
-  expect((await group('explain mailer')).stdout).toMatch(/likely cause +The group is paused until it is resumed/);
+  expect((await group('explain mailer')).stdout).toMatch(/likely cause +The queue is paused until it is resumed/);
   await group('resume mailer');
   expect((await group('limit mailer --topic mails --remove')).stdout).toContain('has no settings');
 });
@@ -65,7 +65,7 @@ test('with order by key, explain names a blocked key and lists it', async () => 
   expect(popped).toHaveLength(1);
   await popped[0]?.changeInvisibleTime(3_600_000);
   const { stdout } = await group('explain sync');
-  expect(stdout).toMatch(/likely cause +The ordering key "account-7" is blocked, with 2 messages behind its message at offset 0/);
+  expect(stdout).toMatch(/likely cause +The ordering key "account-7" is blocked, with 2 jobs behind its first one/);
   expect(stdout).toMatch(/account-7 +accounts +a +0 +0 +1 +2\n/);
   expect((await group('describe sync')).stdout).toContain('blocked keys: 1; messages behind them: 2');
 });

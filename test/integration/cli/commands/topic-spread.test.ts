@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { cli } from '../../../unit/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
 test('a stopped group misses nothing in a further broker group, and cluster check names a limit that is missing there', async () => {
@@ -27,4 +28,95 @@ test('a stopped group misses nothing in a further broker group, and cluster chec
     exit: 1,
     stdout: expect.stringContaining('Broker groups disagree: the limit of mailer on mails. It is missing in b.'),
   });
+});
+
+test('a job queue gets one broker group, and another one in a drain, which first names the queues whose keys move', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const atTerminal = (answer: string, ...args: string[]) => cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, answer, true);
+  const client = cluster.client({ logger: false });
+  const openGroups = async (topic: string) =>
+    (await client.admin().topics([topic]))[0]?.placement.flatMap(({ brokerName, perm }) => (perm === undefined ? brokerName : []));
+  await cluster.json('topic', 'create', 'mails', '--workers');
+  await cluster.json('topic', 'create', 'wide', '--workers', '--spread');
+  for (const topic of ['unique', 'long']) await cluster.json('topic', 'create', topic, '--workers', '--group', 'a');
+  expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
+  const mails = client.jobs('mails');
+  await mails.add('old', { orderingKey: 'ann' });
+  await mails.limit({ concurrency: 4 });
+  await mails.setSchedule('digest', { everyMs: 3_600_000, job: { body: 'x' } });
+  await client.jobs('unique').add('x', { dedupKey: 'k', dedupUntil: 'finished', delayMs: 3_600_000 });
+  await client.jobs('long').addMany(Array.from({ length: 1_100 }, () => ({ body: 'x' })));
+  await client.jobs('wide').add('no key');
+
+  expect(await atTerminal('', 'topic', 'update', 'unique', '--queues', '9')).toMatchObject({ exit: 0, stderr: '' });
+  expect(await atTerminal('', 'topic', 'update', 'mails', '--queues', '8')).toMatchObject({ exit: 0, stderr: '' });
+  const warned = { exit: 0, stderr: expect.stringContaining('moves the keys of unfinished jobs in mails\n') };
+  expect(await cluster.cli('topic', 'update', 'mails', '--queues', '9')).toMatchObject(warned);
+  expect(await atTerminal('', 'topic', 'update', 'mails', '--queues', '10', '--yes')).toMatchObject(warned);
+
+  const refused = await atTerminal('\n', 'cluster', 'drain', 'a');
+  expect(refused.exit).toBe(1);
+  expect(refused.stderr).toMatch(
+    /moves the keys of unfinished jobs in mails, unique\n.*may move .* in long;.*\n.*dedupKey can be stored again/,
+  );
+  expect(await openGroups('mails')).toEqual(['a']);
+  expect(await atTerminal('y\n', 'cluster', 'drain', 'a')).toMatchObject({
+    exit: 0,
+    stdout: 'drained a: 4 topics changed, 1 schedules moved\n',
+  });
+  expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['b'], ['b']]);
+  expect(await mails.add('next')).toMatchObject({ brokerName: 'b' });
+  const ran: string[] = [];
+  await using _worker = await mails.work((job) => void ran.push(job.text()));
+  await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
+});
+
+test('when its lost broker group is given up, a job queue goes on in another one, for the clients that run', async () => {
+  const wait = { timeout: 60_000, interval: 250 };
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'b');
+  const mails = cluster.client({ logger: false }).jobs('mails');
+  const ran: string[] = [];
+  await using _worker = await mails.work((job) => void ran.push(job.text()));
+  await mails.add('never', { delayMs: 3_600_000 });
+  // Group a learns of the queue by gossip, and can replace only what it knows.
+  const knownToA = async () => {
+    using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
+    return (await session.leader(Op.topicList, { topics: [], confinedTo: 'b' }, 'a')).body.confined?.map(({ topic }) => topic);
+  };
+  await expect.poll(knownToA, wait).toEqual(['mails']);
+  await cluster.local.kill(1, 'b');
+  const replicasOfB = async () => {
+    using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
+    return session.broker('b').replicas;
+  };
+  await expect.poll(replicasOfB, wait).toEqual([]);
+
+  expect(await cluster.cli('cluster', 'remove', 'b', '--force')).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('go on empty in other broker groups: mails\n'),
+  });
+  expect(await mails.add('next')).toMatchObject({ brokerName: 'a' });
+  await expect.poll(() => ran, wait).toEqual(['next']);
+}, 180_000);
+
+test('a drain and a removal first name the dead letters that would go with the broker group', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const declining = (...args: string[]) => cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true);
+  await declining('topic', 'create', 'mails', '--workers', '--group', 'a');
+  const mails = cluster.client({ logger: false }).jobs('mails');
+  await mails.add('ann');
+  const failing = await mails.work(() => Promise.reject(new Error('down')), { maxAttempts: 1 });
+  await mails.idle();
+  await failing.close();
+
+  const stderr = expect.stringContaining('broker group a has dead letters of the consumer groups mails (1)');
+  expect(await declining('cluster', 'drain', 'a')).toMatchObject({ exit: 0, stderr });
+  expect(await declining('cluster', 'remove', 'a')).toMatchObject({ exit: 1, stderr });
+  expect(await declining('dlq', 'replay', 'mails', '--all', '--not-replayed', '--own-group-only')).toMatchObject({ exit: 0 });
+  expect(await declining('cluster', 'remove', 'a')).toMatchObject({ exit: 0, stderr: expect.not.stringContaining('dead letters') });
+  expect(await mails.counts()).toMatchObject({ waiting: 1, deadLetter: 0 });
 });

@@ -88,12 +88,13 @@ describe('npm scripts', () => {
     expect(installs()).toBe(false);
   });
 
-  test('prepare builds only in `npm install`, if the tools are there and the build is not', () => {
+  test('prepare builds only in `npm install` and with Yarn, if the tools are there and the build is not', () => {
     const { dir, run } = fakeCheckout(true);
     const builds = (command: string): boolean => run(scripts['prepare'], { npm_command: command }).stdout.includes('run -s build');
     expect(builds('install')).toBe(false);
     mkdirSync(join(dir, 'node_modules', 'rolldown'), { recursive: true });
     expect([builds('ci'), builds('install')]).toEqual([false, true]);
+    expect(run(scripts['prepare'], { npm_config_user_agent: 'yarn/1.22.22 npm/? node/v24' }).stdout).toContain('run -s build');
     mkdirSync(join(dir, 'dist'));
     expect(builds('install')).toBe(false);
   });

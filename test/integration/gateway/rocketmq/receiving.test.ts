@@ -1,5 +1,6 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { PopSource } from '../../../../src/client/pop/pop-source.ts';
 import { GatewayCluster } from '../../../../src/gateway/rocketmq/cluster.ts';
 import type { ClientCall } from '../../../../src/gateway/rocketmq/grpc/client-call.ts';
 import { MAX_DELIVERIES } from '../../../../src/gateway/rocketmq/grpc/client-settings.ts';
@@ -9,6 +10,7 @@ import {
   Code,
   ForwardMessageToDeadLetterQueueRequestSchema,
   ReceiveMessageRequestSchema,
+  SettingsSchema,
 } from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
 import { Receiving } from '../../../../src/gateway/rocketmq/grpc/receiving.ts';
 import { duration } from '../../../../src/gateway/rocketmq/grpc/times.ts';
@@ -17,6 +19,7 @@ import { nodeIo } from '../../../../src/io/node/io.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
+import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
 /** The methods themselves, against a real broker: what a client does when its connection breaks is easier to say here. */
 const POLL_MS = 10_000;
@@ -284,4 +287,23 @@ test('an acknowledgement that follows a failed request for a dead letter makes t
   outage.mockRestore();
   expect(await ack(place, handles)).toBe(Code.OK);
   expect(await deadLettersOf(place.group)).toEqual([[9, '0']]);
+});
+
+test.each([
+  { client: 'names the time of its poll', more: { longPollingTimeout: duration(5_000) }, timeoutMs: 8_000, waitMs: 5_000 },
+  { client: 'sends only its deadline', timeoutMs: 8_000, waitMs: 6_500 },
+  { client: 'has a longer request timeout', timeoutMs: 15_000, requestMs: 10_000, waitMs: 10_000 },
+  { client: 'has a distant deadline', timeoutMs: 60_000, waitMs: 20_000 },
+])('a poll leaves time for its answer if the client $client', async ({ more, timeoutMs, requestMs, waitMs }) => {
+  const topic = `margin-${waitMs}`;
+  await native.admin().createTopic(topic, { queues: 1 });
+  await native.producer().send({ topic, body: 'x' });
+  const { call } = callOf();
+  const settings = requestMs === undefined ? null : create(SettingsSchema, { requestTimeout: duration(requestMs) });
+  const standing = new Receiving(new ManualClock());
+  using pop = vi.spyOn(PopSource.prototype, 'pop');
+  const request = requestOf({ topic }, { longPollingTimeout: undefined, ...more });
+  await standing.receiveMessage(request, { ...call, timeoutMs, client: { ...call.client, settings } }).next();
+  standing.close();
+  expect(pop.mock.calls[0]?.[1]).toBe(waitMs);
 });

@@ -2,11 +2,12 @@ import { existsSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileS
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
 import { CONSUME_QUEUE_UNIT_BYTES, type ConsumeQueue, UnitBatch } from '../../../../src/log/indexes/consume-queue-types.ts';
 import { ConsumeQueues, type ConsumeQueuesOptions } from '../../../../src/log/indexes/consume-queues.ts';
+import { MAX_WINDOWS, WINDOW_UNITS } from '../../../../src/log/indexes/unit-windows.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { FakeClock } from '../../../tools/support/fake-clock.ts';
 import { hookedDisk, spoiledDisk, tempDisk } from '../../../tools/support/temp-disk.ts';
@@ -60,11 +61,11 @@ function apply(queues: ConsumeQueues, log: readonly Entry[], topicId = 1): void 
 }
 
 /** Reads all units from `fromOffset` on, in small steps. */
-async function readAll(queue: ConsumeQueue, fromOffset = 0, step = 7): Promise<Entry[]> {
+async function readAll(queue: ConsumeQueue, fromOffset = 0, step = 7, readsAhead = false): Promise<Entry[]> {
   const units = new UnitBatch(step);
   const all: Entry[] = [];
   for (let offset = fromOffset; ; ) {
-    const read = await queue.readUnits(offset, step, units);
+    const read = await queue.readUnits(offset, step, units, readsAhead);
     if (read === 0) return all;
     expect(read).toBe(units.length);
     for (let i = 0; i < read; i++) {
@@ -663,5 +664,64 @@ describe('a start', () => {
       const { baseOffset, count } = long[entries - 1] as Entry;
       expect(store.queue(TOPIC, 1, 0).restore(0, baseOffset + count)).toBe(true);
     }
+  });
+});
+
+describe('reading ahead', () => {
+  /** Queues that have all their units only in files. */
+  async function stored(log: readonly Entry[], unitsPerFile = 65_536) {
+    const { open } = setup({ unitsPerFile });
+    const writer = await open();
+    apply(writer, log);
+    await writer.flush(endOf(log));
+    await writer.close();
+    const count = { reads: 0 };
+    const queues = await open({ disk: hookedDisk(new NodeDisk(), (name) => void (name === 'file.read' && count.reads++)) });
+    onTestFinished(() => queues.close());
+    return { queues, queue: queues.queue(TOPIC, 1, 0), count };
+  }
+
+  test('a consumer that uses a part of each read costs one read of the file for each window', async () => {
+    const log = makeLog(3 * WINDOW_UNITS);
+    const { queue, count } = await stored(log);
+    const units = new UnitBatch(100);
+    await queue.readUnits(0, 100, units, true);
+    count.reads = 0;
+    for (let i = 0; i < log.length; i += 20) {
+      const { baseOffset, count: messages, position } = log[i] as Entry;
+      expect(await queue.readUnits(baseOffset + messages - 1, 100, units, true)).toBe(Math.min(100, log.length - i));
+      expect(units.position[0]).toBe(position);
+    }
+    expect(count.reads).toBe(3);
+  });
+
+  test('units that were trimmed or truncated are not served', async () => {
+    const log = makeLog(200);
+    const { queues, queue } = await stored(log, 64);
+    expect(await readAll(queue, 0, 7, true)).toEqual(log);
+    await queues.trimBefore(endOf(log.slice(0, 64)));
+    expect(await readAll(queue, 0, 7, true)).toEqual(log.slice(64));
+    await queues.truncateFrom(endOf(log.slice(0, 195)));
+    const others = makeLog(300)
+      .slice(195)
+      .map((entry) => ({ ...entry, tagBloom: 1 }));
+    for (const entry of others) {
+      apply(queues, [entry]);
+      await queues.flush(endOf([entry]));
+    }
+    expect(await readAll(queue, others[0]?.baseOffset, 2, true)).toEqual(others);
+  });
+
+  test('the windows of all queues share one bound', async () => {
+    const log = makeLog(MAX_WINDOWS + 1).map((entry, queueId) => ({ ...entry, queueId, baseOffset: 0 }));
+    const { queues, count } = await stored(log);
+    const readsFor = async (queueId: number): Promise<number> => {
+      count.reads = 0;
+      await queues.queue(TOPIC, 1, queueId).readUnits(0, 1, new UnitBatch(1), true);
+      return count.reads;
+    };
+    for (const { queueId } of log) await readsFor(queueId);
+    expect(await readsFor(1)).toBe(0);
+    expect(await readsFor(0)).toBeGreaterThan(0);
   });
 });

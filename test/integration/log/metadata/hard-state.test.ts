@@ -51,7 +51,7 @@ describe('hard state', () => {
           }
         },
       ),
-      { numRuns: 60, seed: 3 },
+      { numRuns: 60 },
     );
   });
 

@@ -229,10 +229,11 @@ describe('recovery', () => {
         }
       },
     );
-    await fc.assert(property, { numRuns: 40, seed: 7 });
+    await fc.assert(property, { numRuns: 40 });
   });
 
   test('a crash at every step of a truncation leaves the old log, the truncated one, or a whole prefix with a floor at most', async () => {
+    const ends = new Set<number>();
     for (let stepsLeft = 0; stepsLeft < 14; stepsLeft++) {
       const world = newDisk(stepsLeft + 20);
       const opened = await openLog(world);
@@ -252,7 +253,10 @@ describe('recovery', () => {
         expect(Buffer.compare(entry.body, isNew ? bodyOf(99, 100).body : bodyOf(i + 1, 400_000).body)).toBe(0);
         expect(isNew).toBe(isNew && i === 2);
       });
+      ends.add(entries.length);
       await appendDurable(again, 1000, 100, 3);
     }
+    // The crashes fell within the truncation, after it, and after the next write.
+    expect([Math.max(...ends) > 3, ends.has(2), ends.has(3)]).toEqual([true, true, true]);
   });
 });

@@ -361,7 +361,8 @@ describe('a crash at every disk operation, with torn writes', () => {
   }
 
   test.each(Object.entries(SCENARIOS))('%s', async (name, { before, steps }) => {
-    for (let point = 1, isReached = true; isReached; point++) {
+    let point = 1;
+    for (let isReached = true; isReached; point++) {
       const [clock, random] = [new LeapingClock(), seededRandom(point * 7919)];
       const disk = new MemoryDisk({ clock, random, latencyMs: () => 1 + random.unit() });
       const world = { disk, clock, random };
@@ -387,5 +388,6 @@ describe('a crash at every disk operation, with torn writes', () => {
       if (first.log.lastIndex > reported.length || !steps.includes('truncate')) expect(found).toMatchObject({ point, voteFloor: 0 });
       await log.close();
     }
+    expect(point).toBeGreaterThan(steps.length);
   });
 });

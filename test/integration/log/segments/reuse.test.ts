@@ -255,7 +255,8 @@ describe('old bytes in a reused file', () => {
   });
 
   test('power loss at any operation of the recovery after a torn write', async () => {
-    for (let operation = 1, isOver = false; !isOver; operation++) {
+    let operation = 1;
+    for (let isOver = false; !isOver; operation++) {
       const world = newDisk(operation);
       const log = await reusingLog(world);
       const { lastIndex } = log.log;
@@ -274,6 +275,7 @@ describe('old bytes in a reused file', () => {
       world.disk.crash();
       await expectWhole(await open(world, { start: log.start }), lastIndex);
     }
+    expect(operation).toBeGreaterThan(3);
   });
 
   test('in the place of an acknowledged write are damage', async () => {

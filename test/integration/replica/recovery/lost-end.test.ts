@@ -2,8 +2,8 @@ import { describe, expect, test } from 'vitest';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import type { Replica } from '../../../../src/replica/replica.ts';
-import { loseOlderCopies, RING } from '../../../sim/ring-rot.ts';
-import { type FoundGroup, groupsOf, grown } from '../../../unit/replica/damage.ts';
+import { loseOlderCopies, onlyInRing, RING } from '../../../sim/ring-rot.ts';
+import { type FoundGroup, groupsOf, grown, startedUnderFloor } from '../../../unit/replica/damage.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';
 
 const LOG = '/data/commitlog';
@@ -15,6 +15,12 @@ async function expectNothingLost(group: Group): Promise<void> {
   expect(group.voters()).toEqual(ALL);
   await group.rest();
   group.expectIdentical();
+}
+
+/** Replica 1 has a vote floor after a cut. With intact groups behind the damage, its recovery waits for a peer. */
+function expectDamageFound(group: Group, how: 'cut' | 'block'): void {
+  if (how === 'cut') expect(startedUnderFloor(group, 1)).toBe(true);
+  else expect(group.servers.get(1)?.state).toBe('recovering');
 }
 
 describe('a log that has lost the membership under which its replica acknowledged', () => {
@@ -31,6 +37,7 @@ describe('a log that has lost the membership under which its replica acknowledge
       group.start(1, [1]);
       await group.run(10_000);
       expect(group.leader).toBeNull();
+      expectDamageFound(group, how);
       group.kill(1);
     }
     group.start(1, [1]);
@@ -62,6 +69,7 @@ describe('a log that has lost the membership under which its replica acknowledge
     await group.run(10_000);
     expect(group.refused).toEqual([]);
     expect(group.leader).toBeNull();
+    expectDamageFound(group, how);
     group.start(2, [1, 2]);
     await group.run(10_000);
     expect(group.voters()).toEqual([1, 2]);
@@ -78,6 +86,7 @@ describe('a log that has lost the membership under which its replica acknowledge
     loseOlderCopies(group.disk(1));
     group.start(1, [1]);
     await expectNothingLost(group);
+    expect(startedUnderFloor(group, 1)).toBe(true);
   });
 });
 
@@ -129,8 +138,9 @@ describe('a log that has lost its end', () => {
       const before = group.acknowledged;
       for (const id of [2, 3]) group.start(id, ALL);
       await group.run(8000);
-      // The newest write is restored from its copy. If more is lost, no replica can become leader.
-      if (last > 1) expect(group.acknowledged).toBe(before);
+      // The deferred writes are lost as well, so the copy of the newest one does not continue the log.
+      expect(startedUnderFloor(group, 2) || group.servers.get(2)?.state === 'recovering').toBe(true);
+      expect(group.acknowledged).toBe(before);
       group.start(1, ALL);
       await expectNothingLost(group);
       expect(group.disk(2).paths('/data/set-aside')).toEqual([]);
@@ -147,6 +157,7 @@ describe('a log that has lost its end', () => {
     for (const id of [2, 3]) group.start(id, ALL);
     await group.run(8000);
     expect(group.leader?.replica?.id).toBe(hasRing ? 2 : undefined);
+    expect(group.servers.get(2)?.replica?.voteFloor).toSatisfy((floor: number) => floor > 0 !== hasRing);
     group.start(1, ALL);
     await expectNothingLost(group);
     expect(group.disk(2).paths('/data/set-aside')).toEqual([]);
@@ -190,6 +201,7 @@ describe('a log that has lost its end', () => {
     for (const id of ALL) group.start(id, ALL);
     await expectNothingLost(group);
     for (const id of [1, 2]) expect(group.disk(id).paths('/data/set-aside')).toEqual([]);
+    expect(ALL.map((id) => startedUnderFloor(group, id))).toEqual([true, true, false]);
   });
 
   test('the newest saved state is of what is missing: it begins with an older one, and needs one other only', async () => {
@@ -202,6 +214,7 @@ describe('a log that has lost its end', () => {
     for (const id of [1, 3]) group.start(id, ALL);
     await group.run(5000);
     expect(group.leader?.replica?.id).toBe(1);
+    expect(startedUnderFloor(group, 3)).toBe(true);
     group.start(2, ALL);
     await expectNothingLost(group);
     expect(group.disk(3).paths('/data/set-aside')).toEqual([]);
@@ -232,9 +245,11 @@ describe('a log that has lost its end', () => {
       const group = new Group(death === 'kill' ? 6 : 7);
       for (const id of ALL) group.start(id, ALL);
       await group.run(3000);
+      let deferred = 0;
       for (let round = 0; round < 6; round++) {
         await group.run(round * 20);
         for (const id of ALL) group.kill(id, death);
+        for (const id of ALL) deferred += onlyInRing(group.disk(id));
         const away = (round % 3) + 1;
         for (const id of ALL) if (id !== away) group.start(id, ALL);
         await group.run(4000);
@@ -242,6 +257,7 @@ describe('a log that has lost its end', () => {
         group.start(away, ALL);
         await group.run(1500);
       }
+      expect(deferred).toBeGreaterThan(0);
       await expectNothingLost(group);
     },
   );

@@ -4,6 +4,7 @@ import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../../../src/log/layout.ts';
 import { snapshotIndex } from '../../../../src/log/metadata/snapshot-format.ts';
 import { writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import { loseOlderCopies } from '../../../sim/ring-rot.ts';
+import { startedUnderFloor } from '../../../unit/replica/damage.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';
 
 /** Settings with which no snapshot is due during a test. */
@@ -34,13 +35,16 @@ test('raft recover accepts a log that ends before its newest snapshot, and a kil
   group.start(1, [1]);
   await group.run(8_000);
   group.kill(1);
-  truncate(group, 1, 380);
+  const lost = newestSnapshot(group, 1);
+  truncate(group, 1, lost - 20);
   await group.decide(1, (disk) => writeRecoverNote(disk, '/data', { reason: 'the end is gone' }));
   for (let start = 0; start < 2; start++) {
     group.start(1, [1]);
     await group.run(start === 0 ? 300 : 5_000);
     expect(group.refused).toEqual([]);
-    if (start === 0) group.kill(1);
+    if (start > 0) break;
+    expect(group.servers.get(1)?.recovered?.applied.index).toBeLessThan(lost);
+    group.kill(1);
   }
   expect(group.leader).not.toBeNull();
 }, 60_000);
@@ -72,6 +76,7 @@ test('after raft recover, a snapshot of lost entries is gone: the replica restar
   await group.decide(1, (disk) => writeRecoverNote(disk, '/data', { reason: 'the end is gone' }));
   group.start(1, [1], LATE_SNAPSHOTS);
   await pass(group, lost);
+  expect(group.servers.get(1)?.recovered?.applied.index).toBeLessThan(lost);
   const { acknowledged } = group;
   group.kill(1);
   group.start(1, [1], LATE_SNAPSHOTS);
@@ -92,6 +97,7 @@ test('all replicas have lost the same end: they restart together when their logs
   for (const id of ids) truncate(group, id, 40);
   for (const id of ids) group.start(id, ids, LATE_SNAPSHOTS);
   await pass(group, lost);
+  expect(ids.filter((id) => startedUnderFloor(group, id))).toEqual(ids);
   const { acknowledged } = group;
   for (const id of ids) group.kill(id);
   for (const id of ids) group.start(id, ids, LATE_SNAPSHOTS);

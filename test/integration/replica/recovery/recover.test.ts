@@ -414,7 +414,8 @@ describe('installation of a state from the leader', () => {
    * acknowledges entries. If a power loss then restored the note, the following start would remove the log.
    */
   test('killed at any step, what the next start acknowledges outlives a power loss', async () => {
-    for (let step = 1, died = true; died; step++) {
+    let step = 1;
+    for (let died = true; died; step++) {
       const at = worldWithoutLuck();
       const rig = await behind(at);
       const hasDied = endAtStep(at, step, () => at.disk.kill(() => true));
@@ -430,6 +431,7 @@ describe('installation of a state from the leader', () => {
       at.disk.crash(() => false);
       expect((await open(at)).log.lastIndex, `killed at step ${step}`).toBeGreaterThanOrEqual(acknowledged);
     }
+    expect(step).toBeGreaterThan(5);
   });
 
   // Otherwise the status, and with it `verify`, would report the digest of the new state with the index of the old one.

@@ -1,7 +1,7 @@
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { FIRST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { createMeta } from '../../../../src/log/metadata/meta.ts';
 import { MAX_QUARANTINED, quarantine } from '../../../../src/replica/recovery/quarantine.ts';
@@ -221,7 +221,7 @@ describe('a replica whose directory cannot be relied upon rejoins as a new repli
       await group.run(4_000);
       const { incarnation, formatVersion } = metaOf(group, 3);
       expect(incarnation).not.toBe(former);
-      expect(formatVersion, `${afterMs} ms: ${group.refused}`).toBe(1);
+      expect(formatVersion, `${afterMs} ms: ${group.refused}`).toBe(NEWEST_FEATURE_LEVEL);
       expect(group.disk(3).paths(`/data/set-aside/${former}/commitlog`).length, `${afterMs} ms`).toBeGreaterThan(0);
       if (afterMs % 4 === 0) await expectVotersAgain(group, 3);
     }

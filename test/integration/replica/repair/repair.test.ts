@@ -125,7 +125,7 @@ describe('repair of the log', () => {
         }
         expect(all.map((one) => same(one, good))).toEqual([true, true, true]);
       }),
-      { numRuns: 8, seed: 7 },
+      { numRuns: 8 },
     );
   }, 60_000);
 

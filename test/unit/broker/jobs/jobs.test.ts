@@ -1,9 +1,11 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
+import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { consumerLags } from '../../../../src/server/monitoring/consumer-lag.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { type BatchOptions, makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -21,8 +23,8 @@ const sendOf = (topic: string, { length }: Uint8Array) => ({
 
 class Jobs extends SmallDisks {
   /** Stores jobs whose ids are their offsets. */
-  constructor(count: number, more: BatchOptions = {}) {
-    super();
+  constructor(count: number, more: BatchOptions = {}, formedAt?: number) {
+    super(formedAt === undefined ? {} : { formedAt });
     if (count > 0) this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, count, ...more }));
   }
 
@@ -169,6 +171,16 @@ describe('removal', () => {
     expect(offsetsOf(await jobs.pop())).toHaveLength(7);
   });
 
+  test.each(['delayMs', 'delayLevel'] as const)('of a job with %s is still known after its time', async (kind) => {
+    const jobs = new Jobs(2, { deferral: { flag: BatchFlag[kind], delay: 10 } });
+    jobs.place('g', 0);
+    expect(await jobs.remove(0)).toBe(true);
+    await jobs.check(1);
+    expect(jobs.state.timers.cancelled.messages).toBe(0);
+    expect([(await jobs.stateOf(0))?.state, (await jobs.stateOf(1))?.state]).toEqual(['removed', 'waiting']);
+    expect(await jobs.remove(0)).toBe(true);
+  });
+
   test('takes a job out of the lag, before and after the group passes it', async () => {
     const jobs = new Jobs(5);
     const lags = async (): Promise<unknown[]> => [
@@ -213,11 +225,14 @@ describe('removal', () => {
     expect([offsetsOf(popped), jobs.state.pop.waitingCount]).toEqual([[3], 0]);
   });
 
-  test('is refused at the limit, until the group has passed removed jobs', async () => {
-    const { maxRemovedJobs } = StateLimits;
-    Object.assign(StateLimits, { maxRemovedJobs: 2 });
-    onTestFinished(() => void Object.assign(StateLimits, { maxRemovedJobs }));
-    const jobs = new Jobs(6);
+  test.each([
+    ['maxRemovedJobs', FEATURE_LEVELS.v10],
+    ['maxRemovedRuns', FEATURE_LEVELS.v11],
+  ])('is refused at %s, until the group has passed removed jobs', async (limit, level) => {
+    const before = { ...StateLimits };
+    Object.assign(StateLimits, { [limit]: 2 });
+    onTestFinished(() => void Object.assign(StateLimits, before));
+    const jobs = new Jobs(6, {}, level);
     await jobs.pop({ maxMessages: 1 });
     expect([await jobs.remove(1), await jobs.remove(3), await jobs.remove(4)]).toEqual([true, true, 'TOO_MANY']);
     await jobs.pop({ maxMessages: 1 });

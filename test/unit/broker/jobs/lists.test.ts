@@ -4,7 +4,7 @@ import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts
 import { formatMessageId, parseMessageId } from '../../../../src/protocol/message-id.ts';
 import type { ListedState } from '../../../../src/protocol/operations/job-lists.ts';
 import { REASON_NOT_RETAINED } from '../../../../src/protocol/operations/jobs.ts';
-import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
+import { Op, type RequestBody, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { type Delay, delayed } from '../delay/timer-harness.ts';
 import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
@@ -31,12 +31,12 @@ class Lists extends SmallDisks {
     await this.ask(Op.popChange, { ...JOBS, queueId: 0, checkpoint, offset, ...failure });
   }
 
-  page(state: ListedState, more: Partial<RequestBody<'jobList'>> = {}) {
+  page(state: ListedState | 'finished', more: Partial<RequestBody<'jobList'>> = {}) {
     return this.ask(Op.jobList, { ...JOBS, state, limit: 200, after: [], ...more });
   }
 
   /** The numbers of the jobs in each page. */
-  async pages(state: ListedState, more: Partial<RequestBody<'jobList'>> = {}): Promise<number[][]> {
+  async pages(state: ListedState | 'finished', more: Partial<RequestBody<'jobList'>> = {}): Promise<number[][]> {
     const { jobs, next } = await this.page(state, more);
     const rest = next === undefined ? [] : await this.pages(state, { ...more, after: next });
     return [jobs.map(({ msgId }) => parseMessageId(msgId).low), ...rest];
@@ -176,4 +176,67 @@ test('below feature level 10, retries lack their errors, and only they can run e
   await lists.fail('503');
   expect((await lists.page('retrying')).jobs.map(({ reason }) => reason)).toEqual([undefined]);
   expect([await lists.ask(Op.jobRun, jobOf(0)), await lists.ask(Op.jobRun, jobOf(1))]).toEqual([{ isStarted: true }, 'FEATURE_LEVEL']);
+});
+
+/** @returns the number of removed jobs, or the error */
+async function removeAll(lists: Lists, more: Partial<RequestBody<'jobRemoveAll'>> = {}): Promise<unknown> {
+  let removed = 0;
+  for (let after: readonly number[] | undefined = []; after !== undefined; ) {
+    const answer: ResponseBody<'jobRemoveAll'> = await lists.ask(Op.jobRemoveAll, { ...JOBS, isTrial: false, ...more, after });
+    if (typeof answer === 'string') return answer;
+    removed += answer.removed;
+    after = answer.next;
+  }
+  return removed;
+}
+
+function withWorkers(level: number): Lists {
+  const lists = new Lists(level);
+  lists.run({ type: 'workersSeen', group: 'g' });
+  return lists;
+}
+
+test('a removal cancels timers of levels and of the wheel, also after their move, and none of another topic', async () => {
+  const lists = withWorkers(FEATURE_LEVELS.v11);
+  lists.delay(0, { delayMs: 30 * DAY }, 3);
+  await lists.trim();
+  lists.delay(3, { level: 5 }, 2);
+  lists.delay(5, { delayMs: DAY });
+  lists.delay(9, { level: 5 }, 1, 'clicks');
+  expect([await removeAll(lists, { state: 'delayed' }), await removeAll(lists, { state: 'delayed' })]).toEqual([6, 0]);
+  lists.expectSameElsewhere();
+  const { stored } = lists;
+  await lists.check(31);
+  expect([lists.stored, lists.state.timers.deliveredMessages]).toEqual([stored, 1]);
+});
+
+test('a removal stores runs, which survive a snapshot, and leaves the jobs that came after its start', async () => {
+  const lists = withWorkers(FEATURE_LEVELS.v11);
+  for (const _ of numbers(17)) lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ count: 1_000, bodyBytes: 1 }));
+  const request = { ...JOBS, state: 'waiting', isTrial: false } as const;
+  const { removed, next = [] } = await lists.ask(Op.jobRemoveAll, { ...request, after: [] });
+  lists.broker.replica.passTime(10);
+  lists.sendJobs(1);
+  expect(await lists.ask(Op.jobRemoveAll, { ...request, after: next })).toEqual({ removed: 17_000 - removed, running: 0 });
+  lists.expectSameElsewhere();
+  expect([...(lists.state.pop.removed.of({ group: 'g', topicId: 1, queueId: 0 })?.runs() ?? [])]).toEqual([[0, 17_000]]);
+  expect((await lists.ask(Op.jobCount, JOBS)).waiting).toBe(1);
+});
+
+test('a removal is refused below feature level 11, and for a stream', async () => {
+  expect(await removeAll(withWorkers(FEATURE_LEVELS.v10))).toBe('FEATURE_LEVEL');
+  expect(await removeAll(new Lists(FEATURE_LEVELS.v11))).toBe('GROUP_MODE_CONFLICT');
+});
+
+test('finished jobs are listed newest first, without those that retry or wait, and a job has only its own failures', async () => {
+  const lists = new Lists(FEATURE_LEVELS.v11);
+  lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ idHigh, idLow: 0, count: 6 }));
+  for (const reason of ['first', 'second']) await lists.fail(reason);
+  const { checkpoint } = await lists.pop({ maxMessages: 3 });
+  await lists.ask(Op.popAck, { ...JOBS, receipts: [2, 3, 4].map((offset) => ({ queueId: 0, checkpoint, offset })) });
+  expect(await lists.pages('finished', { limit: 2 })).toEqual([[4, 3], [2]]);
+  const failures = async (): Promise<unknown> => (await lists.ask(Op.jobFailures, { ...JOBS, queueId: 0, offset: 1 })).failures;
+  expect(await failures()).toMatchObject([{ reason: 'second', worker: 'w' }]);
+  await lists.trim();
+  expect(await failures()).toEqual([]);
 });

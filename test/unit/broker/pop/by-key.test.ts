@@ -98,7 +98,7 @@ test('a failing message holds up only its key, until it is a dead letter', async
   expect([await broker.offsets(wanted), await broker.offsets(wanted)]).toEqual([[0], []]);
   broker.pass(INVISIBLE_MS);
   expect(await broker.drain(wanted)).toEqual([[2], [4]]);
-  expect([broker.reasons().length, broker.description()?.blocked]).toEqual([1, undefined]);
+  expect([(await broker.reasons()).length, broker.description()?.blocked]).toEqual([1, undefined]);
 });
 
 test('an acknowledgement wakes a parked pop for the next message of its key', async () => {

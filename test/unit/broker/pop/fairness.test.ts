@@ -4,7 +4,9 @@ import { SortedList } from '../../../../src/base/sorted-list.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { Key } from '../../../../src/broker/pop/by-key/key.ts';
 import { OffsetRuns } from '../../../../src/broker/pop/by-key/offset-runs.ts';
+import { FAIR_CACHE_MESSAGES } from '../../../../src/broker/pop/push-caches.ts';
 import { PopSearch } from '../../../../src/broker/pop/search.ts';
+import { Reader } from '../../../../src/broker/pull/reader.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { KeyLimit } from '../../../../src/protocol/operations/group-controls.ts';
@@ -39,8 +41,14 @@ class FairBroker extends PopBroker {
 
   /** @param keys a letter for each message; `-`: it has no key */
   store(keys: Iterable<string>, queueId = 0, more: readonly (readonly [string, string])[] = []): this {
+    this.propose(keys, queueId, more).replica.settle();
+    return this;
+  }
+
+  /** The same without a commit. */
+  propose(keys: Iterable<string>, queueId = 0, more: readonly (readonly [string, string])[] = []): this {
     const properties = [...keys].map((key) => (key === '-' ? more : [[Property.shardingKey, key] as const, ...more]));
-    this.sent(this.session(), 'T', queueId, makeBatch({ properties }));
+    this.send(this.session(), 'T', queueId, makeBatch({ properties }));
     this.#keys[queueId] = [...(this.#keys[queueId] ?? []), ...keys];
     return this;
   }
@@ -403,7 +411,7 @@ describe('failures', () => {
   test('a job becomes a dead letter after its last attempt, and its key goes on', async () => {
     const broker = new FairBroker().store('aa').fair({ concurrency: 1 });
     broker.fail(await broker.take(1, { maxAttempts: 1 }), 0);
-    expect([await broker.take(1, { maxAttempts: 1 }), broker.reasons().length]).toMatchObject([[{ offset: 1 }], 1]);
+    expect([await broker.take(1, { maxAttempts: 1 }), (await broker.reasons()).length]).toMatchObject([[{ offset: 1 }], 1]);
   });
 
   test('a checkpoint without jobs, from before the group was fair, does not hold the committed offset', async () => {
@@ -529,12 +537,47 @@ describe('requests', () => {
     expect(await postponed()).toBe(0);
   });
 
+  test('postponed jobs have a bound of their own, which is named', async () => {
+    const before = { ...StateLimits };
+    Object.assign(StateLimits, { maxKeyRetries: 1, maxKeyPostponed: 3 });
+    onTestFinished(() => void Object.assign(StateLimits, before));
+    const broker = new FairBroker().fair().store('aaaa');
+    for (let i = 0; i < 3; i++) {
+      const [job] = await broker.take(1);
+      broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(job as Job), invisibleMs: 60_000, begun: false });
+    }
+    expect([await broker.take(1), (await broker.busiest()).keys]).toMatchObject([
+      [],
+      [{ heldBy: 'retries', arePostponed: true, postponed: 3 }],
+    ]);
+  });
+
   test('a limit that ends fairness is logged as a warning', () => {
     const broker = new FairBroker().fair();
     broker.limitConcurrency(5);
     broker.limitConcurrency(6);
     expect(broker.events.filter((name) => name === 'fairness switched off')).toHaveLength(1);
     expect(broker.lastEvents.get('fairness switched off')).toMatchObject(PLACE);
+  });
+
+  test('fairness that is set by itself keeps the limit, and outlasts snapshots and limits that do not name it', () => {
+    const broker = new FairBroker().fair({ messages: 7 }, 9);
+    const limits = () => broker.ask(broker.worker, Op.groupControls, { group: 'g', after: '' }).groups[0]?.limits;
+    const fair = (isFair: boolean, perKey = {}) => broker.ask(broker.worker, Op.groupFair, { ...PLACE, parts: 1, isFair, perKey });
+    const kept = { perKey: { concurrency: 5, messages: 7, perMs: 1_000 }, keepsFairness: true, inProgress: 0 };
+    fair(true, { concurrency: 5 });
+    expect(limits()).toEqual([{ ...UNLIMITED, concurrency: 9, ...kept }]);
+    broker.elect();
+    broker.limitConcurrency(0);
+    expect(limits()).toEqual([{ ...UNLIMITED, ...kept }]);
+    broker.limitConcurrency(6);
+    fair(false);
+    expect(limits()).toEqual([{ ...UNLIMITED, concurrency: 6, inProgress: 0 }]);
+    expect(broker.events.filter((name) => name.startsWith('fairness'))).toEqual([]);
+    fair(true);
+    broker.fair().limitConcurrency(0);
+    expect(limits()).toBeUndefined();
+    expect(broker.events.filter((name) => name.startsWith('fairness'))).toEqual(['fairness replaced', 'fairness switched off']);
   });
 
   test('the busiest keys are listed with their counts, their age, and what holds them', async () => {
@@ -569,4 +612,130 @@ describe('requests', () => {
     expect(JSON.stringify(answerOf(new FairBroker(), 60_001))).toContain('BAD_REQUEST');
     expect(JSON.stringify(answerOf(new FairBroker(1, FEATURE_LEVELS.v9), 60_000))).toContain('FEATURE_LEVEL');
   });
+});
+
+describe("RocketMQ's push consumers", () => {
+  const push = (id: string, waitMs = 0): Partial<PopRequest> => ({ consumer: { kind: 'push', id }, maxMessages: 32, waitMs });
+  const flooded = (): FairBroker => new FairBroker().store('a'.repeat(300)).fair();
+
+  test('get few unfinished jobs, so that a key which appears later does not wait behind a full cache', async () => {
+    const broker = flooded();
+    const cached = await broker.takeAll(push('one'));
+    expect(cached).toHaveLength(FAIR_CACHE_MESSAGES);
+    const waiting = broker.store('b').beginPop(broker.worker, push('one', 5_000));
+    expect(await broker.jobs(waiting, 10)).toEqual([]);
+    broker.finish(cached.slice(0, 1));
+    expect(keysOf(await broker.jobs(waiting, 50))).toContain('b');
+  });
+
+  test('get more when jobs have failed or are visible again, and when fairness ends', async () => {
+    const broker = flooded();
+    broker.fail((await broker.takeAll(push('one'))).slice(0, 1));
+    expect(await broker.takeAll(push('one'))).toHaveLength(32);
+    broker.pass(INVISIBLE_MS + 1);
+    expect((await broker.takeAll(push('one'))).length).toBeGreaterThanOrEqual(FAIR_CACHE_MESSAGES);
+    const waiting = broker.beginPop(broker.worker, push('one', 5_000));
+    expect(await broker.jobs(waiting, 10)).toEqual([]);
+    broker.ask(broker.worker, Op.groupLimit, { group: 'g', limit: UNLIMITED });
+    expect(await broker.jobs(waiting, 50)).not.toEqual([]);
+  });
+
+  test('do not hold up the consumers that wait behind them', async () => {
+    const broker = new FairBroker().store('a'.repeat(FAIR_CACHE_MESSAGES)).fair();
+    await broker.takeAll(push('one'));
+    const [full, free] = ['one', 'two'].map((id) => broker.beginPop(broker.worker, push(id, 5_000))) as [number, number];
+    broker.store('b');
+    expect([keysOf(await broker.jobs(free, 50)), keysOf(await broker.jobs(full))]).toEqual(['b', '']);
+  });
+});
+
+describe('jobs that arrive while a pop waits', () => {
+  /** One job of the key `a` is in progress. */
+  async function working(perKey: Partial<KeyLimit> = {}, wanted: Partial<PopRequest> = {}) {
+    const broker = new FairBroker(2).fair(perKey).store('a');
+    const running = await broker.take(1, wanted);
+    const park = (maxMessages: number): number => broker.beginPop(broker.worker, { maxMessages, maxQueues: 8, waitMs: 20_000 });
+    const afterOneCommit = (id: number): Promise<Job[]> => {
+      broker.replica.commit();
+      return broker.jobs(id, 0);
+    };
+    return { broker, running, park, afterOneCommit };
+  }
+
+  test('need one commit and one read, also beside a retry, and count for their keys', async () => {
+    const { broker, running, park, afterOneCommit } = await working();
+    broker.fail(running, 5_000);
+    const reads = vi.spyOn(Reader.prototype, 'read');
+    onTestFinished(() => reads.mockRestore());
+    for (const keys of ['bb', 'bc']) {
+      const id = park(2);
+      broker.propose(keys);
+      expect(keysOf(await afterOneCommit(id))).toBe(keys);
+    }
+    expect(reads).toHaveBeenCalledTimes(2);
+    await broker.store('bbbccc').readKeys();
+    expect(keysOf(await broker.take(2))).toBe('cc');
+  });
+
+  test.each(['a', '-'])('are a turn of the key %s', async (key) => {
+    const { broker, running, park, afterOneCommit } = await working();
+    broker.finish(running);
+    const jobs: Job[] = [];
+    for (const each of [key, 'b', key]) {
+      const id = park(1);
+      broker.propose(each);
+      jobs.push(...(await afterOneCommit(id)));
+    }
+    broker.finish(jobs.slice(0, 1));
+    await broker.store(`${key}b`).readKeys();
+    expect([jobs.length, keysOf(await broker.take(1))]).toEqual([3, 'b']);
+  });
+
+  test.each([0, 1])('take turns if the pop cannot have them all (queue %i)', async (queueId) => {
+    const { broker, park, afterOneCommit } = await working();
+    const id = park(1);
+    broker.propose('a').propose('b', queueId);
+    expect(await afterOneCommit(id)).toEqual([]);
+    expect(keysOf(await broker.jobs(id, 5))).toBe('b');
+  });
+
+  test('take turns with those that were proposed before the pop', async () => {
+    const { broker, park } = await working();
+    broker.propose('aa');
+    const id = park(1);
+    expect(keysOf(await broker.propose('b').jobs(id, 5))).toBe('b');
+  });
+
+  test('do not pass a retry that has just become due', async () => {
+    const { broker, running, park } = await working();
+    broker.fail(running, 1_000);
+    const id = park(1);
+    broker.replica.passTime(1_000);
+    expect(keysOf(await broker.propose('b', 1).jobs(id, 5))).toBe('a');
+  });
+
+  test.each([
+    ['concurrency', { concurrency: 1 }, {}],
+    ['rate', { messages: 1, perMs: 60_000 }, {}],
+    ['order', {}, BY_KEY],
+  ])('obey the %s of their key', async (_, perKey, wanted) => {
+    const { broker, park } = await working(perKey, wanted);
+    const id = park(2);
+    expect(keysOf(await broker.propose('ab').jobs(id, 5))).toBe('b');
+  });
+
+  test('obey a back-off that is only proposed', async () => {
+    const { broker, running, park } = await working();
+    const id = park(2);
+    broker.request(broker.worker, Op.popBackOff, { ...PLACE, ...receiptOf(running[0] as Job), forMs: 5_000 });
+    expect(keysOf(await broker.propose('ab').jobs(id, 5))).toBe('b');
+  });
+
+  test('wait if their key has too many retries', () =>
+    withLimit('maxKeyRetries', 1, async () => {
+      const { broker, running, park } = await working();
+      broker.fail(running, 5_000);
+      const id = park(2);
+      expect(keysOf(await broker.propose('ab').jobs(id, 5))).toBe('b');
+    }));
 });

@@ -146,7 +146,7 @@ test('after any commands, a search finds what the checkpoints say', () => {
       expect(machine.pop.hasInvisible('g', nowMs)).toBe(all.some(({ invisibleUntilMs }) => invisibleUntilMs > nowMs));
     }
   });
-  fc.assert(property, { numRuns: 50, seed: 1 });
+  fc.assert(property, { numRuns: 50 });
 });
 
 test('the queues of a large topic serve pops in turn', () => {

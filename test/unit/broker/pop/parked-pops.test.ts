@@ -40,7 +40,7 @@ function fruitless(visibleInMs: number) {
   });
   const hold = (id: number, group: string, waitMs: number): OpenPop => {
     const request = { group, queueId: -1, ordered: false } as PopRequest;
-    const waiter = new OpenPop(new FakeSession(), 1, request, clock.monotonicMs() + waitMs);
+    const waiter = new OpenPop(new FakeSession(), 1, request, clock.monotonicMs(), clock.monotonicMs() + waitMs);
     waiters.park(waiter, { id } as TopicState, Number.POSITIVE_INFINITY);
     return waiter;
   };

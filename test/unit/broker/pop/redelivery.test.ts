@@ -44,7 +44,7 @@ describe.each(['handler', 'manual', 'push', 'simple'] as const)('a message that 
     broker.fill(6, 0);
     broker.fill(6, 1);
     const result = await runWorkers(broker, kind, wanted, '1/3');
-    expect([new Set(result.done).size, result.deaths, broker.reasons()]).toEqual([11, deaths, [DIED]]);
+    expect([new Set(result.done).size, result.deaths, await broker.reasons()]).toEqual([11, deaths, [DIED]]);
   });
 });
 
@@ -87,7 +87,7 @@ test('a death before the consumer has reported the isolation does not count, als
     expect(popped).toMatchObject({ count: 1, attempts: 2, isolate: true });
     broker.pass(INVISIBLE_MS);
   }
-  expect(broker.reasons()).toEqual([]);
+  expect(await broker.reasons()).toEqual([]);
 });
 
 test.each(['manual', 'simple'] as const)('a %s consumer that lives and does not acknowledge uses up the attempts', async (kind) => {
@@ -99,14 +99,14 @@ test.each(['manual', 'simple'] as const)('a %s consumer that lives and does not 
     counts.push((await broker.pop(session, { maxAttempts: 4, ...consumerOf(kind, 'c') })).count);
     broker.pass(INVISIBLE_MS);
   }
-  expect([counts, broker.reasons()]).toEqual([[4, 4, 4, 4, 0], Array(4).fill('it was not acknowledged within its invisible time')]);
+  expect([counts, await broker.reasons()]).toEqual([[4, 4, 4, 4, 0], Array(4).fill('it was not acknowledged within its invisible time')]);
 });
 
 test('below feature level 8, each delivery is an attempt', async () => {
   const broker = new PopBroker(1, FEATURE_LEVELS.v7);
   broker.fill(2);
   expect(await runWorkers(broker, 'handler', { maxAttempts: 3 }, '0/1')).toEqual({ done: [], deaths: 3 });
-  expect(broker.reasons()).toEqual(['', '']);
+  expect(await broker.reasons()).toEqual(['', '']);
 });
 
 describe('retries and new messages', () => {

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { PopBroker } from '../../../tools/support/pop-broker.ts';
@@ -39,4 +40,29 @@ test('a pause before the send in the log keeps the message, without an attempt',
   expect(await broker.answer(worker, id)).toMatchObject({ count: 0 });
   broker.ask(worker, Op.groupResume, { group: 'g' });
   expect(await broker.pop(worker)).toMatchObject({ baseOffset: 1, count: 1, attempts: 0 });
+});
+
+function sendKeyed(broker: PopBroker, key: string): void {
+  const batch = makeBatch({ properties: [dedupProperties(key, 60_000)] });
+  const parts = [{ topic: 'T', queueId: 0, sizeBytes: batch.length }];
+  broker.request(broker.session(), Op.sendDeduplicated, { oneWay: false, replication: 0, parts }, batch);
+}
+
+test('a duplicate causes no take, and a new key among duplicates needs one commit', async () => {
+  const { broker, worker, id } = await caughtUp();
+  const next = broker.beginPop(worker, { waitMs: 20_000 });
+  const entriesFor = (keys: string): number => {
+    const before = broker.replica.appliedIndex();
+    for (const key of keys) sendKeyed(broker, key);
+    broker.replica.commit();
+    return broker.replica.appliedIndex() - before;
+  };
+  expect(['a', 'aaa', 'aba'].map(entriesFor)).toEqual([1 + 1, 3, 3 + 1]);
+  expect([id, next].map((each) => worker.answers.get(each))).toMatchObject([1, 2].map((baseOffset) => ({ baseOffset, count: 1 })));
+});
+
+test('a key that is sent twice in one write group is delivered once', async () => {
+  const { broker, worker, id } = await caughtUp();
+  for (const key of 'aab') sendKeyed(broker, key);
+  expect(await broker.answer(worker, id)).toMatchObject({ baseOffset: 1, count: 2, attempts: 0 });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { type BatchGuard, type GuardVerdict, proposeGuarded } from '../../../../src/broker/produce/guards.ts';
-import { isIntactBatchEntry } from '../../../../src/broker/pull/reader.ts';
+import { isIntactBatchEntry } from '../../../../src/broker/pull/intact-entries.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../src/log/layout.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';

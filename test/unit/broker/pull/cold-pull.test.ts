@@ -34,7 +34,7 @@ test('a cold pull over the end of a segment: a read ends there, and what is behi
   expect(broker.replica.coldReads).toBe(2);
 });
 
-// The columns take 18 KB each. Without a bound, as many stay in memory as were ever needed at once.
+// The columns take 36 KB each. Without a bound, as many stay in memory as were ever needed at once.
 test('of the columns that many pulls read into at once, 64 are kept for the next ones', async () => {
   const reader = new Reader({ limits: {} } as BrokerContext);
   const used = new Set<UnitBatch>();

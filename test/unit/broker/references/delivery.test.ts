@@ -10,6 +10,7 @@ import {
   REFERENCE_BYTES,
   WHOLE_BATCH,
 } from '../../../../src/broker/references/delivery.ts';
+import { decodeReason } from '../../../../src/broker/references/stored-reason.ts';
 import { decodeCommand, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../src/log/layout.ts';
 import { decodeBrokerFrame, encodeResponse } from '../../../../src/protocol/frame.ts';
@@ -46,6 +47,30 @@ describe('delivery entries', () => {
         references.forEach((reference, i) => {
           expect(decodeReference(body, delivery.referencePosition(i) - position - ENTRY_HEADER_BYTES)).toEqual(reference);
         });
+      }),
+    );
+  });
+
+  test('reasons follow the references, each once, and a damaged one is rejected', () => {
+    const why = fc.option(fc.record({ member: fc.constantFrom('', 'w', '\uFEFFw'), reason: fc.string({ unit: 'grapheme' }) }), {
+      nil: undefined,
+    });
+    fc.assert(
+      fc.property(fc.array(fc.tuple(anyReference, why), { maxLength: 8 }), (letters) => {
+        const references = [...letters, ...letters].map(([reference, why]) => (why === undefined ? reference : { ...reference, why }));
+        const body = encodeDelivery(COMMAND, references);
+        const delivery = new Delivery(body, -ENTRY_HEADER_BYTES);
+        expect(delivery.references).toHaveLength(references.length);
+        const stored = delivery.references.map(({ storedReason: place }, i) => {
+          const at = delivery.referencePosition(i) + (place?.distance ?? 0);
+          return place && body.subarray(at, at + place.sizeBytes);
+        });
+        expect(stored.map((bytes) => bytes && decodeReason(bytes))).toEqual(
+          references.map((reference) => (reference as DeliveryReference).why),
+        );
+        const starts = stored.map((bytes) => bytes?.byteOffset);
+        expect(starts.slice(letters.length)).toEqual(starts.slice(0, letters.length));
+        for (const bytes of stored) if (bytes !== undefined) expect(decodeReason(bytes.with(-1, (bytes.at(-1) as number) ^ 1))).toBeNull();
       }),
     );
   });

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { type Delay, delayed } from '../delay/timer-harness.ts';
-import { CrowdedDisk } from './crowded-disk.ts';
+import { CrowdedDisk, SEGMENT } from './crowded-disk.ts';
 
 const HOUR = 3_600_000;
 const DELAYS: [string, Delay][] = [
@@ -103,7 +103,8 @@ test('consumed segments that would need too many copies do not keep a segment th
   mostlyDelayed(disk);
   await disk.check();
   expect(disk.deletedSegments).toBe(0);
-  disk.space.freeBytes = 15_000_000 - 1;
+  // Without a reserve, the room for copying the first segment counts as used.
+  disk.space.freeBytes = 15_000_000 + SEGMENT - 1;
   await disk.check();
   expect(disk.deletedSegments).toBe(1);
 });

@@ -42,11 +42,12 @@ function outcome({ log, limits, disks, facts: more, backlog, delayed, extended, 
   for (let next = plan(facts); ; next = plan(facts)) {
     if (next.kind === 'wait') return `${next.reason} ${next.topic ?? ''}`.trim();
     if (next.kind === 'trim') {
-      const { position, queuesFrom, cause, isForced, isOfConsumed, copies } = next;
+      const { position, queuesFrom, cause, isForced, isOfConsumed, isStep, copies } = next;
       const notes = [
         isForced && 'forced',
         isOfConsumed && 'consumed',
         queuesFrom !== position && `queues from ${queuesFrom / SEGMENT}`,
+        isStep && 'step',
         copies && `copies ${copies.bytes}`,
         copies?.abandonedBytes && `abandons ${copies.abandonedBytes}`,
       ];
@@ -96,6 +97,12 @@ test.each<[string, Situation, string]>([
   ['a large backlog pins the log', { ...OLD, backlog: times(10, 90) }, 'backlog'],
   ['a limit deletes it', { limits: { retentionBytes: 800 }, backlog: times(10, 90) }, 'size 3, forced'],
   ['short disks trim beyond a backlog', { disks: SHORT, backlog: [100] }, 'disk 2, copies 100'],
+  ['a backlog that does not fit is copied in steps', { ...OLD, backlog: [100, 100], disks: { roomBytes: 150 } }, 'age 1, step, copies 100'],
+  ['full disks step through a backlog of up to three quarters', { disks: FULL, backlog: times(7, 100) }, 'disk 1, step, copies 100'],
+  ['not through a larger one', { disks: FULL, backlog: times(8, 100) }, 'backlog'],
+  ['but through one that garbage divides', { disks: FULL, backlog: [100, 100, 0, ...times(7, 100)] }, 'disk 1, step, copies 100'],
+  ['a backlog and delayed messages count together', { disks: FULL, backlog: times(10, 50), delayed: times(10, 30) }, 'backlog'],
+  ['and the larger part is named', { disks: FULL, backlog: times(10, 30), delayed: times(10, 50) }, 'delayedMessages reminders'],
 
   ['delayed messages are copied', { ...OLD, delayed: [100, 100] }, 'age 4, copies 200'],
   ['not if that frees little', { ...OLD, delayed: [100, 100, 1] }, 'delayedMessages reminders'],
@@ -104,11 +111,15 @@ test.each<[string, Situation, string]>([
   [
     'copies that do not fit are made in steps',
     { ...OLD, delayed: [100, 100], disks: { roomBytes: 150 } },
-    'age 1, queues from 4, copies 100',
+    'age 1, queues from 4, step, copies 100',
   ],
-  ['crowded disks step through delayed messages to consumed ones', { ...CROWDED, delayed: times(4, 100) }, 'disk 2, consumed, copies 200'],
+  [
+    'crowded disks step through delayed messages to consumed ones',
+    { ...CROWDED, delayed: times(4, 100) },
+    'disk 2, consumed, step, copies 200',
+  ],
   ['not to unconsumed ones', { ...CROWDED, delayed: times(5, 100) }, 'delayedMessages reminders'],
-  ['full disks step for a quarter of the log', { disks: FULL, delayed: times(7, 100) }, 'disk 1, copies 100'],
+  ['full disks step for a quarter of the log', { disks: FULL, delayed: times(7, 100) }, 'disk 1, step, copies 100'],
   ['not for less', { disks: FULL, delayed: times(8, 100) }, 'delayedMessages reminders'],
   ['not without room', { disks: { ...FULL, stepRoomBytes: 99 }, delayed: [100] }, 'delayedMessages reminders'],
   ['not into a reserve that is not guarded', { disks: { ...FULL, guardsReserve: false }, delayed: [11] }, 'delayedMessages reminders'],
@@ -127,7 +138,7 @@ test.each<[string, Situation, string]>([
 
   ['a large extended retention pins the log', { ...OLD, extended: times(10, 90) }, 'extendedRetention'],
   ['full disks give it up', { disks: FULL, extended: times(10, 90) }, 'disk 1, copies 0, abandons 90'],
-  ['but keep a small one beside delayed messages', { disks: FULL, delayed: [90], extended: [10] }, 'disk 1, copies 100'],
+  ['but keep a small one beside delayed messages', { disks: FULL, delayed: [90], extended: [10] }, 'disk 1, step, copies 100'],
 ])('%s', (_name, situation, expected) => {
   expect(outcome(situation)).toBe(expected);
 });

@@ -11,7 +11,7 @@ import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { Assignment } from '../../../../src/protocol/operations/groups.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import type { SendBackRequest, SentBackMessage } from '../../../../src/protocol/operations/retries.ts';
-import { Op } from '../../../../src/protocol/operations.ts';
+import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
@@ -83,6 +83,16 @@ function references(broker: BrokerHarness, topic: string): unknown[] {
 }
 
 const packedRetries = ({ retries }: BrokerStateMachine): unknown => packedForm(retries);
+
+async function marksOf(broker: BrokerHarness, to: number): Promise<ResponseBody<'deadLetterMarks'>> {
+  const session = broker.session();
+  const id = broker.request(session, Op.deadLetterMarks, { group: 'g', from: 0, to });
+  for (let turn = 0; turn < 40 && !session.answers.has(id); turn++) {
+    broker.replica.settle();
+    await Promise.resolve();
+  }
+  return session.answers.get(id) as ResponseBody<'deadLetterMarks'>;
+}
 
 describe('send-back', () => {
   test('the first retry is at level 3, each further one a level later; the reference says which message, how often, and where it was first', async () => {
@@ -318,8 +328,8 @@ describe('replayed dead letters', () => {
     broker.ask(session, Op.deadLetterMark, { group: 'g', offsets: [1] });
     expect(broker.events).toEqual(['dead letter replay']);
     const marks = [{ offset: 1, replays: 2, lastReplayMs: broker.machine.logTimeMs }];
-    expect(broker.ask(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 10 })).toEqual({ marks });
-    expect(broker.ask(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 1 })).toEqual({ marks: [] });
+    expect(await marksOf(broker, 10)).toEqual({ marks });
+    expect(await marksOf(broker, 1)).toEqual({ marks: [] });
     expect(references(broker, DLQ)).toHaveLength(2);
   });
 });
@@ -401,8 +411,7 @@ describe('state', () => {
 
 describe('why a dead letter died', () => {
   const dead = { delayLevel: -1 };
-  const reasonsOf = (broker: BrokerHarness, to = 9): unknown =>
-    broker.ask(broker.session(), Op.deadLetterMarks, { group: 'g', from: 0, to }).reasons;
+  const reasonsOf = async (broker: BrokerHarness): Promise<unknown> => (await marksOf(broker, 9)).reasons;
 
   test("is kept with its member from feature level 7 on, over a saved state, until the group's dead letters are deleted", async () => {
     const broker = start(FEATURE_LEVELS.v7);
@@ -412,7 +421,7 @@ describe('why a dead letter died', () => {
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(0)], reason: 'only a retry' })).toEqual([0]);
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(1, dead)] })).toEqual([0]);
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(2, dead)], reason })).toEqual([0]);
-    expect(reasonsOf(broker)).toEqual([{ offset: 1, member: 'a@1', reason }]);
+    expect(await reasonsOf(broker)).toEqual([{ offset: 1, member: 'a@1', reason }]);
     const { deadLetterReasons } = broker.machine;
     const restored = new DeadLetterReasons();
     restored.unpack(packedForm(deadLetterReasons));
@@ -427,7 +436,7 @@ describe('why a dead letter died', () => {
     const epoch = epochOf(join(broker, session), 'T', 0);
     expect(await sendBack(broker, session, { epoch, messages: [failed(0, dead)], reason: 'Error: x' })).toEqual([0]);
     expect(references(broker, DLQ)).toHaveLength(1);
-    expect(reasonsOf(broker)).toBeUndefined();
+    expect(await reasonsOf(broker)).toBeUndefined();
   });
 
   test('takes bounded memory: the oldest reason is forgotten', () => {

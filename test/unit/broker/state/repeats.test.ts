@@ -97,9 +97,15 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobRemove]: 'repeatable',
   [Op.jobQueueRegister]: 'repeatable',
   [Op.jobQueueList]: 'reads',
+  [Op.jobFailures]: 'reads',
+  [Op.jobQueueHealth]: 'reads',
+  [Op.jobNote]: 'reads',
+  [Op.jobOutcomes]: 'reads',
+  [Op.jobQueueMark]: 'repeatable',
   [Op.jobList]: 'reads',
   [Op.jobCount]: 'reads',
   [Op.jobRetriesRun]: 'repeatable',
+  [Op.jobRemoveAll]: 'repeatable',
   [Op.jobRun]: {
     prepare: (broker, session) => void broker.sent(session, 'T', 0, delayed({ delayMs: 60_000 }, { idHigh: ID_HIGH, idLow: 7 })),
     request: () => ({ id: '01020304050607080000000000000007', topic: 'T', group: 'g' }),
@@ -264,6 +270,12 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
     request: (broker) => ({ group: 'g', topic: 'T', ...receiptOf(broker), forMs: 1 }),
     meanwhile: popAgain,
   },
+  [Op.popNotes]: {
+    prepare: popAll,
+    request: (broker) => ({ group: 'g', topic: 'T', kind: 'result', notes: [{ ...receiptOf(broker), id: '0'.repeat(32), json: '1' }] }),
+    meanwhile: popAgain,
+    says: { expired: [] },
+  },
   [Op.popAckRanges]: {
     prepare: popAll,
     request: (broker) => ({ group: 'g', topic: 'T', ranges: [{ ...receiptOf(broker), count: 1 }], mayWait: true }),
@@ -289,6 +301,11 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.groupResume]: {
     request: () => ({ group: 'g' }),
     meanwhile: async (broker, session) => void (await asked(broker, session, Op.groupPause, { group: 'g', forMs: 0 })),
+  },
+  [Op.groupFair]: {
+    request: () => ({ group: 'g', topic: 'T', parts: 1, isFair: true, perKey: {} }),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.groupFair, { group: 'g', topic: 'T', parts: 1, isFair: false, perKey: {} })),
   },
   [Op.groupFairLimit]: {
     request: () => ({ group: 'g', limit: { ...LIMIT, perKey: { concurrency: 1, messages: 0, perMs: 1_000 } } }),

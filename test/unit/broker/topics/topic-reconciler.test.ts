@@ -2,7 +2,9 @@ import { describe, expect, test } from 'vitest';
 import type { Leadership } from '../../../../src/broker/context.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
 import { heardOf } from '../../../../src/broker/topics/topic-reconciler.ts';
+import { removeLostGroup } from '../../../../src/client/admin/lost-group.ts';
 import { TopicAdmin, type TopicPort } from '../../../../src/client/admin/topic-admin.ts';
+import { homeOf } from '../../../../src/client/admin/topic-home.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RouteResponse } from '../../../../src/protocol/operations/routes.ts';
 import { Op, type Responses } from '../../../../src/protocol/operations.ts';
@@ -161,6 +163,24 @@ describe('topics over several broker groups', () => {
     expect(failed((await topics.create('T', { ...wanted, queues: 1 })).groups)).toEqual([]);
   });
 
+  test('a topic that only a lost group had goes on in an open one, with its id and its definition', async () => {
+    const { topics, port, vine, down, group } = cluster(FEATURE_LEVELS.v11);
+    const { record } = await topics.create('T', { ...wanted, priorities: 2, replication: 3 }, ['c']);
+    await topics.create('wide', wanted);
+    await topics.create('deleted', wanted, ['c']);
+    await topics.delete('deleted');
+    const [drained, open] = homeOf('T', ['a', 'b']) === 'a' ? (['a', 'b'] as const) : (['b', 'a'] as const);
+    await topics.drain(drained);
+    down.add('c');
+
+    const { outcomes, emptied } = await removeLostGroup(port, 'c', ['a', 'b']);
+    expect([outcomes.flatMap(({ groups }) => failed(groups)), outcomes.length, emptied]).toEqual([[], 2, ['T']]);
+    const route = { topicId: record.topicId, priorities: 2, placement: [{ brokerName: open, queues: 2 }] };
+    expect(resolveTopic(vine.of(drained).appliedTopics('T'))).toMatchObject({ route, conflict: false });
+    expect(group(open).machine.topics.named('T')?.replication).toBe(3);
+    expect(await removeLostGroup(port, 'c', ['a', 'b'])).toEqual({ outcomes: [], emptied: [] });
+  });
+
   test('the type of a topic changes in all groups, also in one that was down, and its messages stay', async () => {
     const { topics, group, down, vine, pass } = cluster(FEATURE_LEVELS.v8);
     await topics.create('T', wanted);
@@ -303,7 +323,7 @@ describe('topics over several broker groups', () => {
     down.add('c');
     const made = await topics.create('T', wanted).then(({ groups }) => failed(groups));
     // The other groups are not asked, because each would retry for as long.
-    expect(made).toEqual(['a TOPIC_CONFLICT']);
+    expect(made).toEqual([`${homeOf('T', ['a', 'b'])} TOPIC_CONFLICT`]);
     expect(['a', 'b'].map(placementOf)).toEqual([undefined, undefined]);
   });
 

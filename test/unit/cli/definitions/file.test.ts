@@ -9,7 +9,7 @@ test('defaults, units and spellings are filled in, in any encoding', () => {
     "users": [{"name": "u", "permissions": [{"resource": "topic:orders", "actions": ["sub", "pub"]}]}]}`;
   for (const bytes of [Buffer.from(text), Buffer.from(text, 'utf16le')])
     expect(parse(bytes)).toMatchObject({
-      topics: [{ name: 'orders', queues: 8, perm: 'rw', messageType: 'normal' }],
+      topics: [{ name: 'orders', perm: 'rw', messageType: 'normal' }],
       retentions: [{ retentionMs: 172_800_000, maxBytes: 2 ** 30 }],
       users: [{ type: 'normal', enabled: true, permissions: [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'], effect: 'Allow' }] }],
     });

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { Admin } from '../../../../src/client/admin/admin.ts';
 import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { Warnings } from '../../../../src/client/warnings.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { BrokerGroups } from '../../../tools/support/broker-groups.ts';
 
 /** Two broker groups with the topic `orders`, the consumer group `billing` and the user `ann`. */
@@ -13,7 +14,12 @@ async function cluster(): Promise<{ groups: BrokerGroups; admin: Admin; warnings
     io: port,
     sleep: port.sleep,
     askLeader: port.askLeader,
-    router: { findBrokerNames: port.brokerNames, findBrokers: async () => [{ brokerName: 'a' }, { brokerName: 'b' }], brokers: [] },
+    router: {
+      find: () => Promise.reject(new LedgerError('NO_ROUTE')),
+      findBrokerNames: port.brokerNames,
+      findBrokers: async () => [{ brokerName: 'a' }, { brokerName: 'b' }],
+      brokers: [],
+    },
     warnings: new Warnings(port.clock, { warn: (text) => void warnings.push(text) }),
   };
   const admin = new Admin(core as unknown as ClientCore);

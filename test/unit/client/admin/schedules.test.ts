@@ -3,9 +3,9 @@ import type { ScheduleDefinition } from '../../../../src/client/admin/schedule-t
 import { ScheduleAdmin } from '../../../../src/client/admin/schedules.ts';
 import { type TopicAdmin, topicsOf } from '../../../../src/client/admin/topic-admin.ts';
 import type { ClientCore } from '../../../../src/client/client-core.ts';
-import { answerAction } from '../../../../src/dashboard/answers.ts';
-import { overviewPage } from '../../../../src/dashboard/pages/overview.ts';
-import { schedulesPage } from '../../../../src/dashboard/pages/schedules.ts';
+import { answerAction } from '../../../../src/dashboard/answers/dispatch.ts';
+import { overviewPage } from '../../../../src/dashboard/answers/overview.ts';
+import { schedulesPage } from '../../../../src/dashboard/answers/schedules.ts';
 import { sourcesOf } from '../../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

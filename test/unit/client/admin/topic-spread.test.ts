@@ -73,6 +73,45 @@ test.each([Op.quotaSet, Op.offsetCommit, Op.groupLimit])(
   },
 );
 
+test.each([Op.quotaSet, Op.jobQueueRegister])(
+  'if request %i of a drain fails, a job queue takes jobs where it is until that is repeated',
+  async (op) => {
+    const { ask, topics, failing, limitsAt } = await cluster();
+    const placement = async () => (await topics.describe(['mails']))[0]?.placement.map(({ perm }) => perm);
+    await ask('a', Op.jobQueueRegister, { topic: 'mails', group: 'mailer', begin: 'first', isTrial: false });
+    await expect(failing(op, 'NO_ROUTE').drain('a')).rejects.toMatchObject({ code: 'NO_ROUTE' });
+    expect(await placement()).toEqual([undefined, Perm.read]);
+    expect(await topics.drain('a')).toHaveLength(1);
+    expect(await placement()).toEqual([Perm.read, undefined]);
+    expect((await ask('b', Op.jobQueueList, { from: '' })).queues).toEqual([{ topic: 'mails', group: 'mailer', isRegistered: true }]);
+    expect(await limitsAt('b')).toMatchObject([{ concurrency: 6, parts: 2 }]);
+    expect(await topics.drain('a')).toEqual([]);
+  },
+);
+
+test.each([6, 0])(
+  'fairness still outlasts limits after its queue has left a broker group, with the concurrency %i',
+  async (concurrency) => {
+    const { port, topics, limitsAt } = await cluster();
+    const controls = new GroupControlAdmin(port, 1_000);
+    await topics.update('mails', { queues: 2 }, ['b']);
+    if (concurrency === 0) await controls.removeLimit('mailer', 'mails');
+    await controls.fair('mailer', 'mails', { concurrency: 2 });
+    await topics.remove('a', true);
+    const fair = { perKey: { concurrency: 2 }, keepsFairness: true };
+    expect(await limitsAt('b')).toMatchObject([{ concurrency, part: 0, parts: 1, ...fair }]);
+    await controls.limit('mailer', 'mails', { concurrency: 9 });
+    expect(await limitsAt('b')).toMatchObject([{ concurrency: 9, ...fair }]);
+  },
+);
+
+test('a drain that cannot divide the limit of a job queue changes nothing', async () => {
+  const { ask, topics, placeOfB } = await cluster(1);
+  await ask('a', Op.jobQueueRegister, { topic: 'mails', group: 'mailer', begin: 'first', isTrial: false });
+  await expect(topics.drain('a')).rejects.toThrow('the limit of mailer on mails has the concurrency 1');
+  expect([await placeOfB(), (await topics.described([])).closed.size]).toEqual([undefined, 0]);
+});
+
 test('a concurrency that cannot be divided is refused before anything changes', async () => {
   const { topics, placeOfB } = await cluster(1);
   await expect(topics.update('mails', { queues: 2 }, ['b'])).rejects.toThrow('the limit of mailer on mails has the concurrency 1');

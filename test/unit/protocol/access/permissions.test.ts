@@ -43,7 +43,7 @@ describe('decisions about permissions', () => {
         expect(['x', 'ax', 'abx', 'abc'].map((topic) => allowed(rules, topic))).toEqual([true, false, true, false]);
         expect(rules.verdict('Group', 'x', 'Sub', '127.0.0.1').by).toEqual(entries[0]);
       }),
-      { seed: 1, numRuns: 30 },
+      { numRuns: 30 },
     );
   });
 

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { AppendRequest, Message } from '../../../../src/raft/types.ts';
 import { CommitNotices } from '../../../../src/replica/peers/commit-notices.ts';
 import { FakeClock } from '../../../tools/support/fake-clock.ts';
+import { seededRandom } from '../../log/support.ts';
 
 const append = (commitIndex: number, entries: number, to = 2): AppendRequest => ({
   type: 'appendRequest',
@@ -57,8 +58,24 @@ test('a steady stream of commits needs no notices but its last one; after a paus
   expect(sent.splice(0)).toEqual(Array.from({ length: 100 }, (_, at) => append(30 + at, 1)));
   clock.advance(7);
   expect(sent.splice(0)).toEqual([notice(130)]);
+  clock.advance(40);
   notices.deliver(notice(131));
   expect(sent).toEqual([notice(131)]);
+});
+
+test('with 200 commits a second at random times, a notice is sent only when no append follows within 10 ms', () => {
+  const { clock, sent, notices } = busy();
+  const random = seededRandom(1);
+  const expected: Message[] = [];
+  for (let index = 30; index < 530; index++) {
+    const gapMs = Math.round(-5 * Math.log(1 - random.unit()));
+    notices.deliver(append(index, 1));
+    notices.deliver(notice(index + 1));
+    clock.advance(gapMs);
+    expected.push(append(index, 1), ...(gapMs < 10 ? [] : [notice(index + 1)]));
+  }
+  expect(expected.length).toBeGreaterThan(550);
+  expect(sent).toEqual(expected);
 });
 
 test('other messages do not overtake a notice', () => {

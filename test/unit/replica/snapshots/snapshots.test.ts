@@ -253,3 +253,52 @@ test.each([
   await snapshots.stop();
   expect(saved).toEqual(expected);
 });
+
+test('retention waits for the files of a trim while its snapshot is to come, and not if that is lost', async () => {
+  const clock = new ManualClock();
+  const SEGMENT = 1 << 20;
+  let start = SEGMENT;
+  const snapshots = new Snapshots({
+    clock,
+    log: { start: { position: 4096 }, durableIndex: 0, poisoned: null },
+    store: { newest: () => undefined, list: () => [] },
+    stateMachine: { startPosition: () => start, digest: () => 0, snapshot: () => Uint8Array.of(7) },
+    applyMs: () => 0,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  expect(snapshots.filesBegin).toBe(SEGMENT + 4096);
+  snapshots.segmentStarts(9, 0, 2 * SEGMENT);
+  start = 2 * SEGMENT;
+  expect(snapshots.filesBegin).toBe(4096);
+  await during(clock, snapshots.stop());
+});
+
+test('the next segment waits while three snapshots are not saved', async () => {
+  const clock = new ManualClock();
+  const SEGMENT = 1 << 20;
+  const nothing = async () => undefined;
+  const synced = Promise.withResolvers<void>();
+  const boundaryAt = (index: number) => ({ index, term: 1, position: index * SEGMENT, previousChecksum: 0 });
+  const end = 9 * SEGMENT;
+  const snapshots = new Snapshots({
+    clock,
+    log: { start: { position: 0 }, durableIndex: 9, durablePosition: end, syncedPosition: end, boundaryAt, summarizeSegments: nothing },
+    store: { newest: () => undefined, list: () => [], save: nothing, removeBefore: nothing },
+    stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
+    derived: { flush: nothing, sync: () => synced.promise },
+    segmentBytes: SEGMENT,
+    appliedPosition: () => end,
+    applyMs: () => 0,
+    failed: expect.unreachable,
+  } as unknown as SnapshotsPorts);
+  for (const segment of [1, 2, 3]) {
+    expect(snapshots.lag()).toBeNull();
+    snapshots.segmentStarts(segment, 0, segment * SEGMENT);
+  }
+  const lag = snapshots.lag();
+  expect(lag).not.toBeNull();
+  synced.resolve();
+  await lag;
+  expect(snapshots.lag()).toBeNull();
+  await during(clock, snapshots.stop());
+});

@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
 import type { BrokerConfig } from '../../../../src/config.ts';
 import type { Io } from '../../../../src/io/io.ts';
+import { sleep } from '../../../../src/io/waits.ts';
 import { loadMeta, replaceMeta } from '../../../../src/log/metadata/meta.ts';
 import type { GroupMembership } from '../../../../src/replica/membership/membership.ts';
 import { DataDirectory } from '../../../../src/server/storage/data-directory.ts';
@@ -43,6 +45,29 @@ test('voters that changed while the disk was full are known at each start, and r
   io.disk.capacityBytes = Number.MAX_SAFE_INTEGER;
   await third.noteOthers(groupOf(1, 2, 3), 7);
   expect(await noted(io)).toBe(7);
+});
+
+test('a level that a full disk has refused becomes the format when there is space, and later changes keep it', async () => {
+  const io = newDisk();
+  const directory = await started(io);
+  io.disk.capacityBytes = 0;
+  const marked = directory.markLevel(NEWEST_FEATURE_LEVEL);
+  await sleep(io.clock, 5_000);
+  expect(directory.meta.formatVersion).toBe(1);
+  io.disk.capacityBytes = Number.MAX_SAFE_INTEGER;
+  expect(await marked).toBe(true);
+  await directory.noteOthers(groupOf(1, 2), 5);
+  // Now the copy must restore it.
+  await io.disk.rename('/data/meta.json', '/data/other');
+  expect((await started(io)).meta.formatVersion).toBe(NEWEST_FEATURE_LEVEL);
+});
+
+test('the directory of a later release is refused', async () => {
+  const io = newDisk();
+  await (await started(io)).markLevel(NEWEST_FEATURE_LEVEL + 1);
+  await expect(started(io)).rejects.toThrow(
+    `has format ${NEWEST_FEATURE_LEVEL + 1}, but this release reads format ${NEWEST_FEATURE_LEVEL};`,
+  );
 });
 
 test('voters from the time of a full disk do not replace later ones in meta.json', async () => {

@@ -4,6 +4,7 @@
  */
 import { type GroupOutcome, type GroupPort, groupsOf } from '../../../../client/admin/every-group.ts';
 import type { MessageQueue } from '../../../../client/message-queue.ts';
+import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, RETRY_TOPIC_PREFIX } from '../../../../protocol/names.ts';
 import { RemotingError, ResponseCode } from '../codes.ts';
 import type { Answer } from '../connection.ts';
 import type { RemotingRequest } from '../request.ts';
@@ -33,4 +34,10 @@ export const json = (value: object): Answer => ({ body: JSON.stringify(value) })
 export function offsetTable<Q extends MessageQueue>(queues: readonly Q[], entryOf: (queue: Q) => object | number): Answer {
   const keyOf = ({ brokerName, queueId, topic }: Q): string => JSON.stringify({ brokerName, queueId, topic });
   return { body: `{"offsetTable":{${queues.map((queue) => `${keyOf(queue)}:${JSON.stringify(entryOf(queue))}`).join()}}}` };
+}
+
+/** @returns null unless the topic has the retries or dead letters of a consumer group */
+export function groupOfTopic(topic: string): string | null {
+  if (isRetryTopic(topic)) return topic.slice(RETRY_TOPIC_PREFIX.length);
+  return isDlqTopic(topic) ? topic.slice(DLQ_TOPIC_PREFIX.length) : null;
 }

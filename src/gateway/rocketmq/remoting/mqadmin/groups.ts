@@ -9,11 +9,17 @@ import type { Answer } from '../connection.ts';
 import { Fields } from '../fields.ts';
 import type { RemotingPart, RemotingRequest } from '../request.ts';
 import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf } from './common.ts';
+import { applyAll, listIn } from './lists.ts';
 
-/** `updateSubGroup`, `deleteSubGroup`, `consumerProgress`, `consumerConnection` and `resetOffsetByTime`, and the list of RocketMQ's dashboard. */
+/**
+ * `updateSubGroup`, `updateSubGroupList`, `deleteSubGroup`, `consumerProgress`, `consumerConnection` and `resetOffsetByTime`, and the list
+ * for `exportMetadata` and RocketMQ's dashboard.
+ */
 export const GROUP_COMMANDS: RemotingPart = {
   handlers: {
-    updateAndCreateSubscriptionGroup: update,
+    updateAndCreateSubscriptionGroup: (request) => update(request, Fields.ofJson(request.body)),
+    updateAndCreateSubscriptionGroupList: (request) =>
+      applyAll(listIn(request, 'groupConfigList', 'groupName'), (config) => update(request, config)),
     getAllSubscriptionGroupConfig: listConfigs,
     deleteSubscriptionGroup: remove,
     getConsumeStats: progress,
@@ -37,8 +43,7 @@ const REQUESTS_AT_ONCE = 32;
  * Replaces all settings, as in RocketMQ. A group that may not consume is paused until it may again. mqadmin says that it may unless it is
  * told otherwise, so that does not end a pause with a time, which mqadmin cannot have begun.
  */
-async function update(request: RemotingRequest): Promise<Answer> {
-  const config = Fields.ofJson(request.body);
+async function update(request: RemotingRequest, config: Fields): Promise<Answer> {
   const group = config.text('groupName');
   const retries = config.integer('retryMaxTimes', DEFAULT_RETRIES);
   const settings: GroupSettings = {

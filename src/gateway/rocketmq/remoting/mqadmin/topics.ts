@@ -2,46 +2,30 @@ import { groupsOf } from '../../../../client/admin/every-group.ts';
 import { listGroups, listTopics } from '../../../../client/admin/partial-lists.ts';
 import { assertApplied, topicsOf } from '../../../../client/admin/topic-admin.ts';
 import { newestRecord, planRemove } from '../../../../client/admin/topic-plan.ts';
-import {
-  checkTopicName,
-  DLQ_TOPIC_PREFIX,
-  isDlqTopic,
-  isRetryTopic,
-  isSystemTopic,
-  RETRY_TOPIC_PREFIX,
-  retryTopicOf,
-  topicNotFound,
-} from '../../../../protocol/names.ts';
-import { ReplicationMode } from '../../../../protocol/operations/send.ts';
+import { checkTopicName, isDlqTopic, isSystemTopic, retryTopicOf, topicNotFound } from '../../../../protocol/names.ts';
 import type { TopicDescription } from '../../../../protocol/operations/topics.ts';
 import { Op } from '../../../../protocol/operations.ts';
 import { Perm } from '../../../../protocol/perm.ts';
 import { unless } from '../codes.ts';
-import { MAX_QUEUES } from '../commit-log-offset.ts';
 import type { Answer } from '../connection.ts';
 import type { RemotingPart, RemotingRequest } from '../request.ts';
-import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf } from './common.ts';
+import { complete, DATA_VERSION, groupOfTopic, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf } from './common.ts';
 
-/** `topicList`, `topicStatus`, `updateTopic`, `updateTopicPerm` and `deleteTopic`, and the lists of RocketMQ's dashboard. */
+/** `topicList`, `topicStatus`, `deleteTopic` and the topics of `exportMetadata`, and the lists of RocketMQ's dashboard. */
 export const TOPIC_COMMANDS: RemotingPart = {
   handlers: {
     getAllTopicListFromNameServer: list,
     getTopicStatsInfo: status,
     getSystemTopicListFromNameServer: listSystemTopics,
+    getSystemTopicListFromBroker: listSystemTopics,
     getAllTopicConfig: listConfigs,
     getTopicConfig: async (request) => json(configOf(await describe(request))),
-    updateAndCreateTopic: update,
     deleteTopicInBroker: remove,
     deleteTopicInNameServer: confirmRemoved,
-    // mqadmin deletes a topic's entry in the name server's key-value store. No entry can be made here, so none is left.
-    deleteKvConfig: () => ({}),
   },
 };
 
 type Described = Pick<TopicDescription, 'topic' | 'queues' | 'perm' | 'messageType'>;
-
-/** A normal topic takes messages of every type. */
-const TYPE_ATTRIBUTE = /^\+message\.type=(?:(FIFO)|NORMAL|DELAY|TRANSACTION|MIXED|UNSPECIFIED)$/;
 
 /** mqadmin finds the consumer groups by their topics of retries, so each group has one here. */
 async function list({ cluster }: RemotingRequest): Promise<Answer> {
@@ -91,40 +75,6 @@ function configOf({ topic, queues, perm, messageType }: Described): object {
   };
 }
 
-async function update({ cluster, brokerName, fields }: RemotingRequest): Promise<Answer> {
-  const topic = fields.text('topic');
-  const [queues, readQueues, perm] = [fields.integer('writeQueueNums'), fields.integer('readQueueNums'), fields.integer('perm')];
-  if (queues !== readQueues)
-    throw invalid(`a topic has the same queues for reading and writing: give -r and -w one value, not ${readQueues} and ${queues}`);
-  if (queues < 1 || queues > MAX_QUEUES) throw invalid(`the number of queues must be 1 to ${MAX_QUEUES}, not ${queues}`);
-  if (perm < 0 || perm > 7) throw invalid(`the permission must be 2 (write), 4 (read) or 6 (both), not ${perm}`);
-  if (fields.boolean('order', false)) throw invalid('leave out -o: the route of every topic keeps its queues while a broker group is down');
-  if (groupOfTopic(topic) !== null) {
-    checkTopicName(topic);
-    // Scripts make dead letters readable, which they always are here.
-    if (queues === 1 && (perm & Perm.read) !== 0) return {};
-    throw invalid(`${topic} always has one queue and is readable: give -r 1 -w 1 -p 6, or leave this command out`);
-  }
-  const messageType = messageTypeOf(fields.text('attributes', ''));
-  const topics = topicsOf(cluster.core);
-  const isNew = (await topics.describe([topic])).length === 0;
-  const definition = { queues, perm, messageType: messageType ?? 'normal', replication: ReplicationMode.topicMinimum };
-  assertApplied(
-    await (isNew ? topics.create(topic, definition, [brokerName]) : topics.update(topic, { queues, perm, messageType }, [brokerName])),
-  );
-  return {};
-}
-
-function messageTypeOf(attributes: string): 'normal' | 'fifo' | undefined {
-  if (attributes === '') return undefined;
-  const match = TYPE_ATTRIBUTE.exec(attributes);
-  if (match === null)
-    throw invalid(
-      `the only attribute of a topic is +message.type, such as +message.type=FIFO, not ${JSON.stringify(attributes.slice(0, 64))}`,
-    );
-  return match[1] === undefined ? 'normal' : 'fifo';
-}
-
 /** Deletes the queues in this broker group, and with the last ones the topic. Safe to repeat. */
 async function remove(request: RemotingRequest): Promise<Answer> {
   const { cluster, brokerName, fields } = request;
@@ -157,10 +107,4 @@ async function confirmRemoved({ cluster, fields }: RemotingRequest): Promise<Ans
   const { topics } = complete(await listTopics(groupsOf(cluster.core), [topic], MQADMIN_TIMEOUT_MS));
   if (topics.every(({ queues }) => queues.length === 0)) return {};
   throw invalid(`${topic} still has queues, and keeps its route until they are deleted: use deleteTopic with the cluster's name`);
-}
-
-/** @returns null unless the topic has the retries or dead letters of a consumer group */
-function groupOfTopic(topic: string): string | null {
-  if (isRetryTopic(topic)) return topic.slice(RETRY_TOPIC_PREFIX.length);
-  return isDlqTopic(topic) ? topic.slice(DLQ_TOPIC_PREFIX.length) : null;
 }

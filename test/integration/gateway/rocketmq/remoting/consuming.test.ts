@@ -49,7 +49,12 @@ class Consumer extends TestClient {
     this.id = id;
   }
 
-  static async start(group: string, id?: string, subscription: TestFields = {}, messageModel = 'CLUSTERING'): Promise<Consumer> {
+  static async start(
+    group: string,
+    id?: string,
+    subscription: TestFields = {},
+    messageModel: string | number = 'CLUSTERING',
+  ): Promise<Consumer> {
     const consumer = new Consumer(group, id);
     const subscriptionDataSet = [{ topic: 'T', subString: '*', ...subscription }];
     await consumer.ask(
@@ -290,6 +295,21 @@ test.concurrent.each([
   expect((await consumer.about('queryConsumerOffset')).code).toBe(0);
   consumer.socket.destroy();
   expect(await asked).toContain('the connection has closed');
+});
+
+test('the client for C++, which takes errors and timeouts for a missing offset, is told that the offset is unknown', async () => {
+  await using consumer = new Consumer('leaderless', 'c1', { language: 'CPP' });
+  expect(await consumer.about('queryConsumerOffset', { queueId: 'none' })).toMatchObject({ code: 0, fields: { offset: '-2' } });
+});
+
+test.each([
+  [0, 'broadcasting'],
+  [1, 'byClients'],
+])('the client for C++ gives its message model as a number: %i', async (model, strategy) => {
+  await using consumer = await Consumer.start(`model-${model}`, 'c1', {}, model);
+  expect((await cluster.core.askLeader('a', Op.groupDescribe, { group: consumer.group })).body).toMatchObject(
+    strategy === 'broadcasting' ? { strategy } : { isByClients: true },
+  );
 });
 
 test('a message that is sent back after its commit is retried, also as a copy', async () => {

@@ -264,3 +264,9 @@ test.each([
   for (const flags of [[], ['--topic', topic]]) expect((await run('message', 'status', id, ...flags)).stdout).toContain('dead letter');
   expect((await run('dlq', 'show', topic, id)).stdout).toMatch(new RegExp(`RocketMQ +${id}[^]*wanted`));
 });
+
+test('the client for C++ writes booleans as numbers', async () => {
+  expect(await send('from-cpp', 'x', {}, { m: 0 })).toMatchObject({ code: 0 });
+  expect((await send('from-cpp', 'x', {}, { m: 1 })).remark).toContain('of the batch is cut off');
+  expect((await send('from-cpp', 'x', {}, { m: 2 })).remark).toContain('must be true or false');
+});

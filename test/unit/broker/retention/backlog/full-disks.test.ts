@@ -47,27 +47,29 @@ test('a large backlog is named from 70 % on, stops sends at 90 % of the usable s
   expect([await traffic(disks, 3), await disks.read(), disks.drops]).toEqual([3, [0, 1, 2], []]);
 });
 
-test('a peak between two reports of smaller followers stops at their reserve', async () => {
+test('a peak between two reports of smaller followers stops at 90 % of their disks', async () => {
   const disks = new SmallDisks();
   disks.place('forgotten', 0, 2);
   disks.foreign = [0, 14.5, 14.5];
   disks.delayReports();
-  expect(await traffic(disks, 10)).toBe(6);
+  expect(await traffic(disks, 10)).toBe(4);
 });
 
-test('a peak stops half a segment before the reserve if delayed messages must be moved out of the first segment', async () => {
+test('a peak stops earlier if delayed messages must be moved out of a span that the reserve cannot take', async () => {
   const taken = async (reminders: number): Promise<number> => {
     const disks = new SmallDisks();
     disks.place('forgotten', 0, 2);
     remind(disks, reminders);
     disks.fill(2 - reminders);
-    disks.foreign = [0, 15.6, 15.6];
+    // Each span takes the space of three segments.
+    disks.broker.replica.diskShare = 3;
+    disks.foreign = [2, 2, 2];
     await disks.check();
     let segments = 0;
     for (; disks.fill(1); segments++) await disks.settle();
     return segments;
   };
-  expect([await taken(0), await taken(1)]).toEqual([3, 2]);
+  expect([await taken(0), await taken(1)]).toEqual([4, 3]);
 });
 
 test('the first reports of the followers count at once, however large the disk of the leader is', async () => {
@@ -79,7 +81,7 @@ test('the first reports of the followers count at once, however large the disk o
   disks.delayReports();
   let taken = 0;
   for (; taken < 10 && disks.fill(1); taken++) await disks.settle();
-  expect(taken).toBe(6);
+  expect(taken).toBe(4);
 });
 
 test('one old job that pins the log is named', async () => {
@@ -136,6 +138,33 @@ test('delayed messages that fill the oldest segments are copied in steps', async
   expect(disks.fill(1)).toBe(false);
   for (let checks = 0; checks < 12; checks++) await disks.check();
   expect([disks.fill(1), disks.deletedSegments > 8, disks.state.timers.wheel.pending]).toEqual([true, true, 32]);
+});
+
+test('on the smallest volume, one delayed message does not refuse sends before retention deletes', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11, segments: 5 });
+  disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } }));
+  for (let sends = 0; sends < 30; sends++) {
+    expect(disks.fill(1 / 4)).toBe(true);
+    await disks.check();
+  }
+  expect([disks.deletedSegments > 3, disks.state.timers.wheel.pending]).toEqual([true, 1]);
+});
+
+test('a backlog that is larger than the free space is copied in steps, which the log explains', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  disks.place('g', 0);
+  disks.fill(8, 'jobs');
+  disks.fill(12);
+  await disks.check();
+  expect(disks.broker.lastEvents.get('log cut')).toMatchObject({ reason: 'disk', cause: expect.stringMatching(/nearly full.*one step/) });
+  expect(disks.fill(1)).toBe(false);
+  for (let checks = 0; checks < 12; checks++) await disks.check();
+  expect([disks.fill(1), disks.deletedSegments > 8, disks.state.topics.named('jobs')?.queues[0]?.retained?.messages, disks.drops]).toEqual([
+    true,
+    true,
+    32,
+    [],
+  ]);
 });
 
 test('delayed messages that fill the disks are named', async () => {

@@ -13,7 +13,6 @@ import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.t
 
 export const SEGMENT = 64 * 1024;
 export const DAY = 24 * 3_600_000;
-const VOLUME = 22 * SEGMENT;
 
 /** The leader of three replicas whose volumes have room for 20 segments and the reserve. Topics: jobs (id 1, two queues), clicks (id 2). */
 export class SmallDisks {
@@ -24,9 +23,11 @@ export class SmallDisks {
   readonly broker: BrokerHarness;
   readonly session: FakeSession;
   readonly state: BrokerStateMachine;
+  readonly #volumeBytes: number;
   #jobs = 0;
 
-  constructor({ formedAt = FEATURE_LEVELS.v9 as number, percent = null as number | null } = {}) {
+  constructor({ formedAt = FEATURE_LEVELS.v9 as number, percent = null as number | null, segments = 22 } = {}) {
+    this.#volumeBytes = segments * SEGMENT;
     const space = (): Promise<DiskSpace> => Promise.resolve(this.#disk(0));
     const diskWatermark = {
       percent,
@@ -44,7 +45,7 @@ export class SmallDisks {
 
   #disk(replica: number): DiskSpace {
     const logBytes = this.broker.replica.diskBytes(this.state.startPosition(), this.state.endPosition);
-    return { totalBytes: VOLUME, freeBytes: VOLUME - logBytes - (this.foreign[replica] as number) * SEGMENT };
+    return { totalBytes: this.#volumeBytes, freeBytes: this.#volumeBytes - logBytes - (this.foreign[replica] as number) * SEGMENT };
   }
 
   delayReports(): void {

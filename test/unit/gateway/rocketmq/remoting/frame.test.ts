@@ -13,7 +13,7 @@ import {
 } from '../../../../../src/gateway/rocketmq/remoting/frame.ts';
 import { splitBatch } from '../../../../../src/gateway/rocketmq/remoting/outgoing.ts';
 
-const SEEDED = { seed: 1, numRuns: 300 };
+const RUNS = { numRuns: 300 };
 const LIMIT = 1024 * 1024;
 
 const text = fc.string({ unit: 'binary', maxLength: 12 });
@@ -55,7 +55,7 @@ test('frames are read as they were written, however the network cuts them', () =
     const ends = [...cuts.sort((a, b) => a - b), bytes.length];
     expect(readAll(ends.map((end, i) => bytes.subarray(ends[i - 1] ?? 0, end)))).toEqual(written);
   });
-  fc.assert(property, SEEDED);
+  fc.assert(property, RUNS);
 });
 
 test('a frame that arrives byte by byte is read', () => {
@@ -103,6 +103,6 @@ test('damaged frames and bodies cause only the errors that the gateway expects',
       }
     }
   });
-  fc.assert(property, { ...SEEDED, numRuns: 2_000 });
+  fc.assert(property, { ...RUNS, numRuns: 2_000 });
   expect([...outcomes]).toEqual(expect.arrayContaining(['read', 'a header is not valid JSON', 'a binary header ends within a value']));
 });

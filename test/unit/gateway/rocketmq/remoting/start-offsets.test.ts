@@ -60,3 +60,9 @@ test('only push consumers are believed that they begin at the end', async () => 
   expect(await start(wanted('CONSUME_ACTIVELY'))).toBeNull();
   expect(await committed()).toEqual([-1, -1, -1, -1]);
 });
+
+test('the client for C++ gives its start as numbers', () => {
+  const wanted = (consumeType: number, consumeFromWhere: number): WantedStart =>
+    wantedStartOf(new Fields({ consumeType, consumeFromWhere }));
+  expect([wanted(1, 0), wanted(0, 0), wanted(1, 4), wanted(1, 5)]).toEqual(['end', 'unknown', 'unknown', 'time']);
+});

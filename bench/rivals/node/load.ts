@@ -1,0 +1,97 @@
+/** Measures one row through a rival's Node client, and prints the JSON line of `ledgermq bench`. The rival's script calls this. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { BATCH_MESSAGES, Measurement } from '../../../src/cli/bench/load.ts';
+import { clientOf, drain, HANDLERS } from './queue.ts';
+
+const BODY_BYTES = 1024;
+/** Calls in flight in the row `dedup`, as in bench/jobs.ts. */
+const KEYED_SENDS = 1024;
+/** Handlers that run at the same time, as in LedgerMQ's rows of these names. */
+const DRAINS: Readonly<Record<string, number>> = { consume: HANDLERS, pop: HANDLERS, pop256: 256, priorities: HANDLERS };
+/** The jobs of the row `priorities` have these many in turn. BullMQ counts them from 1. */
+const PRIORITIES = 8;
+/** Jobs of one call while a backlog is written. */
+const FILL_JOBS = 1000;
+const JOB = { data: 'a'.repeat(BODY_BYTES) };
+
+const text = { type: 'string', default: '' } as const;
+const { values } = parseArgs({
+  options: { broker: text, address: text, peer: text, row: text, warmup: text, seconds: text, jobs: text, backlog: text },
+});
+const openQueue = await clientOf(values.broker);
+const queue = await openQueue<string>(values.address, values.row);
+const addAll: NonNullable<typeof queue.addBulk> = queue.addBulk ?? ((jobs) => Promise.all(jobs.map(({ data }) => queue.add(data))));
+const measurement = new Measurement();
+
+/** Waits for the warm-up, and records for the given time. @returns the measured seconds */
+async function measure(): Promise<number> {
+  await sleep(Number(values.warmup) * 1000);
+  measurement.recording = true;
+  const startMs = performance.now();
+  await sleep(Number(values.seconds) * 1000);
+  measurement.recording = false;
+  return (performance.now() - startMs) / 1000;
+}
+
+/** Keeps `calls` calls in flight, each with `jobs` jobs. @returns the measured seconds */
+async function send(calls: number, jobs: number): Promise<number> {
+  const batch = Array.from({ length: jobs }, () => JOB);
+  let isStopped = false;
+  let added = 0;
+  const loop = async (): Promise<void> => {
+    while (!isStopped) {
+      const startMs = performance.now();
+      await (jobs === 1 ? queue.add(JOB.data, kind === 'dedup' ? `job-${added++}` : undefined) : addAll(batch));
+      measurement.done(startMs, jobs);
+    }
+  };
+  const loops = Promise.all(Array.from({ length: calls }, loop));
+  const seconds = await measure();
+  isStopped = true;
+  await loops;
+  return seconds;
+}
+
+/** Adds jobs at a fixed rate while a worker waits. Latency is from the call of add() to the handler. @returns the measured seconds */
+async function sendToHandler(perSecond: number): Promise<number> {
+  const failed = (error: unknown): void => measurement.failed(1, error);
+  const worker = await openQueue<string>(values.address, values.row);
+  await worker.work((data) => measurement.done(Number.parseFloat(data), 1), HANDLERS);
+  const startMs = performance.now();
+  let sent = 0;
+  const ticker = setInterval(() => {
+    // A late tick catches up, so that a stall shows as latency and not as a lower rate.
+    for (const owed = ((performance.now() - startMs) / 1000) * perSecond; sent < owed; sent++)
+      queue.add(String(performance.now()).padEnd(BODY_BYTES, 'a')).catch(failed);
+  }, 1);
+  const seconds = await measure();
+  clearInterval(ticker);
+  return seconds;
+}
+
+const jobAt = (i: number) => (values.row === 'priorities' ? { ...JOB, priority: 1 + (i % PRIORITIES) } : JOB);
+
+/** Writes a backlog and processes it. Latency is the time between two jobs. @returns seconds from the worker's start */
+async function fillAndDrain(jobs: number, concurrency: number): Promise<number> {
+  for (let added = 0; added < jobs; added += FILL_JOBS)
+    await addAll(Array.from({ length: Math.min(FILL_JOBS, jobs - added) }, (_, i) => jobAt(i)));
+  let lastMs = performance.now();
+  measurement.recording = true;
+  return drain(queue, jobs, concurrency, () => {
+    measurement.done(lastMs, 1);
+    lastMs = performance.now();
+  });
+}
+
+function run(): Promise<number> {
+  const handlers = DRAINS[values.row];
+  if (handlers !== undefined) return fillAndDrain(Number(kind === 'consume' ? values.backlog : values.jobs), handlers);
+  return kind === 'e2e' ? sendToHandler(Number(count)) : send(Number(count), kind === 'batch' ? BATCH_MESSAGES : 1);
+}
+
+const [kind, count = KEYED_SENDS] = values.row.split('-');
+const seconds = await run();
+const mode = kind === 'e2e' ? `e2e-rate-${count}` : values.row;
+console.log(JSON.stringify({ ...measurement.result(mode, BODY_BYTES, seconds), peer: values.peer }));
+process.exit();

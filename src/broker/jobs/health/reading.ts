@@ -1,0 +1,109 @@
+import type { Task } from '../../../base/task.ts';
+import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
+import { MAX_LISTED_TOPICS } from '../../../protocol/operations/pops.ts';
+import type { BrokerContext } from '../../context.ts';
+import { lagCostOf, lagOf } from '../../groups/describe.ts';
+import { type GroupState, isClaimed } from '../../groups/state.ts';
+import { BlockedKeySummary } from '../../pop/by-key/blocked-keys.ts';
+import { countHeldByKeys } from '../../pop/by-key/keyed-pops.ts';
+import type { KnownConsumer } from '../../pop/consumer-registry.ts';
+import type { PopService } from '../../pop/service.ts';
+import type { TopicState } from '../../topics/state.ts';
+import { stateOfCheckpoint } from '../job-state.ts';
+import type { Attempts } from './attempts.ts';
+
+/** The figures that are compared over time. The last four are counters. */
+export interface Sample {
+  /** Monotonic. */
+  readonly atMs: number;
+  /** Jobs that could run: they are due, and no pause or limit holds them back. */
+  readonly ready: number;
+  readonly retrying: number;
+  readonly arrived: number;
+  readonly finished: number;
+  readonly failed: number;
+  /** Jobs that have ended in any way, have failed, or were returned. */
+  readonly moved: number;
+}
+
+/** A job queue as it is now. */
+export interface Reading {
+  readonly sample: Sample;
+  readonly attempts: Attempts;
+  readonly workers: readonly KnownConsumer[];
+  readonly unfinished: number;
+  readonly inProgress: number;
+  /** Retries that are due. They are not part of `sample.retrying`. */
+  readonly dueRetries: number;
+  /** Jobs that handlers have postponed, and jobs that wait for other jobs. */
+  readonly postponed: number;
+  readonly dependent: number;
+  /** Jobs behind a failed or slow job of their ordering key. */
+  readonly blocked: number;
+  readonly heldBy: QueueHealth['heldBy'];
+  /** New jobs can pass a backlog, by the turns of keys or by priority. */
+  readonly hasLanes: boolean;
+  /** A handler has paused the group. */
+  readonly isBackingOff: boolean;
+}
+
+export interface HealthSources {
+  readonly context: BrokerContext;
+  readonly pops: Pick<PopService, 'gate' | 'registry'>;
+}
+
+/** The topics in which a group has job queues. A stream has none. */
+export function* jobTopicsOf({ scheduler, state }: BrokerContext, group: GroupState): Task<TopicState[]> {
+  if (scheduler.shouldYield(1)) yield;
+  if (!state.workerGroups.has(group.name) || isClaimed(group)) return [];
+  return [...(yield* state.backlogs.topicsOf(group, scheduler))].filter(({ internal }) => !internal);
+}
+
+export function* readQueue({ context, pops }: HealthSources, group: GroupState, topic: TopicState): Task<Reading> {
+  const { clock, observations, state } = context;
+  const { arrived, retrying, heldByKeys, ...jobs } = yield* countJobs(context, group, topic);
+  const attempts = observations.attempts.of(group, topic);
+  const { finished, failed, returned } = attempts;
+  const { pause = null, limits } = state.controls.of(group.name) ?? {};
+  const share = limits?.get(topic.name);
+  const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - heldByKeys);
+  const isLimited = due > 0 && share !== undefined && pops.gate.useOf(group.name, share).reached !== undefined;
+  const ready = pause !== null || isLimited ? 0 : due;
+  const moved = arrived - jobs.unfinished + failed + returned;
+  const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
+  return {
+    ...jobs,
+    sample: { atMs: clock.monotonicMs(), ready, retrying, arrived, finished, failed, moved },
+    attempts,
+    workers: pops.registry.of(group.name).filter(readsTopic),
+    heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
+    hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
+    isBackingOff: pause?.isBackOff === true,
+  };
+}
+
+type Count = 'arrived' | 'unfinished' | 'inProgress' | 'retrying' | 'dueRetries' | 'postponed' | 'dependent' | 'heldByKeys' | 'blocked';
+
+function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState): Task<Record<Count, number>> {
+  const { observations, replica, scheduler, state } = context;
+  const sum = { arrived: 0, unfinished: 0, inProgress: 0, retrying: 0, dueRetries: 0, postponed: 0, dependent: 0, heldByKeys: 0 };
+  const blocked = new BlockedKeySummary();
+  for (const queue of topic.queues) {
+    if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
+    const [popped, logTimeMs] = [state.pop.queue(group.name, topic.id, queue.queueId), replica.logTimeMs()];
+    sum.arrived += queue.nextOffset;
+    sum.unfinished += lagOf(group, queue, state);
+    if (popped !== undefined) {
+      sum.heldByKeys += countHeldByKeys(queue, popped, logTimeMs);
+      blocked.add(popped, queue, logTimeMs, state.pop.room);
+      for (const checkpoint of popped.checkpoints.values()) {
+        const [jobState, left] = [stateOfCheckpoint(checkpoint, logTimeMs), checkpoint.leftFrom(queue.minOffset)];
+        const isDue = checkpoint.invisibleUntilMs <= logTimeMs;
+        if (jobState !== 'waiting') sum[isDue ? 'dueRetries' : jobState] += left;
+        else if (!isDue) sum[observations.attempts.dependent.has(checkpoint) ? 'dependent' : 'postponed'] += left;
+      }
+    }
+    if (scheduler.shouldYield(lagCostOf(popped))) yield;
+  }
+  return { ...sum, blocked: blocked.messages };
+}

@@ -1,0 +1,16 @@
+import type { ListedState } from '../../../protocol/operations/job-lists.ts';
+import type { Candidates } from './candidates.ts';
+import { deadJobs } from './dead.ts';
+import { delayedJobs } from './delayed.ts';
+import { finishedJobs } from './finished.ts';
+import { poppedJobs } from './popped.ts';
+import { waitingJobs } from './waiting.ts';
+
+export const CANDIDATES: Readonly<Record<ListedState | 'finished', Candidates>> = {
+  waiting: waitingJobs,
+  inProgress: poppedJobs('inProgress'),
+  retrying: poppedJobs('retrying'),
+  delayed: delayedJobs,
+  deadLetter: deadJobs,
+  finished: finishedJobs,
+};

@@ -1,0 +1,21 @@
+import type { NoteKind } from '../../../protocol/operations/notes.ts';
+import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { command, field, number, text } from '../../state/command.ts';
+
+/** The receipt of a job, its id, and the content of the note. */
+export type StoredNote = readonly [queueId: number, checkpoint: number, offset: number, id: string, json: string];
+
+export const NOTE_COMMANDS = {
+  /**
+   * Indexes the notes whose receipts are valid; a result also acknowledges its job. The results of the command are the positions of the
+   * other notes. It never shares its entry, and its notes have different hashes. So the index cannot lead to a note that was refused.
+   */
+  popNotes: command(
+    250,
+    FEATURE_LEVELS.v11,
+    { group: text, topicId: number, kind: field<NoteKind>(), notes: field<readonly StoredNote[]>() },
+    { work: 'running' },
+  ),
+  /** Marks a job queue as one whose workers must know notes. */
+  queueMark: command(251, FEATURE_LEVELS.v11, { group: text, topicId: number }),
+};

@@ -1,0 +1,58 @@
+import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
+import { noteHash } from '../../../protocol/note-hash.ts';
+import type { NoteKind } from '../../../protocol/operations/notes.ts';
+import { EntryType } from '../../../replica/types.ts';
+import type { MessageIdIndex } from '../../ports.ts';
+import type { StoredEntries } from '../../search/stored-entries.ts';
+import { type CommandOf, decodeCommand } from '../../state/commands.ts';
+import type { TopicState } from '../../topics/state.ts';
+
+/** Neighbouring jobs have their notes in a few entries. */
+const MAX_DECODED = 64;
+/** The first hit is nearly always the note, and a job can have thousands of older ones. */
+const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as const;
+
+interface NotesOfEntry extends Pick<CommandOf<'popNotes'>, 'topicId' | 'group' | 'kind'> {
+  readonly jsonById: ReadonlyMap<string, string>;
+}
+
+/** Finds notes by the key index. It has only hashes, so each hit is compared with the entry. */
+export class NoteReader {
+  readonly #ids: MessageIdIndex;
+  readonly #entries: StoredEntries;
+  /** By position. Applied entries never change. */
+  readonly #decoded = new Map<number, NotesOfEntry>();
+
+  constructor(ids: MessageIdIndex, entries: StoredEntries) {
+    this.#ids = ids;
+    this.#entries = entries;
+  }
+
+  /** @param id in upper case @returns the JSON; undefined if the log has no such note @throws LedgerError REPAIRING, INTERNAL */
+  async newest(topic: TopicState, group: string, id: string, kind: NoteKind): Promise<string | undefined> {
+    const hash = noteHash(kind, group, id);
+    for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
+      const { positions, restBefore } = await this.#ids.findKey(topic.id, hash, { ...SEARCH, beforePosition });
+      for (const position of positions) {
+        const notes = this.#decoded.get(position) ?? (await this.#decode(position));
+        if (notes?.topicId !== topic.id || notes.group !== group || notes.kind !== kind) continue;
+        const json = notes.jsonById.get(id);
+        if (json !== undefined) return json;
+      }
+      beforePosition = restBefore;
+    }
+    return undefined;
+  }
+
+  async #decode(position: number): Promise<NotesOfEntry | null> {
+    const entry = await this.#entries.at(position);
+    const decoded = entry?.[Entry.type] === EntryType.command ? decodeCommand(entry.subarray(ENTRY_HEADER_BYTES)) : null;
+    const command = decoded?.type === 'once' ? decoded.command : decoded;
+    if (command?.type !== 'popNotes') return null;
+    const { topicId, group, kind } = command;
+    const notes = { topicId, group, kind, jsonById: new Map(command.notes.map(([, , , id, json]) => [id, json])) };
+    if (this.#decoded.size >= MAX_DECODED) this.#decoded.clear();
+    this.#decoded.set(position, notes);
+    return notes;
+  }
+}

@@ -1,0 +1,162 @@
+import { LedgerError } from '../../../protocol/errors.ts';
+import { formatMessageId, parseMessageId } from '../../../protocol/message-id.ts';
+import { checkUserGroupName, topicNotFound } from '../../../protocol/names.ts';
+import { noteHash } from '../../../protocol/note-hash.ts';
+import type { JobState, NotedState } from '../../../protocol/operations/jobs.ts';
+import { MAX_NOTE_BYTES, MAX_NOTES, type NoteKind } from '../../../protocol/operations/notes.ts';
+import { Op, type RequestBody, type ResponseBody } from '../../../protocol/operations.ts';
+import type { RequestKey } from '../../../protocol/request-key.ts';
+import { refuse } from '../../answers.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { Lifecycle } from '../../lifecycle.ts';
+import { StateLimits } from '../../limits.ts';
+import type { PopRange } from '../../pop/commands.ts';
+import { popRefusal } from '../../pop/pop-receipts.ts';
+import type { PopService } from '../../pop/service.ts';
+import type { MessageIdIndex } from '../../ports.ts';
+import type { CommandDone, PendingCommands } from '../../proposals/pending-commands.ts';
+import type { StoredEntries } from '../../search/stored-entries.ts';
+import type { Session } from '../../session.ts';
+import type { PlainCommand } from '../../state/commands.ts';
+import type { TopicState } from '../../topics/state.ts';
+import type { StoredNote } from './commands.ts';
+import { NoteReader } from './note-reader.ts';
+import { type OutcomeParts, Outcomes } from './outcomes.ts';
+import { ResultWaits } from './result-waits.ts';
+
+const UPPER_CASE_ID = /^[0-9A-F]{32}$/;
+
+type NotesRequest = RequestBody<'popNotes'>;
+
+interface Parts extends Omit<OutcomeParts, 'notes' | 'waits'> {
+  readonly ids: MessageIdIndex;
+  readonly entries: StoredEntries;
+  readonly commands: PendingCommands;
+  readonly pops: PopService;
+  refusesSends(): boolean;
+}
+
+/**
+ * # Notes: results, progress, and jobs that wait for jobs
+ *
+ * A worker writes a note to the log under the id of its job. Apply checks the receipt, and puts the entry into the key index (`state.ts`).
+ * No job changes and nothing is counted, so a note costs no state. It stays for as long as its segment: retention never copies it.
+ *
+ * A job with `keepResult` is acknowledged by its result. So a job that its group has passed without one has not finished (`outcomes.ts`).
+ *
+ * The brokers do not know which jobs wait for others. The worker asks for the outcomes before it calls the handler, and returns the job
+ * if one is missing (`client/results/earlier-jobs.ts`).
+ */
+export class NoteService implements Lifecycle {
+  readonly outcomes: Outcomes;
+  readonly #parts: Parts;
+  readonly #context: BrokerContext;
+  readonly #notes: NoteReader;
+  readonly #waits: ResultWaits;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#context = parts.context;
+    this.#notes = new NoteReader(parts.ids, parts.entries);
+    this.#waits = new ResultWaits(parts.context.clock);
+    this.outcomes = new Outcomes({ ...parts, notes: this.#notes, waits: this.#waits });
+  }
+
+  write(session: Session, requestId: number, request: NotesRequest, key: RequestKey | null): void {
+    const { group, topic, kind } = request;
+    const fault = faultOf(request);
+    if (fault !== null) {
+      session.refuse(requestId, 'BAD_REQUEST', fault);
+      return;
+    }
+    const notes = request.notes.map(({ queueId, checkpoint, offset, id, json }): StoredNote => [queueId, checkpoint, offset, id, json]);
+    const command = (topicId: number): PlainCommand => ({ type: 'popNotes', group, topicId, kind, notes });
+    const respond = (expired: readonly number[]): void => {
+      this.#written(request, expired);
+      session.respond(Op.popNotes, requestId, { expired });
+    };
+    if (kind === 'result') {
+      const ranges = notes.map(([queueId, checkpoint, offset]): PopRange => [queueId, checkpoint, offset, 1]);
+      this.#parts.pops.acks.acknowledge(session, requestId, key, { group, topic, ranges, mayWait: false, isAlone: true, command, respond });
+      return;
+    }
+    const done: CommandDone = (error, expired) =>
+      error === null ? respond(expired) : refuse(this.#context, session, requestId, error, { group, topic });
+    if (this.#parts.commands.repeated(key, done)) return;
+    const topicId = this.#context.state.topics.named(topic)?.id;
+    const refusal = popRefusal(this.#context, group) ?? (this.#parts.refusesSends() ? 'DISK_FULL' : null);
+    if (refusal !== null || topicId === undefined) done(refusal ?? 'TOPIC_NOT_FOUND', [], 0, null);
+    else this.#parts.commands.propose(command(topicId), done, [], { key });
+  }
+
+  #written({ group, topic, kind, notes }: NotesRequest, expired: readonly number[]): void {
+    const { metrics, state } = this.#context;
+    metrics.notesWritten(kind, notes.length - expired.length);
+    const topicId = state.topics.named(topic)?.id ?? 0;
+    if (kind === 'result') for (const { id } of notes) this.#waits.arrived(topicId, group, id);
+  }
+
+  /** @throws LedgerError TOPIC_NOT_FOUND, BAD_REQUEST, FEATURE_LEVEL, REPAIRING */
+  async read({ topic, group, id, kind }: RequestBody<'jobNote'>): Promise<ResponseBody<'jobNote'>> {
+    const json = await this.#notes.newest(this.#topicNamed(topic), group, formatMessageId(parseMessageId(id)), kind);
+    return json === undefined ? {} : { json };
+  }
+
+  /** The notes that belong to a state. @throws LedgerError REPAIRING */
+  async of(topic: TopicState, id: string, job: JobState): Promise<Pick<NotedState, 'notes'>> {
+    const { featureLevel, notes: table } = this.#context.state;
+    if (featureLevel < table.level) return {};
+    const kinds: NoteKind[] = ['progress'];
+    if (job.state === 'finished') kinds.push('result');
+    if (job.state === 'waiting') kinds.push('wait');
+    const notes: { [Kind in NoteKind]?: string } = {};
+    for (const kind of kinds) {
+      const json = await this.#notes.newest(topic, job.group, id.toUpperCase(), kind);
+      if (json !== undefined && json !== '') notes[kind] = json;
+    }
+    return Object.keys(notes).length === 0 ? {} : { notes };
+  }
+
+  /** @throws LedgerError TOPIC_NOT_FOUND, BAD_NAME, FEATURE_LEVEL, TOO_MANY, and any error of a command */
+  async mark({ topic: name, group }: RequestBody<'jobQueueMark'>): Promise<void> {
+    checkUserGroupName(group);
+    const { id: topicId } = this.#topicNamed(name);
+    if (this.#context.state.notes.isMarked(group, topicId)) return;
+    await this.#parts.commands.commit({ type: 'queueMark', group, topicId }).catch((error: LedgerError) => {
+      if (error.code !== 'TOO_MANY') throw error;
+      const cause = `at most ${StateLimits.maxMarkedGroups} groups of ${name} can use keepResult and after`;
+      throw new LedgerError('TOO_MANY', `${cause}: delete those that are not needed with \`ledgermq group delete\``);
+    });
+  }
+
+  #topicNamed(name: string): TopicState {
+    const { brokerName, featureLevel, notes, topics } = this.#context.state;
+    const topic = topics.named(name);
+    if (topic === undefined) throw topicNotFound(name);
+    if (featureLevel >= notes.level) return topic;
+    const cause = `results and progress of jobs need feature level ${notes.level}, and broker group ${brokerName} has ${featureLevel}`;
+    throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
+  }
+
+  leadershipLost(): void {
+    this.#waits.endAll();
+  }
+
+  close(): void {
+    this.#waits.endAll();
+  }
+}
+
+/** @returns null if the request is valid */
+function faultOf({ group, kind, notes }: NotesRequest): string | null {
+  let totalBytes = 0;
+  for (const { id, json } of notes) {
+    const bytes = Buffer.byteLength(json);
+    if (!UPPER_CASE_ID.test(id)) return 'the id of a note must have 32 upper-case hexadecimal digits';
+    if (bytes > MAX_NOTE_BYTES[kind]) return `a ${kind} can have ${MAX_NOTE_BYTES[kind]} bytes at most, not ${bytes}`;
+    totalBytes += bytes;
+  }
+  if (totalBytes > MAX_NOTES.bytes) return `the notes of a request can have ${MAX_NOTES.bytes} bytes at most, not ${totalBytes}`;
+  const hashes = new Set(notes.map(({ id }) => noteHash(kind, group, id)));
+  return hashes.size === notes.length ? null : 'two notes have the same hash: send them in separate requests';
+}

@@ -1,0 +1,92 @@
+import { noteHash } from '../../../protocol/note-hash.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
+import { StateLimits } from '../../limits.ts';
+import type { PopRange } from '../../pop/commands.ts';
+import type { PopTable } from '../../pop/state.ts';
+import type { MessageIdIndex } from '../../ports.ts';
+import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import type { CommandsIn } from '../../state/command.ts';
+import type { CommandOf } from '../../state/commands.ts';
+import { type CommandHandler, type CommandResult, type PlacedReferences, resultOf, type StateTable } from '../../state/state-table.ts';
+import type { TopicState, Topics } from '../../topics/state.ts';
+import type { NOTE_COMMANDS } from './commands.ts';
+
+/** The parts of the broker state that the table uses. */
+interface Tables {
+  readonly topics: Topics;
+  readonly pop: PopTable;
+}
+
+type PackedRow = readonly [topicId: number, groups: readonly string[]];
+
+/**
+ * The marked job queues: those that may have jobs with `keepResult` or `after`. A worker that does not know notes would finish such a job
+ * without its result, or start it early. A mark ends with its topic or its group. The notes themselves are only in the log.
+ */
+export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMANDS> {
+  readonly name = 'markedQueues';
+  readonly level = FEATURE_LEVELS.v11;
+  readonly #tables: Tables;
+  readonly #ids: () => MessageIdIndex;
+  /** The groups, by the id of their topic. */
+  readonly #marks = new Map<number, Set<string>>();
+
+  constructor(tables: Tables, ids: () => MessageIdIndex) {
+    this.#tables = tables;
+    this.#ids = ids;
+  }
+
+  isMarked(group: string, topicId: number): boolean {
+    return this.#marks.get(topicId)?.has(group) === true;
+  }
+
+  handle(command: CommandsIn<typeof NOTE_COMMANDS>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+    return command.type === 'queueMark' ? this.#mark(command) : this.#index(command, entry, placed);
+  }
+
+  #mark({ group, topicId }: CommandOf<'queueMark'>): CommandResult {
+    if (this.#tables.topics.withId(topicId) === undefined) return resultOf('TOPIC_NOT_FOUND');
+    const groups = this.#marks.get(topicId) ?? new Set<string>();
+    if (!groups.has(group) && groups.size >= StateLimits.maxMarkedGroups) return resultOf('TOO_MANY');
+    this.#marks.set(topicId, groups.add(group));
+    return resultOf(null);
+  }
+
+  #index({ group, topicId, kind, notes }: CommandOf<'popNotes'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+    const ranges = notes.map(([queueId, checkpoint, offset]): PopRange => [queueId, checkpoint, offset, 1]);
+    const expired =
+      kind === 'result'
+        ? this.#tables.pop.handle({ type: 'popAckRanges', group, topicId, ranges }, entry, placed).results
+        : ranges.flatMap((range, at) => (this.#isValid(group, topicId, range) ? [] : at));
+    const hashes = notes.flatMap(([, , , id], at) => (expired.includes(at) ? [] : noteHash(kind, group, id)));
+    this.#ids().putKeys(topicId, hashes, entry.position, entry.logTimeMs);
+    return resultOf(null, expired);
+  }
+
+  #isValid(group: string, topicId: number, [queueId, id, offset]: PopRange): boolean {
+    const checkpoint = this.#tables.pop.queue(group, topicId, queueId)?.checkpoints.get(id);
+    return checkpoint?.contains(offset) === true && !checkpoint.isAcked(offset);
+  }
+
+  /** @param id of the only topic to drop; default: all */
+  dropGroup(group: string, id?: number): void {
+    for (const [topicId, groups] of this.#marks)
+      if (topicId === (id ?? topicId) && groups.delete(group) && groups.size === 0) this.#marks.delete(topicId);
+  }
+
+  topicDropped({ id }: TopicState): void {
+    this.#marks.delete(id);
+  }
+
+  clear(): void {
+    this.#marks.clear();
+  }
+
+  pack(): unknown {
+    return Array.from(this.#marks, ([topicId, groups]): PackedRow => [topicId, [...groups]]);
+  }
+
+  unpack(packed: unknown): void {
+    for (const [topicId, groups] of packed as PackedRow[]) this.#marks.set(topicId, new Set(groups));
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * # Removal of many jobs
+ *
+ * A removal walks the lists of its states, one after the other (`../lists`). Each request finds the next jobs that match, proposes their
+ * removal (`removals.ts`), and says where to go on. The leader remembers nothing, so a new one continues, and a repeated request only
+ * finds fewer jobs. Apply checks each job again: one that a worker has taken meanwhile stays.
+ *
+ * A place is [number of the state, log time at which its walk began, place in its list…].
+ */
+import { LedgerError } from '../../../protocol/errors.ts';
+import type { ListedState, ListPlace } from '../../../protocol/operations/job-lists.ts';
+import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
+import type { PopService } from '../../pop/service.ts';
+import type { PendingCommands } from '../../proposals/pending-commands.ts';
+import { refusalError } from '../../refusals/causes.ts';
+import type { StoredEntries } from '../../search/stored-entries.ts';
+import type { Session } from '../../session.ts';
+import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import type { JobStates } from '../job-state.ts';
+import type { Candidate, Scope } from '../lists/candidates.ts';
+import { Rows, type Wanted } from '../lists/rows.ts';
+import { CANDIDATES } from '../lists/sources.ts';
+import { Removals } from './removals.ts';
+
+/** In the order in which a job moves, so that one which moves on is met later. Jobs in progress are only counted. */
+const STATES: readonly ListedState[] = ['delayed', 'waiting', 'inProgress', 'retrying', 'deadLetter'];
+/** Jobs that one request removes. */
+const MAX_FOUND = 16_384;
+/** A request has this long for its jobs, even if finding the first candidate took all its time. */
+const MIN_WALK_MS = 200;
+
+type Request = RequestBody<'jobRemoveAll'>;
+
+interface Parts {
+  readonly commands: PendingCommands;
+  readonly entries: StoredEntries;
+  readonly pops: PopService;
+  readonly states: JobStates;
+}
+
+interface Walk {
+  readonly wanted: Wanted;
+  readonly after: ListPlace;
+  /** Log time at which the first request for this state came. */
+  readonly beganMs: number;
+  /** Monotonic. */
+  readonly endMs: number;
+}
+
+interface Found {
+  readonly jobs: readonly Candidate[];
+  /** null: the list has ended. */
+  readonly next: ListPlace | null;
+}
+
+const isNarrowed = ({ tag, key, orderingKey, error }: Omit<Wanted, 'state'>): boolean => (tag ?? key ?? orderingKey ?? error) !== undefined;
+
+function statesOf({ state, error }: Request): readonly ListedState[] {
+  if (state !== undefined) return [state];
+  return error === undefined ? STATES : ['retrying', 'deadLetter'];
+}
+
+export class BulkRemoval {
+  readonly #parts: Parts;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** @param endMs monotonic time at which the search ends */
+  async step(session: Session, scope: Scope, request: Request, endMs: number): Promise<ResponseBody<'jobRemoveAll'>> {
+    const { commands, entries, pops } = this.#parts;
+    const { context, group, topic } = scope;
+    if (context.state.featureLevel < FEATURE_LEVELS.v11) throw refusalError(context, 'FEATURE_LEVEL', request);
+    if (isNarrowed(request) && !context.access.mayRead(session, topic.name))
+      throw new LedgerError('NO_PERMISSION', `a filter reads the jobs, so it needs the permission Sub on topic ${topic.name}`);
+    const states = statesOf(request);
+    const [number = 0, beganMs = Math.ceil(context.replica.logTimeMs()), ...after] = request.after;
+    const state = states[number];
+    if (state === undefined) throw new LedgerError('BAD_REQUEST', 'after is not valid: pass `next` of the previous answer unchanged');
+    const walk = { wanted: { ...request, state }, after, beganMs, endMs };
+    const { jobs, next } = await entries.steadily(
+      () => this.#find(scope, walk),
+      () => false,
+    );
+    const place = next === null ? [number + 1] : [number, beganMs, ...next];
+    const rest = next !== null || number + 1 < states.length ? { next: place } : {};
+    if (state === 'inProgress') return { removed: 0, running: jobs.length, ...rest };
+    if (request.isTrial) return { removed: jobs.length, running: 0, ...rest };
+    const { removed, mayHaveMissed } = await new Removals(scope, commands)
+      .of(state, jobs)
+      .finally(() => pops.receipts.removed(topic.name, group));
+    return { removed, running: 0, ...(mayHaveMissed ? { next: [number, beganMs, ...after] } : rest) };
+  }
+
+  /** It passes at least one place, so every request makes progress. */
+  async #find(scope: Scope, { wanted, after, beganMs, endMs }: Walk): Promise<Found> {
+    const { clock, scheduler } = scope.context;
+    const rows = new Rows(scope, this.#parts.states, wanted);
+    // A delayed job is cancelled for all groups, so it must pass this group's filter.
+    const readsJobs = isNarrowed(wanted) || wanted.state === 'delayed';
+    const jobs: Candidate[] = [];
+    let untilMs: number | null = null;
+    for await (const candidate of CANDIDATES[wanted.state](scope, after)) {
+      untilMs ??= Math.max(endMs, clock.monotonicMs() + MIN_WALK_MS);
+      if ('queue' in candidate) {
+        // Otherwise a flood that goes on would never let the walk end. With priorities, older jobs can follow.
+        const isLater = wanted.state === 'waiting' && (candidate.located?.timeMs ?? 0) > beganMs;
+        if (isLater && scope.topic.priorities === 0) break;
+        if (!isLater && (readsJobs ? await rows.has(candidate) : rows.counts(candidate))) jobs.push(candidate);
+      }
+      if (jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs) return { jobs, next: candidate.place };
+      if (scheduler.shouldYield()) await scheduler.pause('request');
+    }
+    return { jobs, next: null };
+  }
+}

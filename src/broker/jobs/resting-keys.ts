@@ -1,0 +1,42 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import type { BrokerContext } from '../context.ts';
+import { NO_KEY } from '../pop/by-key/key.ts';
+import { keyHashesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
+import { Phase } from '../pop/checkpoints.ts';
+import type { Reader } from '../pull/reader.ts';
+import type { QueueState } from '../topics/state.ts';
+
+const PER_READ = 1_024;
+
+/**
+ * The jobs that make the key of a job rest. Several handlers may have called backOff(), and the key rests until the last of them is due.
+ * It reads the keys from the log, since a new leader has no index of keys before the group's next pop.
+ * @throws LedgerError NOT_READY, and the errors of reads
+ */
+export async function restingWith(
+  context: BrokerContext,
+  reader: Reader,
+  group: string,
+  queue: QueueState,
+  offset: number,
+): Promise<number[]> {
+  const { replica, scheduler, state } = context;
+  if (state.controls.keyLimit(group, queue.topic) === undefined) return [];
+  const resting = new Set<number>();
+  for (const checkpoint of state.pop.queue(group, queue.topic.id, queue.queueId)?.visibleAfter(replica.logTimeMs()) ?? [])
+    if (checkpoint.delivery.phase === Phase.resting) resting.add(checkpoint.firstLeft());
+  if (resting.size === 0) return [];
+  const hashes = new Map<number, number>();
+  let unread = [...Float64Array.from(new Set(resting).add(offset)).sort()].filter((each) => each >= queue.minOffset);
+  while (unread[0] !== undefined) {
+    const read = await readForKeys(reader, queue, unread.slice(0, PER_READ));
+    if (read === null || read.nextOffset <= unread[0])
+      throw new LedgerError('NOT_READY', 'the keys of the jobs cannot be read yet; try again');
+    const hashOf = keyHashesOf(read);
+    for (const each of unread.slice(0, PER_READ)) if (each < read.nextOffset) hashes.set(each, hashOf(each));
+    unread = unread.filter((each) => !hashes.has(each));
+    if (scheduler.shouldYield()) await scheduler.pause('request');
+  }
+  const hash = hashes.get(offset) ?? NO_KEY;
+  return hash === NO_KEY ? [] : [...resting].filter((each) => hashes.get(each) === hash);
+}

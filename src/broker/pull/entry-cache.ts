@@ -1,0 +1,38 @@
+import { readU32 } from '../../base/bytes.ts';
+import { Entry } from '../../log/layout.ts';
+
+export const CACHE_BYTES = 16 * 1024 * 1024;
+const CHUNK_BYTES = 2 * 1024 * 1024;
+
+interface Chunk {
+  readonly bytes: Uint8Array;
+  /** Log position → place in `bytes`. */
+  readonly places: Map<number, number>;
+  usedBytes: number;
+}
+
+/** Copies of small, committed entries by log position. The oldest are dropped first. Memory is never reused, so a view stays valid. */
+export class EntryCache {
+  /** Newest first. */
+  readonly #chunks: Chunk[] = [];
+
+  find(position: number, sizeBytes: number): Uint8Array | null {
+    for (const { bytes, places } of this.#chunks) {
+      const at = places.get(position);
+      if (at !== undefined && readU32(bytes, at + Entry.sizeBytes) === sizeBytes) return bytes.subarray(at, at + sizeBytes);
+    }
+    return null;
+  }
+
+  /** @param entry verified */
+  add(position: number, entry: Uint8Array): void {
+    let chunk = this.#chunks[0];
+    if (chunk === undefined || chunk.usedBytes + entry.length > CHUNK_BYTES) {
+      chunk = { bytes: new Uint8Array(CHUNK_BYTES), places: new Map(), usedBytes: 0 };
+      if (this.#chunks.unshift(chunk) > CACHE_BYTES / CHUNK_BYTES) this.#chunks.pop();
+    }
+    chunk.bytes.set(entry, chunk.usedBytes);
+    chunk.places.set(position, chunk.usedBytes);
+    chunk.usedBytes += entry.length;
+  }
+}

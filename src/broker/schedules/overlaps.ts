@@ -1,0 +1,48 @@
+import type { TopicState } from '../topics/state.ts';
+import { occurrenceId } from './occurrence-batch.ts';
+import type { ScheduleRow } from './state.ts';
+
+/** Whether the group will certainly not get the message again by itself. */
+export type HasEnded = (topic: TopicState, id: string, group: string) => Promise<boolean>;
+
+/** Further schedules wait for a later round. */
+const MAX_LOOKING = 64;
+
+/** Finds out for the runner whether the last occurrence of a schedule is unfinished. That reads the log, so a later round gets the answer. */
+export class Overlaps {
+  readonly #hasEnded: HasEnded;
+  readonly #onAnswer: () => void;
+  /** null: it is being looked up. Each stored or skipped occurrence replaces its row. */
+  #isUnfinished = new WeakMap<ScheduleRow, boolean | null>();
+  #looking = 0;
+
+  constructor(hasEnded: HasEnded, onAnswer: () => void) {
+    this.#hasEnded = hasEnded;
+    this.#onAnswer = onAnswer;
+  }
+
+  /** Each answer is given once, so that it is never old. @returns null until it is known */
+  isUnfinished(topic: TopicState, row: ScheduleRow, group: string): boolean | null {
+    if (row.lastDueMs === 0) return false;
+    const answers = this.#isUnfinished;
+    const known = answers.get(row);
+    if (typeof known === 'boolean') answers.delete(row);
+    if (known !== undefined || this.#looking >= MAX_LOOKING) return known ?? null;
+    answers.set(row, null);
+    this.#looking++;
+    void this.#hasEnded(topic, occurrenceId(topic.name, row.name, row.lastDueMs), group)
+      .then((hasEnded) => {
+        answers.set(row, !hasEnded);
+        this.#onAnswer();
+      })
+      // The next round asks again, and the schedule shows as overdue meanwhile.
+      .catch(() => answers.delete(row))
+      .finally(() => this.#looking--);
+    return null;
+  }
+
+  /** Forgets the answers that were not used. */
+  clear(): void {
+    this.#isUnfinished = new WeakMap();
+  }
+}

@@ -1,0 +1,93 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import { REMOVABLE_STATES } from '../../protocol/operations/job-lists.ts';
+import { Op } from '../../protocol/operations.ts';
+import { callable, flag, refused, word } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
+import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
+import type { RemoveAllOptions, RemovedJobs } from './job-list-types.ts';
+import { askEach, checkHasErrors, checkNames, FILTER_FIELDS, FILTER_NAMES } from './job-lists.ts';
+
+const FILTERS = { state: word(REMOVABLE_STATES), ...FILTER_FIELDS };
+const OPTIONS = new Shape<RemoveAllOptions>(
+  'options of removeAll()',
+  { ...FILTERS, all: flag, dryRun: flag, onProgress: callable() },
+  { known: FILTER_NAMES },
+);
+
+/** Where a removal goes on in one broker group. */
+export interface RemovalPlace {
+  readonly brokerName: string;
+  readonly after: readonly number[];
+}
+
+/** What one step has done. */
+export interface RemovalStep extends RemovedJobs {
+  /** Without the broker groups that have ended or failed. */
+  readonly next: readonly RemovalPlace[];
+}
+
+/** One removal of many jobs. The brokers find and remove them, in steps of about a second. */
+export class JobRemoval {
+  readonly #port: GroupPort;
+  readonly #timeoutMs: number;
+  readonly #group: string;
+  readonly #topic: string;
+  readonly #options: RemoveAllOptions;
+
+  /** @throws LedgerError BAD_REQUEST, BAD_NAME */
+  constructor(port: GroupPort, timeoutMs: number, group: string, topic: string, options: RemoveAllOptions) {
+    checkNames(group, topic);
+    this.#port = port;
+    this.#timeoutMs = timeoutMs;
+    this.#group = group;
+    this.#topic = topic;
+    this.#options = checked(options);
+  }
+
+  /** @throws LedgerError of a broker group, if none answers the first step */
+  async run(): Promise<RemovedJobs> {
+    const failed: FailedGroup[] = [];
+    let [removed, running] = [0, 0];
+    let places: readonly RemovalPlace[] | undefined;
+    do {
+      const step = await this.step(places);
+      removed += step.removed;
+      running += step.running;
+      failed.push(...step.failed);
+      places = step.next;
+      this.#options.onProgress?.({ removed, running });
+    } while (places.length > 0);
+    return { removed, running, failed };
+  }
+
+  /** @param places `next` of the previous step @throws LedgerError of a broker group, if none answers the first step */
+  async step(places?: readonly RemovalPlace[]): Promise<RemovalStep> {
+    const { all: _, onProgress: __, dryRun: isTrial = false, ...filters } = this.#options;
+    const request = { topic: this.#topic, group: this.#group, isTrial, ...filters };
+    const brokerNames = places?.map(({ brokerName }) => brokerName) ?? (await this.#port.brokerNames(this.#topic));
+    const ask = async (brokerName: string) => {
+      const after = places?.find((place) => place.brokerName === brokerName)?.after ?? [];
+      return (await this.#port.askLeader(brokerName, Op.jobRemoveAll, { ...request, after }, this.#timeoutMs)).body;
+    };
+    // After the first step, an error must not hide what has been removed.
+    const { answers, failed } = await (places === undefined ? askEach(brokerNames, 'remove many jobs', ask) : askAll(brokerNames, ask));
+    return {
+      removed: answers.reduce((sum, { body }) => sum + body.removed, 0),
+      running: answers.reduce((sum, { body }) => sum + body.running, 0),
+      next: answers.flatMap(({ brokerName, body }) => (body.next === undefined ? [] : { brokerName, after: body.next })),
+      failed,
+    };
+  }
+}
+
+/** A filter that a bug has left undefined or empty would select more jobs, and there is no way back. */
+function checked(given: RemoveAllOptions): RemoveAllOptions {
+  const options = OPTIONS.read(given);
+  const named = (Object.keys(FILTERS) as (keyof typeof FILTERS)[]).filter((name) => name in given);
+  for (const name of named)
+    if ((options[name] ?? '') === '') throw refused(name, 'a text that is not empty, or leave the filter out', given[name]);
+  if (named.length === 0 && options.all !== true)
+    throw new LedgerError('BAD_REQUEST', 'name a state, tag, key, orderingKey or error; to empty the queue, pass { all: true }');
+  if (options.error !== undefined && options.state !== undefined) checkHasErrors(options.state);
+  return options;
+}

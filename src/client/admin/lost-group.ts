@@ -1,0 +1,68 @@
+import { Op, type RequestBody } from '../../protocol/operations.ts';
+import { ADMIN_TIMEOUT_MS } from './every-group.ts';
+import { TopicAdmin, type TopicOutcome, type TopicPort } from './topic-admin.ts';
+import { homeOf } from './topic-home.ts';
+import { type DescribedTopic, planRemove } from './topic-plan.ts';
+import { redivideLimits } from './topic-spread.ts';
+
+export interface LostGroupOutcome {
+  readonly outcomes: readonly TopicOutcome[];
+  /** The topics that had queues only in the lost group, and have empty ones in another now. */
+  readonly emptied: readonly string[];
+}
+
+interface Survey {
+  readonly described: readonly DescribedTopic[];
+  /** The records that give the topics which only the lost group had another one. */
+  readonly replacements: readonly RequestBody<'topicPut'>[];
+}
+
+/**
+ * Takes a broker group out of all topics without asking it. Safe to repeat.
+ *
+ * A topic that only it had gets empty queues elsewhere, under the same id. Clients follow that as any change of a route. They would never
+ * learn of a deletion, since only a group in the route can tell them.
+ * @param running each must answer, or its topics would be missed
+ */
+export async function removeLostGroup(port: TopicPort, lost: string, running: readonly string[]): Promise<LostGroupOutcome> {
+  const topics = new TopicAdmin(port);
+  const { described, replacements } = await survey(port, lost, running);
+  const outcomes: TopicOutcome[] = [];
+  for (const [topic, ofTopic] of Map.groupBy(described, ({ topic }) => topic)) {
+    const record = planRemove(topic, ofTopic, lost);
+    if (record === null) continue;
+    // The record goes to every group that these placements name.
+    const remaining = ofTopic.map((each) => ({ ...each, placement: record.placement }));
+    outcomes.push(await topics.put(record, remaining));
+  }
+  const emptied: string[] = [];
+  for (const record of replacements) {
+    const outcome = await topics.put(record, []);
+    outcomes.push(outcome);
+    if (isApplied(outcome)) emptied.push(record.topic);
+  }
+  if (outcomes.every(isApplied)) await redivideLimits(port, (await survey(port, lost, running)).described);
+  return { outcomes, emptied };
+}
+
+const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
+
+async function survey(port: TopicPort, lost: string, running: readonly string[]): Promise<Survey> {
+  const ask = async (brokerName: string) => {
+    const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [], confinedTo: lost }, ADMIN_TIMEOUT_MS);
+    return { brokerName, ...body };
+  };
+  const lists = await Promise.all(running.map(ask));
+  const described = lists.flatMap(({ brokerName, topics }) => topics.map((topic) => ({ ...topic, describedBy: brokerName })));
+  const open = lists.filter(({ mark = 'open' }) => mark === 'open').map(({ brokerName }) => brokerName);
+  const confined = new Map(lists.flatMap((list) => list.confined ?? []).map((record) => [record.topic, record]));
+  // Gossip may not have brought an earlier replacement to all groups yet.
+  for (const { topic } of described) confined.delete(topic);
+  const replacements = [...(open.length === 0 ? [] : confined.values())].map((record) => ({
+    ...record,
+    version: record.version + 1,
+    placement: record.placement.map(({ queues }) => ({ brokerName: homeOf(record.topic, open), queues })),
+    deleted: false,
+  }));
+  return { described, replacements };
+}

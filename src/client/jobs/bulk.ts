@@ -1,0 +1,145 @@
+import type { Clock } from '../../io/clock.ts';
+import { asLedgerError, type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import { isTransient } from '../client-core.ts';
+import type { AnyMessage, Message, SendResult } from '../types.ts';
+
+/*
+ * The weight of a job estimates its cost: 1, and 1 for each KiB. A job whose delay differs from that of the job before it needs a batch
+ * of its own.
+ */
+const BYTES_PER_WEIGHT = 1_024;
+const OWN_BATCH_WEIGHT = 8;
+/** The weight of one part. Two parts are under way, so that the brokers work while an answer travels. */
+const PART = { least: 8, first: 1_024, most: 4_096 } as const;
+/** A part should be stored within this share of its timeout, and within a second, because other jobs of the process wait behind it. */
+const AIM = { shareOfTimeout: 1 / 8, mostMs: 1_000 } as const;
+
+/** Refusals that the remaining jobs would get, too. */
+const COMMON_FAILURES: ReadonlySet<ErrorCode> = new Set([
+  'RETRIES_EXHAUSTED',
+  'BUSY',
+  'CLOSED',
+  'NO_ROUTE',
+  'TOPIC_NOT_FOUND',
+  'SECOND_GROUP',
+  'NO_PERMISSION',
+  'AUTHENTICATION_FAILED',
+]);
+
+/** How the jobs of a bulk reach their queue. */
+export interface BulkTarget<Job> {
+  readonly timeoutMs: number;
+  /** @throws LedgerError if the job is not valid */
+  encode(job: Job): Message;
+  store(message: AnyMessage): Promise<SendResult>;
+}
+
+/** The weight that all bulks of a client have under way. */
+export interface BulkLoad {
+  weight: number;
+}
+
+/**
+ * Sends the jobs of one call in parts. The timeout of a job begins when it is sent, so a part must be small enough to be stored in time:
+ * its size follows the speed of the parts before it. Only the parts under way are encoded.
+ */
+export class Bulk<Job> {
+  /** One for each job; complete when `settled` has resolved. */
+  readonly results: PromiseSettledResult<SendResult>[];
+  readonly #clock: Clock;
+  readonly #load: BulkLoad;
+  readonly #target: BulkTarget<Job>;
+  readonly #jobs: readonly Job[];
+  #sent = 0;
+  #partWeight = 0;
+  #failure: LedgerError | null = null;
+  #lastPart: Promise<void> = Promise.resolve();
+
+  constructor(clock: Clock, load: BulkLoad, target: BulkTarget<Job>, jobs: readonly Job[]) {
+    this.#clock = clock;
+    this.#load = load;
+    this.#target = target;
+    this.#jobs = jobs;
+    this.results = new Array(jobs.length);
+  }
+
+  /** The number of jobs that the producer has got. */
+  get sent(): number {
+    return this.#sent;
+  }
+
+  /** Sends the first part at once. @returns when no job waits any more: null, or the error of the jobs that were given up */
+  async send(): Promise<LedgerError | null> {
+    // Many calls at the same time begin with small parts.
+    this.#partWeight = Math.max(PART.least, Math.min(PART.first, PART.most - this.#load.weight));
+    while (this.#sent < this.#jobs.length) {
+      if (this.#failure !== null) return this.giveUp(notSent(this.#failure));
+      const before = this.#lastPart;
+      const part = this.#sendPart();
+      this.#lastPart = before.then(() => part);
+      if (this.#sent < this.#jobs.length) await before;
+    }
+    return null;
+  }
+
+  /** Fails the jobs that were not sent. */
+  giveUp(reason: LedgerError): LedgerError {
+    this.results.fill({ status: 'rejected', reason }, this.#sent);
+    return reason;
+  }
+
+  /** Resolves when the jobs that were sent so far have their results. */
+  get settled(): Promise<void> {
+    return this.#lastPart;
+  }
+
+  async #sendPart(): Promise<void> {
+    const first = this.#sent;
+    const sends: Promise<SendResult>[] = [];
+    let weight = 0;
+    let before: Message | undefined;
+    while (this.#sent < this.#jobs.length && weight < this.#partWeight) {
+      try {
+        const message = this.#target.encode(this.#jobs[this.#sent++] as Job);
+        weight += weightOf(message, before ?? message);
+        before = message;
+        sends.push(this.#target.store(message));
+      } catch (error) {
+        sends.push(Promise.reject(asLedgerError(error)));
+      }
+    }
+    const sentMs = this.#clock.monotonicMs();
+    this.#load.weight += weight;
+    const results = await Promise.allSettled(sends);
+    this.#load.weight -= weight;
+    this.#adapt(weight, this.#clock.monotonicMs() - sentMs);
+    for (const [at, result] of results.entries()) {
+      this.results[first + at] = result;
+      if (result.status === 'rejected' && isCommon(result.reason)) this.#failure ??= result.reason;
+    }
+  }
+
+  #adapt(weight: number, tookMs: number): void {
+    const aimMs = Math.min(AIM.mostMs, this.#target.timeoutMs * AIM.shareOfTimeout);
+    const fitting = (weight * aimMs) / Math.max(1, tookMs);
+    this.#partWeight = Math.max(PART.least, Math.min(fitting, 2 * this.#partWeight, PART.most));
+  }
+}
+
+function weightOf(message: Message, before: Message): number {
+  const { body, delayMs, deliverAt, delayTimeLevel } = message;
+  const sharesBatch =
+    delayMs === before.delayMs && deliverAt?.valueOf() === before.deliverAt?.valueOf() && delayTimeLevel === before.delayTimeLevel;
+  // The producer has not checked the body yet.
+  return (sharesBatch ? 1 : OWN_BATCH_WEIGHT) + Math.floor((body?.length ?? 0) / BYTES_PER_WEIGHT);
+}
+
+function isCommon(error: unknown): error is LedgerError {
+  return error instanceof LedgerError && (COMMON_FAILURES.has(error.code) || isTransient(error));
+}
+
+/** The code must not leave open whether the job is stored. */
+function notSent(cause: LedgerError): LedgerError {
+  const code = COMMON_FAILURES.has(cause.code) ? cause.code : 'RETRIES_EXHAUSTED';
+  return new LedgerError(code, `the job was not sent, because an earlier job of addMany() has failed: ${cause.detail}`, [cause]);
+}

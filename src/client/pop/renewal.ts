@@ -1,0 +1,111 @@
+import type { Clock } from '../../io/clock.ts';
+import type { LedgerError } from '../../protocol/errors.ts';
+import type { PopRenewRequest } from '../../protocol/operations/pops.ts';
+import { PoppedDelivery } from './popped-delivery.ts';
+import type { PoppedMessage } from './popped-message.ts';
+
+/** Refusals of a broker group below feature level 8. */
+const UNSUPPORTED: ReadonlySet<string> = new Set(['UNKNOWN_OPERATION', 'FEATURE_LEVEL']);
+
+export interface RenewalPorts {
+  /** The messages of the pop that run or wait now. */
+  held(): readonly PoppedMessage[];
+  worker(): NonNullable<PopRenewRequest['worker']>;
+  /** The renewal came too late: another consumer may have the message. */
+  onLost(popped: PoppedMessage, error: LedgerError): void;
+  onError(error: unknown): void;
+}
+
+/**
+ * Keeps the messages of one pop reserved for their worker. One request renews all that share a checkpoint, and their receipts stay valid.
+ * So a request whose answer is lost does no harm, and a large batch needs no more checkpoints than its pop has made.
+ */
+export class Renewal {
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #invisibleMs: number;
+  readonly #ports: RenewalPorts;
+  /** Time from which the current reservation counts, monotonic ms. */
+  #sinceMs: number;
+  #isDue = false;
+  #isAsking = false;
+
+  constructor(clock: Pick<Clock, 'monotonicMs'>, invisibleMs: number, arrivedMs: number, ports: RenewalPorts) {
+    this.#clock = clock;
+    this.#invisibleMs = invisibleMs;
+    this.#sinceMs = arrivedMs;
+    this.#ports = ports;
+  }
+
+  /** While an earlier renewal is unanswered, one more follows it: that may have been applied long before its answer arrives. */
+  async renew(): Promise<void> {
+    this.#isDue = true;
+    if (this.#isAsking) return;
+    this.#isAsking = true;
+    while (this.#isDue) {
+      this.#isDue = false;
+      await this.#renewAll();
+    }
+    this.#isAsking = false;
+  }
+
+  async #renewAll(): Promise<void> {
+    const askedMs = this.#clock.monotonicMs();
+    const held = this.#held();
+    const shared = held.filter(({ delivery }) => !delivery.isChanged);
+    const byQueue = Array.from(Map.groupBy(shared, ({ receipt }) => receipt.queueId).values());
+    const results = await Promise.allSettled([
+      ...byQueue.map((ofQueue) => this.#together(ofQueue)),
+      this.#singly(held.filter(({ delivery }) => delivery.isChanged)),
+    ]);
+    const failure = results.find((result) => result.status === 'rejected');
+    if (failure === undefined) this.#sinceMs = askedMs;
+    else this.#ports.onError(failure.reason);
+  }
+
+  async #together(messages: readonly PoppedMessage[]): Promise<void> {
+    const deliveries = messages.map(({ delivery }) => delivery);
+    let lost: readonly number[] | undefined;
+    try {
+      lost = await PoppedDelivery.renewAll(deliveries, this.#invisibleMs, this.#ports.worker());
+    } catch (error) {
+      const { code } = error as LedgerError;
+      if (UNSUPPORTED.has(code)) return this.#singly(this.#stillHeld(messages));
+      if (code !== 'RECEIPT_EXPIRED') throw error;
+      lost = messages.map(({ receipt }) => receipt.offset);
+    }
+    // Older brokers do not say which messages another consumer has taken from a checkpoint whose time was over.
+    if (lost === undefined && this.#clock.monotonicMs() >= this.#sinceMs + this.#invisibleMs)
+      return this.#singly(this.#stillHeld(messages));
+    const offsets = new Set(lost);
+    // A message that has ended meanwhile, or got a receipt of its own, has also left the checkpoint.
+    this.#lose(messages.filter(({ receipt, delivery }) => offsets.has(receipt.offset) && !delivery.isChanged));
+  }
+
+  /** Each request gives its message a checkpoint of its own. */
+  async #singly(messages: readonly PoppedMessage[]): Promise<void> {
+    const change = (popped: PoppedMessage): Promise<void> =>
+      popped.delivery.changeInvisibleTime(this.#invisibleMs, 'working').catch((error: LedgerError) => {
+        if (error.code !== 'RECEIPT_EXPIRED') throw error;
+        this.#lose([popped]);
+      });
+    await Promise.all(messages.map(change));
+  }
+
+  #lose(messages: readonly PoppedMessage[]): void {
+    for (const popped of this.#stillHeld(messages)) {
+      const error = popped.delivery.expiredError();
+      popped.settlement = { isDone: false, answered: Promise.resolve() };
+      this.#ports.onLost(popped, error);
+      this.#ports.onError(error);
+    }
+  }
+
+  #held(): PoppedMessage[] {
+    return this.#ports.held().filter(({ settlement }) => settlement === null);
+  }
+
+  #stillHeld(messages: readonly PoppedMessage[]): PoppedMessage[] {
+    const held = new Set(this.#held());
+    return messages.filter((popped) => held.has(popped));
+  }
+}

@@ -1,0 +1,47 @@
+import type { BackoffOptions } from '../backoff.ts';
+import type { ReceivedMessage } from '../message.ts';
+import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES } from '../options/consumer-fields.ts';
+import { callable, type Field, whole } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
+import type { CommonConsumerOptions } from '../options.ts';
+
+/** The options of a worker that one tag can have by itself. */
+export type TagOptions = Pick<
+  CommonConsumerOptions,
+  'maxAttempts' | 'consumeTimeoutMs' | 'retryBackoffBaseMs' | 'retryBackoffCapMs' | 'retryJitter'
+>;
+
+/** How the attempts at a job run. */
+export interface AttemptSettings {
+  readonly maxAttempts: number;
+  readonly consumeTimeoutMs: number;
+  readonly retryBackoff: BackoffOptions;
+}
+
+/** Brokers count the attempts of a pop in 16 bits. */
+export const POP_ATTEMPTS: Field<number> = whole(1, 0xffff, 'attempts');
+
+const { consumeTimeoutMs, retryBackoffBaseMs, retryBackoffCapMs, retryJitter } = COMMON_CONSUMER_FIELDS;
+const OF_WORKER = 'the options of work(), which apply to all tags';
+const WITH_OPTIONS = new Shape<TagOptions & { readonly handler: unknown }>(
+  'options of a tag',
+  { handler: callable(), maxAttempts: POP_ATTEMPTS, consumeTimeoutMs, retryBackoffBaseMs, retryBackoffCapMs, retryJitter },
+  { required: ['handler'], known: { ...COMMON_CONSUMER_NAMES, concurrency: OF_WORKER, invisibleMs: OF_WORKER, onError: OF_WORKER } },
+);
+
+/** The handler of a tag, alone or with options. */
+export const TAG_HANDLER: Field = {
+  allowed: 'a function, or { handler } with options',
+  read: (value, name) => (typeof value === 'object' && value !== null ? WITH_OPTIONS : callable()).read(value, name),
+};
+
+/** The name of a job's handler: its tag, or without one the name of its schedule. */
+export const handlerNameOf = (job: ReceivedMessage): string | undefined => job.tag ?? job.schedule?.name;
+
+export function attemptSettingsOf(
+  worker: AttemptSettings & { readonly ofTags: ReadonlyMap<string, AttemptSettings> },
+  job: ReceivedMessage,
+): AttemptSettings {
+  if (worker.ofTags.size === 0 || !job.hasSoundProperties) return worker;
+  return worker.ofTags.get(handlerNameOf(job) ?? '') ?? worker;
+}

@@ -1,0 +1,105 @@
+import type { EndOfJob } from '../../protocol/operations/notes.ts';
+import type { ClientCore } from '../client-core.ts';
+import { NonRetryableError } from '../non-retryable-error.ts';
+import { type AfterList, decodeAfter, type NamedJob } from './after-list.ts';
+import { endsOf, outcomeOf } from './ends.ts';
+import { type WaitNote, waitNoteOf } from './note-json.ts';
+import type { JobOutcome } from './types.ts';
+
+/** An unchanged note is written again after this time, so that retention does not delete it. */
+const REWRITE_MS = 3_600_000;
+const ENDS = { deadLetter: 'is a dead letter', skipped: 'was skipped', unknown: 'has an unknown outcome' } as const;
+
+/** The note of the waiting job. */
+export interface WaitNotes {
+  read(): Promise<string | undefined>;
+  /** It only saves work, so it does not reject. */
+  write(json: string): Promise<void>;
+  nowMs(): number;
+}
+
+/**
+ * The jobs that one job waits for.
+ *
+ * The job's note has two numbers: how many leading jobs have ended, and how many have finished. A look begins at the first, so most looks
+ * cost one job. When it reaches the end, it goes over the jobs from the second number on once more: a dead letter may have been retried
+ * since, and is then waited for again.
+ */
+export class EarlierJobs {
+  readonly #core: ClientCore;
+  readonly #list: AfterList;
+  /** By position in the list, as the last look has seen them. */
+  readonly #failures = new Map<number, EndOfJob>();
+  #ended = 0;
+  #finished = 0;
+
+  /** @param after the value of the property @throws NonRetryableError if it is damaged */
+  constructor(core: ClientCore, after: string) {
+    this.#core = core;
+    try {
+      this.#list = decodeAfter(after);
+    } catch (cause) {
+      throw new NonRetryableError('the list of jobs that it waits for cannot be read', { cause });
+    }
+  }
+
+  /** @returns whether the handler may run @throws NonRetryableError if one has not finished; LedgerError as askForEnds() */
+  async look(notes: WaitNotes): Promise<boolean> {
+    const { jobs, runsAfterFailures } = this.#list;
+    const last = waitNoteOf(await notes.read());
+    if (last?.jobs === jobs.length) [this.#ended, this.#finished] = [last.ended, last.finished];
+    const skipsFailures = this.#ended > this.#finished;
+    try {
+      await this.#advance(this.#ended);
+      if (this.#ended === jobs.length && skipsFailures) await this.#advance(this.#finished);
+    } finally {
+      await this.#note(last, notes);
+    }
+    if (this.#ended < jobs.length) return false;
+    if (this.#failures.size === 0 || runsAfterFailures) return true;
+    throw new NonRetryableError(this.#failureText());
+  }
+
+  async #advance(from: number): Promise<void> {
+    this.#failures.clear();
+    this.#ended = from;
+    for await (const end of endsOf(this.#core, this.#list.jobs.slice(from), false)) {
+      if (end.state !== 'finished') this.#failures.set(this.#ended, end);
+      else if (this.#finished === this.#ended) this.#finished++;
+      this.#ended++;
+    }
+  }
+
+  async #note(last: WaitNote | null, notes: WaitNotes): Promise<void> {
+    const { jobs } = this.#list;
+    const [ended, finished, atMs] = [this.#ended, this.#finished, notes.nowMs()];
+    const isCurrent = last?.ended === ended && last.finished === finished && atMs - last.atMs < REWRITE_MS;
+    // A job that never had to wait needs no note.
+    if (isCurrent || (last === null && ended === jobs.length)) return;
+    const { topic, group, msgId } = (jobs[ended] ?? jobs[0]) as NamedJob;
+    await notes.write(JSON.stringify({ jobs: jobs.length, ended, finished, next: { topic, group, msgId }, atMs } satisfies WaitNote));
+  }
+
+  #failureText(): string {
+    const { jobs } = this.#list;
+    const [at, end] = this.#failures.entries().next().value as [number, EndOfJob];
+    const { topic, msgId } = jobs[at] as NamedJob;
+    const { state, reason } = outcomeOf(msgId, end);
+    const count = `${this.#failures.size} of the ${jobs.length} jobs before it did not finish`;
+    return `${count}. The first, ${msgId} of ${topic}, ${ENDS[state as keyof typeof ENDS]}: ${reason}`;
+  }
+
+  /** Call it after a look has allowed the run. The failures are those of that look, even if one was retried since. @throws as askForEnds() */
+  async outcomes(): Promise<JobOutcome[]> {
+    const { jobs } = this.#list;
+    const finished = jobs.filter((_, at) => !this.#failures.has(at));
+    const ends: EndOfJob[] = [];
+    while (ends.length < finished.length) {
+      for await (const end of endsOf(this.#core, finished.slice(ends.length), true)) ends.push(end);
+      if (ends.length < finished.length)
+        ends.push({ state: 'unknown', reason: 'its result is gone, and an operator has made it run again' });
+    }
+    ends.reverse();
+    return jobs.map(({ msgId }, at) => outcomeOf(msgId, this.#failures.get(at) ?? (ends.pop() as EndOfJob)));
+  }
+}

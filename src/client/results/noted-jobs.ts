@@ -1,0 +1,102 @@
+/** The worker's side of `keepResult` and `after`. */
+import type { LedgerError } from '../../protocol/errors.ts';
+import { Property } from '../../protocol/properties.ts';
+import type { ClientCore } from '../client-core.ts';
+import { failedAttempt } from '../consuming/failed-messages.ts';
+import { failureOf } from '../consuming/handler-result.ts';
+import type { ReceivedMessage } from '../message.ts';
+import { NonRetryableError } from '../non-retryable-error.ts';
+import type { PoppedMessage } from '../pop/popped-message.ts';
+import { thrownText } from '../thrown.ts';
+import type { ErrorListener, Handler, HandlerResult, JobContext } from '../types.ts';
+import { isAfterFor } from './after-list.ts';
+import { EarlierJobs } from './earlier-jobs.ts';
+import { isLasting } from './waiting.ts';
+
+/** A job is returned for a share of its age: it starts little late, and a long wait costs few looks. */
+const DELAY = { shareOfAge: 1 / 20, minMs: 100, maxMs: 30_000 } as const;
+
+/** Called with one job. */
+type CallHandler = Handler<readonly ReceivedMessage[]>;
+
+/** Holds back the jobs that wait for others, and keeps the results of a handler. */
+export class NotedJobs {
+  readonly #core: ClientCore;
+  readonly #group: string;
+  readonly #onError: ErrorListener;
+
+  constructor(core: ClientCore, group: string, onError: ErrorListener) {
+    this.#core = core;
+    this.#group = group;
+    this.#onError = onError;
+  }
+
+  /** Other jobs cost it a look at their properties. @param handler with its span, so that a job that must wait has none */
+  around(handler: CallHandler): CallHandler {
+    return (messages, context) => {
+      const job = messages[0] as PoppedMessage;
+      const isNoted = job.keepsResult || this.#afterOf(job) !== undefined;
+      return isNoted ? this.#run(() => handler(messages, context), job, context as JobContext) : handler(messages, context);
+    };
+  }
+
+  async #run(call: () => HandlerResult, job: PoppedMessage, context: JobContext): Promise<unknown> {
+    if (this.#afterOf(job) !== undefined) {
+      job.look = this.#mayRun(job);
+      if (!(await job.look)) return undefined;
+      // The worker may have begun to close during the look, or have lost the job.
+      if (context.closing.aborted || context.signal.aborted) return job.settlement === null ? job.giveBack() : undefined;
+    }
+    if (!job.keepsResult) return call();
+    // For a handler that acknowledges by `ackIndex`, and throws.
+    job.delivery.result = { id: job.msgId, json: '' };
+    const returned: unknown = await call();
+    if (job.settlement !== null || failureOf(returned) !== null) return returned;
+    try {
+      job.keepResult(returned);
+    } catch (cause) {
+      // Another attempt would repeat the handler's effects, and fail again.
+      throw new NonRetryableError(thrownText(cause), { cause });
+    }
+    return returned;
+  }
+
+  /** For pop(). Returns the jobs that must wait, and makes dead letters of those that can never run. @returns the others */
+  async runnable(jobs: readonly PoppedMessage[]): Promise<PoppedMessage[]> {
+    if (jobs.every((job) => this.#afterOf(job) === undefined)) return [...jobs];
+    const mayRun = (job: PoppedMessage): Promise<boolean> =>
+      this.#mayRun(job).catch(async (error: unknown) => {
+        const isDead = error instanceof NonRetryableError;
+        this.#onError(error, failedAttempt([job], job.attempts + 1, isDead));
+        // Otherwise it comes again when its reservation ends.
+        if (isDead) await job.deadLetter(undefined, error).catch(this.#onError);
+        return false;
+      });
+    const verdicts = await Promise.all(jobs.map(mayRun));
+    return jobs.filter((_, at) => verdicts[at]);
+  }
+
+  #afterOf(job: PoppedMessage): string | undefined {
+    const after = job.hasSoundProperties ? job.property(Property.after) : undefined;
+    return isAfterFor(after, this.#group) ? after : undefined;
+  }
+
+  /** Returns the job to the brokers if it must wait. @throws NonRetryableError; LedgerError NO_PERMISSION, or that of the return */
+  async #mayRun(job: PoppedMessage): Promise<boolean> {
+    const after = this.#afterOf(job);
+    if (after === undefined) return true;
+    const { delivery, msgId } = job;
+    const nowMs = (): number => this.#core.router.logTimes.nowMs(job.brokerName) ?? 0;
+    const earlier = new EarlierJobs(this.#core, after);
+    const write = (json: string): Promise<void> => delivery.writeNote('wait', msgId, json).catch(() => undefined);
+    const mayRun = await earlier.look({ read: () => delivery.readNote('wait', msgId), write, nowMs }).catch((error: LedgerError) => {
+      if (isLasting(error) && error.code !== 'CLOSED') throw error;
+      // A broker group that does not answer says nothing about its jobs.
+      this.#onError(error);
+      return false;
+    });
+    if (mayRun) job.earlierJobs = earlier;
+    else await job.waitFor(Math.round(Math.min(Math.max((nowMs() - job.storeTimeMs) * DELAY.shareOfAge, DELAY.minMs), DELAY.maxMs)));
+    return mayRun;
+  }
+}

@@ -1,0 +1,35 @@
+import type { LedgerError } from '../../protocol/errors.ts';
+import { Op } from '../../protocol/operations.ts';
+import { askAll, type GroupPort } from '../admin/every-group.ts';
+import { tooOldTo } from '../admin/job-lists.ts';
+import type { QueueNames } from '../jobs/register-workers.ts';
+import { isUnreached } from '../pop/waiting-start.ts';
+
+export interface Marking {
+  /** Why jobs with `keepResult` or `after` are refused, such as FEATURE_LEVEL; null if they may be added. */
+  readonly refusal: LedgerError | null;
+  /** The broker groups that are down. */
+  readonly missed: readonly string[];
+}
+
+/**
+ * Marks a job queue, which keeps workers of older releases away. They would finish a job with `keepResult` without its result, and start one
+ * with `after` early. A broker group that is down does not stop the jobs for the others.
+ * @throws LedgerError if no broker group answers
+ */
+export async function markQueue(
+  port: Pick<GroupPort, 'askLeader'>,
+  brokerNames: readonly string[],
+  { topic, group }: QueueNames,
+  timeoutMs: number,
+): Promise<Marking> {
+  const { answers, failed } = await askAll(brokerNames, (name) => port.askLeader(name, Op.jobQueueMark, { topic, group }, timeoutMs));
+  // A broker group learns of a new topic within moments.
+  const refusal = failed.find(({ error }) => !isUnreached(error) && error.code !== 'TOPIC_NOT_FOUND');
+  if (refusal !== undefined) {
+    const { brokerName, error } = refusal;
+    return { refusal: error.code === 'UNKNOWN_OPERATION' ? tooOldTo('store results', brokerName) : error, missed: [] };
+  }
+  if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
+  return { refusal: null, missed: failed.map(({ brokerName }) => brokerName) };
+}

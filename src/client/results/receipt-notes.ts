@@ -1,0 +1,64 @@
+import type { LedgerError } from '../../protocol/errors.ts';
+import type { NoteKind } from '../../protocol/operations/notes.ts';
+import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
+import { tooOldTo } from '../admin/job-lists.ts';
+import type { ClientCore, Reply } from '../client-core.ts';
+import { type NotePorts, NoteSender } from './note-sender.ts';
+import { Progress } from './progress.ts';
+
+/** As in PopReceipts. */
+interface Receipts extends Pick<NotePorts, 'expiredError'> {
+  ask<O extends RequestOp>(op: O, request: Requests[O]): Promise<Reply<O>>;
+}
+
+interface Place {
+  readonly group: string;
+  readonly topic: string;
+  readonly brokerName: string;
+}
+
+/** Writes and reads the notes of the jobs that were popped from one broker group. */
+export class ReceiptNotes {
+  readonly group: string;
+  readonly senders: Readonly<Record<NoteKind, NoteSender>>;
+  readonly #core: ClientCore;
+  readonly #place: Place;
+  readonly #receipts: Receipts;
+  readonly #onError: (error: LedgerError) => void;
+
+  /** @param onError gets the errors of progress that was not stored */
+  constructor(core: ClientCore, place: Place, receipts: Receipts, onError: (error: LedgerError) => void) {
+    const { group, topic } = place;
+    this.group = group;
+    this.#core = core;
+    this.#place = place;
+    this.#receipts = receipts;
+    this.#onError = onError;
+    const ports: NotePorts = {
+      ask: async (kind, notes) => (await receipts.ask(Op.popNotes, { group, topic, kind, notes }).catch(this.#explain)).body.expired,
+      expiredError: (note) => receipts.expiredError(note),
+    };
+    const sender = (kind: NoteKind): NoteSender => new NoteSender(core.io.clock, group, kind, ports);
+    this.senders = { result: sender('result'), progress: sender('progress'), wait: sender('wait') };
+  }
+
+  /** @returns the newest note of a job; undefined if it has none @throws LedgerError */
+  async read(kind: NoteKind, id: string): Promise<string | undefined> {
+    const { group, topic } = this.#place;
+    return (await this.#receipts.ask(Op.jobNote, { topic, group, id, kind }).catch(this.#explain)).body.json;
+  }
+
+  /** @param write stores one value */
+  progressOf(write: (json: string) => Promise<void>): Progress {
+    return new Progress(this.#core.io.clock, (json) => write(json).catch(this.#onError));
+  }
+
+  /** Resolves when all notes have been answered. */
+  async settled(): Promise<void> {
+    await Promise.all(Object.values(this.senders).map((sender) => sender.settled()));
+  }
+
+  readonly #explain = (error: LedgerError): never => {
+    throw error.code === 'UNKNOWN_OPERATION' ? tooOldTo('store progress', this.#place.brokerName) : error;
+  };
+}

@@ -1,0 +1,50 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import { Property, type PropertyList } from '../../protocol/properties.ts';
+import { flag, list, word } from '../options/field.ts';
+import { JOB_PROPERTIES, type JobMessage } from '../producing/dedup.ts';
+import type { AnyMessage, SendResult } from '../types.ts';
+import { ADDED_JOB, encodeAfter } from './after-list.ts';
+import type { AddedJob } from './types.ts';
+
+/** The options of add() for results, and for jobs that wait for jobs. */
+export interface ResultOptions {
+  /** Stores the value that the handler returns, so that outcome() and `after` can name the job. Default: as in the options of jobs(). */
+  readonly keepResult?: boolean;
+  /** The job starts when all of these have ended: up to 10,000 results of add(), of any queues, each added with `keepResult`. */
+  readonly after?: Iterable<AddedJob>;
+  /** What happens if one of them has not finished: the job becomes a `deadLetter` (default), or its handler is `run`. */
+  readonly afterFailures?: 'deadLetter' | 'run';
+}
+
+const AFTER = list(ADDED_JOB, 'results of add()');
+const AFTER_FAILURES = word(['deadLetter', 'run']);
+
+export const hasResultOptions = (job: object): boolean => 'keepResult' in job || 'after' in job || 'afterFailures' in job;
+
+/** Exchanges the options for reserved properties. @param topic its name @throws LedgerError BAD_REQUEST, MESSAGE_TOO_LARGE */
+export function withNoteProperties(job: AnyMessage & ResultOptions, topic: string, group: string, keepsByDefault: boolean): AnyMessage {
+  const { keepResult = keepsByDefault, after, afterFailures, ...message } = job;
+  const properties: PropertyList[number][] = flag.read(keepResult, 'keepResult') ? [[Property.keepResult, group]] : [];
+  if (after === undefined && afterFailures !== undefined) throw new LedgerError('BAD_REQUEST', 'afterFailures needs after');
+  const runs = afterFailures !== undefined && AFTER_FAILURES.read(afterFailures, 'afterFailures') === 'run';
+  const earlier = after === undefined ? [] : AFTER.read(after, 'after');
+  const behind = earlier.find((each) => each.topic === topic && each.delayedKey !== undefined && each.delayedKey === message.orderingKey);
+  if (behind !== undefined) {
+    const cause = `the job would wait for the delayed job ${behind.msgId}, which has the same orderingKey and so may wait for it`;
+    throw new LedgerError('BAD_REQUEST', `${cause}: give one of them another key`);
+  }
+  if (earlier.length > 0) properties.push([Property.after, encodeAfter(group, earlier, runs)]);
+  return properties.length === 0 ? message : Object.assign(message, { [JOB_PROPERTIES]: properties });
+}
+
+/** Whether a job needs workers that know notes. */
+export const isNoted = (message: AnyMessage): boolean => JOB_PROPERTIES in message;
+
+/** Adds what outcome() and `after` need to know of a job. */
+export function addedJobOf(result: SendResult, message: AnyMessage): AddedJob {
+  const resultGroup = (message as JobMessage)[JOB_PROPERTIES]?.find(([name]) => name === Property.keepResult)?.[1];
+  if (resultGroup === undefined) return result;
+  const { orderingKey, delayMs = 0, delayTimeLevel = 0, deliverAt } = message;
+  const isDelayed = delayMs > 0 || delayTimeLevel > 0 || deliverAt !== undefined;
+  return { ...result, resultGroup, ...(isDelayed && orderingKey !== undefined && { delayedKey: orderingKey }) };
+}

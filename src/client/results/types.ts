@@ -1,0 +1,23 @@
+import type { SendResult } from '../types.ts';
+
+/** The result of add(). It is plain JSON, so you can store it, or pass it to another process. */
+export interface AddedJob extends SendResult {
+  /** Only for a job with `keepResult`: the group whose workers store its result. */
+  readonly resultGroup?: string;
+  /** Only for a job with `keepResult` and a delay: its ordering key, which a job that waits for it must not have. */
+  readonly delayedKey?: string;
+}
+
+/** How a job with `keepResult` has ended. */
+export type JobOutcome<Result = unknown> = { readonly msgId: string } & (
+  | { readonly state: 'finished'; readonly result: Result; readonly reason?: undefined }
+  | { readonly state: 'deadLetter' | 'skipped' | 'unknown'; readonly result?: undefined; readonly reason: string }
+);
+
+/** Options of outcome() and idle(). */
+export interface WaitOptions {
+  /** How long to wait; Infinity: without a limit. The timeout does not affect any job. Default 30 s. */
+  readonly timeoutMs?: number;
+  /** Ends the wait, which then rejects with the signal's reason. */
+  readonly signal?: AbortSignal;
+}

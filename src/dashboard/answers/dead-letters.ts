@@ -1,0 +1,98 @@
+import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
+import type { DeadLetterPage, DeadLetterRow, DeadLettersPage, ExportedDeadLetter } from '../api/dead-letters.ts';
+import { ANSWER_MS } from '../cluster.ts';
+import { badRequest } from '../refusal.ts';
+import { PAGE_ROWS, type Query } from '../rows.ts';
+import { bodyStartOf, contentOf, labelsOf, textOf } from '../search/content.ts';
+import { findDeadLetters } from '../search/find-dead-letters.ts';
+import { ReadableTopics } from '../search/readable-topics.ts';
+import { answerOf, type Sources } from '../sources.ts';
+
+const MAX_GROUPS = 500;
+const MAX_REASON = 500;
+/** A page shows what was found in this time, and a link that goes on. */
+const SEARCH_MS = 1_500;
+/** For a viewer who may not read the topic of a dead letter. */
+const HIDDEN = { tag: null, keys: [], reason: null } as const;
+const PLACE = /^([^:]+):(\d{1,15})$/;
+
+export async function deadLettersPage(sources: Sources, query: Query): Promise<DeadLettersPage> {
+  const { cluster, lists } = sources;
+  const group = query.text('group');
+  const list = await lists.groups.get();
+  const groups = [...list.value.groups.values()]
+    .filter(({ deadLetters }) => deadLetters > 0)
+    .sort((a, b) => b.deadLetters - a.deadLetters)
+    .slice(0, MAX_GROUPS)
+    .map((each) => ({ group: each.group, deadLetters: each.deadLetters }));
+  if (group === null)
+    return { ...answerOf(sources, [list], list.value.failed), group, groups, rows: [], total: 0, searched: 0, next: null };
+  const before = placesIn(query.text('cursor'));
+  const filter = { text: query.text('filter') ?? '', notReplayed: query.text('notReplayed') === 'true' };
+  const bounds = { before, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
+  const found = await findDeadLetters(cluster.admin.deadLetters(group), filter, bounds, cluster.clock);
+  const next = found.next?.map(({ brokerName, offset }) => `${brokerName}:${offset}`).join(',') ?? null;
+  const readable = new ReadableTopics(sources);
+  const rows: DeadLetterRow[] = [];
+  for (const letter of found.letters) {
+    if (await readable.has(letter.origin.topic)) rows.push(rowOf(letter));
+    // A match would tell what its error or key contains.
+    else if (filter.text.trim() === '') rows.push({ ...factsOf(letter), ...HIDDEN, bodyStart: null });
+  }
+  return { ...answerOf(sources, [], found.failed), group, groups, rows, total: found.total, searched: found.searched, next };
+}
+
+export async function deadLetterPage(sources: Sources, query: Query): Promise<DeadLetterPage> {
+  const group = query.needed('group');
+  const place = { brokerName: query.needed('brokerName'), offset: query.neededWhole('offset') };
+  const letter = await sources.cluster.admin.deadLetters(group).get(place);
+  const { reason, origin, message } = letter;
+  await new ReadableTopics(sources).check(origin.topic);
+  return { ...answerOf(sources, []), group, letter: rowOf(letter), reason, origin, content: contentOf(message) };
+}
+
+/** All dead letters of a group as JSON lines. */
+export async function* exportedDeadLetters(sources: Sources, group: string): AsyncGenerator<string> {
+  const readable = new ReadableTopics(sources);
+  for await (const letter of sources.cluster.admin.deadLetters(group)) {
+    const line = (await readable.has(letter.origin.topic)) ? exported(letter) : { ...factsOf(letter), ...HIDDEN, properties: {} };
+    yield `${JSON.stringify(line)}\n`;
+  }
+}
+
+function exported(letter: DeadLetter): ExportedDeadLetter {
+  const { message, reason } = letter;
+  const row = { ...factsOf(letter), reason, properties: message.hasSoundProperties ? message.properties : {} };
+  if (!message.hasBody) return row;
+  const body = textOf(message.body);
+  return body === null ? { ...row, bodyBase64: Buffer.from(message.body).toString('base64') } : { ...row, body };
+}
+
+const rowOf = (letter: DeadLetter): DeadLetterRow => ({ ...factsOf(letter), bodyStart: bodyStartOf(letter.message) });
+
+function factsOf({
+  brokerName,
+  offset,
+  msgId,
+  message,
+  origin,
+  attempts,
+  replays,
+  lastReplayMs,
+  reason,
+  member,
+  deadTimeMs,
+}: DeadLetter): Omit<DeadLetterRow, 'bodyStart'> {
+  const cut = reason !== null && reason.length > MAX_REASON ? `${reason.slice(0, MAX_REASON)}…` : reason;
+  const past = { attempts, replays, lastReplayMs, reason: cut, member };
+  return { brokerName, offset, msgId, diedMs: deadTimeMs, topic: origin.topic || null, ...labelsOf(message), ...past };
+}
+
+/** @throws Refusal BAD_REQUEST */
+function placesIn(cursor: string | null): DeadLetterPlace[] {
+  return (cursor?.split(',') ?? []).map((text) => {
+    const [, brokerName, offset] = PLACE.exec(text) ?? [];
+    if (brokerName === undefined) throw badRequest('cursor is not valid: pass `next` of an earlier answer unchanged');
+    return { brokerName, offset: Number(offset) };
+  });
+}

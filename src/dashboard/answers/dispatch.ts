@@ -1,0 +1,92 @@
+import { ACTION_SHAPES } from '../actions/action-shapes.ts';
+import { cancelDelayed, createTopic, deleteTopic, previewDeleteTopic, sendMessage, transferLeadership } from '../actions/cluster.ts';
+import { previewReplay, replay } from '../actions/dead-letters.ts';
+import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
+import { previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
+import { previewReset, reset } from '../actions/offsets.ts';
+import { changeSchedule } from '../actions/schedules.ts';
+import type { ActionName, Actions } from '../api/actions.ts';
+import type { PageName, Pages } from '../api/pages.ts';
+import { badRequest, Refusal, withoutMessages } from '../refusal.ts';
+import type { Query } from '../rows.ts';
+import { isAnyId } from '../search/find-message.ts';
+import type { Sources } from '../sources.ts';
+import { brokersPage } from './brokers.ts';
+import { deadLetterPage, deadLettersPage } from './dead-letters.ts';
+import { groupPage, groupsPage } from './groups.ts';
+import { failuresPage, jobsPage } from './jobs.ts';
+import { messagePage, messagesPage } from './messages.ts';
+import { overviewPage } from './overview.ts';
+import { queuesPage } from './queues.ts';
+import { schedulesPage } from './schedules.ts';
+import { searchPage } from './search.ts';
+import { topicPage, topicsPage } from './topics.ts';
+
+const PAGES: { readonly [P in PageName]: (sources: Sources, query: Query) => Promise<Pages[P]> } = {
+  overview: overviewPage,
+  queues: queuesPage,
+  groups: groupsPage,
+  group: groupPage,
+  jobs: jobsPage,
+  failures: failuresPage,
+  topics: topicsPage,
+  topic: topicPage,
+  schedules: schedulesPage,
+  messages: messagesPage,
+  message: messagePage,
+  deadLetters: deadLettersPage,
+  deadLetter: deadLetterPage,
+  brokers: brokersPage,
+  search: searchPage,
+};
+
+const ACTIONS: { readonly [A in ActionName]: (sources: Sources, request: Actions[A]['request']) => Promise<Actions[A]['answer']> } = {
+  previewReset,
+  reset,
+  previewReplay,
+  replay,
+  previewRun,
+  runJob,
+  runRetries,
+  removeJob,
+  previewRemove,
+  removeJobs,
+  setGroupSettings,
+  pauseGroup,
+  resumeGroup,
+  limitGroup,
+  setFairness,
+  changeSchedule,
+  cancelDelayed,
+  transferLeadership,
+  createTopic,
+  sendMessage,
+  previewDeleteTopic,
+  deleteTopic,
+};
+
+/** @throws Refusal NOT_FOUND, BAD_REQUEST, READ_ONLY; LedgerError */
+export async function answerPage(sources: Sources, name: string, query: Query): Promise<Pages[PageName]> {
+  if (!Object.hasOwn(PAGES, name)) throw new Refusal(404, 'NOT_FOUND', `There is no page ${JSON.stringify(name)}.`);
+  if (sources.viewer.isReadOnly && showsMessages(name as PageName, query)) throw withoutMessages();
+  return PAGES[name as PageName](sources, query);
+}
+
+/** Whether an answer has keys, bodies or errors. A message that is found by its id only shows its place to read-only viewers. */
+function showsMessages(name: PageName, query: Query): boolean {
+  if (name === 'messages')
+    return query.text('id') === null && (query.text('key') ?? query.text('topic')) !== null && !isAnyId(query.text('key') ?? '');
+  return name === 'failures' || name === 'message' || name === 'deadLetter' || (name === 'deadLetters' && query.text('group') !== null);
+}
+
+/** @param given the parsed body of the request @throws Refusal BAD_REQUEST, CHANGED, READ_ONLY; LedgerError */
+export async function answerAction(sources: Sources, given: unknown): Promise<Actions[ActionName]['answer']> {
+  const { act, ...fields } = (typeof given === 'object' && given !== null ? given : {}) as Readonly<Record<string, unknown>>;
+  if (sources.viewer.isReadOnly) throw new Refusal(403, 'READ_ONLY', 'Without a login, this port changes nothing.');
+  if (typeof act !== 'string' || !Object.hasOwn(ACTIONS, act)) throw badRequest(`act: use one of ${Object.keys(ACTIONS).join(', ')}`);
+  return runAction(sources, act as ActionName, fields);
+}
+
+function runAction<A extends ActionName>(sources: Sources, act: A, fields: object): Promise<Actions[A]['answer']> {
+  return ACTIONS[act](sources, ACTION_SHAPES[act].read(fields));
+}

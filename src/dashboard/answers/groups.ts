@@ -1,0 +1,78 @@
+import { consumerCountOf } from '../../client/admin/group-merge.ts';
+import { isReservedTopic } from '../../protocol/names.ts';
+import type { GroupPage, GroupRow, GroupsPage } from '../api/groups.ts';
+import { evidenceAbout } from '../diagnosis/evidence.ts';
+import { filterText, withFindings } from '../diagnosis/findings.ts';
+import { groupNow, trendOf } from '../diagnosis/group-state.ts';
+import { pacePlots } from '../diagnosis/pace.ts';
+import type { Dated } from '../readings/cached.ts';
+import type { JobQueues } from '../readings/job-queues.ts';
+import type { Groups } from '../readings/lists.ts';
+import { type Query, rowsOf } from '../rows.ts';
+import { answerOf, diagnosisOf, type Sources } from '../sources.ts';
+
+const MAX_MEMBERS = 200;
+
+export async function groupsPage(sources: Sources, query: Query): Promise<GroupsPage> {
+  const { lists, backlogs } = sources;
+  const [groups, judged] = await Promise.all([lists.groups.get(), lists.jobQueues.get()]);
+  await backlogs.refresh(groups.value.groups.values());
+  const sorts = { oldestMs: 'desc', group: 'asc', lag: 'desc', trend: 'asc', members: 'desc', deadLetters: 'desc' } as const;
+  return {
+    ...answerOf(sources, [groups], groups.value.failed),
+    ...rowsOf(groupRows(sources, groups, judged.value), query, sorts, ({ group }) => [group]),
+  };
+}
+
+export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { queues, failed }: JobQueues): GroupRow[] {
+  const isComplete = value.failed.length === 0;
+  return [...value.groups.values()].map((state) => {
+    const { group, lag, deadLetters } = state;
+    const oldestMs = lag === 0 ? 0 : sources.backlogs.oldestMs(group);
+    const queue = queues.get(group);
+    // Until a new leader has judged a queue, its oldest job counts, unless no waiting job could run.
+    const isAtRest = failed.length === 0 && queue !== undefined && (queue.heldBy !== null || queue.waiting === queue.dependent);
+    return {
+      group,
+      lag,
+      oldestMs,
+      trend: trendOf(sources, group, lag, isComplete, atMs),
+      members: consumerCountOf(state),
+      deadLetters,
+      ...(queue !== undefined && (queue.isJudged || isAtRest) && { trouble: queue.trouble }),
+    };
+  });
+}
+
+export async function groupPage(sources: Sources, query: Query): Promise<GroupPage> {
+  const group = query.needed('group');
+  const { backlogs, viewer } = sources;
+  const [found, diagnosis] = await Promise.all([groupNow(sources, group), diagnosisOf(sources)]);
+  const { queues, members, pop, histories, failed, ...now } = found;
+  const sorts = {
+    lag: 'desc',
+    topic: 'asc',
+    brokerName: 'asc',
+    queueId: 'asc',
+    owner: 'asc',
+    address: 'asc',
+    committed: 'desc',
+    end: 'desc',
+    oldestMs: 'desc',
+  } as const;
+  return {
+    ...answerOf(sources, [], diagnosis.failed, failed),
+    ...evidenceAbout(diagnosis, (row) => row.group === group || (row.group === '' && queues.some(({ topic }) => topic === row.topic))),
+    ...now,
+    ...pacePlots(histories, pop !== null),
+    group,
+    cause: withFindings(now.cause, diagnosis, { group, pop, queues: backlogs.of(group)?.queues ?? [] }, viewer),
+    ...(now.cause?.remedy && { remedy: now.cause.remedy }),
+    filters: diagnosis.filters.flatMap((use) => (use.group === group ? [{ topic: use.topic, text: filterText(use, viewer) }] : [])),
+    members: members.slice(0, MAX_MEMBERS),
+    memberCount: members.length,
+    pop: pop === null ? null : { ...pop, consumers: pop.consumers.slice(0, MAX_MEMBERS), consumerCount: pop.consumers.length },
+    topics: [...new Set(queues.map(({ topic }) => topic))].filter((topic) => !isReservedTopic(topic)).sort((a, b) => (a < b ? -1 : 1)),
+    queues: rowsOf(queues, query, sorts, ({ topic, owner, address }) => [topic, owner, address]),
+  };
+}

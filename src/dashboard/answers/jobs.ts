@@ -1,0 +1,113 @@
+import type { JobPage } from '../../client/admin/job-list-types.ts';
+import { type AnyState, type JobIn, JobLists } from '../../client/admin/job-lists.ts';
+import { JobAdmin } from '../../client/admin/jobs.ts';
+import { LISTED_STATES, type ListedState } from '../../protocol/operations/job-lists.ts';
+import type { JobNarrowing } from '../api/actions.ts';
+import type { FailuresPage, Frequent, JobRow, JobsPage } from '../api/jobs.ts';
+import { ANSWER_MS, type Cluster } from '../cluster.ts';
+import { badRequest } from '../refusal.ts';
+import type { Query } from '../rows.ts';
+import { startOf } from '../search/content.ts';
+import { errorKinds } from '../search/error-kinds.ts';
+import { findJobs } from '../search/find-jobs.ts';
+import { ReadableTopics } from '../search/readable-topics.ts';
+import { answerOf, type Sources } from '../sources.ts';
+import { noteText } from '../texts/job-texts.ts';
+
+/** Few, because the group's page goes on below them. */
+const JOB_ROWS = 10;
+/** A page shows what was found in this time, and a link that goes on. */
+const SEARCH_MS = 1_500;
+const FAILURES = { enough: 10_000, searchTimeoutMs: 3_000 } as const;
+const MAX_FREQUENT = 4;
+/** Without a state in the query, the first of these that has jobs is shown. */
+const MOST_URGENT: readonly ListedState[] = ['retrying', 'waiting', 'inProgress', 'delayed', 'deadLetter'];
+const STATES: readonly AnyState[] = [...LISTED_STATES, 'finished'];
+const NO_JOBS: JobPage = { jobs: [], next: null, failed: [] };
+
+export async function jobsPage(sources: Sources, query: Query): Promise<JobsPage> {
+  const { cluster } = sources;
+  const [group, topic] = [query.text('group') ?? '', query.needed('topic')];
+  const [counted, isReadable] = await Promise.all([
+    group === '' ? null : new JobLists(cluster, ANSWER_MS).count(group, topic),
+    new ReadableTopics(sources).has(topic),
+  ]);
+  const state = counted === null ? 'delayed' : (stateIn(query) ?? MOST_URGENT.find((each) => counted[each] > 0) ?? 'waiting');
+  const search = { group, topic, state, narrowing: narrowingIn(query), cursor: query.text('cursor') };
+  const { jobs, next, failed } = isReadable
+    ? await findJobs(cluster, { ...search, enough: JOB_ROWS, searchTimeoutMs: SEARCH_MS })
+    : NO_JOBS;
+  return {
+    ...answerOf(sources, [], counted?.failed ?? [], failed),
+    topic,
+    state,
+    counts: counted && (Object.fromEntries(LISTED_STATES.map((each) => [each, counted[each]])) as JobsPage['counts']),
+    areCountsComplete: counted?.isComplete ?? false,
+    isReadable,
+    rows: state === 'finished' ? await finishedRows(cluster, group, topic, jobs) : jobs.map(rowOf),
+    next,
+  };
+}
+
+/** The brokers list all jobs that have left the queue. The state of each tells whether it has died instead, and has its result. */
+async function finishedRows(cluster: Cluster, group: string, topic: string, jobs: readonly JobIn<AnyState>[]): Promise<JobRow[]> {
+  const admin = new JobAdmin(cluster, ANSWER_MS);
+  const rows: JobRow[] = [];
+  for (const job of jobs) {
+    const { state, result } = (await admin.state(group, topic, job.msgId)) ?? {};
+    if (state === 'finished') rows.push({ ...rowOf(job), ...(result !== undefined && { result: noteText(result) }) });
+  }
+  return rows;
+}
+
+export async function failuresPage(sources: Sources, query: Query): Promise<FailuresPage> {
+  const [group, topic, state] = [query.needed('group'), query.needed('topic'), stateIn(query) ?? 'retrying'];
+  await new ReadableTopics(sources).check(topic);
+  const { jobs, next, failed } = await findJobs(sources.cluster, { group, topic, state, narrowing: {}, cursor: null, ...FAILURES });
+  return {
+    ...answerOf(sources, [], failed),
+    searched: jobs.length,
+    isComplete: next === null && failed.length === 0,
+    errors: frequentOf(errorKinds(jobs.flatMap(({ reason }) => reason ?? []))),
+    workers: frequentOf(jobs.flatMap(({ consumer }) => consumer ?? [])),
+  };
+}
+
+function frequentOf(texts: readonly string[]): Frequent[] {
+  const all = [...Map.groupBy(texts, (text) => text)].map(([text, { length: count }]) => ({ text, count }));
+  return all.sort((a, b) => b.count - a.count || (a.text < b.text ? -1 : 1)).slice(0, MAX_FREQUENT);
+}
+
+/** @throws Refusal BAD_REQUEST */
+function stateIn(query: Query): AnyState | null {
+  const text = query.text('state');
+  const state = STATES.find((each) => each === text) ?? null;
+  if (state === null && text !== null) throw badRequest(`state=${text}: use ${STATES.join(', ')}`);
+  return state;
+}
+
+function narrowingIn(query: Query): JobNarrowing {
+  const fields = ['key', 'tag', 'orderingKey', 'error', 'worker'].map((name) => [name, query.text(name)?.trim()]);
+  return Object.fromEntries(fields.filter(([, text]) => text));
+}
+
+function rowOf(job: JobIn<AnyState>): JobRow {
+  const { msgId, brokerName, offset, keys, dedupKey, bodyStart, bodyBytes, sinceMs, attempts } = job;
+  return {
+    msgId,
+    brokerName,
+    offset,
+    keys: dedupKey === undefined || keys.includes(dedupKey) ? keys : [dedupKey, ...keys],
+    tag: job.tag ?? null,
+    orderingKey: job.orderingKey ?? null,
+    priority: job.priority ?? null,
+    bodyStart: bodyStart.length === 0 && bodyBytes > 0 ? null : startOf(bodyStart),
+    sinceMs,
+    attempts,
+    dueMs: job.dueAtMs ?? null,
+    worker: job.consumer ?? null,
+    reason: job.reason ?? null,
+    ...(job.progress !== undefined && { progress: noteText(job.progress) }),
+    ...(job.waitsFor !== undefined && { waitsFor: job.waitsFor }),
+  };
+}

@@ -1,0 +1,154 @@
+import { oldestOffsetOf } from '../../client/admin/backlog.ts';
+import { JobAdmin } from '../../client/admin/jobs.ts';
+import { findByAnyId, type SeenMessage } from '../../client/admin/message-search.ts';
+import type { ReceivedMessage } from '../../client/message.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import { isUnfinished, type JobState } from '../../protocol/operations/jobs.ts';
+import { Op } from '../../protocol/operations.ts';
+import type { ConsumedBy, MessagePage, MessageRow, MessagesPage } from '../api/messages.ts';
+import { ANSWER_MS } from '../cluster.ts';
+import type { Reader } from '../readings/backlogs.ts';
+import type { Query } from '../rows.ts';
+import { bodyStartOf, contentOf, labelsOf } from '../search/content.ts';
+import { anyIdOf, messageAt } from '../search/find-message.ts';
+import { ReadableTopics } from '../search/readable-topics.ts';
+import { searchMessages } from '../search/search-messages.ts';
+import { answerOf, type Sources } from '../sources.ts';
+import { DUPLICATE_ID_HINT } from '../texts/job-texts.ts';
+
+const MAX_CONSUMERS = 50;
+
+export async function messagesPage(sources: Sources, query: Query): Promise<MessagesPage> {
+  const { messages, searched, next, failed } = await searchMessages(sources, query);
+  const topics = new Set(messages.map(({ message }) => message.queue.topic));
+  const readers = new Map<string, readonly Reader[]>();
+  for (const topic of topics) readers.set(topic, await freshReaders(sources, topic));
+  const readable = new ReadableTopics(sources);
+  const rows = messages.map(async ({ message, pendingUntilMs }): Promise<MessageRow[]> => {
+    const [isReadable, jobs] = await Promise.all([readable.has(message.topic), jobsOf(sources, message)]);
+    const row = rowOf(message, pendingUntilMs, readers.get(message.queue.topic) ?? [], jobs?.groups);
+    if (isReadable) return [row];
+    // Among a group's retries and dead letters, a match would tell that the key exists.
+    return query.text('key') === null || sources.viewer.isReadOnly ? [withoutContent(row)] : [];
+  });
+  return { ...answerOf(sources, [], failed), rows: (await Promise.all(rows)).flat(), searched, next };
+}
+
+function withoutContent({ jobs, ...row }: MessageRow): MessageRow {
+  const hidden = { keys: [], tag: null, orderingKey: null, bodyStart: null };
+  return { ...row, ...hidden, ...(jobs !== undefined && { jobs: jobs.map(({ reason: _, ...job }) => job) }) };
+}
+
+export async function messagePage(sources: Sources, query: Query): Promise<MessagePage> {
+  const { message, pendingUntilMs } = await wantedMessage(sources, query);
+  const [readers, jobs] = await Promise.all([freshReaders(sources, message.queue.topic), jobsOf(sources, message)]);
+  const row = rowOf(message, pendingUntilMs, readers, jobs?.groups);
+  const knowsGroups = sources.backlogs.knowsAll((await sources.lists.groups.get()).value.groups.values());
+  const { bornTimeMs: bornMs, expiresAtMs: expiresMs, priority } = message;
+  const sent = {
+    bornMs,
+    ...(expiresMs !== undefined && { expiresMs }),
+    ...(message.schedule && { schedule: message.schedule.name }),
+    ...(priority !== undefined && { priority }),
+  };
+  const job = await asJob(sources, row, query.text('group'));
+  return {
+    ...answerOf(sources, []),
+    message: row,
+    ...(job !== undefined && { job }),
+    knowsGroups,
+    ...(jobs !== undefined && { jobs }),
+    ...sent,
+    content: contentOf(message),
+  };
+}
+
+/** A message is a job if a group of workers reads it. @param wanted one of several such groups */
+async function asJob({ cluster, lists }: Sources, row: MessageRow, wanted: string | null): Promise<MessagePage['job']> {
+  const { topic, brokerName, queueId, offset, dueMs, jobs = [] } = row;
+  const { queues } = (await lists.jobQueues.get()).value;
+  const group = jobs.find((job) => queues.has(job.group) && job.group === (wanted ?? job.group))?.group;
+  if (group === undefined) return undefined;
+  if (dueMs !== null) return { group, failures: [] };
+  try {
+    return { group, ...(await cluster.askLeader(brokerName, Op.jobFailures, { topic, group, queueId, offset }, ANSWER_MS)).body };
+  } catch (error) {
+    // It is then shown as a message, with its last error.
+    if (error instanceof LedgerError) return undefined;
+    throw error;
+  }
+}
+
+/** The page works without: the release of the brokers may be older, and the topic of a retry may be deleted or hidden from the user. */
+async function jobsOf({ cluster }: Sources, { topic, msgId }: ReceivedMessage): Promise<MessagePage['jobs']> {
+  try {
+    const found = await new JobAdmin(cluster, ANSWER_MS).states(topic, msgId);
+    return found === null ? undefined : { groups: found.groups, hasMore: found.hasMore };
+  } catch (error) {
+    if (error instanceof LedgerError) return undefined;
+    throw error;
+  }
+}
+
+/** The message of a page or a download, by id or by place. @throws LedgerError MESSAGE_NOT_FOUND, NO_PERMISSION */
+export async function wantedMessage(sources: Sources, query: Query): Promise<SeenMessage> {
+  const seen = await lookUp(sources, query);
+  await new ReadableTopics(sources).check(seen.message.topic);
+  return seen;
+}
+
+function lookUp({ cluster }: Sources, query: Query): Promise<SeenMessage> {
+  const id = query.text('id');
+  if (id === null) {
+    const queue = { topic: query.needed('topic'), brokerName: query.needed('brokerName'), queueId: query.neededWhole('queueId') };
+    return messageAt(cluster, { ...queue, offset: query.neededWhole('offset') });
+  }
+  return findByAnyId(cluster, null, anyIdOf(id), ANSWER_MS).catch((error: unknown) => {
+    const isMissing = error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND';
+    throw isMissing ? new LedgerError(error.code, `${error.detail}. ${DUPLICATE_ID_HINT}`) : error;
+  });
+}
+
+/** Consumer groups of the topic, with offsets of just now: the lists may be a minute old. */
+async function freshReaders({ backlogs, lists }: Sources, topic: string): Promise<readonly Reader[]> {
+  const all = [...(await lists.groups.get()).value.groups.values()];
+  // These pages are seldom refreshed, so they wait longer for groups that are not known at all.
+  await backlogs.refresh(all, backlogs.knowsAll(all) ? undefined : ANSWER_MS);
+  const groups = (backlogs.readers().get(topic) ?? []).slice(0, MAX_CONSUMERS).map(({ group }) => group);
+  await Promise.allSettled(groups.map((group) => backlogs.fresh(group)));
+  return (backlogs.readers().get(topic) ?? []).filter(({ group }) => groups.includes(group));
+}
+
+function rowOf(message: ReceivedMessage, dueMs: number | null, readers: readonly Reader[], jobs?: readonly JobState[]): MessageRow {
+  const { msgId, brokerName, queueId, offset, storeTimeMs, reconsumeTimes: attempts } = message;
+  // A retry is in the retry topic of its group.
+  const { topic } = dueMs === null ? message.queue : message;
+  const jobOf = ({ group }: Reader): JobState | undefined => jobs?.find((job) => job.group === group);
+  const consumers = dueMs === null ? readers.map((reader) => consumedBy(reader, message, jobOf(reader))) : [];
+  const orderingKey = message.hasSoundProperties ? (message.orderingKey ?? null) : null;
+  return {
+    topic,
+    brokerName,
+    queueId,
+    offset,
+    msgId,
+    storedMs: storeTimeMs,
+    ...labelsOf(message),
+    bodyStart: bodyStartOf(message),
+    orderingKey,
+    attempts,
+    dueMs,
+    consumers,
+    ...(jobs !== undefined && { jobs: jobs.slice(0, MAX_CONSUMERS) }),
+  };
+}
+
+function consumedBy({ group, queues }: Reader, { brokerName, queueId, offset }: ReceivedMessage, job: JobState | undefined): ConsumedBy {
+  // The offset of a group of workers stays at its oldest unfinished job, also when later ones have ended.
+  if (job !== undefined && job.state !== 'unknown' && !isUnfinished(job)) return { group, state: 'committed', before: 0 };
+  const queue = queues.find((each) => each.brokerName === brokerName && each.queueId === queueId);
+  if (queue === undefined) return { group, state: 'unknown', before: 0 };
+  // Without a commit, the group begins with the first stored message.
+  const position = oldestOffsetOf(queue);
+  return offset < position ? { group, state: 'committed', before: 0 } : { group, state: 'waiting', before: offset - position };
+}

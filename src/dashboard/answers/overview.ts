@@ -1,0 +1,170 @@
+import type { GroupAnswer } from '../../client/admin/every-group.ts';
+import type { HistoryResponse } from '../../protocol/operations/history.ts';
+import type { ReplicaRow } from '../api/brokers.ts';
+import type { Trend } from '../api/common.ts';
+import type { BrokerGroupSummary, OverviewPage, Sends } from '../api/overview.ts';
+import {
+  backlogFindings,
+  policyAdvice,
+  policyFindings,
+  trimFindings,
+  unreadAdvice,
+  unreadFindings,
+} from '../diagnosis/backlog-findings.ts';
+import type { ClusterDiagnosis } from '../diagnosis/diagnosis.ts';
+import { evidenceAbout, refusalProblems } from '../diagnosis/evidence.ts';
+import {
+  ackFindings,
+  type Finding,
+  fairnessFindings,
+  filterFindings,
+  retentionFindings,
+  subscriptionFindings,
+  topicFindings,
+} from '../diagnosis/findings.ts';
+import { groupsBehind } from '../diagnosis/groups-behind.ts';
+import { LIMITS } from '../diagnosis/limits.ts';
+import {
+  conflictProblems,
+  deadLetterProblems,
+  isLeaderUnknown,
+  MAX_LISTED,
+  placementProblems,
+  replicaProblems,
+  sendProblems,
+} from '../diagnosis/problems.ts';
+import { recentFailures } from '../diagnosis/recent-failures.ts';
+import { replicaStates, storesNothing } from '../diagnosis/replica-states.ts';
+import { archiveProblems, withArchiveLag } from '../readings/archive.ts';
+import { SERIES } from '../readings/lists.ts';
+import { replicaKey } from '../readings/rates.ts';
+import { askHistory, plotOf } from '../readings/recent-plot.ts';
+import { failedGroups } from '../refusal.ts';
+import { answerOf, diagnosisOf, type Sources, type Viewer } from '../sources.ts';
+import { groupRows } from './groups.ts';
+import { scheduleProblems } from './schedules.ts';
+
+const TRAFFIC = 'stored per second';
+/** Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too. */
+const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED']);
+
+export async function overviewPage(sources: Sources): Promise<OverviewPage> {
+  const { cluster, lists, backlogs, problemAges } = sources;
+  const [topics, groups, views, diagnosis, overdue, { value: judged }] = await Promise.all([
+    lists.topics.get(),
+    lists.groups.get(),
+    lists.replicas.get(),
+    diagnosisOf(sources),
+    lists.overdueSchedules.get(),
+    lists.jobQueues.get(),
+  ]);
+  const all = [...groups.value.groups.values()];
+  const [{ retries, deaths }, history] = await Promise.all([recentFailures(cluster, all), askHistory(cluster, {}), backlogs.refresh(all)]);
+  const { problems: late, ...behind } = await groupsBehind(sources, groupRows(sources, groups, judged), retries, diagnosis);
+  const sends = sendsOf(history.answers);
+  const replicas = replicaStates(views.value);
+  const unchecked = [...diagnosis.failed, ...overdue.value.failed, ...history.failed, ...judged.failed].filter(
+    ({ error }) => error.retry !== 'no',
+  );
+  const silent = failedGroups(unchecked, topics.value.failed, groups.value.failed).map(({ brokerName }) => brokerName);
+  const known = all.map((group) => ({
+    ...group,
+    oldestMs: group.lag === 0 ? 0 : backlogs.oldestMs(group.group),
+    // Retried and removed letters stay in their topic.
+    newDeadLetters: Math.min(deaths.get(group.group) ?? 0, group.deadLetters),
+  }));
+  const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
+  const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
+  const found = [
+    ...replicaProblems(replicas, silent, trendOf),
+    ...conflictProblems(views.value.views),
+    ...archiveProblems(views.value.views),
+    ...placementProblems(views.value.views),
+    ...refusalProblems(diagnosis).slice(0, MAX_LISTED),
+    ...sendProblems(sends),
+    ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
+    ...trimFindings(diagnosis),
+    ...policyFindings(diagnosis),
+    ...unreadFindings(diagnosis.unread).slice(0, MAX_LISTED),
+    ...topicFindings(diagnosis).slice(0, MAX_LISTED),
+    ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),
+    ...all
+      .flatMap(({ group, lag }) => (lag === 0 ? [] : retentionFindings(diagnosis, group, backlogs.of(group)?.queues ?? [])))
+      .slice(0, MAX_LISTED),
+    ...consumerFindings(diagnosis, sources.viewer),
+    ...late,
+    ...deadLetterProblems(known),
+  ];
+  const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
+  const read = known.filter(({ oldestMs }) => oldestMs !== null).length;
+  const brokerGroups = withArchiveLag(summaries(replicas, silent, sends), views.value.views);
+  const traffic = plotOf(history, TRAFFIC, topics.value.messagesPerS, answer.nowMs) ?? lists.history.plot(SERIES.stored, TRAFFIC);
+  return {
+    ...answer,
+    ...evidenceAbout(diagnosis, () => true),
+    problems,
+    checked: [
+      `${count(brokerGroups.length, 'broker group')} with a leader`,
+      `${count(replicas.length, 'replica')}, none behind`,
+      `${read === all.length ? '' : `${read} of `}${count(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
+      `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
+    ],
+    advice: [...policyAdvice(diagnosis), ...unreadAdvice(diagnosis.unread)],
+    ...behind,
+    brokerGroups,
+    topics: [...topics.value.topics.values()].filter(({ system }) => !system).length,
+    groups: all.length,
+    lag: all.reduce((sum, { lag }) => sum + lag, 0),
+    deadLetters: all.reduce((sum, { deadLetters }) => sum + deadLetters, 0),
+    // The first look has no earlier list to compare with.
+    messagesPerS: topics.value.messagesPerS ?? traffic?.series[0]?.values.at(-1) ?? null,
+    traffic,
+  };
+}
+
+function consumerFindings(diagnosis: ClusterDiagnosis, viewer: Viewer): Finding[] {
+  return [
+    ...ackFindings(diagnosis.unacknowledged).slice(0, MAX_LISTED),
+    ...filterFindings(diagnosis.filters, viewer).slice(0, MAX_LISTED),
+    ...subscriptionFindings(diagnosis).slice(0, MAX_LISTED),
+    ...fairnessFindings(diagnosis).slice(0, MAX_LISTED),
+  ];
+}
+
+/** null: not known of any replica */
+function fullest(replicas: readonly ReplicaRow[]): Pick<ReplicaRow, 'diskUsed' | 'diskSpace'> {
+  const [first] = replicas.toSorted((a, b) => (b.diskUsed ?? -1) - (a.diskUsed ?? -1));
+  return { diskUsed: first?.diskUsed ?? null, diskSpace: first?.diskSpace ?? null };
+}
+
+const count = (number: number, noun: string): string => `${number} ${noun}${number === 1 ? '' : 's'}`;
+
+function summaries(replicas: readonly ReplicaRow[], silent: readonly string[], sends: ReadonlyMap<string, Sends>): BrokerGroupSummary[] {
+  const byGroup = Map.groupBy(replicas, ({ brokerName }) => brokerName);
+  const names = [...new Set([...byGroup.keys(), ...silent])].sort((a, b) => (a < b ? -1 : 1));
+  return names.map((brokerName) => {
+    const voters = (byGroup.get(brokerName) ?? []).filter(({ role }) => role !== 'learner');
+    const leader = voters.find(({ role }) => role === 'leader')?.replicaId ?? null;
+    return {
+      brokerName,
+      leader,
+      ...(isLeaderUnknown(voters) ? { isLeaderUnknown: true } : {}),
+      votersUp: voters.filter((voter) => voter.role !== 'down' && !storesNothing(voter)).length,
+      voters: voters.length,
+      ...fullest(voters),
+      sends: sends.get(brokerName) ?? null,
+    };
+  });
+}
+
+/** What producers have met at the leader of each broker group. Groups of a release that does not report it are left out. */
+export function sendsOf(answers: readonly GroupAnswer<HistoryResponse>[]): ReadonlyMap<string, Sends> {
+  return new Map(
+    answers.flatMap(({ brokerName, body: { sends } }): [string, Sends][] => {
+      if (sends === undefined) return [];
+      const failed = sends.refused.filter(({ code }) => !HARMLESS.has(code)).reduce((sum, { count }) => sum + count, 0);
+      const refused = sends.refused.toSorted((a, b) => b.count - a.count);
+      return [[brokerName, { count: sends.count, p99Ms: sends.p99Ms < 0 ? null : sends.p99Ms, failed, refused }]];
+    }),
+  );
+}

@@ -1,0 +1,29 @@
+import { tooOldTo } from '../../client/admin/job-lists.ts';
+import type { QueuesPage } from '../api/queues.ts';
+import { isOlder } from '../readings/job-queues.ts';
+import { type Query, rowsOf } from '../rows.ts';
+import { answerOf, type Sources } from '../sources.ts';
+
+const SORTS = {
+  rank: 'asc',
+  group: 'asc',
+  waiting: 'desc',
+  inProgress: 'desc',
+  retrying: 'desc',
+  delayed: 'desc',
+  deadLetters: 'desc',
+  finishedPerMin: 'desc',
+  failedPerMin: 'desc',
+  workers: 'desc',
+} as const;
+
+export async function queuesPage(sources: Sources, query: Query): Promise<QueuesPage> {
+  const list = await sources.lists.countedJobQueues.get();
+  const rows = [...list.value.queues.values()];
+  const failed = list.value.failed.map((each) => (isOlder(each) ? { ...each, error: tooOldTo('list job queues', each.brokerName) } : each));
+  return {
+    ...answerOf(sources, [list], failed),
+    ...rowsOf(rows, query, SORTS, ({ group, topics }) => [group, ...topics]),
+    troubled: rows.filter(({ trouble }) => trouble !== null).length,
+  };
+}

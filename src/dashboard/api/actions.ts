@@ -1,0 +1,279 @@
+/** The actions of the dashboard: what the page posts, and what it gets back. pages.ts describes the requests. */
+
+import type { Fairness, GroupLimit, PauseOptions } from '../../client/admin/group-controls-types.ts';
+import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
+import type { RemovableState } from '../../protocol/operations/job-lists.ts';
+
+/** A broker group that did not answer. The rest of the answer is valid, without the part of this group. */
+export interface FailedGroup {
+  readonly brokerName: string;
+  readonly code: string;
+  readonly message: string;
+}
+
+export interface MessagePlace {
+  readonly topic: string;
+  readonly brokerName: string;
+  readonly queueId: number;
+  readonly offset: number;
+}
+
+export interface DeadLetterAddress {
+  readonly brokerName: string;
+  /** Offset among the dead letters of this broker group. */
+  readonly offset: number;
+}
+
+export interface DeadLetterFilter {
+  /** Part of the last error, the topic, a key, the tag, the member or the message id, in any letter case. */
+  readonly text?: string;
+  readonly notReplayed?: boolean;
+}
+
+/** A job must match all of them. */
+export interface JobNarrowing {
+  /** One of its keys, or its deduplication key. */
+  readonly key?: string;
+  readonly tag?: string;
+  readonly orderingKey?: string;
+  /** Part of its last error, in any letter case. “…” stands for any text. */
+  readonly error?: string;
+  readonly worker?: string;
+}
+
+export type JobPlace = Omit<MessagePlace, 'topic'>;
+
+interface JobQueue {
+  readonly group: string;
+  readonly topic: string;
+}
+
+/** Where a removal goes on in each broker group. */
+type RemovalPlaces = readonly { readonly brokerName: string; readonly after: readonly number[] }[];
+
+/** One step through the jobs of a state. Pass `next` as `places` until it is empty. */
+interface RemovalStep {
+  readonly request: JobQueue & { readonly state: RemovableState; readonly narrowing: JobNarrowing; readonly places?: RemovalPlaces };
+  readonly answer: { readonly removed: number; readonly next: RemovalPlaces; readonly failed: readonly FailedGroup[] };
+}
+
+export interface TopicGroupRow {
+  readonly group: string;
+  readonly lag: number;
+  readonly oldestMs: number | null;
+  readonly members: number;
+}
+
+/** A planned change of one queue. */
+export interface QueueMove {
+  readonly brokerName: string;
+  readonly queueId: number;
+  /** Committed offset when the change was planned; null = none. */
+  readonly from: number | null;
+  readonly to: number;
+}
+
+export interface QueueMovePreview extends QueueMove {
+  /** Number of messages that the group gets again, or never gets; null if it had never committed. */
+  readonly repeats: number | null;
+  readonly skips: number | null;
+}
+
+export interface ResetPreview {
+  readonly queues: readonly QueueMovePreview[];
+  readonly repeats: number;
+  readonly skips: number;
+  readonly members: number;
+  /** Queues of these broker groups are not in the plan. */
+  readonly failed: readonly FailedGroup[];
+}
+
+export interface ResetResult {
+  /** Number of queues that are at their new offset now, also if they were there before. */
+  readonly moved: number;
+  /**
+   * Undoes the reset: send it as `queues` of another `reset`. Queues without an earlier offset are not in it. Those of a broker group in
+   * `failed` are in it if they may have moved.
+   */
+  readonly restore: readonly QueueMove[];
+  /** Queues that stay where they are, because their offset changed since the preview in a way that makes the plan wrong. */
+  readonly kept: readonly { readonly brokerName: string; readonly queueId: number; readonly reason: string }[];
+  /** Some queues of these broker groups may have moved. Safe to repeat. */
+  readonly failed: readonly FailedGroup[];
+}
+
+export interface DeadLetterChoice extends DeadLetterAddress {
+  /** As shown to the user. A dead letter that was replayed since is refused with CHANGED, so that two people don't replay it both. */
+  readonly replays: number;
+}
+
+/** Fields that are not given stay as they were. */
+export interface DeadLetterEdits {
+  readonly body?: string;
+  /** Replaces all properties. */
+  readonly properties?: Readonly<Record<string, string>>;
+  readonly tag?: string;
+  readonly keys?: readonly string[];
+  /** Sends to this topic instead of the original one. */
+  readonly topic?: string;
+}
+
+export interface ReplayPreview {
+  readonly count: number;
+  /** How many of them were replayed before. */
+  readonly again: number;
+  /** With a filter: the dead letters that match, for `replay`. */
+  readonly letters?: readonly DeadLetterChoice[];
+  /** With a filter: whether there may be further, older ones. */
+  readonly hasMore?: boolean;
+  /** The topics that get the messages, and every consumer group that reads them. `groups` null = not known yet. */
+  readonly topics: readonly { readonly topic: string; readonly count: number; readonly groups: readonly string[] | null }[];
+  /** Dead letters that cannot be replayed. */
+  readonly refused: readonly RefusedDeadLetter[];
+}
+
+export interface RefusedDeadLetter extends DeadLetterAddress {
+  readonly code: string;
+  readonly message: string;
+}
+
+export interface ReplayResult {
+  readonly replayed: readonly (DeadLetterAddress & { readonly to: MessagePlace })[];
+  readonly refused: readonly RefusedDeadLetter[];
+}
+
+export interface DeletePreview {
+  /** Number of stored messages. */
+  readonly messages: number;
+  /** Consumer groups that read the topic; null = not known yet. */
+  readonly groups: readonly TopicGroupRow[] | null;
+}
+
+/** Each action: its request without `act`, and its answer. Names with `preview` change nothing. */
+export interface Actions {
+  readonly previewReset: {
+    readonly request: {
+      readonly group: string;
+      readonly topic: string;
+      /** `last` skips everything stored now. An offset needs a queue. */
+      readonly to: 'first' | 'last' | { readonly timeMs: number } | { readonly offset: number };
+      /** One queue; default: all. */
+      readonly queue?: { readonly brokerName: string; readonly queueId: number };
+    };
+    readonly answer: ResetPreview;
+  };
+  /** Moves each queue to the offset in the preview. Messages stored later are not skipped. */
+  readonly reset: {
+    readonly request: { readonly group: string; readonly topic: string; readonly queues: readonly QueueMove[] };
+    readonly answer: ResetResult;
+  };
+  readonly previewReplay: {
+    readonly request: {
+      readonly group: string;
+      /** Either these, or the newest ones that match `filter`, at most 1,000. */
+      readonly letters?: readonly DeadLetterChoice[];
+      readonly filter?: DeadLetterFilter;
+      /** As in `changes` of the replay: the topic to which the dead letters go instead of their own. */
+      readonly topic?: string;
+    };
+    readonly answer: ReplayPreview;
+  };
+  /** At most 1,000 dead letters. They are sent oldest first in each broker group. `changes` need a single dead letter. */
+  readonly replay: {
+    readonly request: {
+      readonly group: string;
+      readonly letters: readonly DeadLetterChoice[];
+      readonly changes?: DeadLetterEdits;
+      /** The other groups of the topics skip the messages. Default: false. */
+      readonly ownGroupOnly?: boolean;
+      /**
+       * Retries the letters as `ledgermq dlq retry` does: once, for their own group, and with their keys. Not with `changes`. A broker group
+       * below feature level 10 replays them for their own group instead. Default: false.
+       */
+      readonly retry?: boolean;
+    };
+    readonly answer: ReplayResult;
+  };
+  /** Finds retries that match, for `runRetries`. Pass `next` as `cursor` until it is null. */
+  readonly previewRun: {
+    readonly request: JobQueue & { readonly narrowing: JobNarrowing; readonly cursor?: string };
+    readonly answer: { readonly places: readonly JobPlace[]; readonly next: string | null; readonly failed: readonly FailedGroup[] };
+  };
+  /** Makes all retries due, or at most 1,000 chosen ones. Those of the broker groups in `failed` may still wait. Safe to repeat. */
+  readonly runRetries: {
+    readonly request: JobQueue & { readonly only?: readonly JobPlace[] };
+    readonly answer: { readonly started: number; readonly failed: readonly FailedGroup[] };
+  };
+  /** Refused with CHANGED if the job does not wait for a time. */
+  readonly runJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };
+  /** Refused with CHANGED if the job has ended. */
+  readonly removeJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };
+  /** Counts the jobs that `removeJobs` would remove. */
+  readonly previewRemove: RemovalStep;
+  /** Safe to repeat. */
+  readonly removeJobs: RemovalStep;
+  /** Replaces all settings of the group. */
+  readonly setGroupSettings: { readonly request: { readonly group: string; readonly settings: GroupSettings }; readonly answer: Done };
+  readonly pauseGroup: { readonly request: { readonly group: string } & PauseOptions; readonly answer: Done };
+  readonly resumeGroup: { readonly request: { readonly group: string }; readonly answer: Done };
+  /** Without `limit`, removes it. */
+  readonly limitGroup: {
+    readonly request: { readonly group: string; readonly topic: string; readonly limit?: GroupLimit };
+    readonly answer: Done;
+  };
+  /** `fairness` as in fair() of a job queue. */
+  readonly setFairness: { readonly request: JobQueue & { readonly fairness: Fairness | boolean }; readonly answer: Done };
+  /** `run` stores one extra message. */
+  readonly changeSchedule: {
+    readonly request: { readonly topic: string; readonly name: string; readonly change: 'pause' | 'resume' | 'run' };
+    readonly answer: Done;
+  };
+  readonly cancelDelayed: {
+    readonly request: { readonly msgId: string; readonly topic: string };
+    readonly answer: Done;
+  };
+  /** Refused with CHANGED if the replica is down or behind. */
+  readonly transferLeadership: {
+    readonly request: { readonly brokerName: string; readonly replicaId: number };
+    readonly answer: Done;
+  };
+  readonly createTopic: {
+    readonly request: {
+      readonly topic: string;
+      /** In each broker group, 1…65535. Default 8. */
+      readonly queues?: number;
+      readonly messageType?: 'normal' | 'fifo';
+      /** 2…32. The topic then has one queue for each. */
+      readonly priorities?: number;
+    };
+    readonly answer: Done;
+  };
+  readonly sendMessage: {
+    readonly request: {
+      readonly topic: string;
+      readonly body: string;
+      readonly tag?: string;
+      readonly key?: string;
+      readonly orderingKey?: string;
+    };
+    readonly answer: Done & { readonly msgId: string };
+  };
+  readonly previewDeleteTopic: { readonly request: { readonly topic: string }; readonly answer: DeletePreview };
+  readonly deleteTopic: {
+    readonly request: {
+      readonly topic: string;
+      /** The name as the user typed it. */
+      readonly typed: string;
+      /** Groups with members that the user saw in the preview. Refused with CHANGED if another group reads the topic now. */
+      readonly readers: readonly string[];
+    };
+    readonly answer: Done;
+  };
+}
+export type ActionName = keyof Actions;
+export type ActionRequest = { readonly [A in ActionName]: { readonly act: A } & Actions[A]['request'] }[ActionName];
+
+export interface Done {
+  /** What was done, in a sentence. */
+  readonly message: string;
+}

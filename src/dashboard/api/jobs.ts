@@ -1,0 +1,60 @@
+import type { JobWait } from '../../client/results/job-state.ts';
+import type { ListedState } from '../../protocol/operations/job-lists.ts';
+import type { PageBase } from './common.ts';
+import type { BodyStart } from './messages.ts';
+
+/** Keys, tag, body and error are users' text. */
+export interface JobRow {
+  readonly msgId: string;
+  readonly brokerName: string;
+  /** null for a delayed job. For a dead letter, its offset among the dead letters. */
+  readonly offset: number | null;
+  /** With the deduplication key. */
+  readonly keys: readonly string[];
+  readonly tag: string | null;
+  readonly orderingKey: string | null;
+  readonly priority: number | null;
+  /** null: the body is damaged. */
+  readonly bodyStart: BodyStart | null;
+  /** When it entered its queue; or was delivered, stored with a delay, or became a dead letter. */
+  readonly sinceMs: number;
+  readonly attempts: number;
+  readonly dueMs: number | null;
+  /** The worker that has it, or that made its last attempt. */
+  readonly worker: string | null;
+  readonly reason: string | null;
+  /** The beginning of their JSON. */
+  readonly progress?: string;
+  readonly result?: string;
+  readonly waitsFor?: JobWait;
+}
+
+/** The jobs of a consumer group in one topic and state. */
+export interface JobsPage extends PageBase {
+  readonly topic: string;
+  readonly state: ListedState | 'finished';
+  /** Without the narrowing; null without a group. */
+  readonly counts: Readonly<Record<ListedState, number>> | null;
+  /** false: there may be more delayed jobs and dead letters, and with `failed` more of all states. */
+  readonly areCountsComplete: boolean;
+  /** false: the viewer may not read the topic, and gets no rows. */
+  readonly isReadable: boolean;
+  readonly rows: readonly JobRow[];
+  /** Pass it as `cursor` to go on; null = the end. A search that ends at its limit has it, even without rows. */
+  readonly next: string | null;
+}
+
+export interface Frequent {
+  readonly text: string;
+  readonly count: number;
+}
+
+/** What the retries or dead letters of a group in one topic have in common. */
+export interface FailuresPage extends PageBase {
+  /** Number of jobs that were read, from the start of their list. */
+  readonly searched: number;
+  readonly isComplete: boolean;
+  /** The most frequent ones first. “…” stands for words that differ from job to job. */
+  readonly errors: readonly Frequent[];
+  readonly workers: readonly Frequent[];
+}

@@ -1,0 +1,90 @@
+/**
+ * The JSON between the dashboard's pages and their server. This folder has only types, because both sides use them.
+ *
+ * - `GET ui/api/PAGE?…` returns one of the answers in `Pages`. The query has the fields of `Queries[PAGE]`, each as text.
+ * - `POST ui/api/act` takes one of the requests in `Actions`, with its name in `act`, and returns the answer beside it.
+ * - `GET ui/api/body?…` (query of `message`) returns the complete body of a message as application/octet-stream.
+ * - `GET ui/api/export?group=…` returns the dead letters of a consumer group as JSON lines, one `ExportedDeadLetter` a line.
+ * - `POST ui/api/login` takes `user` and `password`, and sets the cookie of the session; `POST ui/api/logout` ends it.
+ *
+ * Every request has that cookie, or the header `authorization: Bearer TOKEN`. The token is the part of the page's address after `#`. Paths are
+ * relative to the page, so that it works under a path prefix. A status of 400 or above comes with a `Failure`.
+ *
+ * Times are ms since 1970, ages and durations are ms, sizes are bytes. null means unknown: show “–”, never 0.
+ */
+
+import type { DeadLetterAddress, JobNarrowing, MessagePlace } from './actions.ts';
+import type { BrokersPage } from './brokers.ts';
+import type { ListQuery, PageBase } from './common.ts';
+import type { DeadLetterPage, DeadLettersPage } from './dead-letters.ts';
+import type { GroupPage, GroupsPage } from './groups.ts';
+import type { FailuresPage, JobsPage } from './jobs.ts';
+import type { MessagePage, MessagesPage } from './messages.ts';
+import type { OverviewPage } from './overview.ts';
+import type { QueuesPage } from './queues.ts';
+import type { SchedulesPage, TopicPage, TopicsPage } from './topics.ts';
+
+/** At most 20 names that contain the text. `messageId` is set if the text has the form of a message id. */
+export interface SearchPage extends PageBase {
+  readonly hits: readonly { readonly kind: 'group' | 'topic'; readonly name: string }[];
+  readonly messageId: string | null;
+}
+
+/** The query of each page. */
+export interface Queries {
+  readonly overview: object;
+  readonly queues: ListQuery;
+  readonly groups: ListQuery;
+  readonly group: ListQuery & { readonly group: string };
+  /** Without `state`, the most urgent one that has jobs. Without `group`, the delayed messages of the topic. */
+  readonly jobs: JobNarrowing & {
+    readonly group?: string;
+    readonly topic: string;
+    readonly state?: JobsPage['state'];
+    readonly cursor?: string;
+  };
+  readonly failures: { readonly group: string; readonly topic: string; readonly state?: 'retrying' | 'deadLetter' };
+  /** `system`: also the cluster's own topics. */
+  readonly topics: ListQuery & { readonly system?: 'true' };
+  readonly topic: ListQuery & { readonly topic: string };
+  /**
+   * Either `id`; or `key`, which also matches ids and deduplication keys, in `topic` or in all; or only `topic` for its newest messages, in
+   * `queue` such as `a/3` or in all. `from` and `to` are times in ms.
+   */
+  readonly messages: {
+    readonly id?: string;
+    readonly topic?: string;
+    readonly key?: string;
+    readonly queue?: string;
+    readonly from?: number;
+    readonly to?: number;
+    readonly cursor?: string;
+  };
+  /** By id, which also finds delayed messages, or by place. */
+  readonly message: { readonly id: string } | MessagePlace;
+  /** `filter` and `notReplayed`: see DeadLetterFilter. */
+  readonly deadLetters: { readonly group?: string; readonly cursor?: string; readonly filter?: string; readonly notReplayed?: 'true' };
+  readonly deadLetter: DeadLetterAddress & { readonly group: string };
+  readonly brokers: ListQuery;
+  readonly search: { readonly text: string };
+}
+
+/** The answer of each page. */
+export interface Pages {
+  readonly overview: OverviewPage;
+  readonly queues: QueuesPage;
+  readonly groups: GroupsPage;
+  readonly group: GroupPage;
+  readonly jobs: JobsPage;
+  readonly failures: FailuresPage;
+  readonly topics: TopicsPage;
+  readonly topic: TopicPage;
+  readonly schedules: SchedulesPage;
+  readonly messages: MessagesPage;
+  readonly message: MessagePage;
+  readonly deadLetters: DeadLettersPage;
+  readonly deadLetter: DeadLetterPage;
+  readonly brokers: BrokersPage;
+  readonly search: SearchPage;
+}
+export type PageName = keyof Pages;

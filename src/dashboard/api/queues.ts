@@ -1,0 +1,48 @@
+import type { Trouble } from '../../protocol/operations/job-health.ts';
+import type { PageBase, Rows } from './common.ts';
+
+/** What is wrong with a job queue, as its leaders judge it. */
+export interface QueueTrouble {
+  readonly kind: Trouble;
+  readonly topic: string;
+  readonly forMs: number;
+  /** The worker that fails every job. */
+  readonly worker?: string | undefined;
+}
+
+/** A group of workers, over all its topics and broker groups. */
+export interface QueueRow {
+  readonly group: string;
+  readonly topics: readonly string[];
+  readonly trouble: QueueTrouble | null;
+  /** false: a leader has not judged it yet, so no trouble does not mean health. */
+  readonly isJudged: boolean;
+  readonly heldBy: 'pause' | 'limit' | 'keyLimit' | null;
+  /** Queues with a lower number need attention sooner. */
+  readonly rank: number;
+  readonly waiting: number;
+  /** The part of `waiting` that waits for other jobs. */
+  readonly dependent: number;
+  readonly inProgress: number;
+  readonly retrying: number;
+  readonly delayed: number | null;
+  readonly deadLetters: number;
+  readonly workers: number;
+  readonly finishedPerMin: number | null;
+  readonly failedPerMin: number | null;
+  /** Finished jobs and failed attempts in each step of the last minutes, oldest first. */
+  readonly finished: readonly number[];
+  readonly failed: readonly number[];
+}
+
+/** Sorted by `rank` by default. The filter matches group and topics. */
+export interface QueuesPage extends PageBase, Rows<QueueRow> {
+  /** Number of queues in trouble, on all pages. */
+  readonly troubled: number;
+}
+
+/** The act that ends a cause. A page offers its button, and the command line prints its command. */
+export interface Remedy {
+  readonly act: 'resume' | 'limit' | 'fair' | 'retry';
+  readonly topic: string;
+}

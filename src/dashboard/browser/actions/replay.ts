@@ -1,0 +1,165 @@
+import { h, type JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import type {
+  DeadLetterChoice,
+  DeadLetterEdits,
+  DeadLetterFilter,
+  RefusedDeadLetter,
+  ReplayPreview,
+  ReplayResult,
+} from '../../api/actions.ts';
+import { formatCount, formatNumberOf } from '../../texts/format.ts';
+import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
+import { Name } from '../elements.ts';
+import type { Notice } from '../view.ts';
+
+/** Above this, the number of dead letters must be typed. */
+const MANY = 100;
+
+interface ReplayProps {
+  readonly group: string;
+  /** The dead letters, or a filter that chooses them. */
+  readonly letters: readonly DeadLetterChoice[] | DeadLetterFilter;
+  readonly onClose: () => void;
+  readonly refresh: () => void;
+  readonly notify: (notice: Notice) => void;
+  readonly onDone?: () => void;
+  readonly correction?: Correction;
+}
+
+/** A dead letter that was edited. */
+interface Correction {
+  readonly changes: DeadLetterEdits;
+  /**
+   * Returns to the editor, which still has the text.
+   * @param refused why the dead letter was not replayed; null if the user wants to go back
+   */
+  readonly onBack: (refused: RefusedDeadLetter | null) => void;
+}
+
+/**
+ * Names the consumer groups that will receive the messages. By default it retries: only the group that failed gets them, and only those
+ * that are still dead.
+ */
+export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone, correction }: ReplayProps): JSX.Element {
+  const [isRepeating, setIsRepeating] = useState(false);
+  const [typed, setTyped] = useState('');
+  const changes = correction?.changes;
+  const [ownGroupOnly, setOwnGroupOnly] = useState(changes?.topic === undefined);
+  const edited = Object.keys(changes ?? {});
+  const mayRetry = ownGroupOnly && edited.length === 0;
+  const retry = mayRetry && !isRepeating;
+  const chosen = isList(letters)
+    ? letters.flatMap(({ brokerName, offset, replays }) => (retry && replays > 0 ? [] : { brokerName, offset, replays }))
+    : null;
+  const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
+  const choice =
+    chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } as DeadLetterFilter } : { letters: chosen };
+  const { answer: plan, error: failure } = usePreview('previewReplay', chosen?.length === 0 ? null : { group, ...choice, ...newTopic });
+  const { isRunning, error, run } = useAction();
+  const isSure = plan !== null && plan.count > 0 && (plan.count <= MANY || typed.replaceAll(/\D/g, '') === String(plan.count));
+  const replay = (): void =>
+    run(
+      'replay',
+      { group, letters: chosen ?? plan?.letters ?? [], ownGroupOnly, ...(retry && { retry }), ...(changes && { changes }) },
+      (result) => {
+        const [refused] = result.refused;
+        if (correction !== undefined && refused !== undefined) return correction.onBack(refused);
+        notify(noticeOf(result));
+        onDone?.();
+        refresh();
+        onClose();
+      },
+    );
+  return h(
+    Dialog,
+    {
+      title: ['Replay dead letters of ', h(Name, { text: group })],
+      onClose: correction === undefined ? onClose : () => correction.onBack(null),
+      cancel: correction !== undefined ? 'Back' : isRunning ? 'Close' : 'Cancel',
+      buttons: h(
+        'button',
+        { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: replay },
+        plan === null ? 'Replay' : `Replay ${formatNumberOf(plan.count, 'message')}`,
+      ),
+    },
+    plan === null
+      ? failure === null
+        ? h('p', { class: 'secondary' }, chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …')
+        : null
+      : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
+    check('Only for this group', ownGroupOnly, setOwnGroupOnly),
+    mayRetry ? check('Also if it was replayed before, or a newer job has its key', isRepeating, setIsRepeating) : null,
+    edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
+    plan !== null && plan.count > MANY
+      ? h(
+          'label',
+          { class: 'field' },
+          `Type ${plan.count} to replay so many messages`,
+          h('input', {
+            value: typed,
+            inputMode: 'numeric',
+            onInput: (event: Event) => setTyped((event.currentTarget as HTMLInputElement).value),
+          }),
+        )
+      : null,
+    isRunning ? h('p', { class: 'secondary' }, 'Replaying … This goes on if you close the dialog.') : null,
+    h(Failed, { error: failure ?? error }),
+  );
+}
+
+function check(label: string, checked: boolean, set: (checked: boolean) => void): JSX.Element {
+  return h('label', { class: 'check' }, h('input', { type: 'checkbox', checked, onChange: () => set(!checked) }), label);
+}
+
+function isList(letters: ReplayProps['letters']): letters is readonly DeadLetterChoice[] {
+  return Array.isArray(letters);
+}
+
+function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly onlyGroup: string | null }): JSX.Element {
+  const { refused, count, again, hasMore } = plan;
+  const topics = plan.topics.map((each) => ({ ...each, groups: each.groups?.filter((name) => name === (onlyGroup ?? name)) ?? null }));
+  const others =
+    onlyGroup === null ? 'Every group that reads a topic gets them' : 'Other groups skip them, unless they use LedgerMQ before 0.3.0';
+  return h(
+    'div',
+    { class: 'stack' },
+    count + refused.length === 0
+      ? h('p', null, 'No dead letter matches.')
+      : h('p', null, `The messages are sent to their topics again. ${others}. The dead letters stay in the list.`),
+    again === 0
+      ? null
+      : h('p', { class: 'warning' }, `${formatNumberOf(again, 'message')} of these ${again === 1 ? 'was' : 'were'} replayed before.`),
+    hasMore ? h('p', null, 'These are the newest. There may be older ones: replay those afterwards.') : null,
+    h(
+      'ul',
+      { class: 'plain' },
+      topics.map(({ topic, count, groups }) =>
+        h(
+          'li',
+          { key: topic },
+          h('strong', null, h(Name, { text: topic })),
+          `: ${formatNumberOf(count, 'message')} for `,
+          groups === null
+            ? 'groups that are not known yet'
+            : groups.length === 0
+              ? 'no consumer group'
+              : groups.map((name, at) => [at > 0 ? ', ' : '', h(Name, { text: name })]),
+        ),
+      ),
+    ),
+    refused.length === 0
+      ? null
+      : h('p', { class: 'warning' }, `${formatCount(refused.length)} cannot be replayed: `, h(Name, { text: refused[0]?.message ?? '' })),
+  );
+}
+
+function noticeOf({ replayed, refused }: ReplayResult): Notice {
+  const done = `${formatNumberOf(replayed.length, 'message')} replayed.`;
+  return refused.length === 0
+    ? { text: done, severity: 'good' }
+    : {
+        text: `${done} ${formatNumberOf(refused.length, 'message')} refused: ${refused[0]?.code} ${refused[0]?.message}`,
+        severity: 'warning',
+      };
+}

@@ -1,0 +1,92 @@
+import { h, type JSX } from 'preact';
+import type { QueueMove, QueueMovePreview, ResetPreview, ResetResult } from '../../api/actions.ts';
+import { formatNumberOf } from '../../texts/format.ts';
+import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
+import { Name } from '../elements.ts';
+import type { NextStep, Notice } from '../view.ts';
+import { Effect, keyOf } from './reset-effect.ts';
+
+/** What was reset, and where to say so. */
+export interface ResetPlace {
+  readonly group: string;
+  readonly topic: string;
+  readonly notify: (notice: Notice) => void;
+  readonly refresh: () => void;
+}
+
+/** Says what a reset did, and offers to restore the previous offsets. */
+export function resetNotice(place: ResetPlace, result: ResetResult, done = `${formatNumberOf(result.moved, 'queue')} moved`): Notice {
+  return withRestore(place, noticeOf(place, done, result), result.restore);
+}
+
+function noticeOf({ group, topic }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
+  const parts = [
+    `${group}, ${topic}: ${done}.`,
+    kept.length === 0 ? '' : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
+    failed.length === 0 ? '' : `No answer from ${failed.map(({ brokerName }) => brokerName).join(', ')}.`,
+  ];
+  return { text: parts.filter((part) => part !== '').join(' '), severity: kept.length + failed.length === 0 ? 'good' : 'warning' };
+}
+
+function withRestore(place: ResetPlace, notice: Notice, queues: readonly QueueMove[]): Notice {
+  if (queues.length === 0) return notice;
+  const dialog: NextStep['dialog'] = (onClose, onDone) => h(RestoreDialog, { place, queues, onClose, onDone });
+  return { ...notice, next: { label: 'Restore the previous offsets…', dialog } };
+}
+
+interface RestoreProps {
+  readonly place: ResetPlace;
+  /** Their `to` is the previous offset. */
+  readonly queues: readonly QueueMove[];
+  readonly onClose: () => void;
+  readonly onDone: () => void;
+}
+
+/** The group may have gone on since the reset, so restoring has a preview of its own. */
+function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.Element {
+  const { group, topic, notify, refresh } = place;
+  const preview = usePreview('previewReset', { group, topic, to: 'last' });
+  const plan = preview.answer === null ? null : planOf(queues, preview.answer);
+  const { isRunning, error, run } = useAction();
+  const restore = (): void => {
+    const moves = (plan?.queues ?? []).map(({ brokerName, queueId, from, to }) => ({ brokerName, queueId, from, to }));
+    run('reset', { group, topic, queues: moves }, (result) => {
+      const failed = [...(plan?.failed ?? []), ...result.failed];
+      // Nothing else knows the previous offsets, so those that were not restored are offered again.
+      const kept = new Set(result.kept.map(keyOf));
+      const missing = queues.filter((queue) => kept.has(keyOf(queue)) || failed.some(({ brokerName }) => brokerName === queue.brokerName));
+      onDone();
+      notify(withRestore(place, noticeOf(place, `${formatNumberOf(result.moved, 'queue')} restored`, { ...result, failed }), missing));
+      refresh();
+    });
+  };
+  return h(
+    Dialog,
+    {
+      title: ['Restore the offsets of ', h(Name, { text: group }), ' in ', h(Name, { text: topic })],
+      onClose,
+      buttons: h(
+        'button',
+        { type: 'button', class: 'danger', disabled: plan === null || plan.queues.length === 0 || isRunning, onClick: restore },
+        plan === null ? 'Restore' : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`,
+      ),
+    },
+    plan === null ? null : h(Effect, { group, plan }),
+    plan === null && preview.error === null ? h('p', { class: 'secondary' }, 'Counting messages …') : null,
+    h(Failed, { error: preview.error ?? error }),
+  );
+}
+
+/** @param now any preview for the whole topic: it has the committed offsets */
+function planOf(wanted: readonly QueueMove[], now: ResetPreview): ResetPreview {
+  const committed = new Map(now.queues.map((queue) => [keyOf(queue), queue.from]));
+  const queues = wanted.flatMap((queue): QueueMovePreview[] => {
+    const from = committed.get(keyOf(queue));
+    if (from === undefined) return [];
+    if (from === null) return [{ ...queue, from, repeats: null, skips: null }];
+    return [{ ...queue, from, repeats: Math.max(0, from - queue.to), skips: Math.max(0, queue.to - from) }];
+  });
+  const sum = (field: 'repeats' | 'skips'): number => queues.reduce((total, queue) => total + (queue[field] ?? 0), 0);
+  const failed = now.failed.filter((group) => wanted.some(({ brokerName }) => brokerName === group.brokerName));
+  return { queues, repeats: sum('repeats'), skips: sum('skips'), members: now.members, failed };
+}

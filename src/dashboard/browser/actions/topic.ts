@@ -1,0 +1,149 @@
+import { h, type JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import type { TopicGroupRow } from '../../api/actions.ts';
+import { formatNumberOf } from '../../texts/format.ts';
+import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
+import { Name } from '../elements.ts';
+import { Table } from '../list.ts';
+import { goTo } from '../navigation.ts';
+import type { Notice } from '../view.ts';
+import { READERS } from '../views/readers.ts';
+
+interface CreateProps {
+  readonly onClose: () => void;
+  readonly refresh: () => void;
+  readonly notify: (notice: Notice) => void;
+}
+
+export function CreateTopicDialog({ onClose, refresh, notify }: CreateProps): JSX.Element {
+  const [topic, setTopic] = useState('');
+  const [queues, setQueues] = useState('8');
+  const [priorities, setPriorities] = useState('');
+  const [messageType, setMessageType] = useState<'normal' | 'fifo'>('normal');
+  const { isRunning, error, run } = useAction();
+  // A priority is a queue, and overtakes earlier messages. So priorities replace the other two choices.
+  const hasPriorities = priorities.trim() !== '';
+  const typed = (hasPriorities ? priorities : queues).trim();
+  const count = /^\d{1,5}$/.test(typed) ? Number(typed) : 0;
+  const definition = hasPriorities ? { priorities: count } : { queues: count, messageType };
+  const create = (): void =>
+    run('createTopic', { topic: topic.trim(), ...definition }, ({ message }) => {
+      notify({ text: message, severity: 'good' });
+      refresh();
+      onClose();
+    });
+  const isReady = topic.trim() !== '' && count > 0 && !isRunning;
+  return h(
+    Dialog,
+    {
+      title: 'Create a topic',
+      onClose,
+      buttons: h('button', { type: 'button', class: 'main', disabled: !isReady, onClick: create }, 'Create topic'),
+    },
+    h(
+      'label',
+      { class: 'field' },
+      'Name',
+      h('input', {
+        value: topic,
+        maxLength: 255,
+        autocomplete: 'off',
+        spellcheck: false,
+        onInput: (event: Event) => setTopic(textIn(event)),
+      }),
+    ),
+    h(
+      'label',
+      { class: 'field' },
+      'Queues in each broker group: at most so many consumers of a group share the work. The number can grow later, but not shrink.',
+      h('input', {
+        value: hasPriorities ? priorities : queues,
+        disabled: hasPriorities,
+        inputMode: 'numeric',
+        onInput: (event: Event) => setQueues(textIn(event)),
+      }),
+    ),
+    h(
+      'label',
+      { class: 'field' },
+      'Priorities: 2 to 32, or empty for none. Each is one queue, and their number cannot change.',
+      h('input', { value: priorities, inputMode: 'numeric', onInput: (event: Event) => setPriorities(textIn(event)) }),
+    ),
+    h(
+      'label',
+      { class: 'check' },
+      h('input', {
+        type: 'checkbox',
+        checked: messageType === 'fifo' && !hasPriorities,
+        disabled: hasPriorities,
+        onChange: () => setMessageType(messageType === 'fifo' ? 'normal' : 'fifo'),
+      }),
+      'Its messages have an ordering key',
+    ),
+    h(Failed, { error }),
+  );
+}
+
+interface DeleteProps {
+  readonly topic: string;
+  readonly onClose: () => void;
+  readonly notify: (notice: Notice) => void;
+}
+
+/** The name must be typed, because a deleted topic cannot be restored. */
+export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.Element {
+  const [typed, setTyped] = useState('');
+  const { answer: plan, error } = usePreview('previewDeleteTopic', { topic });
+  const { isRunning, error: refusal, run } = useAction();
+  const remove = (): void =>
+    run(
+      'deleteTopic',
+      { topic, typed, readers: (plan?.groups ?? []).filter(({ members }) => members > 0).map(({ group }) => group) },
+      ({ message }) => {
+        notify({ text: message, severity: 'good', isForNextPage: true });
+        onClose();
+        goTo(['topics']);
+      },
+    );
+  return h(
+    Dialog,
+    {
+      title: ['Delete ', h(Name, { text: topic })],
+      onClose,
+      buttons: h(
+        'button',
+        { type: 'button', class: 'danger', disabled: plan === null || typed !== topic || isRunning, onClick: remove },
+        'Delete topic',
+      ),
+    },
+    plan === null
+      ? error === null
+        ? h('p', { class: 'secondary' }, 'Counting messages …')
+        : null
+      : h(
+          'p',
+          null,
+          h('strong', null, `${formatNumberOf(plan.messages, 'message')} will be lost.`),
+          ' There is no way back. ',
+          plan.groups === null
+            ? 'The groups that read the topic are not known yet.'
+            : plan.groups.length === 0
+              ? 'No consumer group reads the topic.'
+              : 'These consumer groups read the topic:',
+        ),
+    plan?.groups?.length
+      ? h(Table<TopicGroupRow>, { caption: 'Consumer groups', columns: READERS, rows: plan.groups, keyOf: ({ group }) => group })
+      : null,
+    h(
+      'label',
+      { class: 'field' },
+      h('span', null, 'Type the name of the topic to delete it'),
+      h('input', { value: typed, autocomplete: 'off', spellcheck: false, onInput: (event: Event) => setTyped(textIn(event)) }),
+    ),
+    h(Failed, { error: error ?? refusal }),
+  );
+}
+
+function textIn(event: Event): string {
+  return (event.currentTarget as HTMLInputElement).value;
+}

@@ -1,0 +1,192 @@
+import { type ComponentChildren, h, type JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { PageBase } from '../api/common.ts';
+import type { DiskSpace } from '../api/overview.ts';
+import { formatBytes, formatPercent, formatTime, visibleText } from '../texts/format.ts';
+import { addressOf, type Query } from './address.ts';
+import { useTimeFormat } from './settings.ts';
+
+/** Names up to this length stay in one line. */
+const SHORT = 24;
+
+/** Users' text in one line, isolated so that its direction does not change that of the text around it. Long names wrap. */
+export function Name({ text }: { readonly text: string }): JSX.Element {
+  return h('bdi', { class: text.length > SHORT ? 'long' : undefined }, visibleText(text));
+}
+
+/** A sentence of the server. The commands in it stand between backticks. */
+export function Sentence({ text }: { readonly text: string }): JSX.Element {
+  const parts = visibleText(text).split(/`(ledgermq [^`]*)`/);
+  return h(
+    'bdi',
+    { class: 'long' },
+    parts.map((part, at) => (at % 2 === 0 ? part : h('code', null, part))),
+  );
+}
+
+interface LinkProps {
+  readonly path: readonly string[];
+  readonly query?: Query;
+  readonly children?: ComponentChildren;
+}
+
+export function Link({ path, query, children }: LinkProps): JSX.Element {
+  return h('a', { href: addressOf(path, query) }, children);
+}
+
+/** A link to the page of an object that users named. */
+export function NameLink({ page, name }: { readonly page: string; readonly name: string }): JSX.Element {
+  return h(Link, { path: [page, name] }, h(Name, { text: name }));
+}
+
+export function Time({ ms }: { readonly ms: number | null }): JSX.Element {
+  const { isUtc, nowMs } = useTimeFormat();
+  return h('span', null, formatTime(ms, isUtc, nowMs));
+}
+
+/** “Stored (UTC)”: the title of a column of times. */
+export function TimeTitle({ text }: { readonly text: string }): JSX.Element {
+  return h('span', null, `${text} (${useTimeFormat().isUtc ? 'UTC' : 'local'})`);
+}
+
+export type Severity = 'good' | 'warning' | 'bad';
+const SHAPES: Readonly<Record<Severity, string>> = { good: '✓', warning: '▲', bad: '●' };
+
+/** A word with a shape and a colour. */
+export function Status({ severity, children }: { readonly severity: Severity; readonly children?: ComponentChildren }): JSX.Element {
+  return h('span', { class: `status ${severity}` }, h('span', { 'aria-hidden': true }, SHAPES[severity]), h('span', null, children));
+}
+
+const ALMOST_FULL = 0.85;
+const FULL = 0.9;
+
+/** How full a disk is, and its sizes. */
+export function Disk({
+  diskUsed: value,
+  diskSpace,
+}: {
+  readonly diskUsed: number | null;
+  readonly diskSpace: DiskSpace | null;
+}): JSX.Element {
+  if (value === null) return h('span', null, formatPercent(value));
+  const severity = value >= FULL ? ' bad' : value >= ALMOST_FULL ? ' warning' : '';
+  return h(
+    'span',
+    { class: 'share' },
+    h('span', { class: `meter${severity}`, 'aria-hidden': true }, h('i', { style: { width: `${Math.min(1, value) * 100}%` } })),
+    h('span', { class: 'percent' }, formatPercent(value)),
+    diskSpace === null ? null : h('small', null, `${formatBytes(diskSpace.freeBytes)} free of ${formatBytes(diskSpace.totalBytes)}`),
+  );
+}
+
+const COPIED_MS = 2_000;
+
+/** A command for a terminal, with a button that copies it. */
+export function Command({ text }: { readonly text: string }): JSX.Element {
+  const [state, setState] = useState<'Copy' | 'Copied' | 'Press Ctrl+C'>('Copy');
+  const copy = async (event: MouseEvent): Promise<void> => {
+    const code = (event.currentTarget as HTMLElement).previousElementSibling as HTMLElement;
+    try {
+      await navigator.clipboard.writeText(text);
+      setState('Copied');
+    } catch {
+      // Browsers offer the clipboard to secure pages only.
+      getSelection()?.selectAllChildren(code);
+      setState('Press Ctrl+C');
+    }
+    setTimeout(() => setState('Copy'), COPIED_MS);
+  };
+  return h(
+    'div',
+    { class: 'command' },
+    h('code', null, text),
+    h('button', { type: 'button', class: 'small', onClick: (event: MouseEvent) => void copy(event), 'aria-live': 'polite' }, state),
+  );
+}
+
+interface PanelProps {
+  readonly title: string;
+  /** Beside the title, such as a filter. */
+  readonly tools?: ComponentChildren;
+  readonly children?: ComponentChildren;
+}
+
+/** A titled part of a page. */
+export function Panel({ title, tools, children }: PanelProps): JSX.Element {
+  return h('section', { class: 'panel', 'aria-label': title }, h('div', { class: 'title' }, h('h2', null, title), tools), children);
+}
+
+interface FoldedProps extends PanelProps {
+  /** The address leads to something in it, which opens it. */
+  readonly isLinked?: boolean;
+}
+
+/** A panel that shows only its title until it is opened. Its content does not exist before, and so asks for no data. */
+export function Folded({ title, tools, children, isLinked = false }: FoldedProps): JSX.Element {
+  const [isOpen, setIsOpen] = useState(isLinked);
+  useEffect(() => setIsOpen((was) => was || isLinked), [isLinked]);
+  const toggle = h('button', { type: 'button', class: 'fold', 'aria-expanded': isOpen, onClick: () => setIsOpen(!isOpen) }, title);
+  return h(
+    'section',
+    { class: 'panel', 'aria-label': title },
+    h('div', { class: 'title' }, h('h2', null, toggle), isOpen && tools),
+    isOpen && children,
+  );
+}
+
+interface EmptyProps {
+  readonly title: string;
+  readonly text?: string;
+  readonly command?: string | undefined;
+  readonly children?: ComponentChildren;
+}
+
+/** The title for an empty list. A broker group that did not answer may have rows. */
+export function emptyTitle({ failed }: PageBase, title: string): string {
+  return failed.length === 0 ? title : 'The broker groups that answered have none';
+}
+
+/** Takes the place of a list without rows, and says what to do. */
+export function Empty({ title, text, command, children }: EmptyProps): JSX.Element {
+  return h(
+    'div',
+    { class: 'empty' },
+    h('h2', null, title),
+    text === undefined ? null : h('p', { class: 'secondary' }, text),
+    command === undefined ? null : h(Command, { text: command }),
+    children,
+  );
+}
+
+interface HeadProps {
+  readonly title: ComponentChildren;
+  /** The list that the object is in. */
+  readonly above?: { readonly title: string; readonly path: readonly string[] };
+  readonly children?: ComponentChildren;
+}
+
+/** The title of a page, and its actions. */
+export function Head({ title, above, children }: HeadProps): JSX.Element {
+  return h(
+    'div',
+    { class: 'head' },
+    h('h1', null, above === undefined ? null : h('span', { class: 'crumb' }, h(Link, { path: above.path }, above.title), ' / '), title),
+    children === undefined ? null : h('div', { class: 'acts' }, children),
+  );
+}
+
+/** Figures in a row of panels. */
+export function Tiles({ tiles }: { readonly tiles: readonly (readonly [string, ComponentChildren, ComponentChildren?])[] }): JSX.Element {
+  return h(
+    'dl',
+    { class: 'tiles' },
+    tiles.map(([title, value, note]) =>
+      h(
+        'div',
+        { class: 'panel tile', key: title },
+        h('dt', null, title),
+        h('dd', null, value, note === undefined ? null : h('small', null, ' ', note)),
+      ),
+    ),
+  );
+}

@@ -1,0 +1,63 @@
+import { h, type JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { formatBytes, formatCount, shellWord } from '../../texts/format.ts';
+import { EditDialog, type Fields } from '../actions/edit.ts';
+import { ReplayDialog } from '../actions/replay.ts';
+import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
+import { Head, Link, Name, NameLink, Panel, Time } from '../elements.ts';
+import { useTimeFormat } from '../settings.ts';
+import { ActionButton, type ViewProps } from '../view.ts';
+
+export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLetter'>): JSX.Element {
+  const { group, letter, reason, origin, content } = answer;
+  const [draft, setDraft] = useState<Fields | null>(null);
+  const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
+  const command = `ledgermq dlq retry ${shellWord(group)} ${letter.msgId}`;
+  const facts: Facts = [
+    ['Id', h('span', { class: 'mono' }, letter.msgId)],
+    ['Topic', letter.topic === null ? 'deleted' : h(NameLink, { page: 'topics', name: letter.topic })],
+    ['Place', h(Name, { text: `${origin.brokerName}/${origin.queueId}, ${formatCount(origin.offset)}` })],
+    [`Died (${zone})`, h(Time, { ms: letter.diedMs })],
+    ['Attempts', formatCount(letter.attempts)],
+    ['Failed at', h(Name, { text: letter.member ?? '–' })],
+    ['Keys', h(Name, { text: letter.keys.join(', ') || '–' })],
+    ['Tag', h(Name, { text: letter.tag ?? '–' })],
+    ['Size', formatBytes(letter.size)],
+    [
+      'Replays',
+      letter.lastReplayMs === null
+        ? formatCount(letter.replays)
+        : h('span', null, `${formatCount(letter.replays)}, last at `, h(Time, { ms: letter.lastReplayMs })),
+    ],
+  ];
+  return h(
+    'div',
+    { class: 'stack' },
+    h(
+      Head,
+      { title: 'Dead letter', above: { title: group, path: ['dead-letters', group] } },
+      h(ActionButton, {
+        label: draft === null ? 'Edit and replay…' : 'Resume editing…',
+        action: 'replay',
+        answer,
+        command: `${command} --body TEXT`,
+        dialog: (onClose) => h(EditDialog, { page: answer, draft, onDraft: setDraft, onClose, refresh, notify }),
+      }),
+      h(ActionButton, {
+        label: 'Replay…',
+        action: 'replay',
+        answer,
+        command,
+        dialog: (onClose) => h(ReplayDialog, { group, letters: [letter], onClose, refresh, notify }),
+      }),
+    ),
+    h(
+      Panel,
+      { title: 'Last error', tools: h(Link, { path: ['message'], query: { id: letter.msgId, group } }, 'Show the original') },
+      reason === null
+        ? h('p', { class: 'pad secondary' }, 'The handler did not report why it failed.')
+        : h(Preformatted, { title: 'Last error', text: reason }),
+    ),
+    h(FactsAndContent, { facts, content }),
+  );
+}

@@ -1,0 +1,234 @@
+import { h, type JSX } from 'preact';
+import type { MessagePlace } from '../../api/actions.ts';
+import type { GroupMember, GroupPage, GroupQueueRow } from '../../api/groups.ts';
+import { formatAtLeast, formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
+import { ResetDialog } from '../actions/reset.ts';
+import { SkipOneButton } from '../actions/skip-one.ts';
+import { addressOf } from '../address.ts';
+import { Empty, Folded, Head, Link, Name, NameLink, Panel, Sentence, Status, Tiles } from '../elements.ts';
+import { type Column, Filter, List, Table, useIsNarrow } from '../list.ts';
+import { ActionButton, type ViewProps } from '../view.ts';
+import { BlockedKeys } from './blocked-keys.ts';
+import { BusiestKeys } from './busiest-keys.ts';
+import { EvidencePanels } from './evidence.ts';
+import { Controls, PauseButton, RemedyButton } from './group-controls.ts';
+import { PacePlots, PaceTiles } from './group-pace.ts';
+import { PopConsumers } from './group-pops.ts';
+import { TrendText } from './groups.ts';
+import { Jobs, TopicChoice } from './jobs.ts';
+import { Health, severityOf } from './queues.ts';
+
+const QUEUES: readonly Column<GroupQueueRow>[] = [
+  { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
+  { id: 'queueId', title: 'Queue', cell: (row) => h(QueueLink, row) },
+  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
+  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: (row) => (row.lag === 0 ? '' : h(OldestLink, row)) },
+  { id: 'committed', title: 'Committed', isMinor: true, isNumber: true, cell: ({ committed }) => formatCount(committed) },
+  { id: 'end', title: 'End', isMinor: true, isNumber: true, cell: ({ end }) => formatCount(end) },
+  {
+    id: 'owner',
+    title: 'Owner',
+    cell: ({ owner, lag }) => (owner !== null ? h(Name, { text: owner }) : lag > 0 ? h(Status, { severity: 'warning' }, 'none') : UNKNOWN),
+  },
+  { id: 'address', title: 'Address', isMinor: true, cell: ({ address }) => (address === null ? UNKNOWN : h(Name, { text: address })) },
+];
+
+/** Pop consumers own no queues. */
+const POPPED_QUEUES = QUEUES.filter(({ id }) => id !== 'owner' && id !== 'address');
+const JOB_TITLES: Readonly<Record<string, string>> = { lag: 'Unfinished', oldestMs: 'Oldest job' };
+const JOB_QUEUES = POPPED_QUEUES.map((column) => ({ ...column, title: JOB_TITLES[column.id] ?? column.title }));
+
+/** RocketMQ's classic consumers share out the queues themselves. The broker knows only those that an orderly consumer has locked. */
+const LOCKED_QUEUES: readonly Column<GroupQueueRow>[] = [
+  ...POPPED_QUEUES,
+  { id: 'owner', title: 'Locked by', cell: ({ owner }) => (owner === null ? UNKNOWN : h(Name, { text: owner })) },
+];
+
+const MEMBERS: readonly Column<GroupMember>[] = [
+  { id: 'member', title: 'Member', cell: ({ member }) => h(Name, { text: member }) },
+  { id: 'address', title: 'Address', cell: ({ address }) => h(Name, { text: address }) },
+  { id: 'queues', title: 'Queues', isNumber: true, cell: ({ queues }) => formatCount(queues) },
+  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
+  {
+    id: 'topics',
+    title: 'Topics',
+    cell: ({ topics }) => topics.map((topic, at) => [at > 0 ? ', ' : '', h(NameLink, { page: 'topics', name: topic })]),
+  },
+];
+
+/** Answers why a consumer group is behind. */
+export function GroupView(props: ViewProps<'group'>): JSX.Element {
+  const { answer, place } = props;
+  const { group, pop, isPartial = false } = answer;
+  const isNarrow = useIsNarrow();
+  const hasJobs = answer.topics.length > 0 && answer.strategy !== 'broadcasting';
+  return h(
+    'div',
+    { class: 'stack' },
+    h(
+      Head,
+      { title: h(Name, { text: group }), above: pop === null ? { title: 'Groups', path: ['groups'] } : { title: 'Jobs', path: ['jobs'] } },
+      h(PauseButton, props),
+      h(ResetButton, { ...props, isSkip: false }),
+      h(ResetButton, { ...props, isSkip: true }),
+    ),
+    h(CauseStrip, props),
+    // On a phone, the jobs fill several screens.
+    pop !== null && isNarrow && h(PaceTiles, { page: answer }),
+    pop !== null && hasJobs ? h(Panel, { title: 'Jobs', tools: h(TopicChoice, props) }, h(Jobs, props)) : null,
+    h(Figures, { page: answer }),
+    (pop === null || !isNarrow) && h(PaceTiles, { page: answer }),
+    answer.filters.length === 0 ? null : h(Filters, { filters: answer.filters }),
+    h(EvidencePanels, answer),
+    h(PacePlots, { page: answer }),
+    answer.blockedKeys === undefined ? null : h(BlockedKeys, { blocked: answer.blockedKeys }),
+    answer.busiestKeys?.map((keys) => h(BusiestKeys, { ...keys, key: keys.topic })),
+    pop === null ? null : h(PopConsumers, { pop, isPartial }),
+    h(Queues, props),
+    pop === null ? h(Members, { page: answer }) : null,
+    pop === null && hasJobs
+      ? h(Folded, { title: 'Unfinished messages', tools: h(TopicChoice, props), isLinked: 'state' in place.query }, h(Jobs, props))
+      : null,
+    h(Controls, props),
+  );
+}
+
+/** The health of a job queue, the cause of a lag, and the button that ends it. */
+function CauseStrip(props: ViewProps<'group'>): JSX.Element | null {
+  const { cause, blockedAt, queue, remedy, isPartial = false } = props.answer;
+  if (cause === null) return null;
+  const isCalm = queue?.isJudged === true && queue.trouble === null;
+  return h(
+    'div',
+    { class: `strip cause ${isCalm ? 'calm' : queue?.trouble && severityOf(queue.trouble) === 'bad' ? 'bad' : ''}` },
+    queue?.isJudged === true && h('div', null, h(Health, { queue, isPartial })),
+    !isCalm && h('strong', null, 'Likely cause'),
+    h('span', null, h(Sentence, { text: cause })),
+    blockedAt !== null && h(Unblock, { ...props, message: blockedAt }),
+    remedy !== undefined && h('div', { class: 'acts' }, h(RemedyButton, { ...props, remedy })),
+  );
+}
+
+/** Workers share all queues, so their offsets seldom matter. */
+function Queues({ answer: { group, pop, strategy, queues }, place }: ViewProps<'group'>): JSX.Element {
+  const tools = h(Filter, { place, label: pop === null ? 'Filter by topic, owner or address' : 'Filter by topic' });
+  const list = h(List<GroupQueueRow>, {
+    caption: 'Queues',
+    columns: pop === null ? (strategy === 'byClients' ? LOCKED_QUEUES : QUEUES) : JOB_QUEUES,
+    list: queues,
+    keyOf: ({ topic, brokerName, queueId }) => `${topic}/${brokerName}/${queueId}`,
+    empty: h(Empty, {
+      title: 'This group has no queues',
+      text: 'It has not read any topic that exists. This command starts a consumer:',
+      command: `ledgermq consume orders --group ${shellWord(group)}`,
+    }),
+  });
+  return pop === null ? h(Panel, { title: 'Queues', tools }, list) : h(Folded, { title: 'Where the jobs are stored', tools }, list);
+}
+
+function Filters({ filters }: Pick<GroupPage, 'filters'>): JSX.Element {
+  const rows = filters.flatMap(({ topic, text }) => [
+    h('dt', null, 'Filter for ', h(NameLink, { page: 'topics', name: topic })),
+    h('dd', { class: 'mono' }, h(Name, { text })),
+  ]);
+  return h('dl', { class: 'panel pad facts filter-list' }, rows);
+}
+
+function Figures({ page }: { readonly page: GroupPage }): JSX.Element {
+  const { group, lag, oldestMs, trend, deadLetters, expired, filtered, pop, isPartial } = page;
+  const noun = pop === null ? 'message' : 'job';
+  return h(Tiles, {
+    tiles: [
+      [
+        pop === null ? 'Lag' : 'Unfinished',
+        formatAtLeast(lag, isPartial),
+        lag === 0 || trend === null ? (lag === 1 ? noun : `${noun}s`) : h(TrendText, { trend }),
+      ],
+      [`Oldest ${noun}`, lag === 0 ? UNKNOWN : formatDuration(oldestMs)],
+      ...consumerTiles(page),
+      ...(expired === undefined ? [] : [['Expired', formatCount(expired), 'skipped'] as const]),
+      ...(filtered === undefined ? [] : [['Filtered out', formatCount(filtered), 'skipped'] as const]),
+      [
+        'Dead letters',
+        deadLetters === null || deadLetters === 0
+          ? formatAtLeast(deadLetters, isPartial)
+          : h(Link, { path: ['dead-letters', group] }, formatCount(deadLetters)),
+      ],
+    ],
+  });
+}
+
+function consumerTiles({ group, pop, retries, recentRetries, memberCount, isPartial }: GroupPage): Parameters<typeof Tiles>[0]['tiles'] {
+  if (pop !== null) return [['Workers', formatAtLeast(pop.consumerCount, isPartial)]];
+  const due = retries === null || retries === 0 ? undefined : `${formatCount(retries)} waiting`;
+  return [
+    ['Members', formatAtLeast(memberCount, isPartial)],
+    ['Retries in 10 min', h(RecentRetries, { group, count: recentRetries }), due],
+  ];
+}
+
+function Members({ page }: { readonly page: GroupPage }): JSX.Element {
+  const { members, memberCount } = page;
+  return h(
+    Panel,
+    { title: 'Members' },
+    members.length === 0
+      ? h(Empty, {
+          title: page.isPartial ? 'The members are not known' : 'No consumer is connected',
+          text: 'Are the consumers running, and can they reach the brokers?',
+        })
+      : h(
+          'div',
+          null,
+          h(Table<GroupMember>, { caption: 'Members', columns: MEMBERS, rows: members, keyOf: ({ member }) => member }),
+          members.length < memberCount
+            ? h('div', { class: 'more' }, `The ${members.length} members with the largest lag, of ${formatNumberOf(memberCount, 'member')}`)
+            : null,
+        ),
+  );
+}
+
+/** Leads to the newest messages of a queue: they show whether one ordering key fills it. */
+export function QueueLink({ topic, brokerName, queueId }: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): JSX.Element {
+  const queue = `${brokerName}/${queueId}`;
+  return h(Link, { path: ['messages'], query: { topic, queue } }, h(Name, { text: queue }));
+}
+
+/** Leads to the message that the group must process next in a queue. */
+function OldestLink({ topic, brokerName, queueId, end, lag, doneAhead = 0, oldestMs }: GroupQueueRow): JSX.Element {
+  const query = { topic, brokerName, queueId, offset: end - lag - doneAhead };
+  return oldestMs === null ? h('span', null, UNKNOWN) : h(Link, { path: ['message'], query }, formatDuration(oldestMs));
+}
+
+/** What can be done about the message that blocks a queue. */
+function Unblock({ answer, message, refresh, notify }: ViewProps<'group'> & { readonly message: MessagePlace }): JSX.Element {
+  return h(
+    'div',
+    { class: 'acts' },
+    h('a', { class: 'button', href: addressOf(['message'], { ...message }) }, 'Show the message'),
+    h(SkipOneButton, { answer, group: answer.group, message, refresh, notify, isSmall: false }),
+  );
+}
+
+/** Leads to the messages that fail. */
+function RecentRetries({ group, count }: { readonly group: string; readonly count: number }): JSX.Element {
+  return count === 0 ? h('span', null, '0') : h(Link, { path: ['messages'], query: { topic: `%RETRY%${group}` } }, formatCount(count));
+}
+
+function ResetButton({ isSkip, answer, refresh, notify }: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {
+  const [skip, reset] = answer.pop === null ? ['Skip all messages…', 'Reset offsets…'] : ['Skip all jobs…', 'Rewind…'];
+  return h(ActionButton, {
+    label: isSkip ? skip : reset,
+    isDanger: true,
+    action: 'reset',
+    answer,
+    command: commandOf(answer, isSkip),
+    isDisabled: answer.topics.length === 0,
+    dialog: (onClose) => h(ResetDialog, { page: answer, isSkip, onClose, refresh, notify }),
+  });
+}
+
+function commandOf({ group, topics }: GroupPage, isSkip: boolean): string {
+  const command = `ledgermq group ${isSkip ? 'skip' : 'reset-offset'} ${shellWord(group)} --topic ${shellWord(topics[0] ?? 'TOPIC')}`;
+  return `${command}${isSkip ? '' : ' --to -15m'} --dry-run`;
+}

@@ -1,0 +1,74 @@
+import { h, type JSX } from 'preact';
+import type { Trend } from '../../api/common.ts';
+import type { GroupRow } from '../../api/groups.ts';
+import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
+import { TROUBLE_TEXTS } from '../../texts/health-texts.ts';
+import { Empty, emptyTitle, Head, Link, NameLink, Status } from '../elements.ts';
+import { type Column, Filter, List } from '../list.ts';
+import type { ViewProps } from '../view.ts';
+import { severityOf } from './queues.ts';
+
+const columnsOf = (isPartial: boolean): readonly Column<GroupRow>[] => [
+  { id: 'group', title: 'Group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
+  {
+    id: 'trouble',
+    title: 'Trouble',
+    sorts: false,
+    cell: ({ trouble }) => trouble && h(Status, { severity: severityOf(trouble) }, TROUBLE_TEXTS[trouble.kind].title),
+    hasValue: ({ trouble }) => Boolean(trouble),
+  },
+  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatAtLeast(lag, isPartial) },
+  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)) },
+  { id: 'trend', title: 'Trend', cell: ({ lag, trend }) => (lag === 0 ? '' : h(TrendText, { trend })) },
+  {
+    id: 'members',
+    title: 'Members',
+    isNumber: true,
+    cell: ({ members, lag }) =>
+      members === 0 && lag > 0 && !isPartial ? h(Status, { severity: 'warning' }, 'none') : formatAtLeast(members, isPartial),
+  },
+  {
+    id: 'deadLetters',
+    title: 'Dead letters',
+    isNumber: true,
+    cell: ({ group, deadLetters }) =>
+      deadLetters === null || deadLetters === 0
+        ? formatCount(deadLetters)
+        : h(Link, { path: ['dead-letters', group] }, formatCount(deadLetters)),
+  },
+];
+
+export function GroupsView({ answer, place }: ViewProps<'groups'>): JSX.Element {
+  return h(
+    'div',
+    { class: 'stack' },
+    h(Head, { title: 'Consumer groups' }, answer.total === 0 ? undefined : h(Filter, { place, label: 'Filter by name' })),
+    h(
+      'div',
+      { class: 'panel' },
+      h(List<GroupRow>, {
+        caption: 'Consumer groups',
+        columns: columnsOf(answer.failed.length > 0),
+        list: answer,
+        keyOf: ({ group }) => group,
+        empty: h(Empty, {
+          title: emptyTitle(answer, 'No consumer group has joined yet'),
+          text: 'A group exists as soon as its first consumer starts. This command starts one and prints its messages:',
+          command: 'ledgermq consume orders --group billing --from first',
+        }),
+      }),
+    ),
+  );
+}
+
+const TRENDS = {
+  rising: ['warning', '↗ rising'],
+  falling: ['good', '↘ falling'],
+  steady: ['secondary', '→ steady'],
+} as const;
+
+export function TrendText({ trend }: { readonly trend: Trend | null }): JSX.Element {
+  if (trend === null) return h('span', null, UNKNOWN);
+  const [kind, text] = TRENDS[trend];
+  return h('span', { class: `trend ${kind}` }, text);
+}

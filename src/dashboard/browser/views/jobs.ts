@@ -1,0 +1,247 @@
+import { Fragment, h, type JSX } from 'preact';
+import { useEffect } from 'preact/hooks';
+import type { JobNarrowing } from '../../api/actions.ts';
+import type { GroupPage } from '../../api/groups.ts';
+import type { JobRow, JobsPage } from '../../api/jobs.ts';
+import { formatAtLeast, formatCount, shellWord } from '../../texts/format.ts';
+import { JobButtons, type JobList, RunAllButton } from '../actions/jobs.ts';
+import { RemoveAllButton } from '../actions/remove-jobs.ts';
+import { addressOf, given, type Place } from '../address.ts';
+import type { RequestError } from '../connection.ts';
+import { Failed } from '../dialog.ts';
+import { Empty, emptyTitle, Link, Name, Panel, Tiles } from '../elements.ts';
+import { useFeed } from '../feed.ts';
+import { type Column, Filter, Table } from '../list.ts';
+import { changeQuery } from '../navigation.ts';
+import type { ViewProps } from '../view.ts';
+import { DeadLetterList } from './dead-letters.ts';
+import { jobColumns } from './job-columns.ts';
+import { Failures } from './job-failures.ts';
+
+type State = JobsPage['state'];
+
+const REFRESH_MS = 5_000;
+/** A shorter list needs no summary of its errors. */
+const SUMMED_FROM = 10;
+
+const TABS: Readonly<Record<State, { readonly title: string; readonly order: string; readonly none: string }>> = {
+  waiting: { title: 'Waiting', order: 'Oldest first', none: 'No job waits' },
+  inProgress: { title: 'Running', order: 'Oldest first', none: 'No job is running' },
+  retrying: { title: 'Retrying', order: 'Next due first', none: 'No job waits for a retry' },
+  delayed: { title: 'Delayed', order: 'Next due first', none: 'No job is delayed' },
+  deadLetter: { title: 'Dead letters', order: 'Newest first', none: 'There are no dead letters' },
+  finished: { title: 'Finished', order: 'Last added first', none: 'The log has no finished job' },
+};
+/** The brokers don't know which messages the members of a stream have begun, and their retries are in a topic of the group. */
+const STREAM_STATES: readonly State[] = ['waiting', 'delayed', 'deadLetter'];
+
+/** Finished jobs are not counted. */
+const countOf = ({ state, counts }: Pick<JobsPage, 'state' | 'counts'>): number => (state === 'finished' ? 0 : (counts?.[state] ?? 0));
+const hasErrors = (state: State): boolean => state === 'retrying' || state === 'deadLetter';
+
+/** The jobs of a group in one of its topics, with a tab for each state. It asks for its own data. */
+export function Jobs({ answer: page, place, refresh: refreshPage, notify }: ViewProps<'group'>): JSX.Element {
+  const { group } = page;
+  const { topic = busiestTopic(page), state, cursor } = place.query;
+  const narrowing = narrowingOf(place);
+  const query = { group, topic, state, ...(state !== 'deadLetter' && { cursor, ...narrowing }) };
+  const { answer, error, ...feed } = useFeed({ page: 'jobs', subject: topic, query, everyMs: REFRESH_MS }, addressOf([], query));
+  // The default tab is chosen only once, so that a refresh of the counts does not switch tabs under the reader.
+  useEffect(() => {
+    if (answer !== null && state === undefined) changeQuery({ topic, state: answer.state });
+  }, [answer, state]);
+  // A search ends at its limit of time, often before its first match.
+  useEffect(() => {
+    if (answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter') changeQuery({ cursor: answer.next });
+  }, [answer]);
+  if (answer === null) return error === null ? h('p', { class: 'pad secondary' }, 'Loading …') : h(Unlisted, { pop: page.pop, error });
+  const refresh = (): void => {
+    feed.refresh();
+    refreshPage();
+  };
+  const list: JobList = { group, answer, refresh, notify };
+  const count = countOf(answer);
+  const isStream = page.pop === null;
+  const isEmpty = count === 0 && answer.rows.length === 0 && Object.keys(narrowing).length === 0;
+  const isSummed = answer.isReadable && hasErrors(answer.state) && count >= SUMMED_FROM;
+  return h(
+    Fragment,
+    null,
+    h(Tabs, {
+      answer,
+      place,
+      finishedPerMin: page.queue?.finishedPerMin,
+      states: page.pop === null ? STREAM_STATES : (Object.keys(TABS) as State[]),
+    }),
+    error === null ? null : h('div', { class: 'pad' }, h(Failed, { error })),
+    isSummed ? h(Failures, { group, jobs: answer, total: count, place }) : null,
+    answer.state === 'deadLetter' && answer.isReadable
+      ? h(DeadJobs, { list, place, isStream })
+      : [!isEmpty && h(Tools, { list, place, narrowing, isStream }), h(Rows, { list, place, isStream })],
+  );
+}
+
+/** The list of the page of dead letters. It has those of all topics of the group. */
+function DeadJobs({ list, place, isStream }: ListProps & { readonly isStream: boolean }): JSX.Element {
+  const { group, notify } = list;
+  const { cursor, filter, notReplayed } = place.query;
+  const query = { group, cursor, filter, notReplayed };
+  const { answer, error, ...feed } = useFeed({ page: 'deadLetters', subject: group, query, everyMs: REFRESH_MS }, addressOf([], query));
+  if (answer === null) return h('div', { class: 'pad secondary' }, error === null ? 'Loading …' : h(Failed, { error }));
+  const refresh = (): void => {
+    feed.refresh();
+    list.refresh();
+  };
+  const narrowing = filter === undefined ? {} : { error: filter };
+  const removal = !isStream && h(RemoveAllButton, { ...list, refresh, state: 'deadLetter', narrowing });
+  return h(DeadLetterList, { answer, place, refresh, notify, group }, removal);
+}
+
+/** Brokers of an earlier release have no lists, but count the jobs of all topics of a group. */
+function Unlisted({ pop, error }: Pick<GroupPage, 'pop'> & { readonly error: RequestError }): JSX.Element {
+  const counts =
+    pop && (['waiting', 'inProgress', 'retrying'] as const).map((state) => [TABS[state].title, formatCount(pop[state])] as const);
+  return h('div', { class: 'pad stack' }, counts && h(Tiles, { tiles: counts }), h(Failed, { error }));
+}
+
+/** Chooses the topic of `Jobs`, if the group has several. */
+export function TopicChoice({ answer, place }: Pick<ViewProps<'group'>, 'answer' | 'place'>): JSX.Element {
+  const { topic = busiestTopic(answer) } = place.query;
+  if (answer.topics.length < 2)
+    return h('span', { class: 'secondary' }, 'of ', h(Link, { path: ['topics', topic] }, h(Name, { text: topic })));
+  const onChange = (event: Event): void => changeQuery({ topic: (event.currentTarget as HTMLSelectElement).value, cursor: null });
+  return h(
+    'select',
+    { 'aria-label': 'Topic', value: topic, onChange },
+    answer.topics.map((each) => h('option', { key: each, value: each }, each)),
+  );
+}
+
+/** The delayed messages of a topic, which are in none of its queues yet. */
+export function DelayedMessages({ topic, place }: { readonly topic: string; readonly place: Place }): JSX.Element | null {
+  const query = { topic, cursor: place.query['delayedCursor'] };
+  const { answer, error } = useFeed({ page: 'jobs', subject: topic, query, everyMs: 6 * REFRESH_MS }, place);
+  // Brokers of an earlier release have no such list.
+  if (answer === null) return error === null || error.code === 'FEATURE_LEVEL' ? null : h(Failed, { error });
+  if (answer.rows.length === 0 && answer.next === null && query.cursor === undefined) return null;
+  const title = 'Delayed messages';
+  return h(
+    Panel,
+    { title },
+    answer.rows.length === 0 ? null : h(Table<JobRow>, { caption: title, columns: jobColumns('', answer), rows: answer.rows, keyOf }),
+    h(Pages, { answer, place, name: 'delayedCursor' }),
+  );
+}
+
+function busiestTopic({ topics, queues }: GroupPage): string {
+  return queues.rows.find(({ topic }) => topics.includes(topic))?.topic ?? topics[0] ?? '';
+}
+
+function narrowingOf({ query: { key, tag, orderingKey, error, worker } }: Place): JobNarrowing {
+  return Object.fromEntries(given({ key, tag, orderingKey, error, worker }));
+}
+
+const keyOf = ({ msgId, brokerName, offset }: JobRow): string => `${msgId} ${brokerName} ${offset}`;
+
+interface TabsProps {
+  readonly answer: JobsPage;
+  readonly place: Place;
+  readonly states: readonly State[];
+  readonly finishedPerMin?: number | null | undefined;
+}
+
+function Tabs({ answer: { state: shown, counts, areCountsComplete, failed }, place, states, finishedPerMin }: TabsProps): JSX.Element {
+  const tab = (state: State): JSX.Element => {
+    const count = countOf({ state, counts });
+    const isLowerBound = !areCountsComplete && (failed.length > 0 || state === 'delayed' || state === 'deadLetter');
+    const href = addressOf(place.path, { ...place.query, state, cursor: null, error: null, worker: null, filter: null });
+    const kind = count === 0 ? 'secondary' : state === 'retrying' ? 'warning' : state === 'deadLetter' ? 'bad' : undefined;
+    return h(
+      'a',
+      { key: state, href, 'aria-current': state === shown ? 'true' : undefined },
+      h('span', null, TABS[state].title),
+      ' ',
+      state === 'finished'
+        ? h('span', null, h('strong', null, formatCount(finishedPerMin)), '/min')
+        : h('strong', { class: kind }, formatAtLeast(count, isLowerBound)),
+    );
+  };
+  return h('nav', { class: 'tabs', 'aria-label': 'States' }, states.map(tab));
+}
+
+interface ListProps {
+  readonly list: JobList;
+  readonly place: Place;
+}
+
+interface ToolsProps extends ListProps {
+  readonly narrowing: JobNarrowing;
+  readonly isStream: boolean;
+}
+
+function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | null {
+  const { state, isReadable, rows } = list.answer;
+  const field = (name: keyof JobNarrowing, label: string): JSX.Element => h(Filter, { key: name, place, name, label });
+  const fields = [
+    field('key', 'Key'),
+    field('tag', 'Tag'),
+    (narrowing.orderingKey !== undefined || rows.some(({ orderingKey }) => orderingKey !== null)) && field('orderingKey', 'Ordering key'),
+    (hasErrors(state) || state === 'inProgress') && field('worker', 'Worker'),
+    hasErrors(state) && field('error', 'Error contains'),
+  ];
+  const action = state === 'retrying' && h(RunAllButton, { ...list, narrowing });
+  const removal = state !== 'inProgress' && state !== 'finished' && !isStream && h(RemoveAllButton, { ...list, state, narrowing });
+  return isReadable || state === 'retrying'
+    ? h('div', { class: 'narrowing' }, isReadable && fields, h('div', { class: 'acts' }, action, removal))
+    : null;
+}
+
+function Rows({ list, place, isStream }: ListProps & { readonly isStream: boolean }): JSX.Element {
+  const { group, answer } = list;
+  const { state, rows } = answer;
+  const hasButtons = state === 'delayed' || state === 'retrying' || (state === 'waiting' && !isStream);
+  const buttons: Column<JobRow> = {
+    id: 'actions',
+    title: h('span', { class: 'hidden' }, 'Actions'),
+    cell: (job) => h(JobButtons, { ...list, job, isSmall: true }),
+  };
+  const columns = [...jobColumns(group, answer), ...(hasButtons ? [buttons] : [])];
+  return h(
+    'div',
+    { class: 'jobs' },
+    rows.length === 0 ? h(NoRows, { list, place }) : h(Table<JobRow>, { caption: TABS[state].title, columns, rows, keyOf }),
+    h(Pages, { answer, place, name: 'cursor' }),
+  );
+}
+
+function NoRows({ list: { group, answer }, place }: ListProps): JSX.Element {
+  const { topic, state, counts, isReadable, next, allowed } = answer;
+  if (!isReadable && (state === 'finished' || counts?.[state] !== 0)) {
+    const command =
+      state === 'finished' ? 'ledgermq dashboard' : `ledgermq group jobs ${shellWord(group)} --topic ${shellWord(topic)} --state ${state}`;
+    return allowed.length === 0
+      ? h(Empty, { title: 'This port shows no jobs', text: 'Without a login, it shows names and numbers only. Use a terminal:', command })
+      : h(Empty, { title: 'You may not read these jobs', text: `Their keys, bodies and errors need the permission Sub on ${topic}.` });
+  }
+  const isFirst = place.query['cursor'] === undefined;
+  if (next !== null) return h(Empty, { title: 'Searching …' });
+  if (Object.keys(narrowingOf(place)).length > 0)
+    return h(Empty, {
+      title: emptyTitle(answer, isFirst ? 'No job matches' : 'No further job matches'),
+      text: 'Keys, tags and workers must be complete, in the same case.',
+    });
+  return h(Empty, { title: emptyTitle(answer, isFirst ? TABS[state].none : 'There are no further jobs') });
+}
+
+/** @param name of the setting in the address that has the cursor */
+function Pages({ answer: { state, next }, place, name }: Omit<TabsProps, 'states'> & { readonly name: string }): JSX.Element | null {
+  const { path, query } = place;
+  if (next === null && query[name] === undefined) return null;
+  return h(
+    'div',
+    { class: 'more' },
+    h('span', null, TABS[state].order),
+    query[name] === undefined ? null : h(Link, { path, query: { ...query, [name]: null } }, 'First page'),
+    next === null ? null : h(Link, { path, query: { ...query, [name]: next } }, 'Next page'),
+  );
+}

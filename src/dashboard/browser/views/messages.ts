@@ -1,0 +1,211 @@
+import { h, type JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import type { MessagePlace } from '../../api/actions.ts';
+import type { MessageRow } from '../../api/messages.ts';
+import { formatBytes, formatCount, formatNumberOf } from '../../texts/format.ts';
+import type { Query } from '../address.ts';
+import { BODY_COLUMN } from '../body-start.ts';
+import { Empty, Head, Link, Name, NameLink, Time, TimeTitle } from '../elements.ts';
+import { type Column, Table } from '../list.ts';
+import { goTo } from '../navigation.ts';
+import { useTimeFormat } from '../settings.ts';
+import { readTime, writeTime } from '../time-field.ts';
+import type { ViewProps } from '../view.ts';
+import { DelayedMessages } from './jobs.ts';
+import { statesOf } from './message-groups.ts';
+
+/** Consumer groups in a row of the list. The message’s own page has all. */
+const SHOWN_GROUPS = 3;
+
+const COLUMNS: readonly Column<MessageRow>[] = [
+  {
+    id: 'storedMs',
+    title: h(TimeTitle, { text: 'Stored' }),
+    cell: (row) => h(Link, { path: ['message'], query: { ...placeOf(row) } }, h(Time, { ms: row.storedMs })),
+  },
+  { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
+  {
+    id: 'queue',
+    isMinor: true,
+    title: 'Queue',
+    cell: ({ dueMs, brokerName, queueId }) => (dueMs === null ? h(Name, { text: `${brokerName}/${queueId}` }) : ''),
+  },
+  {
+    id: 'dueMs',
+    title: h(TimeTitle, { text: 'Delayed until' }),
+    cell: ({ dueMs }) => (dueMs === null ? '' : h(Time, { ms: dueMs })),
+    hasValue: ({ dueMs }) => dueMs !== null,
+  },
+  {
+    id: 'offset',
+    title: 'Offset',
+    isNumber: true,
+    isMinor: true,
+    cell: ({ dueMs, offset }) => (dueMs === null ? formatCount(offset) : ''),
+  },
+  { id: 'keys', title: 'Keys', cell: ({ keys }) => h(Name, { text: keys.join(', ') }) },
+  {
+    id: 'orderingKey',
+    title: 'Ordering key',
+    cell: ({ orderingKey }) => h(Name, { text: orderingKey ?? '' }),
+    hasValue: ({ orderingKey }) => orderingKey !== null,
+  },
+  { id: 'tag', title: 'Tag', cell: ({ tag }) => h(Name, { text: tag ?? '' }), hasValue: ({ tag }) => tag !== null },
+  {
+    id: 'attempts',
+    title: 'Failed attempts',
+    isNumber: true,
+    cell: ({ attempts }) => formatCount(attempts),
+    hasValue: ({ attempts }) => attempts > 0,
+  },
+  BODY_COLUMN,
+  { id: 'size', title: 'Size', isNumber: true, isMinor: true, cell: ({ size }) => formatBytes(size) },
+  { id: 'consumers', title: 'Consumer groups', isText: true, cell: (row) => h(Consumers, { row }) },
+];
+
+/** The messages that the search form above has found. */
+export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Element {
+  const { rows, searched, next } = answer;
+  const { query } = place;
+  const { topic, key = query['id'], queue, from, to, cursor } = query;
+  const showsDelayed = topic !== undefined && !topic.startsWith('%') && (key ?? queue ?? from ?? to ?? cursor) === undefined;
+  const isAsked = (query['id'] ?? query['key'] ?? query['topic']) !== undefined;
+  return h(
+    'div',
+    { class: 'stack' },
+    query['queue'] === undefined
+      ? null
+      : h(
+          'div',
+          { class: 'strip' },
+          h('span', null, 'Only queue ', h(Name, { text: query['queue'] })),
+          h(Link, { path: ['messages'], query: { ...query, queue: null, cursor: null } }, 'All queues'),
+        ),
+    showsDelayed ? h(DelayedMessages, { topic, place }) : null,
+    !isAsked
+      ? h(
+          'div',
+          { class: 'panel' },
+          h(Empty, {
+            title: 'Which message?',
+            text: 'Enter a key, a dedupKey, or the id that the producer got. A topic alone shows its newest messages. Bodies are not searched.',
+          }),
+        )
+      : rows.length === 0
+        ? h('div', { class: 'panel' }, h(Nothing, { query, searched }))
+        : h(
+            'div',
+            { class: 'panel' },
+            h(MessageTable, { rows }),
+            next === null && query['cursor'] === undefined
+              ? null
+              : h(
+                  'div',
+                  { class: 'more' },
+                  query['cursor'] === undefined ? null : h(Link, { path: ['messages'], query: { ...query, cursor: null } }, 'Newest'),
+                  next === null
+                    ? 'These are the oldest.'
+                    : h(Link, { path: ['messages'], query: { ...query, cursor: next } }, 'Older messages'),
+                ),
+          ),
+  );
+}
+
+export function MessageTable({ rows }: { readonly rows: readonly MessageRow[] }): JSX.Element {
+  const keyOf = ({ msgId, topic, brokerName, queueId, offset }: MessageRow): string =>
+    `${msgId} ${topic} ${brokerName}/${queueId}/${offset}`;
+  return h(Table<MessageRow>, { caption: 'Messages', columns: COLUMNS, rows, keyOf });
+}
+
+/** The query that names a message. A delayed message has no place in a queue yet, only its id. */
+function placeOf({ dueMs, msgId, topic, brokerName, queueId, offset }: MessageRow): Query & Partial<MessagePlace> {
+  return dueMs === null ? { topic, brokerName, queueId, offset } : { id: msgId };
+}
+
+/** Finds messages by id or key. A topic alone shows its newest messages. */
+export function SearchForm({ query }: { readonly query: Readonly<Record<string, string>> }): JSX.Element {
+  const { isUtc } = useTimeFormat();
+  const [wanted, setWanted] = useState(query['id'] ?? query['key'] ?? '');
+  const [topic, setTopic] = useState(query['topic'] ?? '');
+  const [from, setFrom] = useState(writeTime(numberOf(query['from']), isUtc));
+  const [to, setTo] = useState(writeTime(numberOf(query['to']), isUtc));
+  const zone = isUtc ? 'UTC' : 'local';
+  const search = (event: Event): void => {
+    event.preventDefault();
+    goTo(['messages'], { key: wanted, topic: topic.trim(), from: readTime(from, isUtc), to: readTime(to, isUtc) });
+  };
+  const field = (label: string, type: string, value: string, set: (value: string) => void, size: number): JSX.Element =>
+    h(
+      'label',
+      null,
+      label,
+      h('input', {
+        type,
+        value,
+        size,
+        spellcheck: false,
+        onInput: (event: Event) => set((event.currentTarget as HTMLInputElement).value),
+      }),
+    );
+  return h(
+    'div',
+    { class: 'stack' },
+    h(Head, { title: 'Messages' }),
+    h(
+      'form',
+      { class: 'panel pad filters', onSubmit: search },
+      field('Message id, or key', 'text', wanted, setWanted, 36),
+      field('Topic (optional)', 'text', topic, setTopic, 20),
+      field(`Stored from (${zone})`, 'datetime-local', from, setFrom, 20),
+      field(`Stored until (${zone})`, 'datetime-local', to, setTo, 20),
+      h('button', { type: 'submit', class: 'main', disabled: wanted.trim() === '' && topic.trim() === '' }, 'Find'),
+    ),
+  );
+}
+
+function Nothing({
+  query,
+  searched,
+}: {
+  readonly query: Readonly<Record<string, string>>;
+  readonly searched: ViewProps<'messages'>['answer']['searched'];
+}): JSX.Element {
+  const complete = searched.filter((group) => group.complete).map(({ brokerName }) => brokerName);
+  const missing = searched.filter((group) => !group.complete).map(({ brokerName }) => brokerName);
+  return h(
+    Empty,
+    {
+      title: (query['id'] ?? query['key']) === undefined ? 'No message in the queues' : 'No such message found',
+      text: `Searched completely: ${complete.join(', ') || 'no broker group'}.${missing.length > 0 ? ` Not searched: ${missing.join(', ')}.` : ''}`,
+    },
+    h(
+      'p',
+      { class: 'secondary' },
+      query['key'] !== undefined
+        ? 'A key must be complete, with the same upper and lower case. A dedupKey is found until its window ends. Retention may have deleted the message, or it was delayed and cancelled.'
+        : query['topic'] !== undefined
+          ? 'They are empty, or have no messages of this time.'
+          : 'Retention may have deleted it, or it was delayed and cancelled.',
+    ),
+    (query['id'] ?? query['key']) === undefined
+      ? null
+      : h('p', { class: 'secondary' }, 'If send() reported a duplicate, its id was never stored: search for its dedupKey.'),
+  );
+}
+
+function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {
+  const states = statesOf(row.jobs ?? [], row.consumers);
+  const rest = states.length - SHOWN_GROUPS;
+  return h(
+    'ul',
+    { class: 'states' },
+    states
+      .slice(0, SHOWN_GROUPS)
+      .map(({ group, state }) => h('li', { key: group }, h(NameLink, { page: 'groups', name: group }), ': ', state)),
+    rest > 0 ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, formatNumberOf(rest, 'more group'))) : null,
+  );
+}
+
+function numberOf(text: string | undefined): number | null {
+  return text === undefined || !/^\d+$/.test(text) ? null : Number(text);
+}

@@ -1,0 +1,172 @@
+import { h, type JSX } from 'preact';
+import type { BrokerGroupSummary, OverviewPage, Problem, Sends } from '../../api/overview.ts';
+import { formatAtLeast, formatCount, formatDuration, formatNumberOf, formatRate, UNKNOWN } from '../../texts/format.ts';
+import { groupProblem } from '../../texts/group-problem.ts';
+import { Disk, Head, Link, Name, Panel, Sentence, Status, Tiles } from '../elements.ts';
+import { type Column, Table } from '../list.ts';
+import { Plot } from '../plot.ts';
+import type { ViewProps } from '../view.ts';
+import { EvidencePanels } from './evidence.ts';
+import { severityOf } from './queues.ts';
+
+const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
+  {
+    id: 'brokerName',
+    title: 'Broker group',
+    cell: ({ brokerName }) => h(Link, { path: ['brokers'], query: { filter: brokerName } }, h(Name, { text: brokerName })),
+  },
+  {
+    id: 'leader',
+    title: 'Leader',
+    cell: ({ brokerName, leader, isLeaderUnknown }) => {
+      if (leader !== null) return h(Name, { text: `${brokerName}-${leader}` });
+      return isLeaderUnknown ? h(Status, { severity: 'warning' }, 'cannot verify') : h(Status, { severity: 'bad' }, 'none');
+    },
+  },
+  {
+    id: 'voters',
+    title: 'Voters that answer',
+    cell: ({ votersUp, voters }) =>
+      votersUp === voters
+        ? `${votersUp} of ${voters}`
+        : h(Status, { severity: votersUp * 2 > voters ? 'warning' : 'bad' }, `${votersUp} of ${voters}`),
+  },
+  {
+    id: 'diskUsed',
+    title: 'Fullest disk',
+    isNumber: true,
+    cell: (row) => h(Disk, row),
+    hasValue: ({ diskUsed }) => diskUsed !== null,
+  },
+  {
+    id: 'archiveLagMs',
+    title: 'Age of the archive',
+    isNumber: true,
+    cell: ({ archiveLagMs }) => formatDuration(archiveLagMs ?? null),
+    hasValue: ({ archiveLagMs }) => archiveLagMs !== undefined,
+  },
+  {
+    id: 'sends',
+    title: 'Send requests in 5 min',
+    isNumber: true,
+    cell: ({ sends }) => formatCount(sends?.count ?? null),
+    hasValue: hasSends,
+  },
+  { id: 'p99Ms', title: '99% answered in', isNumber: true, cell: ({ sends }) => latencyText(sends), hasValue: hasSends },
+  { id: 'refused', title: 'Of these refused', cell: ({ sends }) => refusedText(sends), hasValue: hasSends },
+];
+
+function hasSends({ sends }: BrokerGroupSummary): boolean {
+  return sends !== null;
+}
+
+function latencyText(sends: Sends | null): string {
+  if (sends === null || sends.count === 0) return UNKNOWN;
+  return sends.p99Ms === null ? 'more than 10 s' : `${formatCount(sends.p99Ms)} ms`;
+}
+
+function refusedText(sends: Sends | null): string {
+  return sends === null ? UNKNOWN : sends.refused.map(({ code, count }) => `${formatCount(count)} ${code}`).join(', ') || 'none';
+}
+
+/** One list. It also has the groups that have not been behind for long enough to raise an alert. */
+function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
+  const ofGroups = toWatch.map((row) => ({ ...groupProblem(row, row.cause), ...(row.trouble && { severity: severityOf(row.trouble) }) }));
+  const others = problems.filter((problem) => !ofGroups.some(({ kind, object }) => kind === problem.kind && object === problem.object));
+  return [...others.filter(({ severity }) => severity === 'bad'), ...ofGroups, ...others.filter(({ severity }) => severity !== 'bad')];
+}
+
+/** Says first what is wrong. */
+export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
+  const problems = problemsOf(answer);
+  const { checked, watched, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
+  return h(
+    'div',
+    { class: 'stack' },
+    h(Head, { title: 'Overview' }),
+    problems.length > 0 ? h(Problems, { problems, watched }) : h(Healthy, { checked, isFilling: answer.isFilling }),
+    h(Tiles, {
+      tiles: [
+        ['Incoming', formatRate(messagesPerS), 'messages/s'],
+        ['Not consumed yet', formatAtLeast(lag, answer.failed.length > 0), 'messages'],
+        ['Dead letters', h(Link, { path: ['dead-letters'] }, formatCount(deadLetters))],
+        ['Consumer groups', h(Link, { path: ['groups'] }, formatCount(groups))],
+        ['Topics', h(Link, { path: ['topics'] }, formatCount(topics))],
+      ],
+    }),
+    h(EvidencePanels, answer),
+    h(Plot, { title: 'Messages per second', plot: traffic, format: formatRate }),
+    h(
+      'section',
+      { class: 'panel', 'aria-label': 'Broker groups' },
+      h(Table<BrokerGroupSummary>, {
+        caption: 'Broker groups',
+        columns: BROKER_GROUPS,
+        rows: brokerGroups,
+        keyOf: ({ brokerName }) => brokerName,
+      }),
+    ),
+  );
+}
+
+/** @param watched number of consumer groups that are behind or fail, listed or not */
+function Problems({ problems, watched }: { readonly problems: readonly Problem[]; readonly watched: number }): JSX.Element {
+  const more = watched - problems.filter(({ kind }) => kind === 'noMembers' || kind === 'consumerLag').length;
+  return h(
+    Panel,
+    { title: formatNumberOf(problems.length, 'problem') },
+    h(
+      'ul',
+      { class: 'problems' },
+      problems.map((problem) =>
+        h(
+          'li',
+          { key: `${problem.kind} ${problem.object}` },
+          h(Status, { severity: problem.severity }, problem.title),
+          h('span', { class: 'object' }, h(ProblemObject, { problem })),
+          h('span', { class: 'secondary remedy' }, h(Sentence, { text: problem.remedy })),
+          h(
+            'span',
+            { class: 'secondary since' },
+            problem.forMs === null || problem.forMs < 1_000 ? '' : `for ${formatDuration(problem.forMs)}`,
+          ),
+        ),
+      ),
+    ),
+    more > 0 &&
+      h(
+        'div',
+        { class: 'more' },
+        `${formatCount(more)} more:`,
+        h(Link, { path: ['jobs'] }, 'All job queues'),
+        h(Link, { path: ['groups'] }, 'All groups'),
+      ),
+  );
+}
+
+const PATHS = { queue: 'jobs', group: 'groups', topic: 'topics', deadLetters: 'dead-letters' } as const;
+
+function ProblemObject({ problem: { link, object } }: { readonly problem: Problem }): JSX.Element {
+  const name = h(Name, { text: object });
+  if (link === null) return name;
+  return link.page === 'brokers' || link.page === 'schedules'
+    ? h(Link, { path: [link.page], query: { filter: link.name } }, name)
+    : h(Link, { path: [PATHS[link.page], link.name] }, name);
+}
+
+function Healthy({ checked, isFilling }: { readonly checked: readonly string[]; readonly isFilling: boolean }): JSX.Element {
+  return h(
+    'section',
+    { class: 'panel healthy', 'aria-label': 'Problems' },
+    h(
+      'div',
+      { class: 'title' },
+      h('h2', null, isFilling ? 'Checking the consumer groups…' : h(Status, { severity: 'good' }, 'No problems found')),
+    ),
+    h(
+      'ul',
+      { class: 'secondary' },
+      checked.map((text) => h('li', { key: text }, text)),
+    ),
+  );
+}

@@ -1,0 +1,23 @@
+import { h, type JSX } from 'preact';
+import type { PriorityRow } from '../../api/topics.ts';
+import { formatCount, formatDuration } from '../../texts/format.ts';
+import { NameLink, Panel } from '../elements.ts';
+import { type Column, Table } from '../list.ts';
+
+const COLUMNS: readonly Column<PriorityRow>[] = [
+  { id: 'group', title: 'Consumer group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
+  { id: 'priority', title: 'Priority', isNumber: true, cell: ({ priority }) => String(priority) },
+  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
+  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)) },
+];
+
+/** Shows whether low priorities starve. */
+export function PriorityBacklog({ rows }: { readonly rows: readonly PriorityRow[] }): JSX.Element | null {
+  if (rows.length === 0) return null;
+  const title = 'Backlog by priority';
+  return h(
+    Panel,
+    { title },
+    h(Table<PriorityRow>, { caption: title, columns: COLUMNS, rows, keyOf: ({ group, priority }) => `${priority} ${group}` }),
+  );
+}

@@ -1,0 +1,160 @@
+import { type ComponentChildren, h, type JSX } from 'preact';
+import type { TopicGroupRow } from '../../api/actions.ts';
+import type { TopicQueueRow } from '../../api/topics.ts';
+import { formatCount, formatRate, shellWord } from '../../texts/format.ts';
+import { SendDialog } from '../actions/send.ts';
+import { DeleteTopicDialog } from '../actions/topic.ts';
+import { addressOf } from '../address.ts';
+import { Empty, Head, Link, Name, Panel, Sentence, Tiles } from '../elements.ts';
+import { type Column, Filter, List, Table } from '../list.ts';
+import { Plot } from '../plot.ts';
+import { ActionButton, type ViewProps } from '../view.ts';
+import { EvidencePanels } from './evidence.ts';
+import { PriorityBacklog } from './priorities.ts';
+import { READERS } from './readers.ts';
+import { permissionText } from './topics.ts';
+
+const QUEUES: readonly Column<TopicQueueRow>[] = [
+  { id: 'queueId', title: 'Queue', cell: ({ brokerName, queueId }) => h(Name, { text: `${brokerName}/${queueId}` }) },
+  { id: 'messagesPerS', title: 'Messages/s', isNumber: true, cell: ({ messagesPerS }) => formatRate(messagesPerS) },
+  { id: 'messages', title: 'Stored', isNumber: true, cell: ({ messages }) => formatCount(messages) },
+  { id: 'start', title: 'First offset', isNumber: true, cell: ({ start }) => formatCount(start) },
+  { id: 'end', title: 'End', isNumber: true, cell: ({ end }) => formatCount(end) },
+];
+
+const REPLICATION = {
+  topicMinimum: 'as many replicas as the brokers’ setting says',
+  leader: 'the leader alone',
+  quorum: 'a majority of the replicas',
+  all: 'all replicas',
+} as const;
+
+export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.Element {
+  const { topic, permission, replication, messages, messagesPerS, groups, queues, history } = answer;
+  return h(
+    'div',
+    { class: 'stack' },
+    h(TopicHead, { answer, notify }),
+    answer.findings.map(({ title, remedy }) =>
+      h('div', { key: title, class: 'strip cause' }, h('strong', null, title), h('span', null, h(Sentence, { text: remedy }))),
+    ),
+    answer.isUnordered ? h(Unordered, { topic }) : null,
+    h(Tiles, {
+      tiles: [
+        ['Incoming', formatRate(messagesPerS), 'messages/s'],
+        ['Stored', formatCount(messages), 'messages'],
+        delayedTile(answer),
+        ...(answer.openTransactions === 0 ? [] : [['In open transactions', formatCount(answer.openTransactions), 'messages'] as const]),
+        ['Consumer groups', formatCount(groups?.length)],
+        ['Queues', formatCount(queues.total)],
+      ],
+    }),
+    h(Deduplication, { dedup: answer.dedup }),
+    h(EvidencePanels, answer),
+    h(Plot, { title: 'Messages per second', plot: history, format: formatRate }),
+    h(Panel, { title: 'Consumer groups' }, h(Readers, { topic, groups })),
+    h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [] }),
+    h(
+      Panel,
+      { title: 'Queues', tools: h(Filter, { place, label: 'Filter by broker group' }) },
+      h(List<TopicQueueRow>, {
+        caption: 'Queues',
+        columns: QUEUES,
+        list: queues,
+        keyOf: ({ brokerName, queueId }) => `${brokerName}/${queueId}`,
+        empty: h(Empty, { title: 'This topic has no queues', command: `ledgermq topic update ${shellWord(topic)} --queues 8` }),
+      }),
+    ),
+    h(
+      Panel,
+      { title: 'Settings' },
+      h(
+        'dl',
+        { class: 'pad facts' },
+        h('dt', null, 'Permission'),
+        h('dd', null, permissionText(permission)),
+        h('dt', null, 'Message type'),
+        h('dd', null, typeText(answer)),
+        h('dt', null, 'Confirmed by'),
+        h('dd', null, REPLICATION[replication] ?? replication),
+      ),
+    ),
+  );
+}
+
+function TopicHead({ answer, notify }: Pick<ViewProps<'topic'>, 'answer' | 'notify'>): JSX.Element {
+  const { topic, system } = answer;
+  return h(
+    Head,
+    { title: h(Name, { text: topic }), above: { title: 'Topics', path: ['topics'] } },
+    h('a', { class: 'button', href: addressOf(['messages'], { topic }) }, 'Show messages'),
+    system
+      ? null
+      : h(ActionButton, {
+          label: 'Send a test message…',
+          action: 'sendMessage',
+          answer,
+          command: `ledgermq send ${shellWord(topic)} --body test`,
+          dialog: (onClose) => h(SendDialog, { topic, onClose, notify }),
+        }),
+    system
+      ? null
+      : h(ActionButton, {
+          label: 'Delete topic…',
+          isDanger: true,
+          action: 'deleteTopic',
+          answer,
+          command: `ledgermq topic delete ${shellWord(topic)}`,
+          dialog: (onClose) => h(DeleteTopicDialog, { topic, onClose, notify }),
+        }),
+  );
+}
+
+function delayedTile({
+  topic,
+  delayed: { messages, isComplete },
+}: ViewProps<'topic'>['answer']): readonly [string, ComponentChildren, string] {
+  if (messages === 0) return isComplete ? ['Delayed', '0', 'messages'] : ['Delayed', formatCount(null), 'not known'];
+  const count = h(Link, { path: ['messages'], query: { topic } }, formatCount(messages));
+  return ['Delayed', count, !isComplete ? 'or more' : messages === 1 ? 'message' : 'messages'];
+}
+
+function typeText({ messageType, priorities }: ViewProps<'topic'>['answer']): string {
+  if (priorities !== undefined) return `with a priority from 0 to ${priorities.count - 1}, which is the number of their queue`;
+  return messageType === 'fifo' ? 'with an ordering key' : 'any';
+}
+
+function Deduplication({ dedup }: Pick<ViewProps<'topic'>['answer'], 'dedup'>): JSX.Element | null {
+  if (dedup === null) return null;
+  return h(Tiles, {
+    tiles: [
+      ['Duplicates dropped', formatCount(dedup.duplicates), 'messages'],
+      ['Deduplication keys', formatCount(dedup.keys), `of ${formatCount(dedup.maxKeys)}`],
+    ],
+  });
+}
+
+function Unordered({ topic }: { readonly topic: string }): JSX.Element {
+  return h(
+    'div',
+    { class: 'strip', role: 'alert' },
+    h('strong', null, 'Message groups are not ordered'),
+    h(
+      'span',
+      null,
+      'RocketMQ’s clients use message groups here, but consume a normal topic in any order. Change its type, then restart the push consumers:',
+    ),
+    h('code', null, `ledgermq topic update ${shellWord(topic)} --message-type fifo`),
+  );
+}
+
+function Readers({ topic, groups }: Pick<ViewProps<'topic'>['answer'], 'topic' | 'groups'>): JSX.Element {
+  if (groups === null) return h('p', { class: 'pad secondary' }, 'The groups that read this topic are not known yet.');
+  return groups.length > 0
+    ? h(Table<TopicGroupRow>, { caption: 'Consumer groups', columns: READERS, rows: groups, keyOf: ({ group }) => group })
+    : h(Empty, {
+        title: 'No consumer group reads this topic',
+        text: 'This command starts a consumer and prints the messages:',
+        command: `ledgermq consume ${shellWord(topic)} --group billing --from first`,
+      });
+}

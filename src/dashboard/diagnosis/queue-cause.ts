@@ -1,0 +1,44 @@
+/* The causes that follow from the leaders' judgement of a job queue. */
+
+import type { GroupControls } from '../../client/admin/group-controls-types.ts';
+import { JobLists } from '../../client/admin/job-lists.ts';
+import type { Trouble } from '../../protocol/operations/job-health.ts';
+import type { QueueRow } from '../api/queues.ts';
+import { ANSWER_MS } from '../cluster.ts';
+import { soon } from '../readings/cached.ts';
+import type { Sources } from '../sources.ts';
+import { troubleCause } from '../texts/health-texts.ts';
+import { type Cause, counted } from './findings.ts';
+
+const SAMPLE_JOBS = 100;
+const SAMPLE_MS = 1_000;
+/** One key floods a queue when it has this part of the jobs that are next. */
+const FLOOD = 0.8;
+/** The figures of a group show nothing of these. */
+const SELF_EXPLAINING: ReadonlySet<Trouble> = new Set(['unknownTag', 'failingWorker', 'postponed']);
+
+/** @returns null if the figures of the group say more */
+export async function queueCause(sources: Sources, queue: QueueRow, controls: GroupControls | null): Promise<Cause | null> {
+  const { group, trouble, dependent, retrying, workers } = queue;
+  if (trouble === null) {
+    const text = `${counted(dependent, 'job')} ${dependent === 1 ? 'waits' : 'wait'} for other jobs.`;
+    return 2 * dependent > queue.waiting && retrying === 0 && workers > 0 ? { text, kind: 'unrelated' } : null;
+  }
+  if (SELF_EXPLAINING.has(trouble.kind)) return { text: troubleCause(trouble), kind: 'measured' };
+  const isFair = controls?.limits.some(({ topic, fair }) => topic === trouble.topic && fair) === true;
+  return trouble.kind === 'behind' && !isFair
+    ? soon(sources.cluster.clock, floodCause(sources, group, trouble.topic), SAMPLE_MS, null)
+    : null;
+}
+
+async function floodCause(sources: Sources, group: string, topic: string): Promise<Cause | null> {
+  const { cluster, viewer } = sources;
+  const { jobs } = await new JobLists(cluster, ANSWER_MS).list(group, topic, { state: 'waiting', limit: SAMPLE_JOBS });
+  const byKey = Map.groupBy(jobs, ({ orderingKey }) => orderingKey);
+  const [key, own = []] = [...byKey].find(([, { length }]) => length >= FLOOD * SAMPLE_JOBS) ?? [];
+  if (key === undefined) return null;
+  // Keys may contain personal data.
+  const name = viewer.isReadOnly ? 'One key' : `The key ${JSON.stringify(key)}`;
+  const text = `${name} floods the queue: it has ${own.length} of the next ${jobs.length} jobs. The queue is not fair, so other keys wait behind it.`;
+  return { text, kind: 'measured', remedy: { act: 'fair', topic } };
+}

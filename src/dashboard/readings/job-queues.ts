@@ -1,0 +1,81 @@
+import { askAll, type FailedGroup, type GroupPort } from '../../client/admin/every-group.ts';
+import { HEALTH_STEP_MS, type QueueHealth, TROUBLES, type Trouble } from '../../protocol/operations/job-health.ts';
+import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
+import type { QueueRow } from '../api/queues.ts';
+import { ANSWER_MS } from '../cluster.ts';
+
+const STEPS_PER_MINUTE = 60_000 / HEALTH_STEP_MS;
+
+export interface JobQueues {
+  /** By group, in the order of their names. */
+  readonly queues: ReadonlyMap<string, QueueRow>;
+  readonly failed: readonly FailedGroup[];
+}
+
+type Part = QueueHealth & { readonly brokerName: string };
+
+/** The job queues of all broker groups. One that is in trouble anywhere is in trouble. */
+export async function readJobQueues(cluster: GroupPort, wanted: Omit<RequestBody<'jobQueueHealth'>, 'from'>): Promise<JobQueues> {
+  const { answers, failed } = await askAll(await cluster.brokerNames(), async (brokerName) => {
+    const parts: Part[] = [];
+    for (let from: string | undefined = ''; from !== undefined; ) {
+      const { queues, next }: ResponseBody<'jobQueueHealth'> = (
+        await cluster.askLeader(brokerName, Op.jobQueueHealth, { ...wanted, from }, ANSWER_MS)
+      ).body;
+      for (const queue of queues) parts.push({ ...queue, brokerName });
+      from = next;
+    }
+    return parts;
+  });
+  const parts = answers.flatMap(({ body }) => body).sort((a, b) => (a.group < b.group ? -1 : 1));
+  const hasOlder = failed.some(isOlder);
+  const rows = [...Map.groupBy(parts, ({ group }) => group)].map(([group, own]) => [group, rowOf(group, own, hasOlder)] as const);
+  return { queues: new Map(rows), failed };
+}
+
+/** Its release judges no job queues. */
+export const isOlder = ({ error }: FailedGroup): boolean => error.code === 'UNKNOWN_OPERATION';
+
+export const rankOf = (kind: Trouble): number => TROUBLES.indexOf(kind);
+
+const sumOf = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0);
+
+function rowOf(group: string, parts: readonly Part[], hasOlder: boolean): QueueRow {
+  const total = (count: 'waiting' | 'dependent' | 'inProgress' | 'retrying' | 'delayed'): number =>
+    sumOf(parts.map((part) => part[count] ?? 0));
+  const troubles = parts.flatMap(({ trouble, topic }) => (trouble === undefined ? [] : [{ ...trouble, topic }]));
+  const [worst] = troubles.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
+  const heldBy = parts.find((part) => part.heldBy !== undefined)?.heldBy ?? null;
+  const [finished, failed] = [addSteps(parts.map((part) => part.finished)), addSteps(parts.map((part) => part.failed))];
+  return {
+    group,
+    topics: [...new Set(parts.map(({ topic }) => topic))],
+    trouble: worst === undefined ? null : { ...worst, forMs: Math.max(...troubles.map(({ forMs }) => forMs)) },
+    isJudged: worst !== undefined || (!hasOlder && parts.every(({ isJudged }) => isJudged)),
+    heldBy,
+    rank: worst === undefined ? TROUBLES.length + Number(heldBy !== 'pause') : rankOf(worst.kind),
+    waiting: total('waiting'),
+    dependent: total('dependent'),
+    inProgress: total('inProgress'),
+    retrying: total('retrying'),
+    delayed: parts.some(({ delayed }) => delayed === undefined) ? null : total('delayed'),
+    deadLetters: sumOf([...new Map(parts.map(({ brokerName, deadLetters }) => [brokerName, deadLetters])).values()]),
+    // A worker is connected to each broker group of its queue.
+    workers: Math.max(...parts.map(({ workers }) => workers)),
+    finishedPerMin: perMinute(finished),
+    failedPerMin: perMinute(failed),
+    finished,
+    failed,
+  };
+}
+
+/** Adds the latest steps, as far back as all lists reach. */
+function addSteps(lists: readonly (readonly number[])[]): number[] {
+  const length = Math.min(...lists.map((list) => list.length));
+  return Array.from({ length }, (_, at) => sumOf(lists.map((list) => list.at(at - length) as number)));
+}
+
+function perMinute(steps: readonly number[]): number | null {
+  const latest = steps.slice(-STEPS_PER_MINUTE);
+  return latest.length === 0 ? null : (sumOf(latest) * STEPS_PER_MINUTE) / latest.length;
+}

@@ -1,0 +1,36 @@
+/** The thread that serves jobs over HTTP, as a client of the cluster. */
+import { pbkdf2Sync } from 'node:crypto';
+import { workerData } from 'node:worker_threads';
+import { VERSION } from '../../base/version.ts';
+import { LedgerClient } from '../../client/ledger-client.ts';
+import type { Origin } from '../../client/login.ts';
+import type { DeriveKey } from '../../io/io.ts';
+import { originProof } from '../../protocol/access/origin-proof.ts';
+import { ownBrokers } from '../requests/own-brokers.ts';
+import { ThreadSide } from '../requests/thread-side.ts';
+import { HttpClients, type HttpLogin } from './clients.ts';
+import type { HttpJobsData, JobHead, UncheckedLogin } from './request.ts';
+import { JobService } from './service.ts';
+
+const AGENT = `ledgermq-http/${VERSION}`;
+const KEY_BYTES = 32;
+
+const settings = workerData as HttpJobsData;
+const { io, ...brokers } = ownBrokers(settings);
+/** In this thread: the pool of Node.js also writes the broker's log, which guessed passwords must not delay. */
+const deriveKey: DeriveKey = (password, salt, iterations) => Promise.resolve(pbkdf2Sync(password, salt, iterations, KEY_BYTES, 'sha256'));
+const options = { ...brokers, io: { ...io, deriveKey }, logger: false, openTelemetry: false } as const;
+
+/** Quotas name a client by its id. */
+function connect(login: HttpLogin | null): LedgerClient {
+  if (login === null) return new LedgerClient({ ...options, clientId: 'http' }, AGENT, undefined);
+  const { user, password, address } = login;
+  const { originKey } = settings;
+  const origin: Origin | undefined = originKey === null ? undefined : (data) => ({ address, proof: originProof(originKey, address, data) });
+  return new LedgerClient({ ...options, clientId: `http-${user}`, credentials: { user, password } }, AGENT, origin);
+}
+
+const broker = new ThreadSide<JobHead, UncheckedLogin>();
+const clients = new HttpClients(settings, io.clock, connect, (login) => broker.notify(login));
+const service = new JobService(settings, clients, io.clock);
+broker.serve((request, wait) => service.answer(request, wait));

@@ -1,0 +1,181 @@
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { hostOf } from '../../../base/host-port.ts';
+import type { BrokerConfig } from '../../../config.ts';
+import { TrustedProxies } from '../../../dashboard/http/proxies.ts';
+import { BrowserGuard } from '../../../gateway/browser-guard.ts';
+import { HttpRefusal, outcomeUnknown, problem } from '../../../gateway/http-jobs/answers.ts';
+import { HostShares } from '../../../gateway/http-jobs/host-shares.ts';
+import {
+  type HttpJobsData,
+  JOB_HEADERS,
+  type JobHead,
+  type JobRoute,
+  routeOf,
+  type UncheckedLogin,
+} from '../../../gateway/http-jobs/request.ts';
+import type { HttpAnswer } from '../../../gateway/requests/messages.ts';
+import { RequestThread } from '../../../gateway/requests/request-thread.ts';
+import { enlargeYoungGeneration } from '../../../gateway/young-generation.ts';
+import type { Clock } from '../../../io/clock.ts';
+import type { Io } from '../../../io/io.ts';
+import type { HttpRoutes } from '../../../io/node/http-routes.ts';
+import { programFile } from '../../../io/node/programs.ts';
+import { remoteAddressOf } from '../../../io/node/sockets.ts';
+import { within } from '../../../io/waits.ts';
+import type { ReportEvent } from '../../../metrics/events.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import { descriptorShares } from '../../descriptors.ts';
+import { ownCluster } from '../own-cluster.ts';
+import { tooLarge, Upload } from './upload.ts';
+
+const ROOT = '/v1/queues/';
+const WORKER = programFile('httpJobs');
+/** Half of them may wait for a result, and as many connections stay open between requests. */
+const MAX_REQUESTS = 2_000;
+const MAX_BYTES_IN_FLIGHT = 64 * 1024 * 1024;
+const MAX_LOGINS = 256;
+/** A login has a connection to each replica that it uses. */
+const DESCRIPTORS_OF_LOGIN = 16;
+
+/** The routes for jobs on the client port. This thread only bounds the requests, and passes their bytes to another one. */
+export class HttpJobs {
+  readonly #config: BrokerConfig;
+  readonly #clock: Clock;
+  readonly #event: ReportEvent;
+  readonly #thread: RequestThread<JobHead, UncheckedLogin>;
+  readonly #proxies: TrustedProxies;
+  readonly #guard: BrowserGuard;
+  readonly #requests: HostShares;
+  readonly #inFlight: HostShares = new HostShares(MAX_BYTES_IN_FLIGHT);
+  readonly #keptOpen = new Set<Socket>();
+  /** Set from the beginning of drain() on. */
+  #drained: PromiseWithResolvers<void> | null = null;
+
+  /** @param originKey see HttpJobsData */
+  constructor(config: BrokerConfig, { clock, descriptorLimit }: Io, originKey: string | null, event: ReportEvent) {
+    const { clientConnections, rocketmqConnections: spare } = descriptorShares(descriptorLimit, config.maxConnections);
+    // Most connections stay for WebSocket clients, of which the thread is one.
+    const maxRequests = Math.min(MAX_REQUESTS, Math.ceil(clientConnections / 4));
+    const data: HttpJobsData = {
+      ...ownCluster(config),
+      access: config.clientAccess,
+      originKey,
+      maxBodyBytes: config.maxMessageBytes,
+      maxLogins: Math.min(MAX_LOGINS, Math.ceil(spare / DESCRIPTORS_OF_LOGIN)),
+      maxWaiting: Math.ceil(maxRequests / 2),
+    };
+    this.#config = config;
+    this.#clock = clock;
+    this.#event = event;
+    this.#requests = new HostShares(maxRequests);
+    this.#proxies = new TrustedProxies(config.trustedProxies === '' ? [] : config.trustedProxies.split(','));
+    this.#guard = new BrowserGuard([config.advertisedHost, ...config.adminHosts.split(',')]);
+    this.#thread = new RequestThread({
+      name: 'http-jobs',
+      program: WORKER,
+      data: () => {
+        enlargeYoungGeneration();
+        return data;
+      },
+      clock,
+      onNotice: (login) => event('login failed', { ...login }),
+      onEnded: (error) => event('http jobs ended', { error }),
+      unanswered: ({ method }) =>
+        problem(
+          method === 'POST'
+            ? outcomeUnknown('its thread has ended')
+            : new LedgerError('NOT_READY', 'the thread for HTTP requests has ended, and starts again; try again'),
+        ),
+    });
+  }
+
+  readonly routes: HttpRoutes = (request, response) => {
+    const { url = '/' } = request;
+    if (!url.includes(ROOT)) return false;
+    const route = routeOf(url);
+    // A script would take the 200 for a balancer's check for a success.
+    if (route === null)
+      this.#send(response, problem(new HttpRefusal(404, 'BAD_REQUEST', `the paths are ${ROOT}QUEUE/jobs and ${ROOT}QUEUE/jobs/MSGID`)));
+    else void this.#serve(request, response, route);
+    return true;
+  };
+
+  /** Refuses further requests, ends the waits, and waits for the other answers. */
+  async drain(): Promise<void> {
+    this.#drained ??= Promise.withResolvers();
+    this.#thread.drain();
+    if (this.#requests.total > 0) await within(this.#clock, this.#config.drainTimeoutMs, this.#drained.promise);
+  }
+
+  close(): Promise<void> {
+    this.#drained ??= Promise.withResolvers();
+    return this.#thread.close();
+  }
+
+  async #serve(request: IncomingMessage, response: ServerResponse, route: JobRoute): Promise<void> {
+    const head = this.#headOf(request, route);
+    const host = hostOf(head.address);
+    const refusal = this.#refusal(request);
+    if (refusal !== null || !this.#requests.take(host)) {
+      const error =
+        refusal ?? new LedgerError('TOO_MANY', `too many HTTP requests are open, of which a broker allows ${this.#requests.capacity}`);
+      if (error.code !== 'NOT_READY') this.#event('client refused', { code: error.code, address: host, detail: error.detail });
+      this.#send(response, problem(error));
+      return;
+    }
+    const upload = new Upload(request, this.#inFlight, host);
+    const answer = await this.#thread.answer({ ...head, body: (maxBytes) => upload.read(maxBytes) }, response);
+    upload.release();
+    this.#send(response, upload.refusal === null ? answer : problem(upload.refusal));
+    this.#requests.give(host);
+    if (this.#requests.total === 0) this.#drained?.resolve();
+  }
+
+  #headOf({ method = 'GET', headers, socket }: IncomingMessage, route: JobRoute): JobHead {
+    const peer = { address: remoteAddressOf(socket), isEncrypted: 'encrypted' in socket };
+    const passed = Object.fromEntries(JOB_HEADERS.filter((name) => name in headers).map((name) => [name, String(headers[name])]));
+    return { ...route, method, headers: passed, ...(this.#config.trustedProxies === '' ? peer : this.#proxies.browserOf(peer, headers)) };
+  }
+
+  #refusal({ method, headers }: IncomingMessage): LedgerError | null {
+    const { httpJobs, maxMessageBytes } = this.#config;
+    if (httpJobs === 'off') return new LedgerError('NO_PERMISSION', 'this broker takes no jobs over HTTP (setting httpJobs)');
+    if (this.#drained !== null) return new LedgerError('NOT_READY', 'the broker is stopping');
+    const remedy = this.#remedyForPage(method, headers);
+    if (remedy !== null) return new LedgerError('NO_PERMISSION', `LedgerMQ takes no requests from web pages: ${remedy}`);
+    if ((headers['content-encoding'] ?? 'identity').toLowerCase() !== 'identity')
+      return new HttpRefusal(415, 'BAD_REQUEST', 'send the body without Content-Encoding; large jobs are compressed when they are stored');
+    return Number(headers['content-length']) > maxMessageBytes ? tooLarge(maxMessageBytes) : null;
+  }
+
+  /**
+   * Browsers name the page in each request that changes something. A page whose name was pointed at this machine (DNS rebinding) can read
+   * without that, unless it needs a password. Only then does the user agent count, which programs such as PowerShell share with browsers.
+   * @returns null if the request is from no page
+   */
+  #remedyForPage(method: string | undefined, headers: IncomingHttpHeaders): string | null {
+    if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return 'call it from your server';
+    return (method === 'GET' || method === 'HEAD') && this.#config.clientAccess !== 'enforce' ? this.#guard.refusal(headers) : null;
+  }
+
+  /** Only a client that was served keeps its connection. */
+  #send(response: ServerResponse, { status, headers, body }: HttpAnswer): void {
+    const { req: request } = response;
+    const { socket } = request;
+    const hasRoom = this.#keptOpen.has(socket) || this.#keptOpen.size < this.#requests.capacity / 2;
+    if (status >= 400 || !hasRoom || this.#drained !== null || socket.destroyed) response.setHeader('connection', 'close');
+    else if (!this.#keptOpen.has(socket)) {
+      this.#keptOpen.add(socket);
+      socket.once('close', () => this.#keptOpen.delete(socket));
+    }
+    const bytes = body as Uint8Array;
+    response.writeHead(status, bytes.length === 0 ? headers : { ...headers, 'content-length': bytes.length });
+    if (request.complete) response.end(bytes);
+    else {
+      // Closing during an upload resets the connection, and many clients would then miss the answer.
+      response.write(bytes);
+      request.resume().once('end', () => response.end());
+    }
+  }
+}

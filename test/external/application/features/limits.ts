@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { mostAtOnce, runsOf } from '../account.ts';
+import type { Feature } from '../feature.ts';
+import { INVOICE_LIMIT } from '../queues.ts';
+
+const JOBS = 90;
+/** A rate allows a burst of 100 ms, or of one job, in each broker group. */
+const BURST_JOBS = 6;
+
+export const limits: Feature<{ readonly workMs: number }> = {
+  name: 'limit',
+  promise: "all workers together keep the queue's rate and concurrency, also when an operator changes the rate or makes it fair",
+  queues: ['invoices'],
+  pauseMs: 1_000,
+  async round(stage) {
+    const messages = INVOICE_LIMIT.messages / 2;
+    await stage.operate((queue) => queue.limit({ ...INVOICE_LIMIT, messages }));
+    // It must change nothing else, and outlast the next limit.
+    await stage.operate((queue) => queue.fair());
+    const quick = await stage.addMany(JOBS, { workMs: 0 });
+    await stage.untilRun('finished', ...quick);
+    // A busy worker begins its jobs late and close together. So the rate is judged from before the jobs were added, never between two.
+    for (const [before, { beganMs }] of runsOf(quick).entries()) {
+      const allowed = BURST_JOBS + ((beganMs - (quick[0]?.addedMs as number)) * messages) / INVOICE_LIMIT.perMs;
+      assert.ok(before <= allowed, `${before} jobs had begun when the rate allowed ${allowed}`);
+    }
+
+    await stage.operate((queue) => queue.limit(INVOICE_LIMIT));
+    const { groups } = await stage.application.calmly(() => stage.application.operator.admin().groupControls(stage.queue.name));
+    assert.equal(groups[0]?.limits[0]?.fair, true);
+    await stage.untilRun('finished', ...(await stage.addMany(30, { workMs: 600 })));
+  },
+  handle: ({ data }) => sleep(data.workMs),
+  audit: (jobs) => assert.equal(mostAtOnce(jobs), INVOICE_LIMIT.concurrency),
+};

@@ -1,0 +1,110 @@
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { vi } from 'vitest';
+import { LOCAL_HOST, LocalCluster } from '../../../src/cli/local/local-cluster.ts';
+import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
+import { authority } from '../../tools/support/certificates.ts';
+import { NginxProcess, siteIn } from '../../tools/support/nginx.ts';
+import { cli, type Ran } from '../../unit/cli/run.ts';
+import { DEFINITIONS, USERS } from './definitions.ts';
+import { BROKER_GROUPS } from './queues.ts';
+import { Site } from './site.ts';
+import { PATIENCE_MS } from './stage.ts';
+
+const MANUAL = join(import.meta.dirname, '../../../docs/operations/servers.md');
+
+/** Three broker groups of three replicas, with TLS and logins, behind the nginx of the manual. */
+export class Production implements AsyncDisposable {
+  readonly cluster: LocalCluster;
+  readonly site: Site;
+  readonly #nginx: NginxProcess;
+
+  private constructor(cluster: LocalCluster, nginx: NginxProcess, site: Site) {
+    this.cluster = cluster;
+    this.#nginx = nginx;
+    this.site = site;
+  }
+
+  /** @param onCrash called for a broker that ends without an incident */
+  static async start(directory: string, onCrash: (text: string) => void): Promise<Production> {
+    writeFiles(directory);
+    const cluster = await LocalCluster.start({
+      dir: join(directory, 'brokers'),
+      groups: BROKER_GROUPS.length,
+      readyTimeoutMs: PATIENCE_MS,
+      settings: { trustedProxies: LOCAL_HOST, rocketmqClients: 'off', dashboard: 'off' },
+      onEvent: (event) => {
+        if (event.event === 'exited' && !event.expected) onCrash(`a broker has ended by itself: ${JSON.stringify(event)}`);
+      },
+    });
+    try {
+      const port = await freeBasePort(LOCAL_HOST, 1);
+      const nginx = await NginxProcess.start(port, () => nginxSite(directory, cluster, port));
+      return new Production(cluster, nginx, new Site(directory, `wss://${LOCAL_HOST}:${port}/ledgermq`));
+    } catch (error) {
+      await cluster.kill();
+      throw error;
+    }
+  }
+
+  /** Runs `ledgermq definitions apply`. */
+  applyDefinitions(): Promise<Ran> {
+    return this.cli('definitions', 'apply', this.site.path('definitions.json'));
+  }
+
+  /** Runs a command as the administrator. */
+  cli(...args: string[]): Promise<Ran> {
+    const { site } = this;
+    return cli(args, {
+      LEDGERMQ_ENDPOINT: site.endpoint,
+      LEDGERMQ_RELAY: 'always',
+      LEDGERMQ_CA_FILE: site.path('ca.crt'),
+      LEDGERMQ_USER: 'admin',
+      LEDGERMQ_PASSWORD_FILE: site.path('admin.password'),
+    });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#nginx.stop();
+    await this.cluster.kill();
+    vi.unstubAllEnvs();
+  }
+}
+
+/** Writes secrets and definitions, and puts the settings of docs/operations/security.md into the environment that brokers inherit. */
+function writeFiles(directory: string): void {
+  const file = (name: string, text: string): string => {
+    writeFileSync(join(directory, name), text, { mode: 0o600 });
+    return join(directory, name);
+  };
+  const ca = authority();
+  const { cert, key } = ca.issue({ names: [LOCAL_HOST] });
+  const password = (): string => randomBytes(16).toString('hex');
+  for (const user of USERS) file(`${user}.password`, password());
+  file('definitions.json', JSON.stringify(DEFINITIONS));
+  mkdirSync(join(directory, 'flags'));
+  const settings = {
+    LEDGERMQ_TLS_CERT_FILE: file('tls.crt', cert),
+    LEDGERMQ_TLS_KEY_FILE: file('tls.key', key),
+    LEDGERMQ_CA_FILE: file('ca.crt', ca.cert),
+    LEDGERMQ_ADMIN_PASSWORD_FILE: file('admin.password', password()),
+    LEDGERMQ_CLIENT_TLS: 'required',
+    LEDGERMQ_PEER_TLS: 'required',
+    LEDGERMQ_ADMIN_TLS: 'required',
+    LEDGERMQ_CLIENT_ACCESS: 'enforce',
+  };
+  for (const [name, value] of Object.entries(settings)) vi.stubEnv(name, value);
+}
+
+/** nginx leads to one replica of each broker group, so an incident also takes away brokers that relay connections to other groups. */
+function nginxSite(directory: string, cluster: LocalCluster, port: number): string {
+  const hosts = BROKER_GROUPS.map((brokerName, at) => new URL(cluster.replica(at + 1, brokerName).endpoint).host);
+  return siteIn(readFileSync(MANUAL, 'utf8'), {
+    ...Object.fromEntries(hosts.map((host, at) => [`10.0.0.${at + 1}:7460`, host])),
+    'listen 443': `listen ${LOCAL_HOST}:${port}`,
+    'proxy_pass http:': 'proxy_pass https:',
+    '/etc/nginx/ledgermq.crt': join(directory, 'tls.crt'),
+    '/etc/nginx/ledgermq.key': join(directory, 'tls.key'),
+  });
+}

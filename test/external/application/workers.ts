@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict';
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { QUEUES, type Queue } from './queues.ts';
+import type { Site } from './site.ts';
+import { PATIENCE_MS } from './stage.ts';
+
+const USUAL = QUEUES.filter(({ hasLongJobs }) => !hasLongJobs);
+const LONG = QUEUES.filter(({ hasLongJobs }) => hasLongJobs);
+
+/** The worker processes: two that are deployed again and again, and one for long jobs. */
+export class Workers implements Disposable {
+  readonly #site: Site;
+  readonly #onCrash: (text: string) => void;
+  readonly #running = new Set<ChildProcess>();
+  readonly #usual: ChildProcess[] = [];
+
+  constructor(site: Site, onCrash: (text: string) => void) {
+    this.#site = site;
+    this.#onCrash = onCrash;
+  }
+
+  async start(): Promise<void> {
+    const [, ...usual] = await Promise.all([LONG, USUAL, USUAL].map((queues) => this.#start(queues)));
+    this.#usual.push(...usual);
+  }
+
+  /** Starts a process, and then stops the oldest, as a rolling deployment does. */
+  async deploy(): Promise<void> {
+    this.#usual.push(await this.#start(USUAL));
+    await this.#stop(this.#usual.shift() as ChildProcess);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#running].map((worker) => this.#stop(worker)));
+  }
+
+  [Symbol.dispose](): void {
+    for (const worker of this.#running) worker.kill('SIGKILL');
+  }
+
+  async #start(queues: readonly Queue[]): Promise<ChildProcess> {
+    const args = [this.#site.directory, this.#site.endpoint, ...queues.map(({ name }) => name)];
+    const worker = fork(join(import.meta.dirname, 'worker.ts'), args, { execArgv: [] });
+    this.#running.add(worker);
+    const ended = once(worker, 'exit').then(([code, signal]) => {
+      this.#running.delete(worker);
+      if (!worker.killed) this.#onCrash(`worker ${worker.pid} has ended by itself, with ${code ?? signal}`);
+    });
+    await Promise.race([once(worker, 'message', { signal: AbortSignal.timeout(PATIENCE_MS) }), ended]);
+    assert.ok(this.#running.has(worker), 'a worker did not start');
+    return worker;
+  }
+
+  async #stop(worker: ChildProcess): Promise<void> {
+    worker.kill('SIGTERM');
+    assert.deepEqual(await once(worker, 'exit', { signal: AbortSignal.timeout(PATIENCE_MS) }), [0, null], 'the end of a worker');
+  }
+}

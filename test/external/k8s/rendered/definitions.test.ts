@@ -1,0 +1,76 @@
+import { spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { tempDisk } from '../../../tools/support/temp-disk.ts';
+import type { Container, KubeObject, PodSpec } from '../objects.ts';
+import { chartObjects } from '../tools.ts';
+
+type Job = KubeObject & { readonly spec: { readonly template: { readonly spec: PodSpec } } };
+
+const SECURE = '--set secrets.create=false,security.enabled=true';
+const MAILS = { topics: [{ name: 'mails' }] };
+
+async function jobOf(definitions: object, flags = ''): Promise<Job> {
+  const objects = await chartObjects(`${SECURE} --set-json definitions=${JSON.stringify(definitions)} ${flags}`);
+  return objects.find(({ kind }) => kind === 'Job') as Job;
+}
+
+const containerOf = (job: Job): Container => job.spec.template.spec.containers[0] as Container;
+
+test('an ordinary Job applies the definitions, as they are written', async () => {
+  const definitions = { jobQueues: [{ topic: 'mails' }], schedules: [{ name: 'n', message: { body: "it's_$(HOME)" } }] };
+  const job = await jobOf(definitions);
+  expect(job.metadata).not.toHaveProperty(['annotations', 'helm.sh/hook']);
+  // The next upgrade would create a deleted Job again.
+  expect(job.spec).not.toHaveProperty('ttlSecondsAfterFinished');
+  expect(JSON.parse(containerOf(job).args?.at(-1)?.replaceAll('$$', '$') ?? '')).toEqual(definitions);
+  expect(containerOf(job).env).toContainEqual({ name: 'LEDGERMQ_USER', value: 'admin' });
+  expect(await jobOf({})).toBeUndefined();
+});
+
+test('the Job gets another name exactly when its pod changes, which Kubernetes would refuse', async () => {
+  const [first, setting, ...others] = await Promise.all([
+    jobOf(MAILS),
+    jobOf(MAILS, '--set settings.retentionHours=24'),
+    jobOf({ topics: [{ name: 'texts' }] }),
+    jobOf(MAILS, '--set image.tag=next'),
+    jobOf(MAILS, '--set groups={a,b}'),
+  ]);
+  expect(setting).toEqual(first);
+  expect(new Set([first, ...others].map(({ metadata }) => metadata.name)).size).toBe(4);
+});
+
+test("of the brokers' additions, the Job gets only those with passwords", async () => {
+  const extra = {
+    envFrom: [{ secretRef: { name: 'variables' } }],
+    volumes: ['passwords', 'pass'].map((name) => ({ name, secret: { secretName: name } })),
+    volumeMounts: ['passwords', 'pass'].map((name) => ({ name, mountPath: `/${name}` })),
+  };
+  const additions = async (password: object): Promise<unknown> => {
+    const users = ['shop', 'billing'].map((name) => ({ name, ...password }));
+    const job = await jobOf({ users }, `--set-json extra=${JSON.stringify(extra)}`);
+    return [containerOf(job).envFrom, job.spec.template.spec.volumes?.slice(2), containerOf(job).volumeMounts?.slice(2)];
+  };
+  expect(await additions({})).toEqual([undefined, [], []]);
+  expect(await additions({ passwordVariable: 'SHOP' })).toEqual([extra.envFrom, [], []]);
+  expect(await additions({ passwordFile: '/passwords/shop' })).toEqual([undefined, [extra.volumes[0]], [extra.volumeMounts[0]]]);
+});
+
+test.each([
+  [3, 'no broker answers', 2],
+  [4, 'did not finish in time', 2],
+  [1, 'FEATURE_LEVEL: finish the upgrade', 2],
+  [1, 'TOO_MANY: 10000 topics', 1],
+  [2, 'nothing was changed', 1],
+])('after exit code %i with "%s", the Job has made %i attempts', async (code, text, attempts) => {
+  const { directory } = tempDisk();
+  // The first attempt fails, and the second succeeds.
+  const program = `[ "$1" = raft ] && exit; echo >>attempts; [ -e failed ] && exit; touch failed; echo '${text}' >&2; exit ${code}`;
+  for (const [name, script] of Object.entries({ ledgermq: program, sleep: '' }))
+    writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
+  const env = { PATH: `${directory}:${process.env['PATH']}` };
+  const { status, stdout } = spawnSync('sh', ['-c', ...(containerOf(await jobOf(MAILS)).args ?? [])], { cwd: directory, env });
+  expect(String(stdout)).toContain(text);
+  expect([status, readFileSync(join(directory, 'attempts')).length]).toEqual([attempts === 1 ? code : 0, attempts]);
+});

@@ -1,0 +1,53 @@
+import { readFileSync } from 'node:fs';
+import { type IncomingHttpHeaders, request } from 'node:http';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { expect, onTestFinished } from 'vitest';
+import { parse } from 'yaml';
+import { z } from 'zod';
+
+export const API = parse(readFileSync(join(import.meta.dirname, '../../../../docs/reference/openapi.yaml'), 'utf8'));
+
+export const resolved = (node: { $ref?: string }) =>
+  node.$ref === undefined ? node : node.$ref.split('/').reduce((at, name) => (name === '#' ? at : at[name]), API);
+
+interface Options {
+  readonly body?: string | Uint8Array;
+  readonly headers?: Record<string, string>;
+  readonly auth?: string;
+}
+
+/** Makes a request, and checks its answer against the OpenAPI file. @param line such as `POST mails/jobs?tag=a` */
+export async function call(port: number, line: string, { body, headers = {}, auth }: Options = {}) {
+  const [method = '', path] = line.split(' ');
+  const answer = await new Promise<{ status: number; headers: IncomingHttpHeaders; text: string }>((resolve, reject) => {
+    const options = { host: '127.0.0.1', port, method, path: `/v1/queues/${path}`, headers, auth, agent: false };
+    request(options, async (response) => {
+      const text = Buffer.concat(await response.toArray()).toString();
+      resolve({ status: response.statusCode as number, headers: response.headers, text });
+    })
+      .on('error', reject)
+      .end(body ?? (method === 'POST' ? '{}' : undefined));
+  });
+  const json = answer.text === '' ? undefined : JSON.parse(answer.text);
+  const operation = API.paths[`/v1/queues/{queue}/jobs${method === 'POST' ? '' : '/{msgId}'}`][method.toLowerCase()];
+  const described = resolved(operation.responses[answer.status < 400 ? answer.status : 'default']);
+  for (const name of Object.keys(described.headers ?? {})) expect(answer.headers).toHaveProperty(name.toLowerCase());
+  if (json === undefined) expect(described.content).toBeUndefined();
+  else {
+    const schema = resolved(described.content[answer.headers['content-type'] as string].schema);
+    z.fromJSONSchema({ ...schema, additionalProperties: false }).parse(json);
+  }
+  expect(answer.headers['x-content-type-options']).toBe('nosniff');
+  expect(Object.keys(answer.headers).filter((name) => name.startsWith('access-control'))).toEqual([]);
+  return { ...answer, json };
+}
+
+/** Sends the head of a POST, and leaves its body to the test. */
+export function beginUpload(port: number, path: string, ...headers: string[]) {
+  const socket = connect(port, '127.0.0.1').on('error', () => {});
+  onTestFinished(() => void socket.destroy());
+  socket.write([`POST /v1/queues/${path} HTTP/1.1`, 'host: localhost', ...headers, '', ''].join('\r\n'));
+  const answer = new Promise<string>((resolve) => socket.once('data', (chunk) => resolve(String(chunk))));
+  return { socket, answer };
+}

@@ -1,0 +1,94 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { LedgerClient } from '../../../../src/index.ts';
+import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { call } from './http.ts';
+
+const credentials = { user: 'admin', password: 'password of the admin' };
+const MAY_SEND = { resource: 'Topic:mails', actions: ['Pub'] };
+
+let broker: OneBroker;
+let admin: LedgerClient;
+
+const add = (auth: string | undefined, headers = {}) => call(broker.port, 'POST mails/jobs', { headers, ...(auth && { auth }) });
+const from = (address: string, scheme = 'https') => ({ 'x-forwarded-for': address, 'x-forwarded-proto': scheme });
+const eventsOf = (name: string, user: string) => broker.events.filter(([found, fields]) => found === name && fields['user'] === user);
+const createUser = (name: string, sources?: string[]) =>
+  admin
+    .admin()
+    .users()
+    .create(name, { password: 'pass: word', permissions: [{ ...MAY_SEND, ...(sources && { sources }) }] });
+
+beforeAll(async () => {
+  broker = await OneBroker.start((directory) => {
+    writeFileSync(join(directory, 'password'), credentials.password);
+    return { clientAccess: 'enforce', adminPasswordFile: join(directory, 'password'), trustedProxies: '127.0.0.1' };
+  });
+  admin = new LedgerClient({ endpoints: broker.endpoint, credentials, logger: false });
+  await admin.admin().createTopic('mails', { queues: 1 });
+  await admin.jobs('mails').register();
+}, 60_000);
+
+afterAll(async () => {
+  await admin.close();
+  await broker[Symbol.asyncDispose]();
+});
+
+test('a request without a login is asked for one', async () => {
+  for (const headers of [{}, { authorization: 'Bearer token' }])
+    expect(await add(undefined, headers)).toMatchObject({ status: 401, headers: { 'www-authenticate': expect.stringMatching(/^Basic /) } });
+}, 60_000);
+
+test('a user who may only send logs in once, adds jobs, and nothing else', async () => {
+  await createUser('shop');
+  const { json, status } = await add('shop:pass: word');
+  expect(status).toBe(201);
+  const logins = eventsOf('login', 'shop').length;
+  for (const line of [`GET mails/jobs/${json.msgId}`, `DELETE mails/jobs/${json.msgId}`])
+    expect(await call(broker.port, line, { auth: 'shop:pass: word' })).toMatchObject({ status: 403, json: { code: 'NO_PERMISSION' } });
+  expect(eventsOf('login', 'shop')).toHaveLength(logins);
+
+  const waited = await add('shop:pass: word', { prefer: 'wait=60' });
+  expect(waited).toMatchObject({ status: 202, json: { waitError: { code: 'NO_PERMISSION' } } });
+  expect(await admin.jobs('mails').state(waited.json.msgId)).toMatchObject({ state: 'waiting' });
+}, 60_000);
+
+test('permissions and the log see the address of the client, whose password needs TLS', async () => {
+  await createUser('office', ['10.0.0.0/8']);
+  await createUser('local', ['127.0.0.1']);
+  expect(await add('office:pass: word', from('10.1.2.3'))).toMatchObject({ status: 201 });
+  expect(await add('office:pass: word', from('203.0.113.7'))).toMatchObject({ status: 403 });
+  expect(await add('local:pass: word', from('203.0.113.7'))).toMatchObject({ status: 403 });
+  expect(await add('office:pass: word', from('10.1.2.3', 'http'))).toMatchObject({
+    status: 403,
+    json: { detail: expect.stringMatching(/TLS/) },
+  });
+  expect(eventsOf('login', 'office')[0]?.[1]).toMatchObject({ address: '10.1.2.3:0' });
+}, 60_000);
+
+test('wrong logins get one answer and are logged, and few are checked at a time', async () => {
+  await createUser('known');
+  expect(await add('known:pass: word')).toMatchObject({ status: 201 });
+  const guesses = Array.from({ length: 100 }, (_, at) => add(`${at % 2 === 0 ? 'known' : 'nobody'}:guess ${at}`, from('203.0.113.9')));
+  await Promise.race(guesses);
+  expect(await add('known:pass: word', from('10.0.0.1'))).toMatchObject({ status: 201 });
+  const answers = Map.groupBy(await Promise.all(guesses), ({ status }) => status);
+  expect([...answers.keys()].sort()).toEqual([401, 429]);
+  expect(new Set(answers.get(401)?.map(({ text }) => text)).size).toBe(1);
+  expect(broker.events).toContainEqual(['login failed', expect.objectContaining({ address: '203.0.113.9' })]);
+  expect(broker.events).toContainEqual(['login failed', expect.objectContaining({ reason: 'too many logins are being checked' })]);
+}, 120_000);
+
+test('a changed password and a deleted user take effect', async () => {
+  await createUser('leaving');
+  expect(await add('leaving:pass: word')).toMatchObject({ status: 201 });
+  await admin.admin().users().setPassword('leaving', 'another');
+  expect(await add('leaving:another')).toMatchObject({ status: 201 });
+  expect(await add('leaving:pass: word')).toMatchObject({ status: 401 });
+  const { waiting } = await admin.jobs('mails').counts();
+  await admin.admin().users().delete('leaving');
+  // A request that meets the end of its connection cannot know its outcome.
+  await expect.poll(async () => (await add('leaving:another')).status, { timeout: 90_000 }).toBe(401);
+  expect(await admin.jobs('mails').counts()).toMatchObject({ waiting });
+}, 120_000);

@@ -1,0 +1,181 @@
+import { once } from 'node:events';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { QUERIES } from '../../../../src/gateway/http-jobs/request-options.ts';
+import { LedgerClient } from '../../../../src/index.ts';
+import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { API, beginUpload, call, resolved } from './http.ts';
+
+const NO_JOB = '0'.repeat(32);
+const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
+const WAIT = { timeout: 60_000 };
+
+let broker: OneBroker;
+let client: LedgerClient;
+const http = (line: string, options?: Parameters<typeof call>[2]) => call(broker.port, line, options);
+
+// It allows 20 requests, of which 10 may wait.
+beforeAll(async () => {
+  broker = await OneBroker.start(() => ({ autoCreateTopics: 'on', maxConnections: 80 }));
+  client = new LedgerClient({ endpoints: broker.endpoint, logger: false });
+}, 60_000);
+
+afterAll(async () => {
+  await client.close();
+  await broker[Symbol.asyncDispose]();
+});
+
+test('the OpenAPI file has the options of each route', () => {
+  for (const { parameters, ...operations } of Object.values<{ parameters: object[] }>(API.paths))
+    for (const [method, operation] of Object.entries<{ parameters: object[] }>(operations)) {
+      const query = [...parameters, ...operation.parameters].map(resolved).filter((each) => each.in === 'query');
+      expect(new Set(query.map(({ name }) => name))).toEqual(new Set(Object.keys(QUERIES[method.toUpperCase() as 'GET'])));
+    }
+});
+
+test('a job keeps its bytes, options and trace, and Location leads to it behind a prefix', async () => {
+  const body = Uint8Array.from({ length: 300_000 }, (_, at) => at % 251);
+  const url = `http://127.0.0.1:${broker.port}/ledgermq/v1/queues/shop%25mails/jobs?tag=gr%C3%BC%C3%9F&orderingKey=a+b&group=senders`;
+  const answer = await fetch(url, { method: 'POST', body, headers: { traceparent: TRACEPARENT } });
+  const { msgId } = (await answer.json()) as { msgId: string };
+  expect(answer.status).toBe(201);
+
+  const { message } = (await client.jobs('shop%mails', { group: 'senders' }).get(msgId)) ?? {};
+  expect(message).toMatchObject({ tag: 'grüß', orderingKey: 'a b', properties: { traceparent: TRACEPARENT } });
+  expect(Buffer.from(body).equals(message?.body as Uint8Array)).toBe(true);
+  const found = await fetch(new URL(answer.headers.get('location') as string, url));
+  expect(await found.json()).toEqual({ msgId, state: 'waiting' });
+}, 60_000);
+
+test('requests with one key store one job', async () => {
+  const first = await http('POST keyed/jobs?delayMs=5m', { headers: { 'idempotency-key': '"order 7"' } });
+  const again = await http('POST keyed/jobs', { headers: { 'idempotency-key': 'order 7' } });
+  expect(first).toMatchObject({ status: 201, json: { duplicate: false } });
+  expect(again).toMatchObject({ status: 200, json: { duplicate: true, msgId: first.json.msgId } });
+  expect(await client.jobs('keyed').counts()).toMatchObject({ delayed: 1, waiting: 0 });
+});
+
+test('a request waits for the result, or says that the job goes on', async () => {
+  const early = await http('POST sums/jobs', { body: '[1,2]', headers: { prefer: 'wait=0.01' } });
+  expect(early).toMatchObject({ status: 202, json: { state: 'waiting' } });
+  const path = `sums/jobs/${early.json.msgId.toLowerCase()}`;
+  expect(await http(`GET ${path}`, { headers: { prefer: 'wait=0.01' } })).toMatchObject({ status: 202 });
+
+  await using _worker = await client
+    .jobs<number[]>('sums')
+    .work(({ data }) => data.reduce((a, b) => a + b), { maxAttempts: 1, onError() {} });
+  const headers = { prefer: 'respond-async, wait=60' };
+  expect(await http(`GET ${path}`, { headers })).toMatchObject({ status: 200, json: { state: 'finished', result: 3 } });
+  expect((await http(`GET ${path}`)).json).toEqual({ msgId: early.json.msgId, state: 'finished', result: 3 });
+  expect(await http('POST sums/jobs', { body: '[3,4]', headers })).toMatchObject({ status: 200, json: { state: 'finished', result: 7 } });
+  const failed = await http('POST sums/jobs', { body: '[]', headers });
+  expect(failed).toMatchObject({ status: 200, json: { state: 'deadLetter', reason: expect.stringContaining('empty array') } });
+  expect(await http(`GET sums/jobs/${NO_JOB}`, { headers })).toMatchObject({ status: 404 });
+}, 60_000);
+
+test('a job is removed, and a running one only by force', async () => {
+  const [waiting, running] = [(await http('POST old/jobs?delayMs=1h')).json, (await http('POST old/jobs')).json];
+  expect(await http(`DELETE old/jobs/${waiting.msgId}`)).toMatchObject({ status: 204 });
+  const [started, mayEnd] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  await using _worker = await client.jobs('old').work(() => {
+    started.resolve();
+    return mayEnd.promise;
+  });
+  await started.promise;
+  expect(await http(`DELETE old/jobs/${running.msgId}`)).toMatchObject({ status: 409, json: { code: 'JOB_RUNNING' } });
+  expect(await http(`DELETE old/jobs/${running.msgId}?force`)).toMatchObject({ status: 204 });
+  mayEnd.resolve();
+});
+
+test.each<[string, Record<string, string>, number, RegExp]>([
+  ['POST refused/jobs?delayms=5', {}, 400, /did you mean delayMs/],
+  ['POST refused/jobs?delayMs=41d', {}, 400, /at most 3456000000/],
+  ['POST refused/jobs?group=other', {}, 409, /group/],
+  ['POST no%20name/jobs', {}, 400, /name/],
+  ['POST shop%orders/jobs', {}, 400, /%25/],
+  ['GET refused/jobs', {}, 405, /POST …\/jobs adds/],
+  [`GET refused/job/${NO_JOB}`, {}, 404, /the paths are/],
+  ['GET refused/jobs/7', {}, 400, /32 hexadecimal digits/],
+  [`GET refused/jobs/${NO_JOB}`, {}, 404, /has no job/],
+  [`GET missing/jobs/${NO_JOB}`, {}, 404, /missing/],
+  [`DELETE refused/jobs/${NO_JOB}`, {}, 404, /has no job/],
+  ['POST refused/jobs', { 'content-encoding': 'gzip' }, 415, /Content-Encoding/],
+  ['POST refused/jobs', { origin: 'http://localhost' }, 403, /web pages/],
+  [`GET refused/jobs/${NO_JOB}`, { 'sec-fetch-site': 'cross-site' }, 403, /web pages/],
+  [`GET refused/jobs/${NO_JOB}`, { host: 'rebound.example.com', 'user-agent': 'Mozilla/5.0' }, 403, /web pages.*adminHosts/],
+])('%s with %j gets %i', async (line, headers, status, detail) => {
+  await client.jobs('refused').register();
+  expect(await http(line, { headers })).toMatchObject({ status, json: { status, detail: expect.stringMatching(detail) } });
+  expect(await client.jobs('refused').counts()).toMatchObject({ waiting: 0, delayed: 0 });
+});
+
+test.each([
+  ['PowerShell', { host: 'mq.example.com', 'user-agent': 'Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4.0' }],
+  ['Java', { connection: 'Upgrade, HTTP2-Settings', upgrade: 'h2c', 'http2-settings': 'AAEAAEAA' }],
+])('%s adds a job', async (_, headers) => {
+  expect(await http('POST programs/jobs', { headers })).toMatchObject({ status: 201 });
+});
+
+test.each([{}, { 'transfer-encoding': 'chunked' }])('a client that sends too much, with %j, reads why', async (headers) => {
+  const answer = await http('POST large/jobs', { body: new Uint8Array(12 * 1024 * 1024), headers });
+  expect(answer).toMatchObject({ status: 413, json: { code: 'MESSAGE_TOO_LARGE' } });
+});
+
+test('a body beyond the limit is refused before it is sent', async () => {
+  expect(await beginUpload(broker.port, 'large/jobs', 'content-length: 99999999999').answer).toMatch(/ 413 /);
+});
+
+test('broken uploads store nothing, and give their places back', async () => {
+  for (let count = 0; count < 30; count++) {
+    const { socket } = beginUpload(broker.port, 'broken/jobs', count % 2 === 0 ? 'content-length: 100' : 'transfer-encoding: chunked');
+    await once(socket.resume().end('5\r\nhello\r\n'), 'close');
+  }
+  await expect.poll(async () => (await http('POST broken/jobs')).status, WAIT).toBe(201);
+  expect(await client.jobs('broken').counts()).toMatchObject({ waiting: 1 });
+}, 60_000);
+
+test('slow uploads fill only their share, and other clients go on', async () => {
+  const uploads = Array.from({ length: 25 }, () => beginUpload(broker.port, 'slow/jobs', 'content-length: 2'));
+  const refused: string[] = [];
+  for (const { answer } of uploads) void answer.then((text) => text.includes(' 429 ') && refused.push(text));
+  await expect.poll(() => refused.length, WAIT).toBe(7);
+  expect(refused[0]).toMatch(/retry-after: 1/);
+  await client.jobs('slow').add('by WebSocket');
+  for (const { socket } of uploads) socket.write('{}');
+  await Promise.all(uploads.map(({ answer }) => answer));
+  expect(await client.jobs('slow').counts()).toMatchObject({ waiting: 1 + 18 });
+}, 60_000);
+
+test('a flood of waiting requests is refused before it adds jobs, and a stopping broker answers the others', async () => {
+  await using own = await OneBroker.start(() => ({ autoCreateTopics: 'on', maxConnections: 80 }));
+  await using watcher = new LedgerClient({ endpoints: own.endpoint, logger: false });
+  await watcher.jobs('flood').register();
+  const statuses: number[] = [];
+  const all = Array.from({ length: 15 }, async () => {
+    statuses.push((await call(own.port, 'POST flood/jobs', { headers: { prefer: 'wait=600' } })).status);
+  });
+  await expect.poll(() => statuses, WAIT).toEqual(Array(6).fill(429));
+  expect(await call(own.port, 'POST flood/jobs')).toMatchObject({ status: 201 });
+  await expect.poll(() => watcher.jobs('flood').counts(), WAIT).toMatchObject({ waiting: 9 + 1 });
+  await own.server.drain();
+  await Promise.all(all);
+  expect(statuses.slice(6)).toEqual(Array(9).fill(202));
+}, 120_000);
+
+test('a client that leaves while it waits frees its place, and its job stays', async () => {
+  await client.jobs('left').register();
+  const uploads = Array.from({ length: 9 }, () => beginUpload(broker.port, 'left/jobs', 'content-length: 2', 'prefer: wait=60'));
+  for (const { socket } of uploads) socket.write('{}');
+  await expect.poll(() => client.jobs('left').counts(), WAIT).toMatchObject({ waiting: 9 });
+  const statusOfWait = async () => (await http(`GET left/jobs/${NO_JOB}`, { headers: { prefer: 'wait=1' } })).status;
+  expect(await statusOfWait()).toBe(429);
+  for (const { socket } of uploads) socket.destroy();
+  await expect.poll(statusOfWait, { timeout: 30_000, interval: 200 }).toBe(404);
+  expect(await client.jobs('left').counts()).toMatchObject({ waiting: 9 });
+});
+
+test('the routes can be closed, and other paths answer a balancer', async () => {
+  await using closed = await OneBroker.start(() => ({ httpJobs: 'off' }));
+  expect(await call(closed.port, 'POST mails/jobs')).toMatchObject({ status: 403, json: { detail: expect.stringContaining('httpJobs') } });
+  expect(await (await fetch(`http://127.0.0.1:${broker.port}/v1/queues`)).text()).toContain('is ready');
+  expect(broker.events.filter(([name]) => name === 'http jobs ended')).toEqual([]);
+}, 60_000);

@@ -1,0 +1,141 @@
+import { expect, test } from 'vitest';
+import { StateLimits } from '../../../../src/broker/limits.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { formatMessageId } from '../../../../src/protocol/message-id.ts';
+import { noteHash } from '../../../../src/protocol/note-hash.ts';
+import type { NoteKind } from '../../../../src/protocol/operations/notes.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
+import { Property } from '../../../../src/protocol/properties.ts';
+import { keyHash } from '../../../../src/protocol/record-batch-encoder.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { SmallDisks } from '../retention/backlog/small-disks.ts';
+
+const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
+const JOBS = { topic: 'jobs', group: 'g' };
+const idOf = (low: number) => formatMessageId({ high: idHigh, low });
+
+class Notes extends SmallDisks {
+  constructor(formedAt: number = FEATURE_LEVELS.v11) {
+    super({ formedAt });
+    this.place('g', 0);
+  }
+
+  add(...lows: number[]): void {
+    for (const idLow of lows)
+      this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, idLow, properties: [[[Property.keepResult, 'g']]] }));
+  }
+
+  async take() {
+    const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1, knowsNotes: true });
+    return { queueId, checkpoint, offset };
+  }
+
+  async write(kind: NoteKind, low: number, json: string) {
+    return this.ask(Op.popNotes, { ...JOBS, kind, notes: [{ ...(await this.take()), id: idOf(low), json }] });
+  }
+
+  async ends(...lows: number[]): Promise<string[]> {
+    const { ends } = await this.ask(Op.jobOutcomes, { ...JOBS, ids: lows.map(idOf), wantsResults: true, waitMs: 0 });
+    return ends.map(({ state, json }) => json ?? state);
+  }
+}
+
+test('a mark refuses the waiting and the later pops of an older worker, but not those of another group', async () => {
+  const notes = new Notes();
+  const pop = {
+    ...JOBS,
+    queueId: -1,
+    maxMessages: 1,
+    maxBytes: 1 << 20,
+    waitMs: 10_000,
+    maxAttempts: 9,
+    from: 'first',
+    invisibleMs: 10_000,
+    ordered: false,
+    tagHashes: [],
+  } as const;
+  const parked = notes.broker.request(notes.session, Op.pop, pop);
+  await notes.ask(Op.jobQueueMark, JOBS);
+  notes.add(0);
+  await notes.settle();
+  expect([notes.session.answers.get(parked), await notes.ask(Op.pop, pop)]).toEqual(['GROUP_MODE_CONFLICT', 'GROUP_MODE_CONFLICT']);
+  expect((await notes.pop({ group: 'other' })).count).toBe(1);
+  expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
+  notes.expectSameElsewhere();
+});
+
+test('a topic has a limited number of marks, and each ends with its group', async () => {
+  const notes = new Notes();
+  await notes.ask(Op.jobQueueMark, JOBS);
+  for (let i = 1; i < StateLimits.maxMarkedGroups; i++) await notes.ask(Op.jobQueueMark, { ...JOBS, group: `g${i}` });
+  expect(await notes.ask(Op.jobQueueMark, { ...JOBS, group: 'more' })).toBe('TOO_MANY');
+  notes.run({ type: 'groupDelete', group: 'g', deadLetters: true });
+  expect(await notes.ask(Op.jobQueueMark, { ...JOBS, group: 'more' })).toEqual({});
+});
+
+test('below feature level 11, marks and notes are refused', async () => {
+  const notes = new Notes(FEATURE_LEVELS.v10);
+  notes.add(0);
+  const note = { ...(await notes.take()), id: idOf(0), json: '1' };
+  expect(await notes.ask(Op.jobQueueMark, JOBS)).toBe('FEATURE_LEVEL');
+  for (const kind of ['progress', 'result'] as const)
+    expect(await notes.ask(Op.popNotes, { ...JOBS, kind, notes: [note] })).toBe('FEATURE_LEVEL');
+});
+
+test('the answer ends at the first unfinished job', async () => {
+  const notes = new Notes();
+  notes.add(0, 1, 2, 3);
+  await notes.write('result', 0, '"first"');
+  await notes.ask(Op.popAck, { ...JOBS, receipts: [await notes.take()] });
+  await notes.take();
+  await notes.write('result', 3, '"last"');
+  expect(await notes.ends(0, 1, 7, 2, 3)).toEqual(['"first"', 'skipped', 'absent']);
+});
+
+test('a result outlives its job, and a job that outlives its result is not taken for skipped', async () => {
+  const notes = new Notes();
+  notes.add(0, 1);
+  await notes.write('result', 0, '"deleted"');
+  // This group makes retention copy both jobs.
+  notes.place('slow', 0);
+  const { endPosition } = notes.state;
+  notes.fill(4);
+  await notes.check(7);
+  expect(notes.state.startPosition()).toBeGreaterThan(endPosition);
+  await notes.write('result', 1, '"kept"');
+  expect(await notes.ends(0, 1)).toEqual(['unknown', '"kept"']);
+});
+
+test('full disks refuse progress, but store a result', async () => {
+  const notes = new Notes();
+  notes.add(0);
+  const note = { ...(await notes.take()), id: idOf(0), json: '1' };
+  notes.foreign = [20.5, 20.5, 20.5];
+  await notes.check();
+  expect(await notes.ask(Op.popNotes, { ...JOBS, kind: 'progress', notes: [note] })).toBe('DISK_FULL');
+  expect(await notes.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [note] })).toEqual({ expired: [] });
+});
+
+test('two notes for one job cannot share a request, since the index would also lead to the refused one', async () => {
+  const notes = new Notes();
+  notes.add(0);
+  const note = { ...(await notes.take()), id: idOf(0), json: '1' };
+  expect(await notes.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [{ ...note, checkpoint: 1 }, note] })).toBe('BAD_REQUEST');
+});
+
+test('a search passes over the notes and the messages that only share its hash', async () => {
+  const notes = new Notes();
+  const putLast = (hash: number) =>
+    notes.broker.ids.putKeys(1, [hash], notes.broker.replica.positions.at(-1) as number, notes.state.logTimeMs);
+  notes.add(0);
+  await notes.write('progress', 0, '5');
+  putLast(keyHash('order-7'));
+  putLast(noteHash('progress', 'g', idOf(1)));
+  notes.add(1);
+  putLast(noteHash('progress', 'g', idOf(0)));
+  const progressOf = (low: number) => notes.ask(Op.jobNote, { ...JOBS, id: idOf(low), kind: 'progress' });
+  expect([await progressOf(0), await progressOf(1)]).toEqual([{ json: '5' }, {}]);
+  const query = { topic: 'jobs', key: 'order-7', fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 10 };
+  expect(await notes.ask(Op.messageQuery, query)).toEqual({ found: [], next: null });
+  expect(notes.broker.damaged).toEqual([]);
+});

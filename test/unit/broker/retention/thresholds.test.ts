@@ -1,0 +1,91 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import {
+  MAJORITY_RULES,
+  majorityFreeBytes,
+  majorityUsedPercent,
+  stepRoomBytes,
+  type Volumes,
+} from '../../../../src/broker/retention/disk-rules.ts';
+import { DISK_THRESHOLDS, RESERVE_LEFT } from '../../../../src/broker/retention/disk-thresholds.ts';
+import { growthOf } from '../../../../src/broker/retention/relocation/copier.ts';
+import { RESERVE_SEGMENTS } from '../../../../src/log/segments/segment-store.ts';
+import { MIN_SEGMENTS } from '../../../../src/server/storage/reserve-watch.ts';
+
+const RUNS = { seed: 1, numRuns: 2_000 };
+const segmentBytes = fc.integer({ min: 16, max: 16_384 }).map((mib) => mib * 2 ** 20);
+const segments = fc.oneof(fc.integer({ min: MIN_SEGMENTS, max: 12 }), fc.integer({ min: MIN_SEGMENTS, max: 10_000 }));
+const percent = fc.integer({ min: 0, max: 100 });
+
+/** A span is one segment, or up to a sixteenth of a long log. */
+const largestSpan = (volume: number): number => Math.max(1, Math.floor(volume / 16));
+
+/** 1 to 7 unequal disks, each used to any degree. A step may be due, or any copies may be under way. */
+const volumes = fc
+  .record({
+    segmentBytes,
+    disks: fc.array(fc.tuple(segments, percent, percent), { minLength: 1, maxLength: 7 }),
+    promised: fc.integer({ min: 0, max: 40 }),
+  })
+  .map(
+    ({ segmentBytes: bytes, disks, promised }): Volumes => ({
+      spaces: disks.map(([size, used, grown]) => ({
+        totalBytes: size * bytes,
+        freeBytes: Math.floor(size * bytes * (1 - used / 100)),
+        grownBytes: Math.floor((bytes * grown) / 50),
+      })),
+      voters: disks.length,
+      reserveBytes: RESERVE_SEGMENTS * bytes,
+      promisedBytes: Math.floor((promised * bytes) / 10),
+    }),
+  );
+
+test('no stage of filling disks begins before an earlier one', () => {
+  fc.assert(
+    fc.property(volumes, fc.constantFrom(0, 2 ** 26, Number.POSITIVE_INFINITY), (given, growthBytes) => {
+      const freeBytes = majorityFreeBytes(given);
+      const stages = [
+        MAJORITY_RULES.excessOfAny(given, DISK_THRESHOLDS.cleaning) > 0,
+        MAJORITY_RULES.excessOfDeciding(given, DISK_THRESHOLDS.forced) > 0,
+        MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }),
+        ...Object.values(RESERVE_LEFT).map((share) => freeBytes < share * given.reserveBytes),
+      ];
+      expect(stages).toEqual(stages.toSorted((a, b) => Number(b) - Number(a)));
+      if (stages[1] === true) expect(majorityUsedPercent(given)).toBeGreaterThan(DISK_THRESHOLDS.reporting);
+    }),
+    RUNS,
+  );
+});
+
+test('every allowed volume has a whole span to delete before sends can be refused', () => {
+  fc.assert(
+    fc.property(segmentBytes, segments, (bytes, size) => {
+      const [reserveBytes, spanBytes] = [RESERVE_SEGMENTS * bytes, largestSpan(size) * bytes];
+      const promisedBytes = spanBytes - bytes;
+      // The span, and the open segment with the space that is prepared ahead of it.
+      const spaces = [{ totalBytes: size * bytes, freeBytes: size * bytes - spanBytes - bytes, grownBytes: 0 }];
+      const facts = { refusesNow: true, canTrim: true, growthBytes: 0, isFreeing: false };
+      expect(MAJORITY_RULES.refusesSends({ spaces, voters: 1, reserveBytes, promisedBytes }, facts)).toBe(false);
+    }),
+    RUNS,
+  );
+});
+
+test('while sends are taken during steps, the last step through half a volume of small messages still has room', () => {
+  fc.assert(
+    fc.property(segmentBytes, segments, percent, fc.integer({ min: 100, max: 1_000 }), (bytes, size, free, messageBytes) => {
+      const [totalBytes, reserveBytes, promisedBytes] = [size * bytes, RESERVE_SEGMENTS * bytes, largestSpan(size) * bytes];
+      const growthBytes = growthOf(totalBytes / 2 / (messageBytes + 400), totalBytes);
+      const freeBytes = reserveBytes + promisedBytes + (totalBytes * free) / 500;
+      const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes };
+      fc.pre(!MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }));
+      expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(promisedBytes);
+    }),
+    RUNS,
+  );
+});
+
+test('a replica that is far behind does not make roomy disks delete messages', () => {
+  const spaces = [0, 0, 4_000].map((grownBytes) => ({ totalBytes: 1_000, freeBytes: 800, grownBytes }));
+  expect(MAJORITY_RULES.excessOfAny({ spaces, voters: 3, reserveBytes: 20, promisedBytes: 0 }, DISK_THRESHOLDS.cleaning)).toBe(0);
+});

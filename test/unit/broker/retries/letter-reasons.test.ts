@@ -1,0 +1,65 @@
+import { expect, test } from 'vitest';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import type { Assignment } from '../../../../src/protocol/operations/groups.ts';
+import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { DAY, FilledLog } from '../filled-log.ts';
+
+/** The group g keeps its dead letters for 20 days. */
+class LetterLog extends FilledLog {
+  #letters = 0;
+
+  constructor(level: number) {
+    super(level);
+    this.command({ type: 'retentionSet', name: '%DLQ%*', retentionMs: 20 * DAY, maxBytes: 100_000 });
+  }
+
+  /** Makes one dead letter. */
+  async bury(reason?: string): Promise<void> {
+    const offset = this.#letters++;
+    this.broker.sent(this.session, 'T', 0, makeBatch({ idLow: offset }));
+    const member = { group: 'g', member: 'a@1' };
+    const join = { ...member, topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
+    const { queues } = (await this.ask(Op.groupJoin, join)) as Assignment;
+    const epoch = queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
+    const messages = [{ offset, delayLevel: -1, delayMs: 0, attempts: 1 }];
+    const request = { ...member, topic: 'T', queueId: 0, epoch, maxReconsumeTimes: 16, messages, reason };
+    expect(await this.ask(Op.sendBack, request)).toEqual({ errors: [0] });
+  }
+
+  marks(): Promise<unknown> {
+    return this.ask(Op.deadLetterMarks, { group: 'g', from: 0, to: 9 });
+  }
+
+  async reasons(): Promise<string[]> {
+    const { reasons = [] } = (await this.marks()) as ResponseBody<'deadLetterMarks'>;
+    return reasons.map(({ offset, member, reason }) => `${offset} ${member} ${reason}`);
+  }
+
+  get inTable(): number[] {
+    return this.broker.machine.deadLetterReasons.of('g', 0, 9).map(({ offset }) => offset);
+  }
+}
+
+test('a reason lasts as long as its letter, through several relocations and a raise of the level', async () => {
+  const log = new LetterLog(FEATURE_LEVELS.v10);
+  await log.bury('old');
+  log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v11 });
+  for (const reason of ['down', undefined, 'größer', 'down']) await log.bury(reason);
+  const all = ['0 a@1 old', '1 a@1 down', '3 a@1 größer', '4 a@1 down'];
+  expect([await log.reasons(), log.inTable]).toEqual([all, [0]]);
+  await log.fill(15);
+  expect(log.broker.machine.topics.named('%DLQ%g')?.queues[0]).toMatchObject({ minOffset: 0, logMinOffset: 5 });
+  expect(await log.reasons()).toEqual(all);
+  log.expectTheSameElsewhere();
+  await log.fill(12);
+  expect([await log.reasons(), log.inTable]).toEqual([[], []]);
+});
+
+test('a damaged reason is not served', async () => {
+  const log = new LetterLog(FEATURE_LEVELS.v11);
+  await log.bury('the card was declined');
+  const bytes = log.broker.replica.log;
+  bytes[Buffer.from(bytes).lastIndexOf('declined')] = 0;
+  expect(await log.marks()).toBe('REPAIRING');
+});

@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest';
+import { jobsTable, withJobsSection } from '../../../bench/jobs-table.ts';
+import { highestRate } from '../../../bench/rivals/jobs/highest-rate.ts';
+
+test.each([130, 1900, 4000, 31_000, 250_000])('the search ends less than a tenth below a limit of %i', async (limit) => {
+  const found = await highestRate(async (rate) => rate <= limit);
+  expect(found).toBeLessThanOrEqual(limit);
+  expect(found * 1.1).toBeGreaterThan(limit);
+});
+
+test('the search survives one stall, and ends if no rate holds', async () => {
+  let tries = 0;
+  expect(await highestRate(async (rate) => ++tries !== 2 && rate <= 32_000)).toBe(32_000);
+  expect(await highestRate(async () => false)).toBe(0);
+});
+
+test('the table has two digits of each figure, and marks a rate that did not hold', () => {
+  const at200 = { p50Ms: 4.94, p99Ms: 12.3, cpuMs: 5.31, holds: true };
+  const at2000 = { p50Ms: 512, p99Ms: 1240, cpuMs: 0.864, holds: false };
+  const table = jobsTable([{ title: 'A', highestRate: 1834, at200, at2000, backlogRate: 22_222, distant: { ...at200, p50Ms: 9 } }]);
+  const cells = table.split('\n').map((line) => line.split('|')[2]?.trim());
+  expect(cells).toEqual(['A', '---', '1,800', '4.9, 12', '5.3', '510, 1,200 (not held)', '0.86', '22,000', '9, 12']);
+});
+
+test('a second run replaces its section, and keeps the rest of the page', () => {
+  const page = withJobsSection(withJobsSection('# Results\n\n## Disk\n\nbytes\n', 'first'), 'second');
+  expect(page).toBe('# Results\n\n## Jobs as applications make them\n\nsecond\n\n## Disk\n\nbytes\n');
+});

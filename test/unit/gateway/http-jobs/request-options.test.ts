@@ -1,0 +1,65 @@
+import { expect, test } from 'vitest';
+import { addOptionsOf, queryOf, waitMsOf } from '../../../../src/gateway/http-jobs/request-options.ts';
+
+const NOW_MS = Date.UTC(2026, 11, 1);
+const TWO_O_CLOCK = Date.UTC(2026, 11, 3, 14);
+const asBytes = (text: string): string => Buffer.from(text).toString('latin1');
+
+test.each([
+  ['delayMs=1500&ttlMs=1h+30m&', { delayMs: 1_500, ttlMs: 5_400_000 }],
+  ['deliverAt=2026-12-03T14:00:00Z', { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=2026-12-03T15:00:00+01:00', { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=2026-12-03+15%3A00%3A00.000%2B0100', { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=Thu Dec 03 2026 15:00:00 GMT+0100 (CET)', { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=Thu, 03 Dec 2026 15:00:00 +0100', { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=3 Dec 2026 15:00 UTC+1', { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=Thu+Dec+3+14:00:00+UTC+2026', { deliverAt: TWO_O_CLOCK }],
+  [`deliverAt=${TWO_O_CLOCK / 1_000}`, { deliverAt: TWO_O_CLOCK }],
+  ['deliverAt=+15m&expiresAt=now+1h', { deliverAt: NOW_MS + 900_000, expiresAt: NOW_MS + 3_600_000 }],
+  ['keepResult', { keepResult: true }],
+  ['keepResult=False', { keepResult: false }],
+  [`tag=${asBytes('grüß')}&dedupKey=YQ==`, { tag: 'grüß', dedupKey: 'YQ==' }],
+])('the query %s is read', (query, options) => {
+  expect(queryOf(query, 'POST', NOW_MS)).toEqual(options);
+});
+
+test.each([
+  ['deliverAt=2026-12-03+14:00', /no time zone/],
+  ['deliverAt=2026-12-03', /no time zone/],
+  ['deliverAt=tomorrow+14:00', /no time zone/],
+  ['deliverAt=Thu%20Dec%203%2014:00:00%202026', /no time zone/],
+  ['deliverAt=14:00+03-Dec-2026', /no time zone/],
+  ['deliverAt=3.12.2026', /ambiguous/],
+  ['delayMs=5M', /duration like/],
+  ['priority=1.5', /whole number/],
+  ['keepResult=yes', /true or false/],
+  ['tag=a&tag=b', /given twice/],
+  ['dedupKey=', /is empty/],
+  ['tag=gr%FC%DF', /use UTF-8/],
+  ['wait=5', /Prefer: wait=SECONDS/],
+  ['__proto__=1', /has no option/],
+])('the query %s is refused', (query, error) => {
+  expect(() => queryOf(query, 'POST', NOW_MS)).toThrow(error);
+});
+
+test.each([
+  ['wait=20', 20_000],
+  ['respond-async, Wait = "5"; x=1', 5_000],
+  ['wait=3600', 60_000],
+  ['return=minimal', 0],
+])('Prefer: %s waits for %i ms', (prefer, waitMs) => {
+  expect(waitMsOf({ prefer })).toBe(waitMs);
+});
+
+test('a wait that cannot be read is refused', () => {
+  for (const prefer of ['wait', 'wait=soon', 'wait=-1']) expect(() => waitMsOf({ prefer })).toThrow(/wait=SECONDS/);
+});
+
+test.each(['"für \\"7\\""', 'für "7"', asBytes('für "7"')])('Idempotency-Key: %s is the same key', (key) => {
+  expect(addOptionsOf({}, { 'idempotency-key': key }, false)).toEqual({ dedupKey: 'für "7"' });
+});
+
+test('headers that contradict the query are refused', () => {
+  expect(() => addOptionsOf({ dedupKey: 'a' }, { 'idempotency-key': 'b' }, false)).toThrow(/differ/);
+  expect(() => addOptionsOf({ keepResult: false }, {}, true)).toThrow(/keepResult/);
+});
