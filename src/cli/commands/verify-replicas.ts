@@ -63,10 +63,9 @@ export async function verifyReplicas(
   const result = { brokerName, replicaIds, fromIndex, damages };
   let done = fromIndex - 1;
   while (done < toIndex) {
-    const answers = await ask(done + 1, Math.min(toIndex, done + STEP_ENTRIES));
+    const { answers, firstRetained } = await hashStep(session, brokerName, done + 1, ask(done + 1, Math.min(toIndex, done + STEP_ENTRIES)));
     for (const { replicaId, chain } of answers) for (const damage of chain.damages ?? []) damages.push({ ...damage, replicaId });
     // Retention has cut a replica's log meanwhile, so its slices begin elsewhere.
-    const firstRetained = Math.max(...answers.map(({ chain }) => chain.fromIndex));
     if (firstRetained > done + 1) {
       result.fromIndex = firstRetained;
       done = firstRetained - 1;
@@ -84,6 +83,23 @@ export async function verifyReplicas(
   const difference = states === null ? null : stateDifference(states);
   const identical = states !== null && difference === null && damages.length === 0;
   return { ...result, identical, toIndex: done, digestIndex: states?.[0]?.chain.digestIndex ?? null, difference };
+}
+
+/**
+ * Waits for the hashes from `fromIndex` on. Replicas of older releases fail or stop early if a trim overtakes them, so the statuses decide
+ * whether an entry is still retained.
+ */
+async function hashStep(
+  session: AdminSession,
+  brokerName: string,
+  fromIndex: number,
+  asking: Promise<ReplicaChain[]>,
+): Promise<{ readonly answers: readonly ReplicaChain[]; readonly firstRetained: number }> {
+  const answers = await asking.catch(() => []);
+  const isHashed = answers.length > 0 && answers.every(({ chain }) => chain.slices.length > 0);
+  const starts = isHashed ? [] : (await session.replicas(brokerName)).map(({ status }) => status?.firstIndex ?? 0);
+  const firstRetained = Math.max(fromIndex, ...starts, ...answers.map(({ chain }) => chain.fromIndex));
+  return { answers: firstRetained > fromIndex ? answers : await asking, firstRetained };
 }
 
 /** The current digests if possible, otherwise the checkpoints, which a replica has within a minute of its start. null: neither in time. */
