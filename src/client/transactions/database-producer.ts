@@ -131,7 +131,7 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
 
   /**
    * Stores the message invisibly, and runs `work` in a database transaction. If the work returns, both are committed. If it throws, both
-   * are rolled back. It must run its first statement before the first check (6 s, or checkImmunityTimeInSeconds), and must not end the
+   * are rolled back. It must run its first query before the first check (6 s, or checkImmunityTimeInSeconds), and must not end the
    * transaction itself: for a library that does, use sendInOwnTransaction().
    * @param message its `topic` may be a result of client.jobs(), which is then registered as by add()
    * @throws the error of the work or of the database; LedgerError of TransactionProducer.begin(); DEADLINE_EXCEEDED: a check has rolled both

@@ -113,16 +113,61 @@ describe.concurrent('a database producer', () => {
     [[`/* route: orders; */ ${SERIALIZABLE}; -- it's traced`], 'SELECT', 'postgres serializable'],
     [["SET LOCAL app.tenant = 'a;--b'", SERIALIZABLE], 'SELECT', 'postgres serializable'],
     [['BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL ROLE tenant;'], 'COMMIT', 'tenant repeatable read'],
+    [['SET LOCAL ROLE tenant', `${SERIALIZABLE}; SELECT 1`], 'SELECT', 'tenant serializable'],
+    [["SET LOCAL lock_timeout = '5s'", 'SET TRANSACTION NOT DEFERRABLE'], 'SELECT', 'postgres read committed'],
+    [['SET LOCAL ROLE tenant', `${SERIALIZABLE}, DEFERRABLE`], 'RESET ROLE', 'tenant serializable deferrable'],
+    [['SET LOCAL ROLE tenant; SET TRANSACTION DEFERRABLE'], 'RESET ROLE', 'tenant read committed deferrable'],
+    [['SET TRANSACTION DEFERRABLE', 'SET LOCAL ROLE tenant', SERIALIZABLE], 'SELECT', 'tenant serializable deferrable'],
+    [["SET SCHEMA 'nowhere'", 'SET transaction_deferrable = on'], 'RESET search_path', 'postgres read committed deferrable'],
+    [['SET TRANSACTION READ ONLY', 'SET LOCAL ROLE tenant', 'SET TRANSACTION READ WRITE'], 'SELECT', 'tenant read committed'],
+    [['SET LOCAL SESSION AUTHORIZATION tenant', 'BEGIN DEFERRABLE'], 'SELECT', 'tenant read committed deferrable'],
+    [["SET LOCAL app.a = $$;--$$; SET LOCAL app.b = E'\\';'", 'RESET app.a', 'SHOW role', SERIALIZABLE], 'SELECT', 'postgres serializable'],
   ])('commits work that begins with %j and ends with %s', async (first, last, expected) => {
     const topic = await newTopic();
     const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
       for (const text of first) await tx.query(text);
       await tx.query('INSERT INTO public.orders VALUES ($1, 5)', [topic]);
-      const { rows } = await tx.query("SELECT current_user || ' ' || current_setting('transaction_isolation') AS modes");
+      const { rows } = await tx.query(`SELECT concat_ws(' ', current_user, current_setting('transaction_isolation'),
+        CASE WHEN current_setting('transaction_deferrable')::bool THEN 'deferrable' END) AS modes`);
       await tx.query(last);
       return rows[0].modes;
     });
     expect(result).toBe(expected);
+    await expectInBoth(topic, [5]);
+  });
+
+  test('lets work import a snapshot after another setting', async () => {
+    const topic = await newTopic();
+    const exporter = new pg.Client({ host: postgres.host, user: 'postgres' });
+    await exporter.connect();
+    await using _ = { [Symbol.asyncDispose]: () => exporter.end() };
+    await exporter.query('BEGIN');
+    const { id } = (await exporter.query('SELECT pg_export_snapshot() AS id')).rows[0];
+    await save(pool, topic, 5);
+    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
+      await tx.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL lock_timeout = '5s'");
+      await tx.query(`SET TRANSACTION SNAPSHOT '${id}'`);
+      return (await tx.query('SELECT FROM orders WHERE id = $1', [topic])).rowCount;
+    });
+    expect(result).toBe(0);
+    await expectInBoth(topic, [5]);
+  });
+
+  test("records the outcome where the pool's connections look, and leaves the work's settings as they are", async () => {
+    const topic = await newTopic();
+    const own = new pg.Pool({ host: postgres.host, user: 'postgres', max: 1 });
+    await using _ = { [Symbol.asyncDispose]: () => own.end() };
+    await own.query('CREATE SCHEMA shop; SET search_path = shop');
+    const outcomes = new PostgresOutcomes(own);
+    await outcomes.createTable();
+    await using producer = client.databaseProducer({ group: topic, store: outcomes });
+    const { msgId, result } = await producer.sendInTransaction({ topic, body: '5' }, async (tx) => {
+      // Queries that are not awaited one by one keep their order.
+      const texts = [`SET LOCAL search_path = "Ann's", public`, `INSERT INTO orders VALUES ('${topic}', 5)`, 'SHOW search_path'];
+      return (await Promise.all(texts.map((text) => tx.query(text)))).at(-1)?.rows;
+    });
+    expect(result).toEqual([{ search_path: `"Ann's", public` }]);
+    expect([await outcomes.has(msgId, 'commit'), await store.has(msgId, 'commit')]).toEqual([true, false]);
     await expectInBoth(topic, [5]);
   });
 
@@ -131,6 +176,7 @@ describe.concurrent('a database producer', () => {
     await pool.query('CREATE TABLE seats (id int)');
     const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
       await tx.query('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ');
+      await tx.query("SET LOCAL lock_timeout = '5s'");
       await tx.query('LOCK TABLE seats IN ACCESS SHARE MODE');
       // Stands for a writer that commits while the lock is awaited.
       await pool.query('INSERT INTO seats VALUES (1)');
