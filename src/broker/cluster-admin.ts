@@ -75,6 +75,12 @@ export class ClusterAdminService {
     );
   }
 
+  dropRoute(session: Session, requestId: number, { brokerName }: RequestBody<'routeDrop'>): void {
+    this.#options.routes.dropGroup?.(brokerName);
+    reportChange(this.#context, session, requestId, 'group remove forced', { brokerName }, null);
+    session.respond(Op.routeDrop, requestId, {});
+  }
+
   transfer(session: Session, requestId: number, { target }: RequestBody<'raftTransfer'>): void {
     reportChange(this.#context, session, requestId, 'transfer asked for', { target }, null);
     this.#options.hooks.transfer(target).then(

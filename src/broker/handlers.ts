@@ -227,6 +227,7 @@ function adminHandlers(services: Services, context: BrokerContext): Omit<Handler
     raftAdd: (session, id, body) => cluster.addReplica(session, id, body),
     raftRemove: (session, id, body) => cluster.removeReplica(session, id, body),
     groupMark: (session, id, body, key) => cluster.mark(session, id, body, key),
+    routeDrop: (session, id, body) => cluster.dropRoute(session, id, body),
     archiveSync: (session, id, body) => archive.sync(session, id, body),
     clusterResume: (session, id, body) => archive.resume(session, id, body),
     verifyChain: (session, id, body) => cluster.verifyChain(session, id, body),

@@ -35,6 +35,8 @@ export interface OwnRoutes extends Routing {
   publishTopic(record: TopicRecord, logIndex: number, floor?: number): void;
   /** The leader has applied an operator's mark of the group. Its processes may be stopped next, so gossip must not wait. */
   markChanged?(): void;
+  /** An operator has given up another broker group, which leaves the routes while all its members are dead. */
+  dropGroup?(brokerName: string): void;
 }
 
 /** Result of one search of the key index. */

@@ -9,7 +9,7 @@ import {
   groupForget,
   groupWarning,
 } from './operations/backlogs.ts';
-import { clusterStatus, groupMark } from './operations/cluster.ts';
+import { clusterStatus, groupMark, routeDrop } from './operations/cluster.ts';
 import { authenticate, type GoAwayPush, goAway, hello, ping, relay } from './operations/connection.ts';
 import { dedupKeyGet, sendDeduplicated, sendJobs, sendUnique } from './operations/dedup.ts';
 import { delayCancel, delayCount, delayList } from './operations/delays.ts';
@@ -151,6 +151,7 @@ export const OPERATIONS = {
   raftAdd,
   raftRemove,
   groupMark,
+  routeDrop,
   featureLevelRaise,
   history,
   diagnose,

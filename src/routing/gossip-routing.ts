@@ -44,6 +44,8 @@ export class GossipRouting implements ClusterGossip {
   readonly #placed = new Map<string, number>();
   /** Topic → brokerName → record. */
   readonly #applied = new Map<string, Map<string, AppliedTopic>>();
+  /** Broker groups that an operator has given up. They count as removed until one of their members returns. */
+  readonly #dropped = new Set<string>();
   readonly #conflicts = new Set<string>();
   /** Number of topics that two groups currently hold as different incarnations. */
   get topicConflicts(): number {
@@ -144,6 +146,12 @@ export class GossipRouting implements ClusterGossip {
     this.gossip.publishTopic({ brokerName: this.#ownName, logIndex, record }, leads, floor);
   }
 
+  dropGroup(brokerName: string): void {
+    if (!this.#brokerRoutes.has(brokerName)) return;
+    this.#dropped.add(brokerName);
+    this.#groupChanged(brokerName);
+  }
+
   suspect(broker: BrokerKey, evidence: Evidence): void {
     this.gossip.suspect(broker, evidence);
   }
@@ -202,6 +210,7 @@ export class GossipRouting implements ClusterGossip {
   // ---- updates of routes and listeners ---------------------------------------------------------------------------------
 
   #memberChanged(row: MemberRow): void {
+    if (row.state === 'alive') this.#dropped.delete(row.record.brokerName);
     this.#groupChanged(row.record.brokerName);
     const member = this.#member(row);
     for (const listener of this.#memberListeners) listener(member);
@@ -216,7 +225,10 @@ export class GossipRouting implements ClusterGossip {
     const own = brokerName === this.#ownName;
     if (own) brokers.push({ broker: this.gossip.own.record, state: 'alive' });
     const group = this.gossip.table.groups.get(brokerName)?.record ?? null;
-    const isGone = group === null ? brokers.length === 0 : group.isRemoved === true && brokers.every(({ state }) => state === 'dead');
+    const isForgotten = group === null && brokers.length === 0;
+    if (isForgotten) this.#dropped.delete(brokerName);
+    const isRemoved = group?.isRemoved === true || this.#dropped.has(brokerName);
+    const isGone = isForgotten || (isRemoved && brokers.every(({ state }) => state === 'dead'));
     if (isGone) {
       if (this.#brokerRoutes.delete(brokerName)) this.#brokers = [...this.#brokerRoutes.values()];
       return;

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
-import { removeLostGroup } from '../../client/admin/lost-group.ts';
+import { isApplied, removeLostGroup } from '../../client/admin/lost-group.ts';
 import { deadLettersAt } from '../../client/admin/partial-lists.ts';
 import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts';
 import { type TopicOutcome, topicPortOf } from '../../client/admin/topic-admin.ts';
@@ -106,9 +106,26 @@ async function removeLost(context: Context, session: AdminSession, lost: string,
   const { outcomes, emptied } = await removeLostGroup(topicPortOf(session.core, session.groups()), lost, running);
   report(context, flags, lost, 'removed', outcomes, { moved: [], failed: [] });
   note(context, `the messages and schedules of ${lost} are lost`);
-  if (emptied.length === 0) return;
-  note(context, `the topics that only ${lost} had go on empty in other broker groups: ${listText(emptied)}`);
-  note(context, 'their limits, fairness and retention are lost, too: set them again, or apply your definitions');
+  if (emptied.length > 0) {
+    note(context, `these topics were only in ${lost}, and go on empty in other broker groups: ${listText(emptied)}`);
+    note(context, 'their limits, fairness and retention are lost, too: set them again, or apply your definitions');
+  }
+  note(
+    context,
+    `any other topic that was only in ${lost} is unknown to the remaining groups, and its clients fail until you create it again`,
+  );
+  // A repetition must still find the group.
+  if (outcomes.every(isApplied)) await dropRoutes(context, session, lost);
+}
+
+/** While a broker group is in the routes, lists and definitions wait for it, and clients cannot tell that a topic is missing. */
+async function dropRoutes(context: Context, session: AdminSession, lost: string): Promise<void> {
+  const drop = async (endpoint: string): Promise<void> => {
+    await session.core.askReplica(endpoint, Op.routeDrop, { brokerName: lost }).catch(({ message }: Error) => {
+      note(context, `warning: ${endpoint} keeps ${lost} in its routes for up to a day, unless you restart that replica: ${message}`);
+    });
+  };
+  await Promise.all(session.brokers.flatMap(({ replicas }) => replicas.map(({ endpoint }) => drop(endpoint))));
 }
 
 const moveSchedules = (session: AdminSession, brokerName: string): Promise<MoveOutcome> =>

@@ -45,7 +45,7 @@ export async function removeLostGroup(port: TopicPort, lost: string, running: re
   return { outcomes, emptied };
 }
 
-const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
+export const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
 
 async function survey(port: TopicPort, lost: string, running: readonly string[]): Promise<Survey> {
   const ask = async (brokerName: string) => {

@@ -27,3 +27,11 @@ export const groupMark = operation(46, {
   }),
   response: empty,
 });
+
+/** Takes a lost broker group out of the routes of one replica, until a member of it returns. The group cannot mark itself as removed. */
+export const routeDrop = operation(55, {
+  needs: { cluster: 'Update' },
+  answeredBy: 'any',
+  request: map({ brokerName: name }),
+  response: empty,
+});

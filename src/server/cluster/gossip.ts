@@ -205,6 +205,10 @@ export class ServerGossip implements OwnRoutes {
     if (raft?.role === 'leader') this.#publishGroup(raft.term);
   }
 
+  dropGroup(brokerName: string): void {
+    this.routing.dropGroup(brokerName);
+  }
+
   setLeader(term: number, leader: number): void {
     this.routing.setLeader(term, leader);
     this.#publishState();

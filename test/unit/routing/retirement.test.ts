@@ -68,6 +68,26 @@ test.each([true, false])(
   },
 );
 
+test('a lost group that is dropped stays out of the routes, until it returns', () => {
+  const world = new World(1);
+  const a = new Node(world, { brokerName: 'a', replicaId: 1, seeds: [] });
+  a.start();
+  const groupsAfter = (step: () => unknown): string[] => {
+    step();
+    world.run(60_000);
+    return a.routing.route([]).brokers.map(({ brokerName }) => brokerName);
+  };
+  const startAndCrashB = (): void => {
+    const b = startB(world, a);
+    world.run(60_000);
+    b.crash();
+  };
+  expect(groupsAfter(startAndCrashB)).toEqual(['a', 'b']);
+  expect(groupsAfter(() => a.routing.dropGroup('b'))).toEqual(['a']);
+  expect(groupsAfter(() => world.run(DEAD_RETENTION_MS))).toEqual(['a']);
+  expect(groupsAfter(startAndCrashB)).toEqual(['a', 'b']);
+});
+
 test('a removal is known even if the group is killed at once, while its leader waits between two rounds of rumors', () => {
   const world = new World(1);
   const nodes = cluster(world, 6);

@@ -91,6 +91,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   raftRemove: [['Update Cluster:*']],
   verifyChain: [['Update Cluster:*']],
   groupMark: [['Update Cluster:*']],
+  routeDrop: [['Update Cluster:*']],
   archiveSync: [['Update Cluster:*']],
   clusterResume: [['Update Cluster:*']],
   featureLevelRaise: [['Update Cluster:*']],

@@ -100,6 +100,32 @@ test('when its lost broker group is given up, a job queue goes on in another one
   });
   expect(await mails.add('next')).toMatchObject({ brokerName: 'a' });
   await expect.poll(() => ran, wait).toEqual(['next']);
+  // Both need an answer of every broker group in the routes.
+  const definitions = JSON.stringify({ groupLimits: [{ group: 'mails', topic: 'mails', concurrency: 1 }] });
+  const applied = await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, definitions);
+  expect(applied).toMatchObject({ exit: 0 });
+  await expect(cluster.client().jobs('other').add('x')).rejects.toMatchObject({ code: 'TOPIC_NOT_FOUND' });
+}, 180_000);
+
+test('running clients follow a lost job queue that no other broker group knew, once it is created again', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster.json('topic', 'create', 'events');
+  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'b');
+  const ran: string[] = [];
+  const mails = cluster.client({ logger: false, routeRefreshMs: 1_000 }).jobs('mails');
+  await using _worker = await mails.work((job) => void ran.push(job.text()));
+  await cluster.local.kill(1, 'b');
+  await cluster.local.kill(1, 'a');
+  await cluster.local.restart(1, undefined, 'a');
+
+  const removed = await cluster.cli('cluster', 'remove', 'b', '--force');
+  expect(removed).toMatchObject({ exit: 0, stderr: expect.stringContaining('its clients fail until you create it again') });
+  expect(removed.stderr).not.toContain('mails');
+  await cluster.json('topic', 'create', 'mails', '--workers');
+  await cluster.client().jobs('mails').add('next');
+  await expect.poll(() => ran, { timeout: 60_000 }).toEqual(['next']);
+  expect(await mails.add('last')).toMatchObject({ brokerName: 'a' });
 }, 180_000);
 
 test('a drain and a removal first name the dead letters that would go with the broker group', async () => {

@@ -136,6 +136,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.groupHandlerError]: 'reads',
   [Op.delayCount]: 'reads',
   [Op.raftTransfer]: 'reads',
+  [Op.routeDrop]: 'reads',
   [Op.verifyChain]: 'reads',
   // A member that is there, or is gone, is the answer.
   [Op.raftAdd]: 'reads',
