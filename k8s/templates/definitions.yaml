@@ -18,16 +18,27 @@ spec:
       args:
         # A new topic gets queues only in the broker groups that are known, so all must be. The Job starts together with the brokers, so it
         # waits while they do not answer (exit codes 3 and 4), and while their upgrade is not finished.
+        # A refused login may pass, too: brokers read a changed secret within two minutes. 40 attempts take about three.
         - |
-          while :; do
-            for group in {{ join " " .Values.groups }}; do
-              ledgermq raft status --group "$group" > /dev/null || { sleep 3; continue 2; }
-            done
-            output=$(printf %s "$1" | ledgermq definitions apply - 2>&1)
+          attempt() {
+            for group in {{ join " " .Values.groups }}; do ledgermq raft status --group "$group" > /dev/null || return 3; done
+            printf %s "$1" | ledgermq definitions apply -
+          }
+          refusals=0
+          while [ $refusals -lt 40 ]; do
+            output=$(attempt "$1" 2>&1)
             status=$?
             printf '%s\n' "$output"
-            case "$status $output" in [34]* | 1*FEATURE_LEVEL* | 1*UNKNOWN_OPERATION*) sleep 3 ;; *) exit $status ;; esac
+            case "$status $output" in
+              [13]*AUTHENTICATION_FAILED*) refusals=$((refusals + 1)) ;;
+              [34]* | 1*FEATURE_LEVEL* | 1*UNKNOWN_OPERATION*) ;;
+              *) exit $status ;;
+            esac
+            sleep 3
           done
+          echo 'The brokers have refused the login of admin 40 times, so the definitions are not applied.'
+          echo 'Give them the password in the secret {{ include "ledgermq.name" . }}-admin, and upgrade again. Their event "login failed" has the reason.'
+          exit 2
         - definitions
         # Kubernetes would expand $(NAME), and reads $$ as $.
         - {{ toJson .Values.definitions | replace "$" "$$" | quote }}
@@ -84,7 +95,7 @@ metadata:
   labels: {{ merge (dict "app.kubernetes.io/component" "definitions") $labels | toJson }}
   annotations: {{ dict "ledgermq.io/applies" $applies "ledgermq.io/template" $template | toJson }}
 spec:
-  # Exit code 2 means a wrong definition. Other failures may come from a rollout, and get two more attempts.
+  # Exit code 2 means a wrong definition or password. Other failures may come from a rollout, and get two more attempts.
   backoffLimit: 2
   podFailurePolicy:
     rules:

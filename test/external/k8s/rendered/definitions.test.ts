@@ -57,6 +57,17 @@ test("of the brokers' additions, the Job gets only those with passwords", async 
   expect(await additions({ passwordFile: '/passwords/shop' })).toEqual([undefined, [extra.volumes[0]], [extra.volumeMounts[0]]]);
 });
 
+/** Runs the Job's script with a stand-in for `ledgermq`, whose `command` fails the first `failures` times. */
+async function runJob(command: string, failures: number, code: number, text: string) {
+  const { directory } = tempDisk();
+  const program = `[ "$1" = ${command} ] || exit 0; echo >>attempts; [ $(wc -l <attempts) -gt ${failures} ] && exit; echo '${text}' >&2; exit ${code}`;
+  for (const [name, script] of Object.entries({ ledgermq: program, sleep: '' }))
+    writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
+  const env = { PATH: `${directory}:${process.env['PATH']}` };
+  const { status, stdout } = spawnSync('sh', ['-c', ...(containerOf(await jobOf(MAILS)).args ?? [])], { cwd: directory, env });
+  return { status, log: String(stdout), attempts: readFileSync(join(directory, 'attempts')).length };
+}
+
 test.each([
   [3, 'no broker answers', 2],
   [4, 'did not finish in time', 2],
@@ -64,13 +75,17 @@ test.each([
   [1, 'TOO_MANY: 10000 topics', 1],
   [2, 'nothing was changed', 1],
 ])('after exit code %i with "%s", the Job has made %i attempts', async (code, text, attempts) => {
-  const { directory } = tempDisk();
-  // The first attempt fails, and the second succeeds.
-  const program = `[ "$1" = raft ] && exit; echo >>attempts; [ -e failed ] && exit; touch failed; echo '${text}' >&2; exit ${code}`;
-  for (const [name, script] of Object.entries({ ledgermq: program, sleep: '' }))
-    writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
-  const env = { PATH: `${directory}:${process.env['PATH']}` };
-  const { status, stdout } = spawnSync('sh', ['-c', ...(containerOf(await jobOf(MAILS)).args ?? [])], { cwd: directory, env });
-  expect(String(stdout)).toContain(text);
-  expect([status, readFileSync(join(directory, 'attempts')).length]).toEqual([attempts === 1 ? code : 0, attempts]);
+  const ran = await runJob('definitions', 1, code, text);
+  expect(ran).toEqual({ status: attempts === 1 ? code : 0, log: expect.stringContaining(text), attempts });
+});
+
+test.each(['raft', 'definitions'])('the Job outlasts a login that is refused to `%s` for a while, but not for ever', async (command) => {
+  const refusal = 'AUTHENTICATION_FAILED: the user does not exist';
+  expect(await runJob(command, 39, 1, refusal)).toMatchObject({ status: 0 });
+  const log = expect.stringContaining('the password in the secret ledgermq-admin');
+  expect(await runJob(command, 50, 1, refusal)).toEqual({ status: 2, log, attempts: 40 });
+});
+
+test('the Job waits without a limit for brokers that do not know their users yet', async () => {
+  expect(await runJob('raft', 50, 3, 'NOT_READY: this broker has just started')).toMatchObject({ status: 0, attempts: 51 });
 });
