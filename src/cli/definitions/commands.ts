@@ -31,13 +31,12 @@ export interface DefinitionsFlags extends ClientFlags, YesFlags {
 interface Definitions {
   /** Those that `--only` selects. */
   readonly sections: readonly Section[];
-  /** The topics of the file's job queues. */
-  readonly jobTopics: ReadonlySet<string>;
+  readonly isJobQueue: Target['isJobQueue'];
 }
 
 export async function exportDefinitions(context: Context, flags: DefinitionsFlags): Promise<void> {
   const kinds = kindsOf(flags);
-  using target = await connect(context, flags, '.', { sections: [], jobTopics: new Set() });
+  using target = await connect(context, flags, '.', { sections: [], isJobQueue: () => kinds.includes(JOB_QUEUES) });
   const file: Record<string, object[]> = {};
   for (const kind of kinds) {
     const all = await existingOf(kind, target);
@@ -104,7 +103,8 @@ async function readDefinitions(context: Context, path: string, flags: Definition
   }
   const all = parseDefinitions(name, Buffer.concat(chunks));
   const jobQueues = [...(all.find(({ kind }) => kind === JOB_QUEUES)?.wanted.values() ?? [])] as QueueNames[];
-  return { sections: all.filter(({ kind }) => kinds.includes(kind)), jobTopics: new Set(jobQueues.map(({ topic }) => topic)) };
+  const jobTopics = new Set(jobQueues.map(({ topic }) => topic));
+  return { sections: all.filter(({ kind }) => kinds.includes(kind)), isJobQueue: (topic) => jobTopics.has(topic) };
 }
 
 /** @param path of the definitions: files with secrets are found from there */
@@ -112,7 +112,7 @@ async function connect(
   context: Context,
   flags: DefinitionsFlags,
   path: string,
-  { sections, jobTopics }: Definitions,
+  { sections, isJobQueue }: Definitions,
 ): Promise<Target & Disposable> {
   const brokers = brokersOf(context, flags);
   const credentials = typeof brokers.credentials === 'function' ? await brokers.credentials() : brokers.credentials;
@@ -123,7 +123,7 @@ async function connect(
     caller: credentials?.user,
     isForced: flags.force === true,
     defines: (name) => sections.some(({ wanted }) => wanted.has(name)),
-    isJobQueue: (topic) => jobTopics.has(topic),
+    isJobQueue,
     async secret({ file, variable }) {
       if (variable !== undefined && !context.env[variable]) throw invalid(`the variable ${variable} is not set`);
       if (file === undefined) return variable === undefined ? undefined : context.env[variable];

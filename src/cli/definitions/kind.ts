@@ -14,7 +14,7 @@ export interface Target {
   readonly isForced: boolean;
   /** Whether the file has a definition. @param name as Kind.nameOf() gives it */
   defines(name: string): boolean;
-  /** Whether the file has a job queue in this topic, even if `--only` leaves that section out. */
+  /** Whether the file has a job queue in this topic, even if `--only` leaves that section out. An export has all, or none. */
   isJobQueue(topic: string): boolean;
   /** Reads a secret that the file refers to. @throws LedgerError */
   secret(reference: { readonly file?: string | undefined; readonly variable?: string | undefined }): Promise<string | undefined>;

@@ -1,6 +1,6 @@
 import { assertApplied } from '../../../client/admin/topic-admin.ts';
 import { homeOf } from '../../../client/admin/topic-home.ts';
-import { DEFAULT_TOPIC_QUEUES, fixedPrioritiesText, newestRecord } from '../../../client/admin/topic-plan.ts';
+import { DEFAULT_TOPIC_QUEUES, fixedPrioritiesText, isOnlyOpenIn, newestRecord } from '../../../client/admin/topic-plan.ts';
 import { either, recordOf, text, whole, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
@@ -56,6 +56,20 @@ function placementOf({ queues }: Definition, existing: readonly Place[]): readon
   return Object.entries(queues).map(([brokerName, number]) => ({ brokerName, queues: number }));
 }
 
+/**
+ * The queues that an existing topic is to have. A file may be older than the drain or the removal of a broker group that it names. The topic
+ * gets no queues there again, and keeps those that it got in their place.
+ */
+async function nextPlacementOf(wanted: Definition, existing: readonly Place[], { session, outlook }: Target): Promise<readonly Place[]> {
+  const placement = placementOf(wanted, existing);
+  const closed = await outlook.closedGroups();
+  const isOpen = ({ brokerName }: Place): boolean =>
+    !closed.has(brokerName) && session.brokers.some((each) => each.brokerName === brokerName);
+  const isIn = (places: readonly Place[], { brokerName }: Place): boolean => places.some((each) => each.brokerName === brokerName);
+  const replacements = placement.some(isOpen) ? [] : existing.filter((place) => !isIn(placement, place));
+  return [...placement.filter((place) => isOpen(place) || isIn(existing, place)), ...replacements];
+}
+
 async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue }: Target): Promise<readonly Place[]> {
   const { name, priorities, queues = priorities ?? DEFAULT_TOPIC_QUEUES } = wanted;
   if (typeof queues !== 'number') return placementOf(wanted, []);
@@ -103,8 +117,7 @@ export const TOPICS: Kind<Definition, Topic> = {
   nameOf: ({ name }) => `topic ${name}`,
   async list(target) {
     const { answers } = needAll(await target.session.leaders(Op.topicList, { topics: [] }));
-    // With one number, the export of a spread job queue would create it in one broker group.
-    const spelledOut = new Set(answers.length > 1 ? (await listJobQueues(target)).map(({ topic }) => topic) : []);
+    const jobTopics = new Set(answers.length > 1 ? (await listJobQueues(target)).map(({ topic }) => topic) : []);
     return [
       ...Map.groupBy(
         answers.flatMap(({ body }) => body.topics),
@@ -113,8 +126,13 @@ export const TOPICS: Kind<Definition, Topic> = {
     ].map(([name, described]) => {
       const { placement, perm, messageType, replication, version, priorities } = newestRecord(name, described);
       const [first] = placement;
-      const isEverywhere = placement.length === answers.length && placement.every(({ queues }) => queues === first?.queues);
-      const queues = isEverywhere && first !== undefined && !spelledOut.has(name) ? first.queues : byGroup(placement);
+      // One number creates a job queue in one broker group, and any other topic in all.
+      const isDefault =
+        jobTopics.has(name) && target.isJobQueue(name)
+          ? placement.some(({ brokerName }) => isOnlyOpenIn({ placement }, brokerName))
+          : placement.length === answers.length && !jobTopics.has(name);
+      const isEven = placement.every(({ queues }) => queues === first?.queues);
+      const queues = isDefault && isEven && first !== undefined ? first.queues : byGroup(placement);
       return {
         definition: {
           name,
@@ -130,18 +148,23 @@ export const TOPICS: Kind<Definition, Topic> = {
       };
     });
   },
-  differences: (wanted, { definition, placement }) =>
-    changedFields(
-      { ...definition, ...wanted, queues: byGroup(placementOf(wanted, placement)), priorities: wanted.priorities ?? 0 },
+  async differences(wanted, { definition, placement }, target) {
+    const queues = byGroup(await nextPlacementOf(wanted, placement, target));
+    const [named, used] = [byGroup(placementOf(wanted, placement)), queues].map((each) => Object.keys(each).join(', '));
+    if (named !== used)
+      target.warn(`topic ${wanted.name} is in ${used}, not ${named}: "queues" names a broker group that is drained, removed or unknown`);
+    return changedFields(
+      { ...definition, ...wanted, queues, priorities: wanted.priorities ?? 0 },
       { ...definition, queues: byGroup(placement), priorities: definition.priorities ?? 0 },
-    ),
+    );
+  },
   async put(wanted, existing, target) {
     const { name, messageType, queues, priorities } = wanted;
     if (existing !== undefined && existing.definition.priorities !== priorities)
       throw invalid(fixedPrioritiesText({ topic: name, ...prioritiesField(existing.definition.priorities) }));
     const settings = { perm: parsePerm(wanted.perm), messageType, priorities };
     const replication = wanted.replication === undefined ? undefined : parseReplication(wanted.replication);
-    const placement = existing === undefined ? await newPlacementOf(wanted, target) : placementOf(wanted, existing.placement);
+    const placement = await (existing === undefined ? newPlacementOf(wanted, target) : nextPlacementOf(wanted, existing.placement, target));
     const places = growth(placement, existing?.placement ?? [], target);
     if (typeof queues === 'object') await needOpen(places, target);
     target.outlook.expectTopic(name, { brokerNames: Object.keys(byGroup(placement)), priorities: priorities ?? 0 });

@@ -245,10 +245,33 @@ test('with two broker groups, a new job queue is in one, unless the file names b
   expect(await apply(limited('spread'))).toMatchObject({ exit: 2, stdout: '', stderr: expect.stringContaining('at least 2') });
   expect(await apply(file, '--only', 'topics')).toMatchObject({ exit: 0 });
   expect(await apply(limited('mails'))).toMatchObject({ exit: 0 });
+  expect((await cluster.client().admin().topics(['mails']))[0]?.placement).toHaveLength(1);
   const [events, mails, spread] = JSON.parse((await cluster.cli('definitions', 'export')).stdout).topics;
-  expect([events.queues, Object.values(mails.queues), spread.queues]).toEqual([8, [2], { a: 2, b: 2 }]);
+  expect([events.queues, mails.queues, spread.queues]).toEqual([8, 2, { a: 2, b: 2 }]);
 
   expect(await cluster.cli('cluster', 'drain', 'b')).toMatchObject({ exit: 0 });
   const late = await apply({ topics: [{ name: 'first' }, { name: 'second', queues: { b: 1 } }] });
   expect(late).toMatchObject({ exit: 2, stdout: '', stderr: expect.stringContaining('broker group b is drained') });
+});
+
+test('an export stays applicable while a broker group is drained and removed', SLOW, async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster.json('topic', 'create', 'events');
+  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'b');
+  await cluster.json('topic', 'create', 'spread', '--workers', '--spread');
+  const mails = cluster.client().jobs('mails');
+  await mails.limit({ concurrency: 4 });
+  await mails.setSchedule('digest', { everyMs: 86_400_000, job: { body: 'x' } });
+  const exported = async (...flags: string[]) => (await cluster.cli('definitions', 'export', ...flags)).stdout;
+  const files = [await exported(), await exported('--only', 'topics')];
+  // Without the section of job queues, one number would spread the queue.
+  expect(files.map((file) => JSON.parse(file).topics[1].queues)).toEqual([8, { b: 8 }]);
+  const apply = (file?: string) => cli(['definitions', 'apply', '-', '--endpoint', String(cluster.local.endpoints)], {}, file);
+  for (const step of ['drain', 'remove']) {
+    await cluster.json('cluster', step, 'b');
+    files.push(await exported());
+    for (const file of files) expect(await apply(file)).toMatchObject({ exit: 0, stdout: 'no changes\n' });
+  }
+  expect((await apply(files[1])).stderr).toMatch(/topic mails is in a, not b: .*\n.*topic spread is in a, not a, b: /);
 });
