@@ -43,6 +43,13 @@ const OVERHEAD_BYTES = 400;
 const IMPORT_QUEUES = 4;
 /** The smallest backlog that the rule allows on 10 segments has more single sends. */
 const RETAINED_UNITS = 256;
+/** A send in each lane goes into one block of the log. The segments of `text` are compressed, so they are smaller than their copies. */
+export const IMPORTS = {
+  large: { lanes: 1, bodyBytes: 3_700, randomShare: 1 },
+  small: { lanes: IMPORT_QUEUES, bodyBytes: 800, randomShare: 1 },
+  text: { lanes: 1, bodyBytes: 1_400, randomShare: 1 / 4 },
+} as const;
+type Import = (typeof IMPORTS)[keyof typeof IMPORTS];
 
 /** The applications and the operator of one run. */
 class Run {
@@ -93,24 +100,20 @@ class Run {
   }
 
   /** Sends so many bytes that must be kept: an import that no worker takes, and perhaps reminders. Events may lie between them. */
-  async keep(client: LedgerClient, io: Io, bytes: number): Promise<void> {
+  async keep(client: LedgerClient, io: Io, bytes: number, chosen?: Import): Promise<void> {
     const prng = this.#prng;
     const producer = producerOf(client);
     const [reminderShare, eventShare] = [prng.pick([0, 0.01, 0.5]), prng.pick([0, 0.1, 0.5])];
-    // A send to each queue fills one block of the log, so that no padding has to be kept.
-    const [lanes, bodyBytes] = prng.pick([
-      [1, 3_700],
-      [IMPORT_QUEUES, 800],
-    ] as const);
+    const { lanes, bodyBytes, randomShare } = chosen ?? prng.pick(Object.values(IMPORTS));
     for (let left = Math.floor(bytes / (lanes * (bodyBytes + OVERHEAD_BYTES))); left > 0; left--) {
       const topic = prng.chance(reminderShare) ? 'reminders' : 'import';
-      await Promise.all(Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes)));
+      await Promise.all(Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes, randomShare)));
       if (prng.chance(eventShare / 4)) await this.traffic(client, io, 1 / LARGE_PER_SEGMENT, PAUSE_MS, producer);
     }
   }
 
-  async #sendKept(producer: Producer, io: Io, topic: 'reminders' | 'import', bytes: number): Promise<void> {
-    const message = { ...this.#message(topic, bytes), ...(topic === 'reminders' && { delayMs: REMINDER_MS }) };
+  async #sendKept(producer: Producer, io: Io, topic: 'reminders' | 'import', bytes: number, randomShare: number): Promise<void> {
+    const message = { ...this.#message(topic, bytes, randomShare), ...(topic === 'reminders' && { delayMs: REMINDER_MS }) };
     for (const endMs = io.clock.monotonicMs() + PAUSE_MS; ; await sleep(io, 500)) {
       const sent = await producer.send(message).catch(refusalOf);
       if (typeof sent !== 'string') return void this.owed[topic].add(sent.msgId);
@@ -147,10 +150,10 @@ class Run {
     while (this.owed[topic].size > 0) await sleep(io, 200);
   }
 
-  /** Random, so that no compression shrinks it. */
-  #message(topic: string, bytes: number): Message {
+  /** No compression shrinks the random part. */
+  #message(topic: string, bytes: number, randomShare = 1): Message {
     const words = new Uint32Array(bytes / 4);
-    for (let at = 0; at < words.length; at++) words[at] = this.#prng.u32();
+    for (let at = 0; at < randomShare * words.length; at++) words[at] = this.#prng.u32();
     return { topic, body: new Uint8Array(words.buffer) };
   }
 }
@@ -174,14 +177,14 @@ export async function peakAtStart(seed: number, volumes: readonly number[]): Pro
 }
 
 /** After a peak, other files take the disks into their reserve. A slow worker must still lead out. @throws Violation */
-export async function workInReserve(seed: number): Promise<void> {
+export async function workInReserve(seed: number, freeSegments: number): Promise<void> {
   const group = new SmallDisks(seed, [12]);
   const run = new Run(new Prng(seed));
   await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
   // Behind reminders, the worker has to write more than a segment before a trim pays.
   for (const load of ['reminders', 'peak'] as const) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
   await group.act('retention does what it can', PHASE_MS, (_, io) => sleep(io, PAUSE_MS));
-  group.leaveFree(1.8);
+  group.leaveFree(freeSegments);
   await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, 1));
 }
 
@@ -195,7 +198,7 @@ export function fillDisks(seed: number, chosen?: readonly Load[]): Promise<void>
 }
 
 /** @param line of KEPT_SHARES @throws Violation */
-export function keepWithinRule(seed: number, line: number): Promise<void> {
+export function keepWithinRule(seed: number, line: number, chosen?: Import): Promise<void> {
   return withStateLimits({ maxRetainedUnits: RETAINED_UNITS }, async () => {
     const prng = new Prng(seed);
     const [least, share] = KEPT_SHARES[line] as (typeof KEPT_SHARES)[number];
@@ -204,7 +207,7 @@ export function keepWithinRule(seed: number, line: number): Promise<void> {
     const group = new SmallDisks(seed, volumes);
     const run = new Run(prng.fork());
     await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
-    await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, share * size * SEGMENT_BYTES));
+    await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, share * size * SEGMENT_BYTES, chosen));
     for (const round of [1, 2]) {
       await group.act(`sends go on, round ${round}`, PHASE_MS, (client, io) => run.traffic(client, io, size / 2, PAUSE_MS));
       // More than the volume holds has been written by now, so the import must have been copied.

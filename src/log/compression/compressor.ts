@@ -9,7 +9,7 @@ import type { SegmentStore } from '../segments/segment-store.ts';
 import type { LogCompression } from '../types.ts';
 import { CompressedWriter } from './compressed-writer.ts';
 import { FRAME_BYTES } from './frames.ts';
-import { isMostlyPadding, verifiedBytes } from './sealed-segment.ts';
+import { compressedShare, isMostlyPadding, verifiedBytes } from './sealed-segment.ts';
 
 /** Pause after each frame, which takes about 0.1 ms. So a request seldom waits for one, and 1 GiB takes about a minute. */
 const FRAME_PAUSE_MS = 3;
@@ -19,6 +19,10 @@ const STEP_PAUSE_MS = 150;
 const HURRY_SHARE = 1 / 8;
 /** From this share on, the compressor is behind. */
 const BEHIND_SHARE = 1 / 2;
+/** On a full disk, a segment is compressed if it shrinks to this share. */
+const SHRUNK_SHARE = 15 / 16;
+/** So much more than its estimated size must be free. An attempt that cannot succeed would take the last space from the log. */
+const MARGIN_SHARE = 1 / 8;
 /** Delay after the disk was full, or after a repair wrote to the segment: more of its writes may follow. */
 const RETRY_MS = 1000;
 const POLL_MS = 10;
@@ -29,6 +33,7 @@ export interface CompressorOptions {
   readonly segmentBytes: number;
   /** End of the log. */
   endPosition(): number;
+  freeBytes(): Promise<number>;
   /** A write, sync or rename failed, and not for lack of space. */
   onError(error: Error): void;
 }
@@ -39,6 +44,9 @@ export interface CompressorOptions {
  * At ordinary rates a write group has one small entry, and over 90 % of the log is padding. The compressor replaces the file of such a
  * segment by a compressed one, in the background and one at a time. Positions and bytes of the log stay the same, so each replica does this
  * for itself. A log under heavy load has little padding: it is left alone, and keeps reusing its files.
+ *
+ * While the disk is in its reserve, the segments that were left alone are compressed, too, if they shrink. Both ways out of a full disk need
+ * that: workers add padding to a segment that sends began, and retention writes uncompressed copies out of compressed segments.
  *
  * A segment is sealed when the first group of the next one is committed. Until then a truncation could bring the log's end back into it.
  *
@@ -53,6 +61,9 @@ export class Compressor implements LogCompression {
   readonly #options: CompressorOptions;
   /** Segments that stay raw, with their `writesEnded` when that was decided. A repair makes the decision void. */
   readonly #leftRaw = new WeakMap<Segment, number>();
+  /** Those of them that stay raw on a full disk, too. */
+  readonly #unshrinkable = new WeakSet<Segment>();
+  #wasFull = false;
   /** The segments before this base are sealed. */
   #sealedEnd = 0;
   /** The oldest waiting segment that this process wrote to. These come first: unlike those from before an upgrade, they add to disk use. */
@@ -81,8 +92,10 @@ export class Compressor implements LogCompression {
   /** The group at `position` is committed and durable. */
   sealBefore(position: number): void {
     const sealedEnd = baseOf(position, this.#options.segmentBytes);
-    if (sealedEnd === this.#sealedEnd) return;
+    const { diskFull } = this.#options.store;
+    if (sealedEnd === this.#sealedEnd && diskFull === this.#wasFull) return;
     this.#sealedEnd = sealedEnd;
+    this.#wasFull = diskFull;
     this.wake();
   }
 
@@ -122,7 +135,13 @@ export class Compressor implements LogCompression {
   #next(): Segment | null {
     const waiting = this.#waiting();
     this.#urgent = waiting.find((segment) => segment.writesBegun > 0) ?? null;
-    return this.#urgent ?? waiting[0] ?? null;
+    return this.#urgent ?? waiting[0] ?? this.#nextForSpace();
+  }
+
+  /** The newest comes first, since it stays the longest. */
+  #nextForSpace(): Segment | null {
+    const { store } = this.#options;
+    return store.diskFull ? (store.rawBefore(this.#sealedEnd).findLast((segment) => !this.#unshrinkable.has(segment)) ?? null) : null;
   }
 
   async #run(): Promise<void> {
@@ -142,6 +161,7 @@ export class Compressor implements LogCompression {
     const { store, segmentBytes } = this.#options;
     const { writesEnded } = segment;
     try {
+      if (this.#leftRaw.get(segment) === writesEnded) return await this.#shrink(segment);
       // Lost frames of an expanded segment have no headers, so the estimate would be wrong.
       if (!segment.isExpanded && !(await isMostlyPadding(store, segment.base, segmentBytes))) this.#leftRaw.set(segment, writesEnded);
       else if (!(await this.#exchange(segment))) return false;
@@ -153,6 +173,15 @@ export class Compressor implements LogCompression {
       else if (this.#isWanted(segment) && segment.writesBegun === writesEnded) this.#damaged(segment, error.position);
       return error instanceof LogCorrupt;
     }
+  }
+
+  /** @returns false when the segment must be examined again */
+  async #shrink(segment: Segment): Promise<boolean> {
+    const { store, segmentBytes, freeBytes } = this.#options;
+    const share = await compressedShare(store, segment.base, segmentBytes);
+    if (share <= SHRUNK_SHARE) return (await freeBytes()) >= (share + MARGIN_SHARE) * segmentBytes && this.#exchange(segment);
+    this.#unshrinkable.add(segment);
+    return true;
   }
 
   async #exchange(segment: Segment): Promise<boolean> {
@@ -189,6 +218,7 @@ export class Compressor implements LogCompression {
   /** Does not wait for the repair, which may itself wait for the compressor. */
   #damaged(segment: Segment, position: number): void {
     this.#leftRaw.set(segment, segment.writesEnded);
+    this.#unshrinkable.add(segment);
     void this.onDamage?.(position, segment.base + this.#options.segmentBytes + BLOCK_BYTES).then((isRepaired) => {
       if (isRepaired) this.#leftRaw.delete(segment);
       this.wake();

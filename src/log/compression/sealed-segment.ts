@@ -3,6 +3,7 @@ import { type GroupHeader, LARGEST_GROUP_BYTES, readGroupHeader } from '../group
 import { BLOCK_BYTES } from '../layout.ts';
 import { readWhatCan, verifyRun } from '../recovery/group-walk.ts';
 import type { ByteSource, LogCursor } from '../types.ts';
+import { FRAME_BYTES, packFrame } from './frames.ts';
 
 const SAMPLES = 64;
 /** Its multiples spread evenly over 0…1 without a period, which a regular load could match. */
@@ -10,16 +11,33 @@ const GOLDEN_RATIO = 0.618_033_988_75;
 /** Bytes that are read and verified at once, unless a single group is larger. */
 const READ_BYTES = 256 * 1024;
 
+/** Positions of some blocks, spread evenly over a segment. */
+function samplesOf(base: number, segmentBytes: number): number[] {
+  const blocks = segmentBytes / BLOCK_BYTES - 1;
+  const length = Math.min(SAMPLES, Math.ceil(blocks / 8));
+  return Array.from({ length }, (_, at) => base + BLOCK_BYTES * (1 + Math.floor((((at + 1) * GOLDEN_RATIO) % 1) * blocks)));
+}
+
 /** Whether at least half of a segment is padding, judged by some of its blocks. All replicas pick the same ones, and so decide alike. */
 export async function isMostlyPadding(source: ByteSource, base: number, segmentBytes: number): Promise<boolean> {
-  const blocks = segmentBytes / BLOCK_BYTES - 1;
-  const samples = Math.min(SAMPLES, Math.ceil(blocks / 8));
+  const samples = samplesOf(base, segmentBytes);
   let paddingBytes = 0;
-  for (let sample = 1; sample <= samples; sample++) {
-    const header = await headerAt(source, base + BLOCK_BYTES * (1 + Math.floor(((sample * GOLDEN_RATIO) % 1) * blocks)));
+  for (const position of samples) {
+    const header = await headerAt(source, position);
     if (header !== null) paddingBytes += header.sizeBytes - header.dataBytes;
   }
-  return 2 * paddingBytes >= samples * BLOCK_BYTES;
+  return 2 * paddingBytes >= samples.length * BLOCK_BYTES;
+}
+
+/** The share of a segment that its compressed file would take, judged by the same blocks. */
+export async function compressedShare(source: ByteSource, base: number, segmentBytes: number): Promise<number> {
+  const samples = samplesOf(base, segmentBytes);
+  const bytes = new Uint8Array(samples.length * BLOCK_BYTES);
+  for (const [at, position] of samples.entries())
+    await readWhatCan(source, bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES), position);
+  let packedBytes = 0;
+  for (let at = 0; at < bytes.length; at += FRAME_BYTES) packedBytes += packFrame(bytes.subarray(at, at + FRAME_BYTES)).length;
+  return packedBytes / bytes.length;
 }
 
 /**

@@ -72,7 +72,8 @@ export async function recoverFiles(
       failure = error;
       running.onError(error);
     };
-    const compressor = new Compressor({ clock, store, segmentBytes, endPosition: () => index.endPosition, onError });
+    const freeBytes = async (): Promise<number> => (await disk.space(options.directory)).freeBytes;
+    const compressor = new Compressor({ clock, store, segmentBytes, endPosition: () => index.endPosition, freeBytes, onError });
     const verifier = new LogVerifier({ disk, store, compressor, index, segmentBytes, start: () => running.start() ?? start, onError });
     const found = (from: LogCursor, damage: LogCorrupt) => ({ verifier, from, damage, committedIndex: verifyFrom.index });
     const repairFrom = async (from: LogCursor, damage: LogCorrupt): Promise<void> => {

@@ -36,7 +36,7 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
     name: 'workers stop at one free segment',
     breaks: 'a full disk is never final: consuming leads out of it',
     caughtBy: ['full for good'],
-    scenario: workInReserve,
+    scenario: (seed) => workInReserve(seed, 1.4),
     plant: () =>
       patch(
         DiskGuard.prototype,

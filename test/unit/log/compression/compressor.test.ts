@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import type { CommitLog } from '../../../../src/log/commit-log.ts';
@@ -95,6 +96,32 @@ test('a segment with little padding stays raw', async () => {
   const { log } = await filled(world, GROUPS + 1, 2100);
   await compress(world, log);
   expect([log.compressedCount, log.compressor.waitingSegments]).toEqual([0, 0]);
+});
+
+test.each([
+  ['is compressed', 2100, 1, 1],
+  ['stays raw if it would not shrink', 3950, 2, 0],
+  ['stays raw if its new file would not fit', 2100, 0.5, 0],
+])('in the reserve, a segment with little padding %s', async (_name, bodyBytes, freeSegments, compressed) => {
+  const world = newDisk();
+  const opened = await open(world, { reserveBytes: 3 * SEGMENT_BYTES });
+  const { log } = opened;
+  for (let n = 1; n <= GROUPS + 1; n++) {
+    const body = Buffer.from(Array.from({ length: bodyBytes }, () => world.random.u32()));
+    body.writeUInt32LE(crc32(body.subarray(4)));
+    log.append(3, 5, 6, body.readUInt32LE(), body, 1, 1000);
+    log.closeGroup();
+    log.takeClosed();
+    await opened.until(n);
+  }
+  await compress(world, log);
+  expect(log.compressedCount).toBe(0);
+  const space = { totalBytes: 10 * SEGMENT_BYTES, freeBytes: freeSegments * SEGMENT_BYTES };
+  world.disk.space = () => Promise.resolve(space);
+  log.noteFreeSpace(space.freeBytes);
+  await compress(world, log);
+  expect([log.diskFull, log.compressedCount]).toEqual([true, compressed]);
+  await log.close();
 });
 
 test.each([1, 30, GROUPS])('a segment that lost group %i is compressed only after its repair', async (group) => {
