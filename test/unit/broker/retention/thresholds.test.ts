@@ -12,7 +12,7 @@ import { growthOf } from '../../../../src/broker/retention/relocation/copier.ts'
 import { RESERVE_SEGMENTS } from '../../../../src/log/segments/segment-store.ts';
 import { MIN_SEGMENTS } from '../../../../src/server/storage/reserve-watch.ts';
 
-const RUNS = { seed: 1, numRuns: 2_000 };
+const RUNS = { numRuns: 2_000 };
 const segmentBytes = fc.integer({ min: 16, max: 16_384 }).map((mib) => mib * 2 ** 20);
 const segments = fc.oneof(fc.integer({ min: MIN_SEGMENTS, max: 12 }), fc.integer({ min: MIN_SEGMENTS, max: 10_000 }));
 const percent = fc.integer({ min: 0, max: 100 });
@@ -80,6 +80,26 @@ test('while sends are taken during steps, the last step through half a volume of
       const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes };
       fc.pre(!MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }));
       expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(promisedBytes);
+    }),
+    RUNS,
+  );
+});
+
+test('a burst that no plan has foreseen leaves room for all steps through half a volume', () => {
+  // A longer log has spans of several segments, for which the smallest messages leave no room.
+  const sized = fc.oneof(
+    fc.tuple(fc.integer({ min: MIN_SEGMENTS, max: 64 }), fc.constant(1), fc.integer({ min: 100, max: 10_000 })),
+    segments.chain((size) => fc.tuple(fc.constant(size), fc.constant(largestSpan(size)), fc.integer({ min: 1_200, max: 10_000 }))),
+  );
+  fc.assert(
+    fc.property(segmentBytes, sized, percent, (bytes, [size, span, messageBytes], free) => {
+      const [totalBytes, reserveBytes] = [size * bytes, RESERVE_SEGMENTS * bytes];
+      const freeBytes = reserveBytes + ((totalBytes - reserveBytes) * free) / 500;
+      const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes: 0 };
+      const facts = { refusesNow: false, canTrim: true, growthBytes: Number.POSITIVE_INFINITY, isFreeing: false };
+      fc.pre(!MAJORITY_RULES.refusesSends(given, facts));
+      const growthBytes = growthOf(totalBytes / 2 / (messageBytes + 400), totalBytes);
+      expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(span * bytes);
     }),
     RUNS,
   );
