@@ -61,6 +61,7 @@ const MEASURED_SHARE = 1 / 16;
  *    at worst: the rule counts more than 400 bytes for a message, in half of the volume.
  *  - During the steps, sends and new work leave the largest span and the growth, besides their parts of the reserve.
  *  - A step returns its span, and loses only its own part of the growth. So the next one has room, too.
+ *  - A compressed span returns less. The steps then reach the reserve, where each replica compresses their copies (`log/compression`).
  *
  * Without steps, consuming is the way out. Workers write mostly padding, which is compressed away when their segment is sealed. So all work
  * goes on to the end of the open segment if the last part of the reserve is left then. Stopping earlier would keep the padding for ever.

@@ -91,8 +91,8 @@ interface Pass {
   readonly rewinds: number;
   readonly retentionChanges: number;
   kept: KeptOffsets;
-  /** Batches of these backlogs that have no copy yet; null: the pass has not surveyed the whole log. */
-  keptBatches: number | null;
+  /** Space that the copies of these backlogs may take beyond what they replace; Infinity: the pass has not surveyed the whole log. */
+  keptGrowthBytes: number;
 }
 
 export class RetentionService implements Deadline, Lifecycle {
@@ -169,7 +169,8 @@ export class RetentionService implements Deadline, Lifecycle {
     if (!leadership.ready || this.#pass !== null) return;
     const { signal } = leadership;
     const counters = { rewinds: state.groups.rewinds, retentionChanges: state.retentions.changes };
-    this.#pass = { signal, startPosition: state.startPosition(), ...counters, kept: NOTHING_KEPT, keptBatches: null };
+    const unsurveyed = { kept: NOTHING_KEPT, keptGrowthBytes: Number.POSITIVE_INFINITY };
+    this.#pass = { signal, startPosition: state.startPosition(), ...counters, ...unsurveyed };
     const lostStart = lostStartOf(this.#context);
     if (lostStart === null) scheduler.spawn(this.#measure(this.#pass), { priority: 'background', signal });
     else if (replica.othersMayBeginEarlier?.() === true) this.#end(this.#pass, waitFor('missingSegments', null));
@@ -178,6 +179,7 @@ export class RetentionService implements Deadline, Lifecycle {
 
   async #giveUp(pass: Pass, position: number): Promise<void> {
     const { metrics, state } = this.#context;
+    let reason: WaitReason = 'freeing';
     try {
       const timers = await lostTimers(this.#context, position);
       const lost = lostCounts(state, position, timers);
@@ -187,9 +189,9 @@ export class RetentionService implements Deadline, Lifecycle {
         : this.#propose({ position, queuesFrom: position, ...LOST }, state.appliedIndex));
       if (error === null) metrics.event('start of the log given up', { position, ...lost });
     } catch (error) {
-      this.#reasonOf(pass, error, position);
+      reason = this.#reasonOf(pass, error, position);
     }
-    this.#end(pass, waitFor('freeing', null));
+    this.#end(pass, waitFor(reason, null));
   }
 
   // ---- measure -------------------------------------------------------------------------------------------------------------
@@ -283,8 +285,8 @@ export class RetentionService implements Deadline, Lifecycle {
     if (question.kind === 'cost') return { ...facts, costs: [...facts.costs, await trimCosts.measure(question, question.backlogUnits)] };
     if (await expiry.skipBefore(question.upTo, pass.kept))
       await this.#context.scheduler.run(this.#findBacklogs(pass), { priority: 'background' });
-    const { reaches, batches } = await backlogCosts.survey(pass.kept, question.upTo);
-    if (question.upTo === facts.log.places.at(-1)?.position) pass.keptBatches = batches;
+    const { reaches, growthBytes } = await backlogCosts.survey(pass.kept, question.upTo);
+    if (question.upTo === facts.log.places.at(-1)?.position) pass.keptGrowthBytes = growthBytes;
     return { ...facts, reaches };
   }
 
@@ -293,11 +295,11 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   /** Of all that must be kept, and not only of this trim: the next one may meet the rest. */
-  #growthBytes({ kept, keptBatches }: Pass, log: Log): number {
+  #growthBytes({ kept, keptGrowthBytes }: Pass, log: Log): number {
     const { timers, transactions } = this.#context.state;
-    let batches = kept.size === 0 ? 0 : (keptBatches ?? Number.POSITIVE_INFINITY);
+    let batches = timers.wheel.pending + transactions.halfMessages.size;
     for (let level = 1; level <= timers.levels.count; level++) batches += timers.levels.pending(level);
-    return growthOf(batches + timers.wheel.pending + transactions.halfMessages.size, log.diskBytesBefore(Number.POSITIVE_INFINITY));
+    return growthOf(batches, log.diskBytesBefore(Number.POSITIVE_INFINITY)) + (kept.size === 0 ? 0 : keptGrowthBytes);
   }
 
   // ---- copy and propose ----------------------------------------------------------------------------------------------------

@@ -8,8 +8,10 @@ import { type QueueState, queueIdOf, type TopicState, topicIdOf } from '../../to
 import type { RetainedUnit } from '../extended/retained-unit.ts';
 import { BATCHES_PER_RUN, runSpanMs } from '../extended/runs.ts';
 import { COPIED_SHARES, type Reach } from '../plan.ts';
+import { growthOf } from '../relocation/copier.ts';
 import { offsetsOf } from '../state.ts';
 import type { KeptOffsets } from './backlogs.ts';
+import { BacklogParts } from './parts.ts';
 
 /** As many as are copied together: references among them that point at one batch share its copy. */
 const UNITS_PER_READ = 1_024;
@@ -24,13 +26,18 @@ interface Cost {
   batches?: number;
 }
 
+interface RangeCost extends Cost {
+  /** Offset after the range's last batch. */
+  end: number;
+}
+
 export interface Survey {
   /** Ascending. They end where the copies could pay for no trim, or would not fit into the state. */
   readonly reaches: readonly Reach[];
   /** For each topic, the share of that maximum which its backlog takes. */
   readonly shares: ReadonlyMap<TopicState, number>;
-  /** Batches that have no copy yet, and so no reference. */
-  readonly batches: number;
+  /** Space that the copies may take beyond what they replace: first copies need references, and parts are copied early. */
+  readonly growthBytes: number;
 }
 
 /** Finds out, at the leader, what it costs to copy the kept backlogs out of the oldest segments. It reads indexes, and no bodies. */
@@ -38,9 +45,9 @@ export class CopyCosts {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
   /** The cost of a range of offsets never changes, and a backlog that pins the log is surveyed at each check. */
-  #ranges = new Map<string, Cost>();
+  #ranges = new Map<string, RangeCost>();
   /** Those from before the last trim. What no survey has needed since then is forgotten with the next one. */
-  #olderRanges = new Map<string, Cost>();
+  #olderRanges = new Map<string, RangeCost>();
   #startPosition = 0;
 
   constructor(context: BrokerContext, references: WaitingReferences) {
@@ -57,16 +64,17 @@ export class CopyCosts {
     const { scheduler, state } = this.#context;
     const maxBytes = Math.max(1, COPIED_SHARES.short * this.#bytesBefore(upTo));
     const [reaches, shares, total] = [[] as Reach[], new Map<TopicState, number>(), { bytes: 0, units: 0 }];
-    const survey = { reaches, shares, batches: 0 };
+    const survey = { reaches, shares, growthBytes: 0 };
+    const parts = new BacklogParts(state, kept);
     /** @returns whether all copies so far fit */
     const add = ({ topic }: QueueState, { bytes, units, batches = 0 }: Cost): boolean => {
       shares.set(topic, (shares.get(topic) ?? 0) + Math.max(bytes / maxBytes, units / StateLimits.maxRetainedUnits));
       total.bytes += bytes;
       total.units += units;
-      survey.batches += batches;
+      survey.growthBytes += growthOf(batches, 0) + parts.earlyShare * bytes;
       return total.bytes <= maxBytes && (units === 0 || total.units <= StateLimits.maxRetainedUnits);
     };
-    const copies = await this.#copiesBySegment(kept, (queue, units) => add(queue, { bytes: 0, units }));
+    const copies = await this.#copiesBySegment(kept, parts, (queue, units) => add(queue, { bytes: 0, units }));
     const surveyed = new Map<QueueState, number>();
     let base = state.startPosition();
     for (const start of state.segments.starts.filter(({ position }) => position <= upTo)) {
@@ -79,8 +87,9 @@ export class CopyCosts {
         if (queue === undefined || !kept.has(queue)) continue;
         const from = surveyed.get(queue) ?? firstUncopied(queue, kept.get(queue) as number);
         if (from >= end) continue;
-        surveyed.set(queue, end);
-        if (!add(queue, await this.#ofRange(queue, from, end))) return survey;
+        const cost = await this.#ofRange(queue, from, parts.endOf(queue, end));
+        surveyed.set(queue, cost.end);
+        if (!add(queue, cost)) return survey;
       }
       base = start.position;
       reaches.push({ position: base, freedBytes: this.#bytesBefore(base), copyBytes: total.bytes, units: total.units });
@@ -92,6 +101,7 @@ export class CopyCosts {
   /** @returns by the place at which their span begins, then by queue: the bytes of earlier copies that are still needed */
   async #copiesBySegment(
     kept: KeptOffsets,
+    parts: BacklogParts,
     count: (queue: QueueState, units: number) => void,
   ): Promise<Map<number, Map<QueueState, number>>> {
     const { scheduler, state } = this.#context;
@@ -100,9 +110,10 @@ export class CopyCosts {
       if (scheduler.shouldYield(1)) await scheduler.pause('background');
       const units = queue.retained?.unitsFrom(from) ?? [];
       if (units.length > 0) count(queue, units.length);
+      const positions = parts.positionsOf(queue, units);
       for (const [at, unit] of units.entries()) {
         const [{ position, sizeBytes }, before] = [unit, units[at - 1]];
-        const base = state.segments.placeOf(position);
+        const base = state.segments.placeOf(positions[at] as number);
         const queues = bySegment.get(base) ?? new Map<QueueState, number>();
         const bytes = referenceBytesOf(queue, unit, before) + (before?.position === position ? 0 : sizeBytes);
         bySegment.set(base, queues.set(queue, (queues.get(queue) ?? 0) + bytes));
@@ -113,7 +124,7 @@ export class CopyCosts {
   }
 
   /** Stops counting when the state has no room for the units. */
-  async #ofRange(queue: QueueState, from: number, to: number): Promise<Cost> {
+  async #ofRange(queue: QueueState, from: number, to: number): Promise<RangeCost> {
     const { scheduler, state } = this.#context;
     const spanMs = runSpanMs(queue.topic.name, state.retentions.of(queue.topic) !== undefined, state.featureLevel);
     const name = `${queue.topic.id} ${queue.queueId} ${from} ${to} ${spanMs}`;
@@ -121,7 +132,7 @@ export class CopyCosts {
       [this.#startPosition, this.#olderRanges, this.#ranges] = [state.startPosition(), this.#ranges, new Map()];
     const known = this.#ranges.get(name) ?? this.#olderRanges.get(name);
     if (known !== undefined) return this.#remember(name, known);
-    const cost = { bytes: 0, units: 0, batches: 0 };
+    const cost = { bytes: 0, units: 0, batches: 0, end: to };
     let run = { batches: 0, endMs: 0 };
     const read = new UnitBatch(Math.min(UNITS_PER_READ, to - from));
     for (let offset = from; offset < to && cost.units <= StateLimits.maxRetainedUnits; ) {
@@ -141,6 +152,7 @@ export class CopyCosts {
         }
         offset = (read.baseOffset[i] as number) + count;
       }
+      cost.end = Math.max(to, offset);
       const references = await this.#references.of(referring);
       for (const { storedReason } of references) cost.bytes += storedReason?.sizeBytes ?? 0;
       const batches = new Map(references.map(({ position, sizeBytes }) => [position, sizeBytes]));
@@ -150,7 +162,7 @@ export class CopyCosts {
     return this.#remember(name, cost);
   }
 
-  #remember(name: string, cost: Cost): Cost {
+  #remember(name: string, cost: RangeCost): RangeCost {
     if (this.#ranges.size >= MAX_REMEMBERED_RANGES && !this.#ranges.has(name)) this.#ranges.clear();
     this.#ranges.set(name, cost);
     return cost;

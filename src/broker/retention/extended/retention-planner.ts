@@ -9,6 +9,7 @@ import type { DeliveryReference } from '../../references/delivery.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { KeptOffsets } from '../backlog/backlogs.ts';
 import { firstUncopied } from '../backlog/copy-costs.ts';
+import { BacklogParts } from '../backlog/parts.ts';
 import { endOf, type RetainedUnit } from './retained-unit.ts';
 import { BATCHES_PER_RUN } from './runs.ts';
 
@@ -137,12 +138,15 @@ export class RetentionPlanner {
     const { scheduler, state } = this.#context;
     const ends = yield* state.segments.offsetsAt(expired, scheduler);
     const queues = new Map(plan.queues.map((each) => [each.queue, each]));
+    const parts = new BacklogParts(state, kept);
     for (const [queue, keptFrom] of kept) {
       const extended = queues.get(queue);
-      const to = ends.get(queue.topic.id)?.[queue.queueId] ?? queue.logMinOffset;
-      const from = Math.min(firstUncopied(queue, keptFrom), extended?.from ?? to);
+      const end = ends.get(queue.topic.id)?.[queue.queueId] ?? queue.logMinOffset;
+      const from = Math.min(firstUncopied(queue, keptFrom), extended?.from ?? end);
+      const to = from < end ? parts.endOf(queue, end) : end;
       const copies = queue.retained?.unitsFrom(Math.min(keptFrom, extended?.again[0]?.baseOffset ?? keptFrom)) ?? [];
-      const again = copies.filter((unit) => unit.position < position);
+      const positions = parts.positionsOf(queue, copies);
+      const again = copies.filter((_, at) => (positions[at] as number) < position);
       if (again.length > 0 || from < to) queues.set(queue, { queue, again, from, to });
       if (scheduler.shouldYield(1 + copies.length)) yield;
     }

@@ -126,3 +126,36 @@ test('a message that is copied again while a reader knows its former copy does n
   await copyAgain(disks);
   expect(() => references.of(1)).toThrow(/was moved/);
 });
+
+/** 10,000 queues have as many units each. */
+const UNITS_OF_TWO_QUEUES = 2 * 26;
+
+test('a backlog that grows in every queue and segment does not use up the units, however often the log is replaced', () =>
+  withStateLimits({ maxRetainedUnits: UNITS_OF_TWO_QUEUES }, async () => {
+    const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11, segments: 40 });
+    disks.place('g', 0);
+    for (let segments = 0; segments < 120; segments++) {
+      for (const queueId of [0, 1]) disks.sendJobs(1, queueId);
+      expect(disks.fill(1)).toBe(true);
+      await disks.check();
+    }
+    const queue = disks.state.topics.named('jobs')?.queues[1] as QueueState;
+    expect([(await batchesOf(queue)).map(([offset]) => offset), disks.drops]).toEqual([Array.from({ length: 120 }, (_, n) => n), []]);
+    disks.expectSameElsewhere();
+  }));
+
+test('messages that were copied early are read once, and stay when their segment follows', () =>
+  withStateLimits({ maxRetainedUnits: UNITS_OF_TWO_QUEUES }, async () => {
+    const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11, segments: 200 });
+    disks.place('g', 0);
+    disks.sendJobs(3);
+    disks.fill(4);
+    await disks.check(2);
+    disks.sendJobs(125);
+    const queue = disks.state.topics.named('jobs')?.queues[0] as QueueState;
+    const batches = await batchesOf(queue);
+    await disks.check(2);
+    expect([queue.logMinOffset, queue.retained?.end, await batchesOf(queue)]).toEqual([3, 8, batches]);
+    await copyAgain(disks);
+    expect([queue.logMinOffset, await batchesOf(queue), disks.drops]).toEqual([128, batches, []]);
+  }));

@@ -1,0 +1,57 @@
+/**
+ * A trim makes at least one run (`../extended/runs.ts`) for each queue that it copies. With thousands of queues, a few dozen trims would use
+ * up the state's units. So the backlog of a queue is divided into a limited number of *parts*, and a trim that needs some of a part copies
+ * all of it. That also joins the short runs of earlier trims. With few queues, a part is a single message or a tiny share of the backlog.
+ */
+
+import { StateLimits } from '../../limits.ts';
+import type { BrokerStateMachine } from '../../state/state-machine.ts';
+import type { QueueState } from '../../topics/state.ts';
+import type { RetainedUnit } from '../extended/retained-unit.ts';
+import { runSpanMs } from '../extended/runs.ts';
+import type { KeptOffsets } from './backlogs.ts';
+
+/** With fewer parts, the early copies would take too much of the disks. */
+const MIN_PARTS = 16;
+
+export class BacklogParts {
+  readonly #state: BrokerStateMachine;
+  readonly #kept: KeptOffsets;
+  /** A queue has between half of this number of parts, and all of it. Half of the units are left for the runs of earlier, shorter parts. */
+  readonly #maxParts: number;
+
+  constructor(state: BrokerStateMachine, kept: KeptOffsets) {
+    this.#state = state;
+    this.#kept = kept;
+    this.#maxParts = Math.max(MIN_PARTS, StateLimits.maxRetainedUnits / 2 / kept.size);
+  }
+
+  /** The share of the backlogs that is copied before a trim needs it, at most. */
+  get earlyShare(): number {
+    return 2 / this.#maxParts;
+  }
+
+  /** The offset up to which a queue is copied if a trim needs the messages before `offset`. */
+  endOf(queue: QueueState, offset: number): number {
+    const length = this.#lengthIn(queue);
+    return Math.min(queue.nextOffset, Math.ceil(offset / length) * length);
+  }
+
+  /** For each unit: a trim that deletes this position copies the unit again. Short runs go with the oldest one of their part. */
+  positionsOf(queue: QueueState, units: readonly RetainedUnit[]): number[] {
+    const length = this.#lengthIn(queue);
+    const partOf = ({ baseOffset }: RetainedUnit): number => Math.floor(baseOffset / length);
+    const oldest = new Map<number, number>();
+    for (const unit of units)
+      if (unit.count < length) oldest.set(partOf(unit), Math.min(unit.position, oldest.get(partOf(unit)) ?? unit.position));
+    return units.map((unit) => (unit.count < length ? (oldest.get(partOf(unit)) as number) : unit.position));
+  }
+
+  /** In offsets. Parts begin at its multiples, and it is a power of two, so the parts of a growing backlog contain the earlier ones. */
+  #lengthIn(queue: QueueState): number {
+    const { featureLevel, retentions } = this.#state;
+    if (Number.isFinite(runSpanMs(queue.topic.name, retentions.of(queue.topic) !== undefined, featureLevel))) return 1;
+    const messages = queue.nextOffset - (this.#kept.get(queue) as number);
+    return 2 ** Math.ceil(Math.log2(Math.max(1, messages / this.#maxParts)));
+  }
+}
