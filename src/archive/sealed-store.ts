@@ -41,13 +41,17 @@ export class SealedStore implements ObjectStore {
     return this.#inner.put(name, isPlain(name) ? bytes : this.#seal(name, bytes));
   }
 
+  create(name: string, bytes: Uint8Array): Promise<boolean> {
+    return this.#inner.create(name, isPlain(name) ? bytes : this.#seal(name, bytes));
+  }
+
   async get(name: string): Promise<Uint8Array | null> {
     const bytes = await this.#inner.get(name);
     return bytes === null || isPlain(name) ? bytes : this.#unseal(name, bytes);
   }
 
-  list(folder: string): Promise<string[]> {
-    return this.#inner.list(folder);
+  list(folder: string, after?: string): Promise<string[]> {
+    return this.#inner.list(folder, after);
   }
 
   delete(name: string): Promise<void> {

@@ -24,10 +24,18 @@ export interface ObjectStore {
   readonly url: string;
   /** Stores the object durably, in place of any other with this name. Readers never see a part of it. The caller gives `bytes` away. */
   put(name: string, bytes: Uint8Array): Promise<void>;
+  /**
+   * Like put(), unless an object has this name. Of several concurrent calls, at most one succeeds.
+   * @returns false if the name was taken, possibly by an earlier attempt of this call
+   */
+  create(name: string, bytes: Uint8Array): Promise<boolean>;
   /** @returns null if there is no such object */
   get(name: string): Promise<Uint8Array | null>;
-  /** Sorted names of the objects and folders directly in `folder`; '' is the top. A missing folder is empty. */
-  list(folder: string): Promise<string[]>;
+  /**
+   * Sorted names of the objects and folders directly in `folder`; '' is the top. A missing folder is empty.
+   * @param after only names that sort after this text
+   */
+  list(folder: string, after?: string): Promise<string[]>;
   /** Does nothing if the object is missing. */
   delete(name: string): Promise<void>;
   /** Calls that are under way may reject. */

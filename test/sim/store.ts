@@ -6,8 +6,8 @@ import { MemoryStore } from '../tools/support/memory-store.ts';
 import type { Prng } from './prng.ts';
 
 const KEYS = parseKeys(Buffer.from('the-key-of-all-simulated-archives'), 'keys');
+const NO_RANDOM = { u32: () => 0, unit: () => 0, fill: () => undefined };
 export const FROZEN_URL = 's3://frozen';
-const LATENCY_MS = 15;
 /** A call that hangs fails after this time. */
 const DEADLINE_MS = 2_000;
 /** A stale listing lacks up to this many of the newest objects. */
@@ -19,6 +19,8 @@ export class SimStore {
   isDown = false;
   /** Share of the calls that fail, lose their answer, take effect late, or get a stale listing. */
   faultRate = 0;
+  /** Mean time of each way. */
+  latencyMs = 15;
   forbidsDeleting = false;
   /** Says which writes the store refuses. */
   refuses: (name: string) => boolean = () => false;
@@ -38,11 +40,11 @@ export class SimStore {
     const prng = this.#prng;
     const wait = (delayMs: number): Promise<void> => new Promise((resolve) => void clock.setTimer(delayMs, resolve));
     const call = async <T>(name: string, effect: () => Promise<T>, mayBeLate = false): Promise<T> => {
-      await wait(prng.exponential(LATENCY_MS));
+      await wait(prng.exponential(this.latencyMs));
       if (!this.isDown && prng.chance(0.2)) this.#late.shift()?.();
       if (!this.isDown && !prng.chance(this.faultRate)) {
         const result = await effect();
-        await wait(prng.exponential(LATENCY_MS));
+        await wait(prng.exponential(this.latencyMs));
         return result;
       }
       if (!this.isDown && mayBeLate) prng.pick([() => undefined, () => void effect(), () => this.#late.push(() => void effect())])();
@@ -54,17 +56,20 @@ export class SimStore {
       if (!contents.objects.has(name)) this.#newest = [...this.#newest.slice(1 - STALE_OBJECTS), name];
       return contents.put(name, bytes);
     };
-    const list = async (folder: string): Promise<string[]> => {
+    const create = async (name: string, bytes: Uint8Array): Promise<boolean> =>
+      !contents.objects.has(name) && put(name, bytes).then(() => true);
+    const list = async (folder: string, after?: string): Promise<string[]> => {
       const hidden = prng.chance(this.faultRate) ? this.#newest : [];
-      return (await contents.list(folder)).filter((name) => !hidden.includes(`${folder}/${name}`));
+      return (await contents.list(folder, after)).filter((name) => !hidden.includes(`${folder}/${name}`));
     };
     const remove = (name: string): Promise<void> =>
       this.forbidsDeleting ? Promise.reject(new StoreError(`cannot delete ${name}`)) : contents.delete(name);
     const raw: ObjectStore = {
       url: contents.url,
       put: (name, bytes) => call(name, () => put(name, bytes), true),
+      create: (name, bytes) => call(name, () => create(name, bytes), true),
       get: (name) => call(name, () => contents.get(name)),
-      list: (folder) => call(folder, () => list(folder)),
+      list: (folder, after) => call(folder, () => list(folder, after)),
       delete: (name) => call(name, () => remove(name)),
       close: () => undefined,
     };
@@ -75,6 +80,11 @@ export class SimStore {
   frozen(): ObjectStore {
     const copy = new MemoryStore(FROZEN_URL);
     for (const [name, bytes] of this.contents.objects) copy.objects.set(name, bytes);
-    return new SealedStore(copy, KEYS, { u32: () => 0, unit: () => 0, fill: () => undefined });
+    return new SealedStore(copy, KEYS, NO_RANDOM);
+  }
+
+  /** Like frozen(), but it shows later changes. */
+  direct(): ObjectStore {
+    return new SealedStore(this.contents, KEYS, NO_RANDOM);
   }
 }

@@ -10,8 +10,8 @@ export interface ThreadData {
 }
 
 export type Call =
-  | { readonly method: 'put'; readonly name: string; readonly bytes: Uint8Array }
-  | { readonly method: 'get' | 'list' | 'delete'; readonly name: string };
+  | { readonly method: 'put' | 'create'; readonly name: string; readonly bytes: Uint8Array }
+  | { readonly method: 'get' | 'list' | 'delete'; readonly name: string; readonly after?: string | undefined };
 
 export type Answer = { readonly id: number; readonly result: unknown } | { readonly id: number; readonly error: string };
 
@@ -25,7 +25,7 @@ export const movable = (value: unknown): ArrayBuffer[] =>
 
 /**
  * A sealed store in a thread of its own, so that compression, encryption, TLS and blocking files never delay the broker. The first call
- * starts the thread, so a replica that has never led has none.
+ * starts the thread, so a replica that has not used the store has none.
  */
 export class ThreadStore implements ObjectStore {
   readonly url: string;
@@ -46,12 +46,16 @@ export class ThreadStore implements ObjectStore {
     return this.#call({ method: 'put', name, bytes });
   }
 
+  create(name: string, bytes: Uint8Array): Promise<boolean> {
+    return this.#call({ method: 'create', name, bytes });
+  }
+
   get(name: string): Promise<Uint8Array | null> {
     return this.#call({ method: 'get', name });
   }
 
-  list(folder: string): Promise<string[]> {
-    return this.#call({ method: 'list', name: folder });
+  list(folder: string, after?: string): Promise<string[]> {
+    return this.#call({ method: 'list', name: folder, after });
   }
 
   delete(name: string): Promise<void> {
@@ -67,7 +71,7 @@ export class ThreadStore implements ObjectStore {
   #call<T>(call: Call): Promise<T> {
     if (this.#isClosed) return Promise.reject(new StoreError('the replica stops'));
     const id = this.#nextId++;
-    const bytes = call.method === 'put' ? call.bytes : null;
+    const bytes = 'bytes' in call ? call.bytes : null;
     const timeoutMs = TIMEOUT_MS + (bytes?.length ?? 0) * TIMEOUT_MS_PER_BYTE;
     return new Promise((resolve, reject) => {
       this.#worker ??= this.#start();

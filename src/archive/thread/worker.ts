@@ -12,7 +12,7 @@ const broker = parentPort as MessagePort;
 broker.on('message', async (call: Call & { readonly id: number }) => {
   const { id } = call;
   try {
-    const result = await (call.method === 'put' ? store.put(call.name, call.bytes) : store[call.method](call.name));
+    const result = await ('bytes' in call ? store[call.method](call.name, call.bytes) : store[call.method](call.name, call.after));
     broker.postMessage({ id, result } satisfies Answer, movable(result));
   } catch (error) {
     broker.postMessage({ id, error: (error as Error).message } satisfies Answer);

@@ -27,30 +27,20 @@ export class DirectoryStore implements ObjectStore {
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    this.#call('write', name, (path) => {
-      const folder = dirname(path);
-      const isNew = fs.mkdirSync(folder, { recursive: true, mode: DIRECTORY_MODE }) !== undefined;
-      // Two replicas may write one name at the same time.
-      const temporary = join(folder, `.${randomBytes(8).toString('hex')}.tmp`);
-      try {
-        fs.writeFileSync(temporary, bytes, { mode: FILE_MODE, flush: true });
-        fs.renameSync(temporary, path);
-      } catch (error) {
-        fs.rmSync(temporary, { force: true });
-        throw error;
-      }
-      syncDirectory(folder);
-      for (let above = folder; isNew && above !== this.url; above = dirname(above)) syncDirectory(dirname(above));
-    });
+    this.#write(name, bytes, fs.renameSync);
+  }
+
+  async create(name: string, bytes: Uint8Array): Promise<boolean> {
+    return this.#write(name, bytes, linkUnlessTaken);
   }
 
   async get(name: string): Promise<Uint8Array | null> {
     return this.#call('read', name, (path) => unlessMissing(() => fs.readFileSync(path)));
   }
 
-  async list(folder: string): Promise<string[]> {
+  async list(folder: string, after = ''): Promise<string[]> {
     const names = this.#call('list', folder, (path) => unlessMissing(() => fs.readdirSync(path))) ?? [];
-    return names.filter((name) => !name.startsWith('.') && name !== 'lost+found').sort();
+    return names.filter((name) => name > after && !name.startsWith('.') && name !== 'lost+found').sort();
   }
 
   async delete(name: string): Promise<void> {
@@ -64,6 +54,26 @@ export class DirectoryStore implements ObjectStore {
 
   close(): void {}
 
+  /** @param publish gives the complete temporary file its name */
+  #write<T>(name: string, bytes: Uint8Array, publish: (temporary: string, path: string) => T): T {
+    return this.#call('write', name, (path) => {
+      const folder = dirname(path);
+      const isNew = fs.mkdirSync(folder, { recursive: true, mode: DIRECTORY_MODE }) !== undefined;
+      // Two replicas may write one name at the same time.
+      const temporary = join(folder, `.${randomBytes(8).toString('hex')}.tmp`);
+      let result: T;
+      try {
+        fs.writeFileSync(temporary, bytes, { mode: FILE_MODE, flush: true });
+        result = publish(temporary, path);
+      } finally {
+        fs.rmSync(temporary, { force: true });
+      }
+      syncDirectory(folder);
+      for (let above = folder; isNew && above !== this.url; above = dirname(above)) syncDirectory(dirname(above));
+      return result;
+    });
+  }
+
   #call<T>(verb: string, name: string, work: (path: string) => T): T {
     const path = join(this.url, name);
     try {
@@ -74,6 +84,17 @@ export class DirectoryStore implements ObjectStore {
       const { code = '', message } = error as NodeJS.ErrnoException;
       throw new StoreError(`cannot ${verb} ${path}: ${REMEDIES[code] ?? message}`, { cause: error });
     }
+  }
+}
+
+/** Unlike a rename, a link never replaces a file, also on NFS. */
+function linkUnlessTaken(temporary: string, path: string): boolean {
+  try {
+    fs.linkSync(temporary, path);
+    return true;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
+    throw error;
   }
 }
 

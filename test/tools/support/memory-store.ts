@@ -13,14 +13,20 @@ export class MemoryStore implements ObjectStore {
     this.objects.set(name, Uint8Array.from(bytes));
   }
 
+  async create(name: string, bytes: Uint8Array): Promise<boolean> {
+    if (this.objects.has(name)) return false;
+    this.objects.set(name, Uint8Array.from(bytes));
+    return true;
+  }
+
   async get(name: string): Promise<Uint8Array | null> {
     return this.objects.get(name)?.slice() ?? null;
   }
 
-  async list(folder: string): Promise<string[]> {
+  async list(folder: string, after = ''): Promise<string[]> {
     const prefix = folder === '' ? '' : `${folder}/`;
     const below = [...this.objects.keys()].filter((name) => name.startsWith(prefix));
-    return [...new Set(below.map((name) => name.slice(prefix.length).split('/')[0] as string))].sort();
+    return [...new Set(below.map((name) => name.slice(prefix.length).split('/')[0] as string))].sort().filter((name) => name > after);
   }
 
   async delete(name: string): Promise<void> {

@@ -18,6 +18,11 @@ interface Signer {
   ): { readonly headers: OutgoingHttpHeaders };
 }
 
+interface S3Request extends Pick<HttpCall, 'method' | 'body' | 'headers'> {
+  /** Below the bucket, with the query. */
+  readonly path: string;
+}
+
 export interface Retries {
   /** Pauses before further attempts. Until the server has answered once, only the first two are used: its address may be wrong. */
   readonly pausesMs: readonly number[];
@@ -29,7 +34,7 @@ const TIMEOUT_MS = 30_000;
 const RETRY_MS = [100, 1_000];
 /** For a command, which would lose hours of work: about two minutes. */
 export const PATIENT_RETRY_MS: readonly number[] = [100, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000, 30_000, 30_000];
-const PASSING_CODES = ['ExpiredToken', 'RequestTimeout', 'BadDigest', 'SlowDown', 'OperationAborted'];
+const PASSING_CODES = ['ExpiredToken', 'RequestTimeout', 'BadDigest', 'SlowDown', 'OperationAborted', 'ConditionalRequestConflict'];
 const MAX_QUOTED = 300;
 /** More names than a segment can have chunks. */
 const MAX_LISTED = 1_000_000;
@@ -101,32 +106,37 @@ export class S3Store implements ObjectStore {
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    await this.#call('write', name, 'PUT', this.#pathOf(name), bytes);
+    await this.#call('write', name, { method: 'PUT', path: this.#pathOf(name), body: bytes });
+  }
+
+  async create(name: string, bytes: Uint8Array): Promise<boolean> {
+    const request = { method: 'PUT', path: this.#pathOf(name), body: bytes, headers: { 'if-none-match': '*' } } as const;
+    return (await this.#call('write', name, request)) !== null;
   }
 
   get(name: string): Promise<Uint8Array | null> {
-    return this.#call('read', name, 'GET', this.#pathOf(name));
+    return this.#call('read', name, { method: 'GET', path: this.#pathOf(name) });
   }
 
-  async list(folder: string): Promise<string[]> {
+  async list(folder: string, after = ''): Promise<string[]> {
     const prefix = folder === '' ? this.#prefix : `${this.#prefix}${folder}/`;
     const names = new Set<string>();
     let token: string | undefined;
     do {
-      const query = `?list-type=2&delimiter=%2F&prefix=${encoded(prefix)}${token ? `&continuation-token=${encoded(token)}` : ''}`;
-      const xml = (await this.#call('list', folder, 'GET', `/${query}`))?.toString() ?? '';
+      const from = token ? `&continuation-token=${encoded(token)}` : after && `&start-after=${encoded(prefix + after)}`;
+      const path = `/?list-type=2&delimiter=%2F&prefix=${encoded(prefix)}${from}`;
+      const xml = (await this.#call('list', folder, { method: 'GET', path }))?.toString() ?? '';
       if (!xml.includes('</ListBucketResult>')) throw this.#error('list', folder, `the answer is not that of S3; ${WRONG_ENDPOINT}`);
       for (const key of [...xmlTexts(xml, 'Key'), ...xmlTexts(xml, 'Prefix')]) names.add(key.slice(prefix.length).replace(/\/$/, ''));
       if (names.size > MAX_LISTED) throw this.#error('list', folder, `it has more than ${MAX_LISTED} objects, so it is not an archive's`);
       token = xmlTexts(xml, 'IsTruncated')[0] === 'true' ? xmlTexts(xml, 'NextContinuationToken')[0] : undefined;
     } while (token);
-    // The answer repeats the prefix that was asked for.
-    names.delete('');
-    return [...names].sort();
+    // The answer repeats the prefix that was asked for, which is the empty name here.
+    return [...names].sort().filter((name) => name > after);
   }
 
   async delete(name: string): Promise<void> {
-    await this.#call('delete', name, 'DELETE', this.#pathOf(name));
+    await this.#call('delete', name, { method: 'DELETE', path: this.#pathOf(name) });
   }
 
   close(): void {
@@ -138,10 +148,10 @@ export class S3Store implements ObjectStore {
     return `/${`${this.#prefix}${name}`.split('/').map(encoded).join('/')}`;
   }
 
-  /** @returns the answer's body; null if the object is missing */
-  async #call(verb: string, name: string, method: HttpCall['method'], path: string, body?: Uint8Array): Promise<Buffer | null> {
+  /** @returns the answer's body; null if the object is missing, or if the condition of a write is not met */
+  async #call(verb: string, name: string, request: S3Request): Promise<Buffer | null> {
     for (let attempt = 0; ; attempt++) {
-      const answer = await this.#send(method, path, body).catch((error: NodeJS.ErrnoException) => error);
+      const answer = await this.#send(request).catch((error: NodeJS.ErrnoException) => error);
       this.#hasAnswered ||= !(answer instanceof Error);
       let problem: string;
       let mayPass = true;
@@ -150,7 +160,7 @@ export class S3Store implements ObjectStore {
       else {
         const xml = answer.body.toString('utf8', 0, 4_096);
         const [code = ''] = xmlTexts(xml, 'Code');
-        if (code === 'NoSuchKey' && method !== 'PUT') return null;
+        if (request.method === 'PUT' ? answer.status === 412 && request.headers : code === 'NoSuchKey') return null;
         if (answer.status === 403 || code === 'ExpiredToken') this.#credentials.forget();
         problem = describeRefusal(answer.status, code, xml);
         mayPass = (answer.status >= 500 && answer.status !== 501) || answer.status === 429 || PASSING_CODES.includes(code);
@@ -167,7 +177,7 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  async #send(method: HttpCall['method'], path: string, body: Uint8Array | undefined): Promise<HttpAnswer> {
+  async #send({ method, path, body, headers: conditions }: S3Request): Promise<HttpAnswer> {
     const url = new URL(`${this.#bucketUrl}${path}`);
     // The signed MD5 protects the body. Not every server checks a SHA-256, and buckets with an object lock demand the MD5.
     const ofBody = body && {
@@ -176,7 +186,14 @@ export class S3Store implements ObjectStore {
       'x-amz-content-sha256': 'UNSIGNED-PAYLOAD',
     };
     const { headers } = this.#signer.sign(
-      { method, host: url.host, path: `${url.pathname}${url.search}`, service: 's3', region: this.#region, headers: { ...ofBody } },
+      {
+        method,
+        host: url.host,
+        path: `${url.pathname}${url.search}`,
+        service: 's3',
+        region: this.#region,
+        headers: { ...ofBody, ...conditions },
+      },
       await this.#credentials.get(),
     );
     if (this.#closing.signal.aborted) throw new Error('the store is closed');
