@@ -4,8 +4,9 @@ import { type ObjectStore, StoreError, UnreadableObject, unlessUnreadable } from
 import { BLOCK_BYTES } from '../log/layout.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader, SNAPSHOT_HEADER_BYTES, type SnapshotMeta } from '../log/metadata/snapshot-format.ts';
 import { baseOf } from '../log/segments/segment.ts';
-import { int, list, map, type Schema, text, u32, u53, type Value } from '../protocol/schema.ts';
+import { int, list, map, optional, type Schema, text, u32, u53, type Value } from '../protocol/schema.ts';
 import {
+  beforeChunksAt,
   type Chunk,
   chunkName,
   chunkOf,
@@ -16,6 +17,7 @@ import {
   isHistoryName,
   isStatusHour,
   type LogRange,
+  MAX_CHUNK_BYTES,
   STATE_FILE,
   STATUS_FILE,
   STATUS_FOLDER,
@@ -51,6 +53,8 @@ const historyStatus = map({
   term: u32,
   /** All broker groups that the uploader knew in its cluster. */
   groups: list(text),
+  /** The uploader's setting standbyOf, if it has one. */
+  standbyOf: optional(text),
 });
 export type HistoryStatus = Value<typeof historyStatus>;
 
@@ -145,8 +149,10 @@ export class History {
     return (await this.#store.list(this.#folder)).map(segmentOf).filter((base) => base !== null);
   }
 
-  async segment(base: number): Promise<ArchivedSegment> {
-    const names = await this.#store.list(`${this.#folder}/${segmentFolder(base)}`);
+  /** @param fromPosition chunks that begin before it are left out. A quiet group has hundreds of thousands in a segment */
+  async segment(base: number, fromPosition = 0): Promise<ArchivedSegment> {
+    const after = fromPosition > base ? beforeChunksAt(fromPosition) : undefined;
+    const names = await this.#store.list(`${this.#folder}/${segmentFolder(base)}`, after);
     const chunks: Chunk[] = [];
     for (const [at, name] of names.entries()) {
       const chunk = chunkOf(name);
@@ -156,10 +162,13 @@ export class History {
     return { base, hasSnapshot: names.includes(STATE_FILE), chunks };
   }
 
-  /** The segments from the one that holds `position` on. Skips the empty folders that some stores keep after a deletion. */
+  /**
+   * The segments from the one that holds `position` on, which may lack chunks that end before that position. Skips the empty folders that
+   * some stores keep after a deletion.
+   */
   async *segments(position = 0): AsyncGenerator<ArchivedSegment, void, void> {
     const bases = (await this.bases()).filter((base) => base + this.info.segmentBytes > position);
-    for await (const [, segment] of readAhead(bases, shareOfCall, (base) => this.segment(base)))
+    for await (const [, segment] of readAhead(bases, shareOfCall, (base) => this.segment(base, position - MAX_CHUNK_BYTES)))
       if (segment.hasSnapshot || segment.chunks.length > 0) yield segment;
   }
 

@@ -34,6 +34,9 @@ export interface Chunk {
   readonly featureLevel: number;
 }
 
+/** No chunk has more bytes of log. */
+export const MAX_CHUNK_BYTES = 16 * 1024 * 1024;
+
 const POSITION_DIGITS = 16;
 const CHUNK_NAME = /^(\d{16})-(\d{1,16})_i(\d{1,16})-(\d{1,16})_t(\d{1,16})_c(\d{1,10})_n(\d{1,16})_f(\d{1,4})$/;
 const HISTORY_NAME = /^\d{8}-\d{6}-[\da-f]{5}$/;
@@ -51,6 +54,9 @@ export function chunkName(chunk: Chunk): string {
   const { position, endPosition, firstIndex, lastIndex, logTimeMs, lastChecksum, neededFrom, featureLevel } = chunk;
   return `${padded(position)}-${endPosition}_i${firstIndex}-${lastIndex}_t${logTimeMs}_c${lastChecksum}_n${neededFrom}_f${featureLevel}`;
 }
+
+/** Sorts directly before the names of the chunks that begin at this position. */
+export const beforeChunksAt = padded;
 
 /** @returns null if the name is not that of a chunk */
 export function chunkOf(name: string): Chunk | null {

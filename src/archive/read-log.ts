@@ -3,7 +3,7 @@ import { StoreError, UnreadableObject } from '../io/object-store.ts';
 import { verifyGroup } from '../log/group-codec.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import type { CheckedGroup, LogBoundary } from '../log/types.ts';
-import type { History } from './history.ts';
+import type { ArchivedSegment, History } from './history.ts';
 import type { Chunk } from './names.ts';
 import { readAhead, shareOfChunk } from './read-ahead.ts';
 import { REPLACE_OR_GO_BACK } from './sealed-store.ts';
@@ -21,26 +21,36 @@ export class ArchiveGap extends StoreError {
   override name = 'ArchiveGap';
 }
 
+/** A chunk has other entries than the log that it should continue. */
+export class ArchiveMismatch extends StoreError {
+  override name = 'ArchiveMismatch';
+}
+
+/** The end of a write group, or the place before a log's first one. */
+export type LogEnd = Omit<LogBoundary, 'term'>;
+
 /**
  * Reads the write groups that follow `after`, each once, and verifies that they continue its chain. Yields those of one chunk at a time.
  * Rejects with ArchiveGap or another StoreError only after it has yielded all groups before the fault.
  * @param after LOG_BEGIN, the `meta` of a head snapshot, or the end of a group
  * @param lastIndex no chunk after the one with this entry is read. Default: up to the end of the history
+ * @param segments for a caller that has listed them already
  */
 export async function* readLog(
   history: History,
-  after: Omit<LogBoundary, 'term'>,
+  after: LogEnd,
   lastIndex = Number.MAX_SAFE_INTEGER,
+  segments: Iterable<ArchivedSegment> | AsyncIterable<ArchivedSegment> = history.segments(after.position),
 ): AsyncGenerator<readonly ArchivedGroup[], void, void> {
   let { index, previousChecksum } = after;
-  for await (const [chunk, bytes] of readAhead(chunksAfter(history, after, lastIndex), shareOfChunk, (next) => history.chunk(next))) {
+  for await (const [chunk, bytes] of readAhead(chunksAfter(segments, index, lastIndex), shareOfChunk, (next) => history.chunk(next))) {
     if (chunk.firstIndex > index + 1)
       throw new ArchiveGap(
         `${history.url} lacks the entries ${index + 1} to ${chunk.firstIndex - 1}, before ${history.urlOf(chunk)}; \`ledgermq archive status\` shows the times that do not need them`,
       );
     const groups = groupsIn(history, chunk, bytes).filter(({ header }) => header.lastIndex > index);
     if (groups[0]?.header.firstIndex !== index + 1 || groups[0].header.previousChecksum !== previousChecksum)
-      throw new StoreError(`${history.urlOf(chunk)} does not continue entry ${index}, so it belongs to another log; delete it`);
+      throw new ArchiveMismatch(`${history.urlOf(chunk)} does not continue entry ${index}, so it belongs to another log; delete it`);
     index = chunk.lastIndex;
     previousChecksum = chunk.lastChecksum;
     yield groups;
@@ -48,9 +58,13 @@ export async function* readLog(
 }
 
 /** The chunks that add entries. */
-async function* chunksAfter(history: History, after: Omit<LogBoundary, 'term'>, lastIndex: number): AsyncGenerator<Chunk, void, void> {
-  let { index } = after;
-  for await (const { chunks } of history.segments(after.position)) {
+async function* chunksAfter(
+  segments: Iterable<ArchivedSegment> | AsyncIterable<ArchivedSegment>,
+  afterIndex: number,
+  lastIndex: number,
+): AsyncGenerator<Chunk, void, void> {
+  let index = afterIndex;
+  for await (const { chunks } of segments) {
     for (const chunk of chunks) {
       if (chunk.lastIndex <= index || index >= lastIndex) continue;
       index = chunk.lastIndex;

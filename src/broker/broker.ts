@@ -17,6 +17,8 @@ import { FirstCatchUp } from './access/first-catch-up.ts';
 import { type AccessOptions, Logins } from './access/logins.ts';
 import { UserKnowledge } from './access/user-knowledge.ts';
 import { refuse } from './answers.ts';
+import { supersededCause } from './archive/hold.ts';
+import type { ArchiveService } from './archive/service.ts';
 import { brokerTime } from './broker-time.ts';
 import type { BrokerContext } from './context.ts';
 import { Leadership } from './context.ts';
@@ -147,7 +149,7 @@ export interface BrokerGauges {
  * | `delay/`        | delay levels and timers                                                           |
  * | `transactions/` | half messages and their checks                                                    |
  * | `retention/`    | trimming the log, kept backlogs, full disks, relocation, extended retention       |
- * | `archive/`      | the log's name in the archive, and the hold after a restore                       |
+ * | `archive/`      | the log's name in the archive, the hold after a restore, the stop for a standby   |
  * | `quotas/`       | limits on rates, connections and topics                                           |
  * | `diagnosis/`    | what the leader has seen of filters, transactions, quotas and retention           |
  * | `access/`       | users, logins, permissions                                                        |
@@ -165,12 +167,16 @@ export class Broker implements RequestHandler, ApplyListener {
   /** The part of #lifecycle that has afterApply(). At a low load it is called for each entry. */
   readonly #afterApply: readonly Lifecycle[];
   readonly #closing = new AbortController();
+  readonly #supersededCause: string;
+  /** See bar(). */
+  #siteBar: string | null = null;
   #becameReady = false;
 
   constructor(options: BrokerOptions) {
     const { clock, scheduler, replica, state, limits, metrics } = options;
     const { signal } = this.#closing;
     this.#options = options;
+    this.#supersededCause = supersededCause(options.brokerName);
     const report: ReportEvent = (name, fields) => metrics.event(name, fields);
     const { mode = 'open', admin = () => null, decoyKey = NO_KEY, signingKey = null, random = null } = options.access ?? {};
     const accounts = new Accounts(state.users, admin, decoyKey, signingKey, options.access?.originKeys);
@@ -250,9 +256,25 @@ export class Broker implements RequestHandler, ApplyListener {
     return this.#context.leadership.ready;
   }
 
-  /** Gives this line of the log its name in the archive. Leader only; rejects with a LedgerError. */
-  beginHistory(id: number): Promise<void> {
-    return this.#services.archive.beginHistory(id);
+  /** Like `ready`, but also while this replica is barred. */
+  get isEstablished(): boolean {
+    return this.#context.leadership.isEstablished;
+  }
+
+  /** Commits what the archiver and the watch for another site have decided. */
+  get archive(): Pick<ArchiveService, 'commit'> {
+    return this.#services.archive;
+  }
+
+  /**
+   * Keeps this replica from serving, as the command `superseded` does. For the services, a bar is the end of the leadership: from this call
+   * on, they propose nothing.
+   * @param cause for clients; null lifts the bar
+   */
+  bar(cause: string | null): void {
+    if (cause === this.#siteBar) return;
+    this.#siteBar = cause;
+    this.onApplied();
   }
 
   /** A replica of the group announced the highest feature level that it supports. */
@@ -358,6 +380,7 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   onApplied(): void {
+    this.#updateBar();
     if (this.#becameReady) {
       this.#becameReady = false;
       for (const service of this.#lifecycle) service.becameReady?.();
@@ -366,6 +389,7 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   onRestored(): void {
+    this.#updateBar();
     this.#services.publisher.restored();
     this.#services.pulls.waiters.wakeIf(() => true);
   }
@@ -373,7 +397,21 @@ export class Broker implements RequestHandler, ApplyListener {
   #roleChanged(role: ReplicaRole): void {
     const lost = this.#context.leadership.roleChanged(role.role === 'leader', role.term);
     this.#options.routes.setLeader(role.term, role.leader);
-    if (!lost) return;
+    if (lost) this.#leadershipLost();
+  }
+
+  #updateBar(): void {
+    const { leadership, state, replica } = this.#context;
+    const cause = state.archive.supersededBy > 0 ? this.#supersededCause : this.#siteBar;
+    // The services begin anew, so they must find the results of all their earlier proposals in the state.
+    if (cause === leadership.bar || (cause === null && leadership.isEstablished && !replica.allApplied())) return;
+    const wasReady = leadership.ready;
+    leadership.setBar(cause);
+    if (leadership.ready) this.#becameReady = true;
+    else if (wasReady) this.#leadershipLost();
+  }
+
+  #leadershipLost(): void {
     this.#becameReady = false;
     for (const service of this.#lifecycle) service.leadershipLost?.();
   }

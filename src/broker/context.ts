@@ -30,12 +30,15 @@ export interface BrokerContext {
 /**
  * Reports whether this replica leads, and whether it is ready. It is ready once it has applied an entry of its own term: then its state
  * includes everything that earlier leaders acknowledged (Raft paper, section 8). Before that, committed topics or owners may be missing.
+ *
+ * A leader is not ready either while it is barred, because another site may serve its group (src/standby).
  */
 export class Leadership {
   /** Term in which this replica leads; 0 if it does not lead. */
   #leaderTerm = 0;
   #appliedTerm = 0;
   #isClosed = false;
+  #bar: string | null = null;
   #ending = new AbortController();
 
   /** For the leader's tasks: aborted when the current leadership ends or the broker closes. */
@@ -44,6 +47,16 @@ export class Leadership {
   }
 
   get ready(): boolean {
+    return this.isEstablished && this.#bar === null;
+  }
+
+  /** Why this replica must not serve; null: it may. */
+  get bar(): string | null {
+    return this.#bar;
+  }
+
+  /** Like `ready`, but also while the leader is barred. */
+  get isEstablished(): boolean {
     return this.#leaderTerm !== 0 && this.#appliedTerm === this.#leaderTerm && !this.#isClosed;
   }
 
@@ -56,9 +69,20 @@ export class Leadership {
     const before = this.#leaderTerm;
     this.#leaderTerm = leader ? term : 0;
     if (before === 0 || before === this.#leaderTerm) return false;
+    this.#endTasks();
+    return true;
+  }
+
+  /** Barring a ready leader ends its tasks, as the end of its term would. */
+  setBar(cause: string | null): void {
+    const wasReady = this.ready;
+    this.#bar = cause;
+    if (wasReady && !this.ready) this.#endTasks();
+  }
+
+  #endTasks(): void {
     this.#ending.abort();
     if (!this.#isClosed) this.#ending = new AbortController();
-    return true;
   }
 
   /** The no-op that begins a leader's term was applied. @returns whether this replica became ready by it */

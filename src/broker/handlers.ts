@@ -261,6 +261,12 @@ interface Route {
   readonly handler: Handler<never>;
 }
 
+/** Whether an application could take a barred replica's answer for the state of the site that serves. Operators may still look. */
+function mayMislead(name: Route['name'], { answeredBy, needs }: Route['operation'], body: unknown): boolean {
+  if (name === 'route') return (body as RequestBody<'route'>).topics.length > 0;
+  return name === 'pull' || (answeredBy !== 'any' && !(typeof needs === 'object' && 'cluster' in needs));
+}
+
 /** Passes each request to its handler, or rejects it if this replica may not answer it or the user has no permission. */
 export class Dispatcher {
   readonly #context: BrokerContext;
@@ -301,7 +307,9 @@ export class Dispatcher {
     const refusal = this.#context.access.refusal(session, name, operation.needs, body);
     if (refuseFor(session, requestId, refusal)) return;
     const { archive, brokerName } = this.#context.state;
-    if (archive.isHeld && operation.movesMessages) session.refuse(requestId, 'NOT_READY', heldCause(brokerName));
+    const { bar } = this.#context.leadership;
+    if (bar !== null && mayMislead(name, operation, body)) session.refuse(requestId, 'NOT_READY', bar);
+    else if (archive.isHeld && operation.movesMessages) session.refuse(requestId, 'NOT_READY', heldCause(brokerName));
     else handler(session, requestId, body as never, key ?? null, raw);
   }
 }

@@ -42,6 +42,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     summary: 'back up and restore: status, sync, verify, copy, prune, restore, replay',
     load: () => import('./commands/archive.ts'),
   },
+  standby: { summary: 'work with a standby site: status, promote, rejoin', load: () => import('./commands/standby.ts') },
   quota: { summary: 'limit what clients and namespaces use', load: () => import('./commands/quota.ts') },
   definitions: {
     summary: 'keep topics, users and other definitions in a file: export, diff, apply',

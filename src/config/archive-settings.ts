@@ -3,7 +3,7 @@ import { GIB, MIB, type Setting } from './setting.ts';
 
 const text = (range: string, meaning: string) => ({ kind: 'text', pattern: /^[^\0]{0,4096}$/, range, default: '', text: meaning }) as const;
 
-/** Settings for the continuous backup; `SETTINGS` of src/config.ts includes them. */
+/** Settings for the continuous backup, and for a standby that follows it; `SETTINGS` of src/config.ts includes them. */
 export const ARCHIVE_SETTINGS = {
   archiveUrl: text(
     's3://BUCKET/PREFIX, the absolute path of a directory, or empty',
@@ -43,9 +43,18 @@ export const ARCHIVE_SETTINGS = {
     default: 128 * MIB,
     text: 'Maximum rate at which an archive that is behind catches up, in addition to the rate at which the log grows.',
   },
+  standbyOf: {
+    kind: 'text',
+    pattern: /^[A-Za-z0-9_-]{0,64}$/,
+    range: 'a clusterId, or empty',
+    default: '',
+    text: 'The other site of an active and a standby cluster, which share the archive. Give it to both. Replicas with empty directories follow that site, and a site that serves stops when the other one is promoted.',
+  },
 } as const satisfies Record<string, Setting>;
 
-type Texts = { readonly [K in 'archiveUrl' | 'archiveEndpoint' | 'archiveRegion' | 'archiveCredentials' | 'archiveKeyFile']: string };
+type Texts = {
+  readonly [K in 'clusterId' | 'standbyOf' | `archive${'Url' | 'Endpoint' | 'Region' | 'Credentials' | 'KeyFile'}`]: string;
+};
 
 function archiveAddressOf({ archiveUrl, archiveEndpoint, archiveRegion, archiveCredentials }: Texts): StoreAddress {
   return { url: archiveUrl, endpoint: archiveEndpoint, region: archiveRegion, credentials: archiveCredentials };
@@ -53,8 +62,8 @@ function archiveAddressOf({ archiveUrl, archiveEndpoint, archiveRegion, archiveC
 
 /** What is wrong with the archive's settings together. */
 export function archiveProblems(settings: Texts): string[] {
-  const { archiveUrl, archiveKeyFile } = settings;
-  if (archiveUrl === '') return [];
+  const { archiveUrl, archiveKeyFile, clusterId, standbyOf } = settings;
+  if (archiveUrl === '') return standbyOf === '' ? [] : ['standbyOf needs archiveUrl: the two sites meet only in the archive'];
   const names = { url: 'archiveUrl', endpoint: 'archiveEndpoint', region: 'archiveRegion', credentials: 'archiveCredentials' };
   // A bucket's name without s3:// would otherwise count as a directory.
   const isRelative = !/^([a-z][a-z0-9+]*:)?[/\\]/i.test(archiveUrl);
@@ -63,5 +72,6 @@ export function archiveProblems(settings: Texts): string[] {
     archiveKeyFile === ''
       ? 'archiveKeyFile is needed with archiveUrl: write a key with `openssl rand -base64 32 > FILE`, or set it to none for an archive that is not encrypted'
       : null,
+    standbyOf === clusterId ? `standbyOf must name the other site, but both are ${clusterId}; give each site a clusterId of its own` : null,
   ].filter((problem) => problem !== null);
 }

@@ -373,6 +373,10 @@ export const METRICS = {
   ledgermq_archive_uploaded_bytes_total: counter('bytes', [], 'Log that this replica has archived, before compression.'),
   ledgermq_archive_gaps_total: counter('gaps', [], 'Times that retention removed log before this replica had archived it.'),
   ledgermq_group_held: gauge('', [], '1 while the broker group is restored and waits for `ledgermq cluster resume`.'),
+  ledgermq_group_superseded: gauge('', [], '1 while the broker group has stopped for the other site.'),
+  ledgermq_standby_state: gauge('', ['state'], '1 for the state of this replica of a standby: waiting, loading or following.'),
+  ledgermq_standby_lag_seconds: gauge('seconds', [], 'Age of the newest moment of the other site that this replica of a standby has.'),
+  ledgermq_standby_followed_groups: gauge('groups', [], 'Broker groups that the other site has, by its archive (replica of a standby).'),
   ledgermq_disk_free_bytes: gauge('bytes', [], 'Free space on the file system of the data directory.'),
   ledgermq_disk_total_bytes: gauge('bytes', [], 'Size of the file system of the data directory.'),
   ledgermq_disk_below_reserve: gauge(

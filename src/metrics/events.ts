@@ -45,6 +45,18 @@ export const EVENTS = {
   'archive not pruned': 'warn',
   'group resume': 'info',
 
+  // A standby, and handovers between two sites.
+  'standby follows': 'info',
+  'standby waits': 'warn',
+  'standby loads again': 'warn',
+  'standby promoted': 'info',
+  'standby rejoins': 'info',
+  'group superseded': 'warn',
+  'group reinstated': 'warn',
+  'group claimed': 'warn',
+  'handover cancelled': 'warn',
+  'handovers unknown': 'warn',
+
   // Disk, damage and recovery from it.
   'disk stuck': 'warn',
   'disk space unknown': 'warn',
@@ -202,6 +214,13 @@ export type EventName = keyof typeof EVENTS;
  * so these never change. The sentences may.
  */
 export const EXPLANATIONS: Readonly<Partial<Record<EventName, string>>> = {
+  'standby loads again': 'The replica deletes its copy of the log, and loads it from the archive. It cannot be promoted meanwhile.',
+  'standby rejoins': 'The replica starts again, and follows the other site.',
+  'group superseded': 'The broker group stops, because the other site is being promoted or has been.',
+  'group reinstated': 'The broker group serves again, because a promotion was cancelled or an operator has overruled it.',
+  'group claimed': "The archive now gives this site the broker group, by an operator's decision. The other site stops when it reads that.",
+  'handover cancelled': 'The command that began a promotion has not finished it within a minute.',
+  'handovers unknown': 'The replica cannot read whether the other site was promoted. It goes on as before.',
   'archive diverged': "The archive has entries that the group's log lacks, so the whole log is uploaded again as another history.",
   'archive mended': 'The archive had lost the objects between these positions. They are uploaded again; find out what deleted them.',
   'archive incomplete': 'The replica stops without its last upload. The archive may lack the newest messages until the group has a leader.',

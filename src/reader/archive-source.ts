@@ -20,6 +20,11 @@ interface Extent {
   readonly covers: TimeRange;
 }
 
+interface OpenOptions {
+  readonly isSalvage?: boolean;
+  readonly fromPosition?: number;
+}
+
 /** For catch(): throws the error, or records it as a fault. */
 type Skip = (error: unknown) => null;
 
@@ -60,15 +65,15 @@ export class ArchiveSource implements LogSource {
     this.committedPosition = endPosition;
   }
 
-  /** Lists the whole history. @throws SourceError if it has no log yet */
-  static async open(history: History, isSalvage = false): Promise<ArchiveSource> {
+  /** Lists the history from the segment with `fromPosition` on, by default all of it. @throws SourceError if it has no log there */
+  static async open(history: History, { isSalvage = false, fromPosition = 0 }: OpenOptions = {}): Promise<ArchiveSource> {
     const faults = new Faults();
     const skip: Skip = (error) => {
       if (!isSalvage || !(error instanceof UnreadableObject)) throw error;
       faults.add(error.message);
       return null;
     };
-    const extent = await extentOf(history, isSalvage, skip);
+    const extent = await extentOf(history, baseOf(Math.max(0, fromPosition), history.info.segmentBytes), isSalvage, skip);
     return new ArchiveSource(history, extent, faults, skip);
   }
 
@@ -130,7 +135,7 @@ function withoutOverlap(chunks: readonly Chunk[], position: number): Chunk[] {
 }
 
 /** @param isSalvage includes the objects at both ends that no other reader can use */
-async function extentOf(history: History, isSalvage: boolean, skip: Skip): Promise<Extent> {
+async function extentOf(history: History, firstBase: number, isSalvage: boolean, skip: Skip): Promise<Extent> {
   // Read first, so that it names no chunk that is stored after the listing.
   const status = await history.status().catch(skip);
   const confirmed = status?.endPosition;
@@ -140,7 +145,7 @@ async function extentOf(history: History, isSalvage: boolean, skip: Skip): Promi
   let last: Chunk | undefined;
   /** Chunks are uploaded side by side. So a hole behind the position in the status is the end of the log, and no gap. */
   let beforeHole: Chunk | undefined;
-  for await (const { base, hasSnapshot, chunks } of history.segments()) {
+  for await (const { base, hasSnapshot, chunks } of history.segments(firstBase)) {
     const [first] = chunks;
     // Pruning deletes a segment's snapshot first.
     if (bases.length === 0 && base > 0 && !hasSnapshot && !isSalvage) continue;

@@ -5,6 +5,8 @@
  * 2. `forming`: start gossip, connect to the peers, and wait until the group's formation is known (`start/connections.ts`).
  * 3. Make Raft and the replica (`start/replication.ts`), then the broker and the port for clients (`start/serving.ts`): `running`.
  *
+ * A replica of a standby is `following` before all that, until it is promoted (`start/standby.ts`). The way back needs another server.
+ *
  * Each phase takes the parts of the earlier ones as arguments, and returns its own. stop() or a failure may come at any `await`. So the
  * server keeps each part as soon as it exists, and checks its state before the next step.
  */
@@ -21,6 +23,9 @@ import type { Recovered } from '../replica/recovery/recover.ts';
 import type { RepairService } from '../replica/repair/repair-service.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { ClusterGossip } from '../routing/gossip-port.ts';
+import { noteAddress } from '../standby/addresses.ts';
+import type { StandbyReplica } from '../standby/following/standby-replica.ts';
+import type { SiteWatch } from '../standby/site-watch.ts';
 import { AnnouncedAddresses } from './cluster/announced-addresses.ts';
 import { refuseBesideFormerGroup } from './cluster/former-group.ts';
 import type { GroupPeers } from './cluster/group-peers.ts';
@@ -38,6 +43,7 @@ import { hotTailOf, startRaft } from './start/raft-start.ts';
 import { openStorage, recoverLog, reportRecovery } from './start/recovery.ts';
 import { makeReplica, storeFormation, watchLog, watchQuarantine } from './start/replication.ts';
 import { listen, makeServices } from './start/serving.ts';
+import { makeStandbyReplica, mustFollow, Retired, watchSite } from './start/standby.ts';
 import { DataDirectory, isUnreliable, refuseShortened } from './storage/data-directory.ts';
 import { DiskUse } from './storage/disk-use.ts';
 
@@ -50,20 +56,22 @@ export class Server implements ServerView {
   #starting: Promise<void> = Promise.resolve();
   /** The rest of the start, if the formation became known after start() had resolved. */
   #forming: Promise<void> = Promise.resolve();
+  /** The work of a standby replica, and its start as a member. */
+  #following: Promise<void> = Promise.resolve();
   #stopping: Promise<void> = Promise.resolve();
   #onFormed: () => void = () => undefined;
   /** Admin server for health, metrics and status. Set by startServer(). */
   admin: Listener | null = null;
   /** Certificate of the ports with TLS. Set by startServer(). */
   tls: BrokerTls | null = null;
-  /** Periodic work that only logs or measures. */
+  /** Periodic work that only logs, measures or announces. */
   readonly watches: { close(): void }[] = [];
   /** Port for RocketMQ's own clients. Set by startServer(). */
   rocketmq: RocketMqPort | null = null;
   /** Secrets for logins and for the admin server. Set by startServer(). */
   access: BrokerAccess | null = null;
   #end: (error: Error) => void = () => undefined;
-  /** Resolves with the reason when the replica stops by itself, for example because its disk failed or its data directory was lost. */
+  /** Resolves with the reason when the replica stops by itself, for example because its disk failed or its data directory was lost; see Retired. */
   readonly ended: Promise<Error>;
 
   constructor(config: BrokerConfig, io: Io, options: ServerOptions = {}) {
@@ -80,6 +88,7 @@ export class Server implements ServerView {
       hotTail: options.hotTail ?? hotTailOf(config),
       parts: () => this.#parts,
       failed: (error) => this.#failed(error),
+      retired: () => this.#end(new Retired('the replica must start again, as a standby replica')),
     };
     this.ended = new Promise((resolve) => {
       this.#end = resolve;
@@ -120,6 +129,12 @@ export class Server implements ServerView {
   get gossipCounters(): GossipView | null {
     return this.#parts.gossip?.routing.gossip ?? null;
   }
+  get standby(): StandbyReplica | null {
+    return this.#parts.standby ?? null;
+  }
+  get siteWatch(): SiteWatch | null {
+    return this.#parts.siteWatch ?? null;
+  }
   /** Replicas that the formation still waits for. */
   get missing(): readonly number[] {
     return this.#parts.peers?.formation.missing() ?? [];
@@ -133,9 +148,16 @@ export class Server implements ServerView {
   }
 
   async #start(): Promise<void> {
+    const { config, io, options, directory } = this.#host;
+    await directory.identify();
+    if (config.standbyOf !== '' && options.archiveStore) this.watches.push(noteAddress(options.archiveStore, io.clock, config));
+    if (!mustFollow(this.#host)) await this.#startMember();
+    else if (this.#state === 'recovering') this.#following = this.#follow().catch(this.#host.failed);
+  }
+
+  async #startMember(): Promise<void> {
     const { config, io, directory } = this.#host;
     while (this.#state === 'recovering') {
-      await directory.identify();
       const isForced = (await readRecoverNote(io.disk, config.dataDir)) !== null;
       if (isForced) await refuseBesideFormerGroup(config, io, directory.meta);
       const storage = this.#keep(await openStorage(this.#host, isForced, (opened) => this.#linkUp(opened)));
@@ -144,6 +166,16 @@ export class Server implements ServerView {
       const recovered = await this.#recover(storage).catch((error: unknown) => this.#rejoin(storage, error));
       if (recovered !== undefined && this.#state === 'recovering') await this.#meetPeers(storage, recovered);
     }
+  }
+
+  async #follow(): Promise<void> {
+    this.#state = 'following';
+    const { standby } = this.#keep({ standby: makeStandbyReplica(this.#host) });
+    if (!(await standby.run()) || this.#state !== 'following') return;
+    this.#parts = {};
+    this.#state = 'recovering';
+    await this.#startMember();
+    if (this.state === 'forming' || this.state === 'running') await this.rocketmq?.open();
   }
 
   #keep<Parts extends Partial<ServerParts>>(parts: Parts): Parts {
@@ -183,6 +215,7 @@ export class Server implements ServerView {
     await directory.quarantine(cause.message);
     event('directory set aside', { reason: cause.message, incarnation: directory.meta.incarnation, leader });
     this.#parts = {};
+    await directory.identify();
   }
 
   /**
@@ -232,6 +265,7 @@ export class Server implements ServerView {
     if (!isWanted()) return;
     const { replica } = this.#keep({ replica: makeReplica(host, connected, raft, forced) });
     const { broker, archiver } = this.#keep(makeServices(host, connected, replica));
+    this.#keep({ siteWatch: watchSite(host, connected, replica, { broker, archiver }) });
     // A membership that an operator forced replaces the noted one.
     if (forced || !hasLostMembership(host)) await directory.noteOthers(replica.membership(), replica.membershipIndex);
     if (!isWanted()) return;
@@ -278,13 +312,17 @@ export class Server implements ServerView {
     this.#state = 'stopped';
     // A running start stops at its next step; what it has opened is closed below. A start that waits for peers must be interrupted here.
     if (this.#parts.replica === undefined) await this.#parts.repair?.stop();
+    this.#parts.standby?.stop();
     await this.#starting.catch(() => undefined);
+    await this.#following;
     await this.#forming;
     const { options, directory, event } = this.#host;
     const { derived, repair, recovered, gossip, peers, replica, broker, archiver, gateway, balance, quarantineWatch } = this.#parts;
     for (const watch of this.watches) watch.close();
+    this.#parts.siteWatch?.close();
     balance?.stop();
     archiver?.close();
+    options.archiveStore?.close();
     options.history?.close();
     await quarantineWatch?.stop();
     await gossip?.close();
@@ -325,6 +363,7 @@ export class Server implements ServerView {
     const cause = error instanceof Error ? error : new Error(String(error));
     this.#host.event('failed', { error: cause.stack ?? cause.message });
     const { replica, repair } = this.#parts;
+    this.#parts.standby?.stop();
     if (replica === undefined) void repair?.stop();
     else replica.fail(cause);
     this.#end(cause);

@@ -6,6 +6,8 @@ import type { Recovered } from '../replica/recovery/recover.ts';
 import type { RepairService } from '../replica/repair/repair-service.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { Gossip } from '../routing/gossip.ts';
+import type { StandbyReplica } from '../standby/following/standby-replica.ts';
+import type { SiteWatch } from '../standby/site-watch.ts';
 import type { RocketMqPort } from './endpoints/rocketmq-gateway.ts';
 import type { BrokerTls } from './security/broker-tls.ts';
 
@@ -13,7 +15,7 @@ import type { BrokerTls } from './security/broker-tls.ts';
 export type GossipView = Pick<Gossip, 'counts' | 'members' | 'rumorCount' | 'detector' | 'table'>;
 
 /** In the order of a replica's life cycle. */
-export const SERVER_STATES = ['recovering', 'forming', 'running', 'draining', 'stopped', 'failed'] as const;
+export const SERVER_STATES = ['recovering', 'following', 'forming', 'running', 'draining', 'stopped', 'failed'] as const;
 export type ServerState = (typeof SERVER_STATES)[number];
 
 /** The parts of a server that health and metrics read. Each part is null until the start has created it. */
@@ -28,6 +30,8 @@ export interface ServerView {
   readonly broker: Broker | null;
   readonly archiver?: Archiver | null;
   readonly gateway: NativeGateway | null;
+  readonly standby?: StandbyReplica | null;
+  readonly siteWatch?: SiteWatch | null;
   readonly tls?: BrokerTls | null;
   readonly rocketmq?: RocketMqPort | null;
   readonly gossipCounters?: GossipView | null;

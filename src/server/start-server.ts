@@ -117,7 +117,8 @@ async function serve(
     new FormationWatch(config, io.clock, () => server.missing, onEvent),
     new ReserveWatch(config, io.clock, () => server.recovered?.log.diskFull ?? false, onEvent),
   );
-  await server.rocketmq?.open();
+  // A standby replica opens this port when it is promoted.
+  if (server.state !== 'following') await server.rocketmq?.open();
 }
 
 function netWithTls(net: Net, tls: BrokerTls, trusted: readonly string[] | undefined): Net {

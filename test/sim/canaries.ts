@@ -37,6 +37,7 @@ import { RING_CANARIES } from './canaries/ring.ts';
 import { SCENARIO_CANARIES } from './canaries/scenarios.ts';
 import { SCHEDULE_CANARIES } from './canaries/schedules.ts';
 import { SELECTION_CANARIES } from './canaries/selection.ts';
+import { STANDBY_CANARIES } from './canaries/standby.ts';
 import { TENANT_CANARIES } from './canaries/tenants.ts';
 import { TOPIC_CANARIES } from './canaries/topics.ts';
 import { TRANSACTION_CANARIES } from './canaries/transactions.ts';
@@ -91,6 +92,7 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   EXTENDED_RETENTION_CANARIES,
   ACCOUNT_CANARIES,
   ARCHIVE_CANARIES,
+  STANDBY_CANARIES,
   CHECKER_CANARIES,
   VERDICT_CANARIES,
 ];

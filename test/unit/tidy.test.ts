@@ -11,6 +11,7 @@ const FLOORS = [
   'cli',
   'testing',
   'server',
+  'standby',
   'reader',
   'dashboard',
   'gateway',

@@ -15,7 +15,7 @@ const RUN_BYTES = 2 * 1024 * 1024;
 const POLL_MS = 2;
 
 /**
- * Writes the CommitLog of a replica that does not run, as a follower would, and compresses its sealed segments. All methods reject with a
+ * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its sealed segments. All methods reject with a
  * DiskError.
  */
 export class LogWriter {
@@ -23,7 +23,8 @@ export class LogWriter {
   readonly #io: Io;
   readonly #directory: string;
 
-  private constructor(log: CommitLog, io: Io, directory: string) {
+  /** @param directory of the log, for messages */
+  constructor(log: CommitLog, io: Io, directory: string) {
     this.log = log;
     this.#io = io;
     this.#directory = directory;
@@ -62,10 +63,10 @@ export class LogWriter {
     }
   }
 
-  /** Appends an entry as a group of its own, with the term and the log time of the last one. Resolves when the whole log is durable. */
-  async appendEntry(type: EntryType, body: Uint8Array): Promise<void> {
+  /** Appends an entry as a group of its own, with the log time of the last one. Resolves when the whole log is durable. */
+  async appendEntry(type: EntryType, body: Uint8Array, term: number = this.log.lastTerm): Promise<void> {
     const { log } = this;
-    await this.#until(() => typeof log.append(type, 0, 0, readU32(body, 0), body, log.lastTerm, log.lastLogTimeMs) === 'number');
+    await this.#until(() => typeof log.append(type, 0, 0, readU32(body, 0), body, term, log.lastLogTimeMs) === 'number');
     log.closeGroup();
     await this.durable();
   }

@@ -19,7 +19,7 @@ import { ChunkReader } from './chunk-reader.ts';
 import { Mender } from './mender.ts';
 import { type Goal, Upload } from './upload.ts';
 
-/** With the last step of a read, a chunk has at most 16 MiB. So it needs no multipart upload. */
+/** With the last step of a read, a chunk has at most MAX_CHUNK_BYTES. So it needs no multipart upload. */
 const CHUNK_BYTES = 11 * 1024 * 1024;
 /** Time between two looks at a log that grows. It is short, so that a chunk is read before the hot tail drops it. */
 const GROWING_POLL_MS = 25;
@@ -88,6 +88,8 @@ export class Archiver implements ArchivePort {
   #mender: Mender | null = null;
   #uploadError = '';
   #pruneError = '';
+  /** Monotonic time of the next upload. */
+  #uploadAtMs = 0;
   /** Monotonic time of the next pruning; Infinity while one runs. */
   #pruneAtMs = 0;
   #wake: () => void = () => undefined;
@@ -142,6 +144,12 @@ export class Archiver implements ArchivePort {
     if (logTimeMs > this.#wantedMs) this.#wake();
     this.#wantedMs = Math.max(this.#wantedMs, logTimeMs);
     return false;
+  }
+
+  /** Uploads what is applied without waiting for the interval. Unlike sync(), it checks no older objects. */
+  hurry(): void {
+    this.#uploadAtMs = 0;
+    this.#wake();
   }
 
   progress(): ArchiveProgress | null {
@@ -318,7 +326,7 @@ export class Archiver implements ArchivePort {
     const { clock, config, log, chunkBytes = CHUNK_BYTES } = this.#ports;
     const mender = this.#mender as Mender;
     const assertCurrent = (): void => this.#assertCurrent();
-    let [uploadAtMs, statusAtMs, endPosition] = [0, 0, 0];
+    let [statusAtMs, endPosition] = [0, 0];
     for (;;) {
       this.#assertCurrent();
       upload.check();
@@ -327,8 +335,8 @@ export class Archiver implements ArchivePort {
       // A sync ends with an upload after the check: its last chunk then needs no log that the check has left out.
       const { checkedMs } = mender;
       const isStatusDue = nowMs >= statusAtMs || (this.#wantedMs >= this.#syncedMs && checkedMs > this.#syncedMs);
-      if (isStatusDue || nowMs >= uploadAtMs || upload.waitingBytes >= chunkBytes / 2) {
-        uploadAtMs = nowMs + config.archiveIntervalMs;
+      if (isStatusDue || nowMs >= this.#uploadAtMs || upload.waitingBytes >= chunkBytes / 2) {
+        this.#uploadAtMs = nowMs + config.archiveIntervalMs;
         await upload.advance(() => this.#goalNow(assertCurrent));
         if (isStatusDue) {
           statusAtMs = nowMs + STATUS_INTERVALS * config.archiveIntervalMs;
@@ -341,7 +349,7 @@ export class Archiver implements ArchivePort {
       if (nowMs >= this.#pruneAtMs && config.archiveRetentionHours > 0) void this.#prune(upload.history);
       const isBusy = log.endPosition !== endPosition || this.#wantedMs >= this.#syncedMs;
       endPosition = log.endPosition;
-      await this.#pause(Math.min(isBusy ? GROWING_POLL_MS : IDLE_POLL_MS, Math.max(1, uploadAtMs - clock.monotonicMs())));
+      await this.#pause(Math.min(isBusy ? GROWING_POLL_MS : IDLE_POLL_MS, Math.max(1, this.#uploadAtMs - clock.monotonicMs())));
     }
   }
 
@@ -351,6 +359,7 @@ export class Archiver implements ArchivePort {
     if ((await History.open(store, history.place)) === null) throw new Error(`${history.url} was deleted; it is uploaded again`);
     assertWanted();
     const { lastIndex, endPosition, logTimeMs } = this.#last as Chunk;
+    const { standbyOf } = config;
     const { term } = replica.role();
     const nowMs = replica.logTimeMs();
     const isIdle = replica.allApplied() && log.lastIndex === lastIndex;
@@ -360,7 +369,7 @@ export class Archiver implements ArchivePort {
     if (isIdle && leads) this.#idle = { lastIndex, untilMs: nowMs - 1 };
     const completeUntilMs = this.#idle.lastIndex === lastIndex ? this.#idle.untilMs : 0;
     const freshUntilMs = Math.round(clock.wallMs() + 2 * STATUS_INTERVALS * config.archiveIntervalMs);
-    const status = { lastIndex, endPosition, completeUntilMs, freshUntilMs, term, groups: groups() };
+    const status = { lastIndex, endPosition, completeUntilMs, freshUntilMs, term, groups: groups(), ...(standbyOf && { standbyOf }) };
     await (state.featureLevel >= FEATURE_LEVELS.v9 ? history.addStatus(status, nowMs) : history.putStatus(status));
     if (this.#uploadError !== '') onEvent('archive works again', {});
     this.#uploadError = '';

@@ -4,6 +4,9 @@ import type { ArchiveState } from './state.ts';
 export const heldCause = (brokerName: string): string =>
   `broker group ${brokerName} was restored from an archive and is suspended; an operator ends that with \`ledgermq cluster resume\``;
 
+export const supersededCause = (brokerName: string): string =>
+  `broker group ${brokerName} of this site has stopped for the other site; give clients an address of each site. \`ledgermq standby status\` shows more`;
+
 /**
  * For a service that acts when time has passed: in a held group, it learns of the leadership only when the group resumes. Log time has
  * jumped from the restored entry to the present, so it would deliver, roll back or delete everything at once.

@@ -1,12 +1,15 @@
 import type { ArchiveProgress, Hold } from '../../protocol/operations/archive.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
-import { refuseUnlessReady } from '../answers.ts';
+import { refuse, refuseUnlessReady, reportChange } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { countOverdue } from '../delay/overdue.ts';
 import type { AdminHooks } from '../ports.ts';
 import { proposeChange } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { ANY_REQUEST } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
+import type { CommandIn } from '../state/command.ts';
+import type { ARCHIVE_COMMANDS } from './commands.ts';
 
 /** What the broker needs of the archive's uploader (src/archive/upload). */
 export interface ArchivePort {
@@ -18,7 +21,7 @@ export interface ArchivePort {
   progress(): ArchiveProgress | null;
 }
 
-/** Handles operators' requests about the archive, and ends the hold after a restore. */
+/** Handles operators' requests about the archive, and ends the hold after a restore or the stop for another site. */
 export class ArchiveService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -33,8 +36,8 @@ export class ArchiveService {
   }
 
   sync(session: Session, requestId: number, request: RequestBody<'archiveSync'>): void {
-    const { replica, state } = this.#context;
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
+    const { replica, state, leadership } = this.#context;
+    if (!leadership.isEstablished && refuseUnlessReady(this.#context, session, requestId)) return;
     if (this.#archive === null) {
       session.refuse(
         requestId,
@@ -48,7 +51,12 @@ export class ArchiveService {
     session.respond(Op.archiveSync, requestId, { logTimeMs, isDone, progress: this.#archive.progress() });
   }
 
-  resume(session: Session, requestId: number, { isCheck }: RequestBody<'clusterResume'>): void {
+  resume(session: Session, requestId: number, { isCheck, isForced = false }: RequestBody<'clusterResume'>): void {
+    const { leadership, state } = this.#context;
+    if (leadership.isEstablished && state.archive.supersededBy > 0) {
+      this.#resumeSuperseded(session, requestId, isForced && !isCheck);
+      return;
+    }
     if (refuseUnlessReady(this.#context, session, requestId)) return;
     const held = this.#hooks.raftStatus().held ?? null;
     if (held === null || isCheck) {
@@ -59,6 +67,22 @@ export class ArchiveService {
     void countOverdue(this.#context)
       .catch(() => null)
       .then((overdue) => this.#endHold(session, requestId, held, overdue));
+  }
+
+  /** The higher generation makes the leader claim the group, so that the other site stops if it returns. */
+  #resumeSuperseded(session: Session, requestId: number, isForced: boolean): void {
+    const { brokerName, archive } = this.#context.state;
+    const response = { held: null, overdue: null, isSuperseded: true };
+    if (!isForced) {
+      session.respond(Op.clusterResume, requestId, response);
+      return;
+    }
+    const command = { type: 'reinstated', generation: archive.supersededBy + 1 } as const;
+    this.#commands.propose(command, (error) => {
+      reportChange(this.#context, session, requestId, 'group reinstated', { brokerName, generation: command.generation }, error);
+      if (error === null) session.respond(Op.clusterResume, requestId, response);
+      else refuse(this.#context, session, requestId, error, ANY_REQUEST);
+    });
   }
 
   #endHold(session: Session, requestId: number, held: Hold, overdue: number | null): void {
@@ -73,8 +97,8 @@ export class ArchiveService {
     });
   }
 
-  /** Rejects with a LedgerError. */
-  async beginHistory(id: number): Promise<void> {
-    await this.#commands.commit({ type: 'historyBegin', id });
+  /** Leader only. Rejects with a LedgerError. */
+  async commit(command: CommandIn<typeof ARCHIVE_COMMANDS, 'historyBegin' | 'superseded' | 'reinstated'>): Promise<void> {
+    await this.#commands.commit(command);
   }
 }

@@ -48,6 +48,8 @@ interface Applied {
   readonly before: StoredResult | null;
 }
 
+/** A barred leader proposes only these. They change nothing that a client sees. */
+const PASS_THE_BAR: ReadonlySet<string> = new Set(['historyBegin', 'superseded', 'reinstated']);
 const NOTHING_ASKED: Asked = { key: null };
 
 /** Commands that are proposed but not applied yet. Their callbacks run at the end of a run of entries, when the state may be read. */
@@ -125,7 +127,9 @@ export class PendingCommands implements Lifecycle {
   }
 
   #tryPropose(command: PlainCommand, done: CommandDone, references: readonly DeliveryReference[], asked: Asked): number | ErrorCode {
-    const refusal = this.#context.leadership.refusal();
+    const { leadership } = this.#context;
+    const passesBar = leadership.isEstablished && PASS_THE_BAR.has(command.type);
+    const refusal = passesBar ? null : leadership.refusal();
     if (refusal !== null) return refusal;
     if (this.#waiting.size >= this.#context.limits.maxPendingCommands) return 'BUSY';
     if (!this.#hasRoomFor(command)) return this.#context.replica.handsOverForSpace?.() === true ? 'BUSY' : 'DISK_FULL';

@@ -106,7 +106,8 @@ const sequenceCause =
 
 const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause } = {
   NOT_LEADER: (context) => `${here(context)} is not the leader; \`ledgermq cluster status\` shows which replica leads`,
-  NOT_READY: (context) => `${here(context)} has just been elected, is stopping, or is changing this part of its log; try again`,
+  NOT_READY: (context) =>
+    context.leadership.bar ?? `${here(context)} has just been elected, is stopping, or is changing this part of its log; try again`,
   OUTCOME_UNKNOWN: (context) =>
     `${here(context)} lost its leadership or a follower before it could confirm the request, which may still take effect; \`ledgermq cluster status\` shows the replicas`,
   STORE_POISONED: (context) => `a write to the disk of ${here(context)} failed, so it stops; its log has the error of the disk`,

@@ -62,7 +62,10 @@ export const FEATURE_LEVELS = {
    * turns, and have limits. A failed job has its reason, and a delayed one can run early.
    */
   v10: 10,
-  /** Not released yet: new formats go here. */
+  /**
+   * Not released yet: new formats go here. Jobs have results and progress, and can be removed in runs or while they are in progress. The
+   * reason of a dead letter lies with it. A kept backlog is copied in runs. A group can stop for a standby.
+   */
   v11: 11,
 } as const;
 

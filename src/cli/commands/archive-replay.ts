@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import type { Context } from '../context.ts';
 import { withClientFlags } from '../input/options.ts';
 import { NEW_IDS_FLAG, withSelectionFlags, withSourceFlags } from '../input/source-flags.ts';
+import { timeOption } from '../input/times.ts';
 import { typedPath } from '../input/typed-path.ts';
 import type { ReplayFlags } from '../messages/replay.ts';
 
@@ -22,6 +23,7 @@ export function registerReplay(archive: Command, context: Context): void {
     )
     .option('--groups', 'with --create: consumer groups continue where they were')
     .option('--waiting', 'also schedule the delayed messages that were not due yet')
+    .option('--waiting-since <time>', 'like --waiting, but only those that were sent at or after this time', timeOption(context, 'past'))
     .option(...NEW_IDS_FLAG)
     .option('--progress-file <file>', 'where the progress is recorded (default: replay-TOPIC.progress)', typedPath);
   withSourceFlags(withSelectionFlags(replay, context)).action(async (topic: string, flags: ReplayFlags) =>

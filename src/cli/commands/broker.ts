@@ -39,6 +39,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const { nodeIo } = await import('../../io/node/io.ts');
   const { endProcess } = await import('../../io/node/line-output.ts');
   const { startServer } = await import('../../server/start-server.ts');
+  const { Retired } = await import('../../server/start/standby.ts');
   const { holdDirectory } = await import('../process/directory-hold.ts');
   const { stopSignal } = await import('../process/signals.ts');
   const { directoryLost } = await import('../../server/process/directory-watch.ts');
@@ -50,25 +51,26 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   context.neverWaits = true;
   await holdDirectory(config.dataDir, FORMER_PROCESS_MS).catch(refused);
   const stopAsked = Promise.race([stopSignal(Exit.failed), ...(flags.stopWithStdin ? [endOf(context.stdin)] : [])]);
-  // The start may wait for peers without limit. It can be aborted: there are no clients yet, and every start recovers as after kill -9.
-  const starting = startServer(config, nodeIo(), { settings, warnings }).catch(refused);
-  const server = await Promise.race([starting, stopAsked.then(() => null)]);
-  if (server === null) return endProcess(Exit.done);
-  // Write the compile cache now, because a replica that is killed with -9 would not write it at its end.
-  flushCompileCache();
-  // Also watches for a failure during the drain.
-  let failure: Error | null = null;
-  const failed = Promise.race([server.ended, directoryLost(config.dataDir)]).then((error) => {
-    failure = error;
-  });
-  await Promise.race([stopAsked, failed]);
-  if (failure === null) {
-    await server.drain();
-    await server.stop();
+  const lost = directoryLost(config.dataDir);
+  for (;;) {
+    // The start may wait for peers without limit. It can be aborted: there are no clients yet, and every start recovers as after kill -9.
+    const starting = startServer(config, nodeIo(), { settings, warnings }).catch(refused);
+    const server = await Promise.race([starting, stopAsked.then(() => null)]);
+    if (server === null) return endProcess(Exit.done);
+    // Write the compile cache now, because a replica that is killed with -9 would not write it at its end.
+    flushCompileCache();
+    // Also watches for a failure during the drain.
+    let failure: Error | null = null;
+    const failed = Promise.race([server.ended, lost]).then((error) => {
+      if (!(error instanceof Retired)) failure = error;
+      return error;
+    });
+    const isRetired = (await Promise.race([stopAsked, failed])) instanceof Retired;
+    if (failure === null && !isRetired) await server.drain();
+    if (failure === null) await server.stop();
+    if (failure !== null) note(context, `ledgermq: the replica stopped after a failure: ${(failure as Error).message}`);
+    if (failure !== null || !isRetired) return endProcess(failure === null ? Exit.done : Exit.failed);
   }
-  if (failure === null) return endProcess(Exit.done);
-  note(context, `ledgermq: the replica stopped after a failure: ${(failure as Error).message}`);
-  endProcess(Exit.failed);
 }
 
 /** A fault of the configuration gets the exit code for wrong usage, after which supervisors do not start the broker again. */

@@ -18,6 +18,7 @@ interface ResumeFlags extends ClientFlags {
 interface GroupHold {
   readonly brokerName: string;
   readonly held: Hold | null;
+  readonly isSuperseded: boolean;
 }
 
 const POLL_MS = 250;
@@ -31,7 +32,10 @@ export function registerResume(cluster: Command, context: Context): void {
       ),
   )
     .option('--group <brokerName>', 'broker group (default: all)')
-    .option('--force', 'do not wait for replicas that are still missing')
+    .option(
+      '--force',
+      'do not wait for replicas that are still missing; also resume groups that a standby has replaced, if that site is gone',
+    )
     .option('--timeout <seconds>', 'how long to wait for them', seconds, 600)
     .action((flags: ResumeFlags) => resume(context, flags));
 }
@@ -39,11 +43,19 @@ export function registerResume(cluster: Command, context: Context): void {
 async function resume(context: Context, flags: ResumeFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const leaders = await untilComplete(context, session, flags);
+  const superseded = leaders.filter(({ isSuperseded }) => isSuperseded).map(({ brokerName }) => brokerName);
+  if (superseded.length > 0 && !flags.force)
+    throw new CommandError(
+      Exit.failed,
+      `nothing was resumed: the other site has replaced broker group ${superseded.join(', ')}. To follow it, run \`ledgermq standby rejoin\`. If it is gone, add --force: what it has stored since its promotion is then lost`,
+    );
   const groups = [];
-  for (const { brokerName, held } of leaders) {
-    const { overdue } = (await session.leader(Op.clusterResume, { isCheck: false }, brokerName)).body;
-    groups.push({ brokerName, resumed: held !== null, restoredToMs: held?.restoredToMs ?? null, overdue });
-    if (flags.json) continue;
+  for (const { brokerName, held, isSuperseded } of leaders) {
+    const { overdue } = (await session.leader(Op.clusterResume, { isCheck: false, isForced: isSuperseded }, brokerName)).body;
+    groups.push({ brokerName, resumed: held !== null || isSuperseded, restoredToMs: held?.restoredToMs ?? null, overdue });
+    if (isSuperseded && !flags.json)
+      write(context, `group ${brokerName} serves again; restart the clients that have used the other site\n`);
+    if (flags.json || isSuperseded) continue;
     const due = overdue ? `; overdue delayed messages and retries, which are delivered at once: ${grouped(overdue)}` : '';
     write(context, `group ${brokerName} ${held === null ? 'is not suspended' : `resumed from ${showTime(held.restoredToMs)}`}${due}\n`);
   }
@@ -81,7 +93,8 @@ async function untilComplete(context: Context, session: AdminSession, flags: Res
 /** @returns null while the group has no leader that is ready */
 async function readyLeader(session: AdminSession, brokerName: string): Promise<GroupHold | null> {
   try {
-    return { brokerName, held: (await session.leader(Op.clusterResume, { isCheck: true }, brokerName)).body.held };
+    const { held, isSuperseded = false } = (await session.leader(Op.clusterResume, { isCheck: true }, brokerName)).body;
+    return { brokerName, held, isSuperseded };
   } catch (error) {
     if (exitOf(error) === Exit.timedOut) return null;
     throw error;

@@ -66,6 +66,8 @@ async function status(context: Context, flags: ClientFlags): Promise<void> {
   endWith(context, session.absent);
   const held = new Set(views.filter((view) => view.status?.held !== undefined).map(({ brokerName }) => brokerName));
   if (held.size > 0) note(context, `restored, and suspended until \`ledgermq cluster resume\`: ${[...held].join(', ')}`);
+  const stopped = new Set(views.filter((view) => view.status?.isSuperseded).map(({ brokerName }) => brokerName));
+  if (stopped.size > 0) note(context, `stopped for the other site, see \`ledgermq standby status\`: ${[...stopped].join(', ')}`);
   const unserved = groups.filter((group) => group.leader === 0).map((group) => group.brokerName);
   const hidden = unserved.filter((name) => unverifiedLeader(views.filter((view) => view.brokerName === name)) !== null);
   const isOutOfReach = (name: string): boolean =>

@@ -8,6 +8,7 @@ import { otherTarget } from '../connection/chosen-context.ts';
 import { type Context, Exit, programName, usageError } from '../context.ts';
 import { integer } from '../input/options.ts';
 import { typedPath } from '../input/typed-path.ts';
+import { inheritedSetting } from '../local/inherited-settings.ts';
 import type { ClusterEvent, LocalCluster } from '../local/local-cluster.ts';
 import { note, write, writeJson } from '../output/output.ts';
 
@@ -16,6 +17,8 @@ interface DevOptions {
   readonly replicas: number;
   readonly dir: string;
   readonly basePort: number;
+  readonly clusterId: string;
+  readonly standbyOf?: string;
   readonly json?: boolean;
 }
 
@@ -34,6 +37,8 @@ export function register(program: Command, context: Context): void {
       port,
       7460,
     )
+    .option('--cluster-id <id>', 'name of the cluster', 'local')
+    .option('--standby-of <id>', 'name of another local cluster with the same archive: an empty cluster follows it')
     .option('--json', 'print one line of JSON when the cluster is ready, then one for each event')
     .action((options: DevOptions) => dev(context, options));
 }
@@ -72,9 +77,13 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
     groups: options.groups,
     replicas: options.replicas,
     basePort: options.basePort,
+    clusterId: options.clusterId,
     restart: true,
     // Options take precedence over the environment, so this default is set only if the variable is missing.
-    settings: context.env['LEDGERMQ_AUTO_CREATE_TOPICS'] === undefined ? { autoCreateTopics: 'on' } : {},
+    settings: {
+      ...(context.env['LEDGERMQ_AUTO_CREATE_TOPICS'] === undefined && { autoCreateTopics: 'on' }),
+      ...(options.standbyOf !== undefined && { standbyOf: options.standbyOf }),
+    },
     onEvent: (event) => report(context, options, event),
   });
   // After a signal during the start, the replicas end when this process ends and closes their standard input.
@@ -83,7 +92,8 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
     return endProcess(Exit.done);
   }
   const dashboard = stopAsked ? null : await openPage(context, cluster);
-  if (!stopAsked) ready(context, options, cluster, dashboard);
+  const isStandby = await cluster.isStandby();
+  if (!stopAsked) ready(context, options, cluster, dashboard, isStandby);
   await stopped;
   note(context, 'stopping …');
   await dashboard?.close();
@@ -116,7 +126,7 @@ async function openPage(context: Context, cluster: LocalCluster): Promise<Dashbo
   }
 }
 
-function ready(context: Context, options: DevOptions, cluster: LocalCluster, dashboard: Dashboard | null): void {
+function ready(context: Context, options: DevOptions, cluster: LocalCluster, dashboard: Dashboard | null, isStandby: boolean): void {
   const { endpoints, admin, pids, basePort, dir } = cluster;
   if (options.json) {
     writeJson(context, { event: 'ready', dashboard: dashboard?.url ?? null, endpoints, admin, pids, basePort, dir });
@@ -125,6 +135,15 @@ function ready(context: Context, options: DevOptions, cluster: LocalCluster, das
   const program = programName(context);
   const other = otherTarget(context, endpoints);
   const endpoint = endpoints[0] === DEFAULT_ENDPOINT && other === null ? '' : ` --endpoint ${endpoints[0]}`;
+  const sites = `--cluster-id ${options.clusterId} --standby-of ${inheritedSetting('standbyOf', { ...(options.standbyOf && { standbyOf: options.standbyOf }) })}`;
+  const commands = isStandby
+    ? [`standby status ${sites}`, `standby promote ${sites}`]
+    : [
+        `topic create orders --queues 8${endpoint}`,
+        `send orders --body hello --order-key customer-7${endpoint}`,
+        `consume orders --group billing --from first --max 1${endpoint}`,
+        `cluster status${endpoint}`,
+      ];
   write(
     context,
     [
@@ -134,11 +153,8 @@ function ready(context: Context, options: DevOptions, cluster: LocalCluster, das
       `  admin    ${admin.map((url) => `${url}/metrics`).join(' ')}`,
       `  data     ${dir}`,
       '',
-      'Try in a second terminal:',
-      `  ${program} topic create orders --queues 8${endpoint}`,
-      `  ${program} send orders --body hello --order-key customer-7${endpoint}`,
-      `  ${program} consume orders --group billing --from first --max 1${endpoint}`,
-      `  ${program} cluster status${endpoint}`,
+      isStandby ? 'It is a standby, and accepts no clients. Try in a second terminal:' : 'Try in a second terminal:',
+      ...commands.map((command) => `  ${program} ${command}`),
       '',
       ...(other === null ? [] : [other, '']),
       'Ctrl-C stops it.',

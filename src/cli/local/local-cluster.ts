@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type ConfigKey, flagOf } from '../../config.ts';
 import type { Brokers } from '../connection/brokers.ts';
 import { usageError } from '../context.ts';
-import type { GivenSettings } from './inherited-settings.ts';
+import { type GivenSettings, inheritedSetting } from './inherited-settings.ts';
 import { localBrokers } from './local-login.ts';
 import { blockIsFree, freeBasePort, PORT_STRIDE } from './local-ports.ts';
 import { LocalReplica, type ReplicaExit } from './local-replica.ts';
@@ -18,6 +18,8 @@ export interface LocalClusterOptions {
   readonly replicas?: number;
   /** Client port of the first replica, +10 for each further one; 0 (default) chooses a free block. */
   readonly basePort?: number;
+  /** Default: local. */
+  readonly clusterId?: string;
   /** Settings for all replicas. Identity, ports and directory cannot be changed. */
   readonly settings?: GivenSettings;
   /** Restart a replica that ended unexpectedly, after 1, 2, 4 … 30 s. Default false. */
@@ -84,7 +86,15 @@ export class LocalCluster {
       const port = portOf(group, at);
       const dataDir = join(this.dir, `${brokerName}-${at + 1}`);
       const replicas = Array.from({ length: count }, (_, each) => `${each + 1}@${LOCAL_HOST}:${portOf(group, each)}`).join(',');
-      const identity = { clusterId: 'local', brokerName, replicaId: at + 1, dataDir, host: LOCAL_HOST, port, replicas };
+      const identity = {
+        clusterId: options.clusterId ?? 'local',
+        brokerName,
+        replicaId: at + 1,
+        dataDir,
+        host: LOCAL_HOST,
+        port,
+        replicas,
+      };
       // Replica r of every group counts as running on machine r, so that leaders are balanced as on real machines.
       const several = seeds.length === 0 ? {} : { machine: `machine-${at + 1}`, seeds: seeds.join(',') };
       const settings = { ...several, ...options.settings, ...identity };
@@ -117,7 +127,7 @@ export class LocalCluster {
       try {
         for (const replica of cluster.replicas) cluster.#spawn(replica);
         await cluster.waitReady(undefined, options.readyTimeoutMs);
-        if (groups > 1) {
+        if (groups > 1 && !(await cluster.isStandby())) {
           const { untilGroupsMet } = await import('./groups-met.ts');
           await untilGroupsMet(cluster.brokers, groups, options.readyTimeoutMs ?? READY_TIMEOUT_MS);
         }
@@ -158,6 +168,12 @@ export class LocalCluster {
 
   #group(brokerName: string): LocalReplica[] {
     return this.replicas.filter((replica) => replica.brokerName === brokerName);
+  }
+
+  /** Whether a replica follows another site. */
+  async isStandby(): Promise<boolean> {
+    if (inheritedSetting('standbyOf', this.#options.settings) === '') return false;
+    return (await Promise.all(this.replicas.map((replica) => replica.status()))).some((status) => status?.['role'] === 'following');
   }
 
   /** Id of the group's leader. If several replicas report to be leader, the highest term wins; null if there is none. */

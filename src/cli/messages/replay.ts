@@ -23,6 +23,7 @@ export interface ReplayFlags extends ClientFlags, SourceFlags, SelectionFlags {
   readonly create?: boolean;
   readonly groups?: boolean;
   readonly waiting?: boolean;
+  readonly waitingSince?: number;
   readonly newIds?: boolean;
   readonly progressFile?: string;
 }
@@ -35,7 +36,8 @@ interface Replayed {
 }
 
 /** An export into an import. Each step is safe to repeat, and the progress file says which is next. */
-export async function replayTopic(context: Context, topic: string, flags: ReplayFlags): Promise<void> {
+export async function replayTopic(context: Context, topic: string, given: ReplayFlags): Promise<void> {
+  const flags = given.waitingSince === undefined ? given : { ...given, waiting: true };
   checkTopicName(topic);
   if (flags.into === undefined && flags.create !== true)
     throw usageError('name the target with --into, or bring the topic back with --create');
@@ -76,7 +78,7 @@ export async function replayTopic(context: Context, topic: string, flags: Replay
       now = { selection, imported, queued: { messages: imported.messages, groups } };
       await progress.save(now);
     }
-    if (flags.waiting === true) await store(selected.waiting());
+    if (flags.waiting === true) await store(selected.waiting(flags.waitingSince));
     // The interrupted run may not have got that far, or was refused.
     if (progress.found !== null) await settings?.restoreRetention();
     await settings?.restoreLimits();

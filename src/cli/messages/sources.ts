@@ -51,7 +51,7 @@ export async function openSources(context: Context, given: string, flags: Source
     const chosen = oneForEachGroup(histories, flags.history ?? []);
     await options.prepare?.(chosen);
     for (const history of chosen) {
-      const source = await ArchiveSource.open(history, isSalvage);
+      const source = await ArchiveSource.open(history, { isSalvage });
       note(context, `the archive of group ${source.brokerName} covers ${showRanges([source.covers])}`);
       all.push(source);
       if (flags.brokerGroup === undefined) for (const name of await groupsWithoutArchive(history, chosen)) missing.add(name);

@@ -103,10 +103,10 @@ export class SelectedMessages {
   }
 
   /** The delayed messages that still wait at the end of the selection. Their cursors come after all of read(). */
-  async *waiting(): AsyncGenerator<Placed<MessageLine>> {
+  async *waiting(sinceMs = 0): AsyncGenerator<Placed<MessageLine>> {
     for (const [at, { source, messages }] of this.logs.entries()) {
       for await (const found of messages.waiting(showingProgress(this.#context, source, () => ', looking for delayed messages')))
-        yield* this.#maker.linesOf({ ...found, cursor: [this.logs.length + at, ...found.cursor] });
+        if (found.batch.storeTimeMs >= sinceMs) yield* this.#maker.linesOf({ ...found, cursor: [this.logs.length + at, ...found.cursor] });
     }
   }
 

@@ -25,7 +25,7 @@ export function withArchiveLag(groups: readonly BrokerGroupSummary[], views: rea
   });
 }
 
-/** Broker groups that are held after a restore, or whose archive fails, is behind or is unchecked. */
+/** Broker groups that are held after a restore or replaced by a standby, or whose archive fails, is behind or is unchecked. */
 export function archiveProblems(views: readonly ReplicaView[]): Finding[] {
   return [...leadersOf(views)].flatMap(([brokerName, leader]) => {
     const { archive, held } = leader;
@@ -34,6 +34,10 @@ export function archiveProblems(views: readonly ReplicaView[]): Finding[] {
     if (held !== undefined) {
       const remedy = 'Clients cannot send or consume yet. Check the restored data, then run `ledgermq cluster resume`.';
       found.push({ ...about, severity: 'bad', kind: 'held', title: 'Suspended after a restore', remedy });
+    }
+    if (leader.isSuperseded) {
+      const remedy = 'The other site serves its clients. To make this site the standby, run `ledgermq standby rejoin`.';
+      found.push({ ...about, severity: 'bad', kind: 'superseded', title: 'Replaced by the other site', remedy });
     }
     if (archive !== undefined && archive.error !== '') {
       const remedy = `${archive.error.charAt(0).toUpperCase()}${archive.error.slice(1)}.`;

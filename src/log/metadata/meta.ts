@@ -21,6 +21,19 @@ export interface Meta {
   readonly distrusted?: string;
   /** Former incarnation whose files are being moved out of the directory (src/replica/recovery/quarantine.ts). */
   readonly setAside?: string;
+  /** The replica belongs to a standby, and is no member of a broker group (src/standby). */
+  readonly following?: Following;
+}
+
+export interface Following {
+  /** The clusterId of the other site. */
+  readonly of: string;
+  /** The history that the log is a copy of. Missing: the directory is empty, or still has the log of a member. */
+  readonly history?: string;
+  /** Number of the last `standby rejoin` before that history was chosen. */
+  readonly rejoin?: number;
+  /** Its files are being deleted. */
+  readonly isEmptying?: true;
 }
 
 export interface MetaPeer {
@@ -166,10 +179,11 @@ export function parseMeta(text: string, directory: string): Meta {
 
 function isMeta(value: unknown): value is Meta {
   if (typeof value !== 'object' || value === null) return false;
-  const { formatVersion, clusterId, brokerName, replicaId, incarnation, formedWith, others, othersAsOf, setAside, distrusted } =
+  const { formatVersion, clusterId, brokerName, replicaId, incarnation, formedWith, others, othersAsOf, setAside, distrusted, following } =
     value as Record<string, unknown>;
   if (setAside !== undefined && (typeof setAside !== 'string' || setAside === '')) return false;
   if (distrusted !== undefined && typeof distrusted !== 'string') return false;
+  if (following !== undefined && typeof (following as Partial<Following> | null)?.of !== 'string') return false;
   if (others !== undefined && (!Array.isArray(others) || !others.every(isPeer))) return false;
   if (othersAsOf !== undefined && !Number.isSafeInteger(othersAsOf)) return false;
   const texts = [clusterId, brokerName, incarnation].every((text) => typeof text === 'string' && text !== '');

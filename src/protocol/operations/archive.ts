@@ -29,14 +29,19 @@ export const archiveSync = operation(210, {
 export const hold = map({ restoredToMs: u53, missing: list(u16, 64) });
 export type Hold = Value<typeof hold>;
 
-/** Ends the hold of a restored broker group, unless `isCheck`. The answer has the hold as it was; null: there was none. */
+/**
+ * Ends the hold of a restored broker group, unless `isCheck`. The answer has the hold as it was; null: there was none. A group that has
+ * stopped for another site resumes only with `isForced`.
+ */
 export const clusterResume = operation(211, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',
-  request: map({ isCheck: bool }),
+  request: map({ isCheck: bool, isForced: optional(bool) }),
   response: map({
     held: nullable(hold),
     /** Delayed messages and retries that were due when this request ended the hold; null: they were not counted. */
     overdue: nullable(u53),
+    /** The group had stopped for another site when the request came. */
+    isSuperseded: optional(bool),
   }),
 });

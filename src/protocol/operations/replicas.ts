@@ -54,6 +54,8 @@ export const raftStatusBody = map({
   /** At a leader that archives its log. */
   archive: optional(archiveProgress),
   held: optional(hold),
+  /** The group has stopped for another site. */
+  isSuperseded: optional(bool),
 });
 export type RaftStatus = Value<typeof raftStatusBody>;
 

@@ -11,7 +11,7 @@ const REASON = 'reason.json';
  */
 export const MAX_QUARANTINED = 2;
 /** Names that are not moved: the replica's identity, its process lock, its gossip generation, and what was quarantined before. */
-const STAYS: ReadonlySet<string> = new Set(['meta.json', 'meta.json.tmp', LOCK_NAME, 'gossip-generation', 'lost+found', DIRECTORY]);
+export const STAYS: ReadonlySet<string> = new Set(['meta.json', 'meta.json.tmp', LOCK_NAME, 'gossip-generation', 'lost+found', DIRECTORY]);
 
 export interface QuarantineNote {
   /** Why the contents are no longer relied upon. */

@@ -47,13 +47,18 @@ interface ProbeResult {
 
 /** The replicas at these addresses that have a leader, or may have one. */
 async function workingAt(config: BrokerConfig, io: ProbeIo, addresses: readonly MetaPeer[]): Promise<ProbeResult[]> {
+  return (await peersAt(config, io, addresses)).filter(({ peer }) => peer.hasLeader ?? isOlderMember(peer));
+}
+
+/** What the replicas of this group at these addresses say about themselves. They have not proved it. */
+export async function peersAt(config: BrokerConfig, io: ProbeIo, addresses: readonly MetaPeer[]): Promise<ProbeResult[]> {
   const answers = addresses.map(async ({ host, port }): Promise<ProbeResult[]> => {
     const { promise, resolve } = Promise.withResolvers<PeerIdentity | null>();
     const link = probe(config, io, 'dialer', resolve);
     link.attach(io.net.dialStream(host, port + 1, link.streamHandlers));
     const peer = (await within(io.clock, ANSWER_MS, promise)) ?? null;
     link.destroy();
-    return peer !== null && (peer.hasLeader ?? isOlderMember(peer)) ? [{ address: hostPort(host, port), peer }] : [];
+    return peer === null ? [] : [{ address: hostPort(host, port), peer }];
   });
   return (await Promise.all(answers)).flat();
 }

@@ -13,6 +13,18 @@ import { reportRefusedToken } from '../security/refused-token.ts';
 import type { ServerView } from '../server-view.ts';
 import { dashboardOf } from './dashboard.ts';
 
+type Pages = NonNullable<AdminHttpSources['pages']>;
+
+/** A standby replica has no broker that the dashboard could ask. */
+function unlessStandby(server: ServerView, { standbyOf }: BrokerConfig, pages: Pages): Pages {
+  return async (request, response) => {
+    if (server.state !== 'following') return await pages(request, response);
+    request.resume();
+    response.writeHead(503, { 'content-type': 'text/plain', 'cache-control': 'no-store' });
+    response.end(`This replica is a standby of site ${standbyOf}, so it has no dashboard. \`ledgermq standby status\` shows its state.\n`);
+  };
+}
+
 /** Health, metrics, status and dashboard of one replica, on port P + 2. */
 export async function openAdmin(
   server: ServerView,
@@ -35,7 +47,7 @@ export async function openAdmin(
     metricsContentType: metrics.contentType,
     metrics: () => metrics.scrape(),
     status: () => ({ ...statusOf(server, config, Math.round(io.clock.monotonicMs() - startedMs)), settings }),
-    pages: dashboard?.pages,
+    pages: dashboard?.pages && unlessStandby(server, config, dashboard.pages),
   };
   const { adminConnections } = descriptorShares(io.descriptorLimit, config.maxConnections);
   const listener = await startAdminHttp(config.host, config.port + 2, sources, adminConnections, server.tls?.port('admin'));

@@ -1,6 +1,7 @@
 import { VERSION } from '../../base/version.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { AdminStatus, HealthCheck, HealthChecks } from '../../gateway/admin-http.ts';
+import { reportOf } from '../../standby/report.ts';
 import type { ServerView } from '../server-view.ts';
 
 const check = (name: string, ok: () => boolean, detail: () => string): HealthCheck => ({
@@ -11,6 +12,7 @@ const check = (name: string, ok: () => boolean, detail: () => string): HealthChe
 /**
  * The checks of each probe. Liveness: the event loop runs and the store has not failed. It never depends on other replicas, or a lost
  * quorum would restart them all. Startup: the log is recovered. Readiness: this replica serves, and the group can do without another one.
+ * A standby replica is ready when it could be promoted.
  */
 export function healthOf(server: ServerView): HealthChecks {
   const store = check(
@@ -42,7 +44,7 @@ export function healthOf(server: ServerView): HealthChecks {
   );
   const serving = check(
     'serving',
-    () => server.state === 'running' && (server.replica?.role().role !== 'leader' || server.broker?.ready === true),
+    () => server.state === 'running' && (server.replica?.role().role !== 'leader' || server.broker?.isEstablished === true),
     () => (server.state === 'running' ? 'the new leader has not applied all earlier entries yet' : server.state),
   );
   const users = check(
@@ -50,7 +52,24 @@ export function healthOf(server: ServerView): HealthChecks {
     () => server.broker?.logins?.areDelayed !== true,
     () => 'waiting to compare the users with those of other broker groups',
   );
-  return { livez: [store], startupz: [recovered], readyz: [store, recovered, formed, leader, inStep, serving, users] };
+  const following = check(
+    'standby-loaded',
+    () => server.standby?.isReady === true,
+    () => server.standby?.report().problem || 'loading the log of the other site',
+  );
+  const ofMember = { livez: [store], startupz: [recovered], readyz: [store, recovered, formed, leader, inStep, serving, users] };
+  // Loading can take hours, for which no startup probe waits.
+  const ofStandby = { livez: [store], startupz: [store], readyz: [store, following] };
+  const checks = (): HealthChecks => (server.state === 'following' ? ofStandby : ofMember);
+  return {
+    livez: ofMember.livez,
+    get startupz(): readonly HealthCheck[] {
+      return checks().startupz;
+    },
+    get readyz(): readonly HealthCheck[] {
+      return checks().readyz;
+    },
+  };
 }
 
 /** Whether /readyz succeeds. */
@@ -78,5 +97,6 @@ export function statusOf(server: ServerView, config: BrokerConfig, uptimeMs: num
   };
   const state = server.stateMachine;
   const levels = state === null ? {} : { featureLevel: state.featureLevel, newestFeatureLevel: state.newestFeatureLevel };
-  return { ...raft, ...levels, clusterId: config.clusterId, version: VERSION, uptimeMs };
+  const standby = config.standbyOf === '' ? {} : { standby: reportOf(config, (server.standby ?? server.siteWatch)?.report() ?? null) };
+  return { ...raft, ...levels, ...standby, clusterId: config.clusterId, version: VERSION, uptimeMs };
 }

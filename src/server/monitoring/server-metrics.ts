@@ -98,7 +98,7 @@ export class ServerMetrics {
     bindBroker(registry, gauge, view, this.broker, this.#sampled);
     bindGateway(registry, gauge, view, this.#config, this.#sampled);
     bindGossip(registry, gauge, view);
-    bindArchive(gauge, view);
+    bindArchive(registry, gauge, view);
     gauge('ledgermq_output_lost_lines_total', () => this.#io.output?.lostLines ?? 0);
   }
 

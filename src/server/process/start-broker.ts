@@ -61,6 +61,8 @@ export async function startBroker(settings: BrokerSettings = {}): Promise<Runnin
   if (typeof settings !== 'object' || settings === null || Array.isArray(settings))
     throw new ConfigError(["startBroker() takes an object of settings, like { dataDir: './data/broker' }"]);
   const configuration = localConfiguration({ options: settings, env: process.env });
+  if (configuration.config.standbyOf !== '')
+    throw new ConfigError(['standbyOf: a site must be able to stop serving and start again, so run its replicas with `ledgermq broker`']);
   // The thread shares the application's working directory, which may change.
   const config = { ...configuration.config, dataDir: absolutePath(configuration.config.dataDir) };
   const lock = await lockDirectory(config.dataDir, LOCK_NAME, FORMER_PROCESS_MS).catch((error: unknown) => {

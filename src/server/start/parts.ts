@@ -10,6 +10,8 @@ import type { GroupMembership } from '../../replica/membership/membership.ts';
 import type { Recovered } from '../../replica/recovery/recover.ts';
 import type { RepairService } from '../../replica/repair/repair-service.ts';
 import type { Replica } from '../../replica/replica.ts';
+import type { StandbyReplica } from '../../standby/following/standby-replica.ts';
+import type { SiteWatch } from '../../standby/site-watch.ts';
 import type { ServerGossip } from '../cluster/gossip.ts';
 import type { GroupPeers } from '../cluster/group-peers.ts';
 import type { LeaderBalance } from '../cluster/leader-balance.ts';
@@ -53,6 +55,10 @@ export interface ServerParts extends Connected, Services {
   readonly gateway: NativeGateway;
   readonly balance: LeaderBalance;
   readonly quarantineWatch: QuarantineWatch;
+  /** undefined without `standbyOf`. */
+  readonly siteWatch: SiteWatch | undefined;
+  /** A replica of a standby has no other part. */
+  readonly standby: StandbyReplica;
 }
 
 /** The server, as the phases of its start see it. */
@@ -69,4 +75,6 @@ export interface Host {
   parts(): Partial<ServerParts>;
   /** Ends the replica. */
   readonly failed: (error: unknown) => void;
+  /** Ends it with Retired. */
+  retired(): void;
 }

@@ -2,7 +2,7 @@
 import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
 import { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { GroupMembership } from '../../replica/membership/membership.ts';
-import { type Recovered, recoverReplica } from '../../replica/recovery/recover.ts';
+import { type Recovered, type RecoverOptions, recoverReplica } from '../../replica/recovery/recover.ts';
 import { RepairService } from '../../replica/repair/repair-service.ts';
 import { MS_PER_HOUR } from '../broker-settings.ts';
 import type { GroupPeers } from '../cluster/group-peers.ts';
@@ -11,8 +11,7 @@ import { LevelGuard } from '../storage/level-guard.ts';
 import { segmentReuseOf } from '../storage/segment-reuse.ts';
 import type { Host, Storage } from './parts.ts';
 
-/** @param linkUp connects to the peers, when a repair needs them */
-export async function openStorage(host: Host, isForced: boolean, linkUp: (storage: Storage) => Promise<GroupPeers>): Promise<Storage> {
+export async function openState(host: Host): Promise<Pick<Storage, 'derived' | 'stateMachine'>> {
   const { config, io, options, descriptors } = host;
   const damaged = (what: string, cause: Error): void => host.event('derived file damaged', { what, cause: cause.message });
   const derived = await DerivedStores.open(io.disk, config.dataDir, damaged, options.indexFileSizes, descriptors.queueFiles, io.scheduler);
@@ -23,6 +22,13 @@ export async function openStorage(host: Host, isForced: boolean, linkUp: (storag
     budget: io.scheduler,
     ...(options.newestFeatureLevel === undefined ? {} : { newestFeatureLevel: options.newestFeatureLevel }),
   });
+  return { derived, stateMachine };
+}
+
+/** @param linkUp connects to the peers, when a repair needs them */
+export async function openStorage(host: Host, isForced: boolean, linkUp: (storage: Storage) => Promise<GroupPeers>): Promise<Storage> {
+  const { config, io } = host;
+  const { derived, stateMachine } = await openState(host);
   const repair = new RepairService({
     clock: io.clock,
     others: () => host.parts().peers?.otherVoters() ?? [],
@@ -42,24 +48,13 @@ export function recoverLog(
   { derived, stateMachine, levelGuard, repair, isForced }: Storage,
   onMembership: (index: number, membership: GroupMembership) => void,
 ): Promise<Recovered> {
-  const { config, options, directory, hotTail } = host;
-  const { disk, clock } = host.io;
+  const { config, directory } = host;
   return recoverReplica({
-    disk,
-    clock,
-    directory: config.dataDir,
-    clusterId: config.clusterId,
-    segmentBytes: config.segmentBytes,
-    hotTail,
-    flush: config.flush,
-    asyncFlushMs: config.asyncFlushMs,
+    ...logOptionsOf(host),
     forced: isForced,
     newestMembershipIndex: directory.newestMembershipIndex,
     hasVoted: directory.hasVoted,
     distrusted: directory.meta.distrusted,
-    ...(options.reserveBytes === undefined ? {} : { reserveBytes: options.reserveBytes }),
-    ...(options.holeWriteBytes === undefined ? {} : { holeWriteBytes: options.holeWriteBytes }),
-    fillScale: options.fillScale,
     mayCompress: () => mayCompress(levelGuard),
     ring: {
       isAllowed: () => levelGuard.level >= FEATURE_LEVELS.v10,
@@ -77,6 +72,24 @@ export function recoverLog(
       onTruncating: (endPosition) => host.parts().replica?.onTruncating(endPosition) ?? Promise.resolve(),
     },
   });
+}
+
+/** What the logs of members and standby replicas have in common. */
+export function logOptionsOf({ config, io, options, hotTail }: Host): Omit<RecoverOptions, 'stateMachine' | 'derived' | 'logHandlers'> {
+  const { dataDir: directory, clusterId, segmentBytes, flush, asyncFlushMs } = config;
+  return {
+    disk: io.disk,
+    clock: io.clock,
+    directory,
+    clusterId,
+    segmentBytes,
+    hotTail,
+    flush,
+    asyncFlushMs,
+    ...(options.reserveBytes === undefined ? {} : { reserveBytes: options.reserveBytes }),
+    ...(options.holeWriteBytes === undefined ? {} : { holeWriteBytes: options.holeWriteBytes }),
+    fillScale: options.fillScale,
+  };
 }
 
 export function reportRecovery(host: Host, { log, applied }: Recovered, startedMs: number): void {

@@ -47,8 +47,9 @@ function makeArchiver(
     snapshots,
     replica,
     state: stateMachine,
-    isReady: () => broker().ready,
-    beginHistory: (id) => broker().beginHistory(id),
+    // A barred leader uploads the rest of its log, too.
+    isReady: () => broker().isEstablished,
+    beginHistory: (id) => broker().archive.commit({ type: 'historyBegin', id }),
     isDiskShort: () => log.diskFull || isDiskShort([diskUse.read().disk, ...replica.otherDisks()]),
     groups: () => gossip.route([]).brokers.map(({ brokerName }) => brokerName),
     onEvent: host.event,

@@ -10,14 +10,18 @@ export function isDiskShort(disks: readonly (DiskSpace | undefined)[]): boolean 
   return disks.some((disk) => disk !== undefined && usedPercent(disk) >= DISK_THRESHOLDS.forced);
 }
 
-/** The fields of a replica's status about its archive and its restore. */
+/** The fields of a replica's status about its archive, its restore and its standby. */
 export function archiveStatusOf(
   state: BrokerStateMachine,
   replica: Replica,
   archiver: Archiver | null,
-): Pick<RaftStatus, 'archive' | 'held'> {
+): Pick<RaftStatus, 'archive' | 'held' | 'isSuperseded'> {
   const archive = archiver?.progress() ?? null;
-  const { isHeld, restoredToMs } = state.archive;
+  const { isHeld, restoredToMs, supersededBy } = state.archive;
   const { learners, replacing } = replica.membership();
-  return { ...(archive !== null && { archive }), ...(isHeld && { held: { restoredToMs, missing: [...learners, ...replacing] } }) };
+  return {
+    ...(archive !== null && { archive }),
+    ...(isHeld && { held: { restoredToMs, missing: [...learners, ...replacing] } }),
+    ...(supersededBy > 0 && { isSuperseded: true }),
+  };
 }

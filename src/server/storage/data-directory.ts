@@ -4,13 +4,23 @@ import { isOutOfSpace } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
 import { sleep } from '../../io/waits.ts';
 import { IdentityLost, LogCorrupt, LogShortened } from '../../log/errors.ts';
-import { createMeta, loadMeta, type Meta, type MetaPeer, replaceMeta } from '../../log/metadata/meta.ts';
+import {
+  createMeta,
+  FIRST_LEVEL_FORMAT,
+  type Following,
+  loadMeta,
+  META_COPY_NAME,
+  type Meta,
+  type MetaPeer,
+  replaceMeta,
+} from '../../log/metadata/meta.ts';
 import { copyAhead, copyMeta, loadAhead, repairMeta } from '../../log/metadata/meta-copy.ts';
 import type { Log } from '../../log/types.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import { LogDiverged } from '../../raft/follower.ts';
 import { type GroupMembership, memberOf } from '../../replica/membership/membership.ts';
-import { finishQuarantine, quarantine } from '../../replica/recovery/quarantine.ts';
+import { finishQuarantine, quarantine, STAYS } from '../../replica/recovery/quarantine.ts';
+import type { RoleDirectory } from '../../standby/following/log-copy.ts';
 
 const INCARNATION_BYTES = 16;
 /** Pause before a change that a full disk has refused is tried again. */
@@ -35,7 +45,7 @@ export function refuseShortened(dataDir: string, { recovery, lastIndex }: Pick<L
 type Voters = Required<Pick<Meta, 'others' | 'othersAsOf'>>;
 
 /** The identity of the data directory: reads DIR/meta.json, and writes its changes one after the other. */
-export class DataDirectory {
+export class DataDirectory implements RoleDirectory {
   readonly #config: BrokerConfig;
   readonly #io: Io;
   readonly #event: ReportEvent;
@@ -77,6 +87,7 @@ export class DataDirectory {
     // A copy that is ahead is written again, too: its writer may have been killed before the sync.
     if (this.#behindAt === null) await copyMeta(disk, dataDir, this.meta);
     else await copyAhead(disk, dataDir, this.meta, this.#behindAt);
+    if (this.meta.following?.isEmptying) await this.empty();
   }
 
   /** Whether this incarnation has stored entries or formed the group, so that its term and vote must exist. */
@@ -180,9 +191,50 @@ export class DataDirectory {
     this.#meta = await quarantine(disk, this.#config.dataDir, this.meta, this.#newIncarnation(), why);
   }
 
-  async #change(news: Partial<Meta>): Promise<void> {
+  // ---- RoleDirectory ---------------------------------------------------------------------------------------------------
+
+  /**
+   * A member becomes a standby replica that follows this site, with its log. It gets another incarnation, because that log will lose its
+   * end.
+   */
+  retire(of: string): Promise<void> {
+    const retired = this.#work.then(() => this.#takeRole({ following: { of }, incarnation: this.#newIncarnation() }));
+    this.#work = retired.catch(() => undefined);
+    return retired;
+  }
+
+  follow(following: Following): Promise<void> {
+    return this.#takeRole({ following });
+  }
+
+  async empty(): Promise<void> {
     const { disk } = this.#io;
-    this.#meta = await replaceMeta(disk, this.#config.dataDir, { ...this.meta, ...news });
+    const { dataDir, standbyOf } = this.#config;
+    const of = this.meta.following?.of ?? standbyOf;
+    await this.#takeRole({ following: { of, isEmptying: true }, incarnation: this.#newIncarnation() });
+    for (const name of await disk.list(dataDir)) if (!STAYS.has(name) && name !== META_COPY_NAME) await disk.remove(`${dataDir}/${name}`);
+    await disk.syncDirectory(dataDir);
+    await this.follow({ of });
+  }
+
+  async join(formedWith: Meta['formedWith']): Promise<void> {
+    if (this.meta.following !== undefined) await this.#takeRole({ formedWith });
+  }
+
+  /** Drops all that concerns the former role. The format keeps older releases out, which would take a standby replica for a member. */
+  #takeRole(role: Partial<Meta>): Promise<void> {
+    const { formatVersion, clusterId, brokerName, replicaId, incarnation } = this.meta;
+    const identity = { clusterId, brokerName, replicaId, incarnation };
+    return this.#replace({ formatVersion: Math.max(formatVersion, FIRST_LEVEL_FORMAT), ...identity, formedWith: null, ...role });
+  }
+
+  #change(news: Partial<Meta>): Promise<void> {
+    return this.#replace({ ...this.meta, ...news });
+  }
+
+  async #replace(meta: Meta): Promise<void> {
+    const { disk } = this.#io;
+    this.#meta = await replaceMeta(disk, this.#config.dataDir, meta);
     this.#behindAt = null;
     await copyMeta(disk, this.#config.dataDir, this.#meta);
   }

@@ -1,0 +1,94 @@
+/** The parts of a server with `standbyOf`: the standby replica that takes the place of all others, or the watch of a member. */
+import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { ConfigError } from '../../config.ts';
+import type { ObjectStore } from '../../io/object-store.ts';
+import { recoverReplica } from '../../replica/recovery/recover.ts';
+import type { Replica } from '../../replica/replica.ts';
+import type { OpenFiles } from '../../standby/following/followed-log.ts';
+import { StandbyReplica } from '../../standby/following/standby-replica.ts';
+import { formationOf } from '../../standby/handover.ts';
+import { SiteWatch } from '../../standby/site-watch.ts';
+import { peersAt } from '../cluster/former-group.ts';
+import { segmentReuseOf } from '../storage/segment-reuse.ts';
+import type { Connected, Host, Services } from './parts.ts';
+import { logOptionsOf, openState } from './recovery.ts';
+
+/** The directory of a member has become a standby replica's. Stop the server, and start another one on it. */
+export class Retired extends Error {
+  override name = 'Retired';
+}
+
+/** Whether the directory is a standby replica's, or is empty at a site that must not form a group by itself. @throws ConfigError */
+export function mustFollow({ config, directory }: Host): boolean {
+  const { following, formedWith } = directory.meta;
+  if (following === undefined || following.of === config.standbyOf)
+    return following !== undefined || (config.standbyOf !== '' && formedWith === null);
+  throw new ConfigError([
+    `standbyOf: ${config.dataDir} is a standby of site ${following.of}, so the setting must name that site. To make it serve, run \`ledgermq standby promote\`; to begin anew, empty the directory`,
+  ]);
+}
+
+export function makeStandbyReplica(host: Host): StandbyReplica {
+  const { config, io, options, directory, event } = host;
+  const others = config.replicas.filter(({ replicaId }) => replicaId !== config.replicaId);
+  return new StandbyReplica({
+    io,
+    config,
+    store: options.archiveStore as ObjectStore,
+    directory,
+    openFiles: () => openFiles(host),
+    askPeers: async () => (await peersAt(config, io, others)).map(({ peer }) => peer),
+    onEvent: event,
+  });
+}
+
+/** Older releases refuse a standby replica's directory, so it may have the files of every level. */
+async function openFiles(host: Host): Promise<OpenFiles> {
+  const { derived, stateMachine } = await openState(host);
+  try {
+    const recovered = await recoverReplica({
+      ...logOptionsOf(host),
+      flush: 'sync',
+      forced: true,
+      mayCompress: () => true,
+      ring: { isAllowed: () => true, hasPeers: () => false },
+      reuse: segmentReuseOf(host.config, { level: FEATURE_LEVELS.v11 }),
+      stateMachine,
+      derived,
+      logHandlers: { onDurable: () => undefined, onPoisoned: host.failed },
+    });
+    return { ...recovered, state: stateMachine, derived };
+  } catch (error) {
+    await derived.close();
+    throw error;
+  }
+}
+
+/** @returns undefined without `standbyOf` */
+export function watchSite(
+  host: Host,
+  { stateMachine }: Connected,
+  replica: Replica,
+  { broker, archiver }: Services,
+): SiteWatch | undefined {
+  const { config, io, options, directory, event, failed } = host;
+  if (config.standbyOf === '' || archiver === undefined) return undefined;
+  const rejoin = async (): Promise<void> => {
+    await directory.retire(config.standbyOf);
+    event('standby rejoins', { site: config.standbyOf });
+    host.retired();
+  };
+  return new SiteWatch({
+    clock: io.clock,
+    config,
+    store: options.archiveStore as ObjectStore,
+    formation: formationOf(directory.meta.formedWith ?? {}),
+    state: stateMachine.archive,
+    replica,
+    broker,
+    archiver,
+    rejoin: () => void rejoin().catch(failed),
+    failed,
+    onEvent: event,
+  });
+}

@@ -1,0 +1,196 @@
+import type { Archiver } from '../archive/upload/archiver.ts';
+import { supersededCause } from '../broker/archive/hold.ts';
+import type { ArchiveState } from '../broker/archive/state.ts';
+import type { Broker } from '../broker/broker.ts';
+import type { BrokerConfig } from '../config.ts';
+import type { Clock, Timer } from '../io/clock.ts';
+import { type ObjectStore, StoreError } from '../io/object-store.ts';
+import { untilBeat } from '../io/waits.ts';
+import type { ReportEvent } from '../metrics/events.ts';
+import { MAX_TEXT } from '../protocol/schema.ts';
+import type { Replica } from '../replica/replica.ts';
+import { type Duty, dutyOf, type Handovers, recordOf, type Standing, withClaim, withoutStop } from './handover.ts';
+import { Register } from './register.ts';
+import type { RoleReport } from './report.ts';
+
+const TICK_MS = 1_000;
+/** A barred replica may become a leader that can serve, at any moment. */
+const BARRED_TICK_MS = 100;
+/** A leader reads the register at about each tick, and so does a barred replica. */
+const URGENT_READ_MS = 900;
+const READ_MS = 5_000;
+/** A group that had no leader and no answer from the store for this long may have been replaced meanwhile. So may one that starts. */
+const ABSENCE_MS = 60_000;
+/** Its leader then waits this long for the store. Beyond that, a store that is down would stop all sends. */
+const DOUBT_MS = 10_000;
+/** Twice as long as `standby promote` waits. A stop that is older has lost its command. */
+export const ABANDONED_MS = 60_000;
+/** The register is written again at this age, so that it needs no key of the archive that has been retired. */
+const RENEW_MS = 24 * 3_600_000;
+
+export interface SiteWatchPorts {
+  readonly clock: Clock;
+  readonly config: BrokerConfig;
+  readonly store: ObjectStore;
+  readonly formation: string;
+  readonly state: ArchiveState;
+  readonly replica: Pick<Replica, 'role'>;
+  readonly broker: Pick<Broker, 'bar' | 'archive' | 'isEstablished' | 'ready'>;
+  readonly archiver: Pick<Archiver, 'hurry' | 'progress'>;
+  /** This replica must become a standby replica. Called at most once. */
+  rejoin(): void;
+  failed(error: unknown): void;
+  readonly onEvent: ReportEvent;
+}
+
+/** Makes a member of a broker group with `standbyOf` do its duty by the register; see dutyOf(). */
+export class SiteWatch {
+  readonly #ports: SiteWatchPorts;
+  readonly #register: Register;
+  /** null: the store has not answered yet. */
+  #known: Handovers | null = null;
+  #problem = '';
+  #isInDoubt = true;
+  /** Monotonic times. */
+  #askedMs = Number.NEGATIVE_INFINITY;
+  #presentMs = Number.NEGATIVE_INFINITY;
+  #ledSinceMs: number | null = null;
+  #stop = { handover: 0, sinceMs: 0 };
+  #isAsking = false;
+  #isCommitting = false;
+  #timer: Timer | null = null;
+  #isClosed = false;
+
+  /** Bars the broker until the store has answered. So call it before the replica starts. */
+  constructor(ports: SiteWatchPorts) {
+    this.#ports = ports;
+    this.#register = new Register(ports.store, ports.clock, ports.config);
+    this.#tick();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    if (this.#timer !== null) this.#ports.clock.clearTimer(this.#timer);
+  }
+
+  report(): RoleReport {
+    const { formation, state, broker, archiver } = this.#ports;
+    const role = broker.ready ? 'serving' : broker.isEstablished ? 'barred' : 'other';
+    const isArchived = archiver.progress()?.lagBytes === 0;
+    const member = { formation, role, isSuperseded: state.supersededBy > 0, isSuspended: state.isHeld, isArchived } as const;
+    return { problem: this.#problem, copy: null, member };
+  }
+
+  get #standing(): Standing {
+    const { config, formation, state } = this.#ports;
+    return {
+      site: config.clusterId,
+      brokerName: config.brokerName,
+      formation,
+      generation: state.generation,
+      supersededBy: state.supersededBy,
+    };
+  }
+
+  get #duty(): Duty | null {
+    return this.#known && dutyOf(this.#known, this.#standing);
+  }
+
+  #tick(): void {
+    const { clock, replica } = this.#ports;
+    const nowMs = clock.monotonicMs();
+    this.#updateDoubt(nowMs);
+    this.#act();
+    if (this.#isClosed) return;
+    const isBarred = this.#isInDoubt || (this.#duty?.kind ?? 'serve') !== 'serve';
+    this.#timer = clock.setTimer(untilBeat(clock, isBarred ? BARRED_TICK_MS : TICK_MS), () => this.#tick());
+    const intervalMs = isBarred || replica.role().role === 'leader' ? URGENT_READ_MS : READ_MS;
+    if (!this.#isAsking && nowMs - this.#askedMs >= intervalMs) void this.#ask();
+  }
+
+  #updateDoubt(nowMs: number): void {
+    if (nowMs - this.#presentMs > ABSENCE_MS) {
+      this.#isInDoubt = true;
+      this.#ledSinceMs = null;
+    }
+    if (this.#ports.replica.role().leader === 0) return;
+    this.#presentMs = nowMs;
+    this.#ledSinceMs ??= nowMs;
+    if (nowMs - this.#ledSinceMs >= DOUBT_MS) this.#isInDoubt = false;
+  }
+
+  async #ask(): Promise<void> {
+    const { clock, broker, failed, onEvent } = this.#ports;
+    this.#isAsking = true;
+    this.#askedMs = clock.monotonicMs();
+    try {
+      this.#heard(await this.#register.read());
+      if (broker.isEstablished) await this.#write();
+      this.#problem = '';
+    } catch (error) {
+      if (!(error instanceof StoreError)) return failed(error);
+      if (this.#problem === '' && !this.#isClosed) onEvent('handovers unknown', { error: error.message });
+      this.#problem = `it would not notice a promotion of the other site: ${error.message}`.slice(0, MAX_TEXT);
+    }
+    this.#isAsking = false;
+  }
+
+  #heard(now: Handovers): void {
+    const nowMs = this.#ports.clock.monotonicMs();
+    const handover = recordOf(now, this.#ports.config.brokerName)?.stop?.handover ?? 0;
+    if (handover !== this.#stop.handover) this.#stop = { handover, sinceMs: nowMs };
+    this.#known = now;
+    this.#presentMs = nowMs;
+    this.#isInDoubt = false;
+    this.#act();
+  }
+
+  /** The changes of the register that are a leader's business. */
+  async #write(): Promise<void> {
+    const { clock, onEvent } = this.#ports;
+    const { handover, sinceMs } = this.#stop;
+    if (this.#duty?.kind === 'claim') {
+      this.#heard(await this.#register.change((now) => withClaim(now, this.#standing)));
+      onEvent('group claimed', { generation: this.#standing.generation });
+    } else if (handover > 0 && clock.monotonicMs() - sinceMs >= ABANDONED_MS) {
+      this.#heard(await this.#register.change((now) => withoutStop(now, handover)));
+      if (this.#duty?.kind === 'reinstate') onEvent('handover cancelled', { handover });
+    } else if (this.#register.ageMs > RENEW_MS) {
+      this.#heard(await this.#register.change((now) => (this.#register.ageMs > RENEW_MS ? now : null)));
+    }
+  }
+
+  #act(): void {
+    if (this.#isClosed) return;
+    const { broker, config, state } = this.#ports;
+    const duty = this.#duty ?? { kind: 'serve' };
+    const mayServe = duty.kind === 'serve' || duty.kind === 'claim' || duty.kind === 'reinstate';
+    broker.bar(mayServe ? (this.#isInDoubt ? doubtCause(config) : null) : supersededCause(config.brokerName));
+    if (duty.kind === 'rejoin') {
+      this.close();
+      this.#ports.rejoin();
+    } else if (duty.kind === 'stop') this.#commit({ type: 'superseded', handover: duty.handover });
+    else if (duty.kind === 'reinstate') this.#commit({ type: 'reinstated', generation: state.generation });
+  }
+
+  /** After a refusal, the next tick tries again. */
+  #commit(command: Parameters<Broker['archive']['commit']>[0]): void {
+    const { broker, archiver, config, onEvent } = this.#ports;
+    if (this.#isCommitting || !broker.isEstablished) return;
+    this.#isCommitting = true;
+    const { type, ...fields } = command;
+    void broker.archive
+      .commit(command)
+      .then(() => {
+        archiver.hurry();
+        onEvent(type === 'superseded' ? 'group superseded' : 'group reinstated', { brokerName: config.brokerName, ...fields });
+      })
+      .catch(() => undefined)
+      .finally(() => {
+        this.#isCommitting = false;
+      });
+  }
+}
+
+const doubtCause = ({ brokerName, standbyOf }: BrokerConfig): string =>
+  `broker group ${brokerName} is asking the archive whether site ${standbyOf} has replaced it; try again`;

@@ -1,0 +1,372 @@
+import { describe, expect, test } from 'vitest';
+import type { Io } from '../../../src/io/io.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { writeRecoverNote } from '../../../src/replica/membership/forced-recovery.ts';
+import { recordOf } from '../../../src/standby/handover.ts';
+import { lostTail } from '../../../src/standby/operating/lost-tail.ts';
+import { promote } from '../../../src/standby/operating/promotion.ts';
+import { rejoin } from '../../../src/standby/operating/rejoin.ts';
+import { Application, STREAM } from '../../sim/standby/application.ts';
+import { busyPromotion, forced, formerSiteReturns, planned, readsBeyond, rejoined, untilEqual } from '../../sim/standby/scenarios.ts';
+import { SEGMENT_BYTES, type SiteName, TwoSites, type TwoSitesOptions } from '../../sim/standby/two-sites.ts';
+import { WireClient } from '../../sim/wire-client.ts';
+import { insist } from '../../sim/workloads/workload.ts';
+
+const SHORT_RETENTION = { retentionHours: 5 / 3_600 };
+const ALONE = { replicas: 1 };
+/** A log that stays within one segment can always be rewound. */
+const ONE_SEGMENT = { config: { segmentBytes: 64 * 1024 * 1024 } };
+
+async function running(options: TwoSitesOptions = {}): Promise<TwoSites & { application: Application }> {
+  const world = new TwoSites(1, options);
+  await world.install();
+  const application = new Application(world);
+  await application.untilServed();
+  await world.pass(2_000);
+  return Object.assign(world, { application });
+}
+
+const copy = (world: TwoSites, host = 'west-a1') => world.report(host)?.copy ?? expect.unreachable();
+const problem = (world: TwoSites, host = 'west-a1') => world.report(host)?.problem ?? '';
+const startOf = (world: TwoSites) => world.leader('east')?.stateMachine?.startPosition() ?? 0;
+const files = (world: TwoSites, host: string) => world.machine(host).disk.paths('/data/commitlog');
+
+function restart(world: TwoSites, hosts: readonly string[], more = {}): void {
+  for (const host of hosts) world.kill(host);
+  for (const host of hosts) world.start(host, more);
+}
+
+/** `ledgermq cluster resume`. */
+async function resume(world: TwoSites, site: SiteName, isForced: boolean) {
+  const leader = () => world.hosts(site).find((host) => world.servers.get(host)?.broker?.isEstablished);
+  await world.until('there is a leader', () => leader() !== undefined);
+  let answer: unknown;
+  await world.onHost('operator', async (io: Io) => {
+    const client = new WireClient(io, `ws://${leader()}:7460`);
+    answer = (await insist(io, () => client.request(Op.clusterResume, { isCheck: false, isForced }))).body;
+  });
+  return answer;
+}
+
+describe('a standby replica', () => {
+  test('begins at a restore point, and trims its log as the other site does', async () => {
+    using world = await running({ ...ALONE, config: SHORT_RETENTION });
+    world.empty('west-a1');
+    await world.until('the log is trimmed', () => startOf(world) >= 2 * SEGMENT_BYTES);
+    await world.pass(1_000);
+    world.start('west-a1');
+    await world.untilFollowing('west');
+    const [first] = files(world, 'west-a1');
+    expect(first).not.toMatch(/\/0{20}/);
+    await world.until('its first segment is deleted', () => !files(world, 'west-a1').includes(first as string));
+    await world.run('west', planned);
+    await world.application.untilServed();
+    expect(await world.application.finish()).toEqual([]);
+  });
+
+  test('has a small lag while the other site is idle, and a growing one when that is cut off', async () => {
+    using world = new TwoSites(1, ALONE);
+    await world.install();
+    await world.pass(200_000);
+    expect(copy(world).lagMs).toBeLessThan(15_000);
+    world.cutOff.add('east');
+    await world.pass(130_000);
+    expect(copy(world).lagMs).toBeGreaterThan(120_000);
+    await expect(world.run('west', planned)).rejects.toThrow(/newest moment of broker group a of site east .* is 1\d\d s old/);
+  });
+
+  test('asks an idle store about twice a second, and a leader once', async () => {
+    using world = new TwoSites(1, { config: { segmentBytes: 64 * 1024 * 1024, archiveIntervalMs: 10_000 } });
+    await world.install();
+    world.calls.clear();
+    await world.pass(300_000);
+    const perSecond = (site: SiteName) => world.hosts(site).map((host) => (world.calls.get(host) ?? 0) / 300);
+    expect(Math.max(...perSecond('west'))).toBeLessThan(2.5);
+    expect(perSecond('east').reduce((a, b) => a + b)).toBeLessThan(1.7);
+  });
+
+  test('is ready after a restart although the store is down', async () => {
+    using world = await running(ALONE);
+    world.store.isDown = true;
+    restart(world, ['west-a1']);
+    await world.until('it is ready', () => world.servers.get('west-a1')?.standby?.isReady === true && problem(world) !== '');
+    expect(problem(world)).toContain('no answer');
+  });
+
+  test('keeps its log after a gap, until the archive has a later restore point', async () => {
+    using world = await running({ ...ALONE, config: SHORT_RETENTION });
+    world.cutOff.add('west');
+    await world.pass(1_000);
+    const { lastIndex, endPosition } = copy(world).point;
+    await world.until('the other site has trimmed beyond the standby replica', () => startOf(world) > endPosition + SEGMENT_BYTES);
+    const { objects } = world.store.contents;
+    const indexOf = (name: string) => Number(/_i(\d+)-/.exec(name)?.[1]);
+    const lost = [...objects.keys()].find((name) => indexOf(name) === lastIndex + 1) ?? expect.unreachable();
+    objects.delete(lost);
+    const snapshots = [...objects].filter(([name]) => name.endsWith('/state'));
+    for (const [name] of snapshots) objects.delete(name);
+    world.cutOff.clear();
+    world.cutOff.add('east');
+    await world.pass(30_000);
+    expect(problem(world)).toContain(`lacks the entries ${lastIndex + 1} to`);
+    expect(copy(world)).toMatchObject({ state: 'following', point: { lastIndex } });
+    for (const [name, bytes] of snapshots) objects.set(name, bytes);
+    world.cutOff.clear();
+    await world.until('it has loaded again', () => world.count('standby loads again') === 1 && problem(world) === '');
+    await world.application.finish();
+    await untilEqual(world, 'east');
+  });
+
+  test('loads again if its log is damaged', async () => {
+    using world = await running({ ...ALONE, config: { ...ONE_SEGMENT.config, snapshotIntervalBytes: 2 ** 30 } });
+    await world.until('the ring has no copy of the first write', () => copy(world).point.endPosition > 2 ** 20);
+    world.kill('west-a1');
+    for (const path of files(world, 'west-a1')) world.machine('west-a1').disk.damage(path, 4_096 + 64, (bytes) => bytes.fill(7));
+    world.start('west-a1');
+    await world.application.finish();
+    await untilEqual(world, 'east');
+    expect(world.count('standby loads again')).toBe(1);
+  });
+
+  test('waits when the other site begins another history, until `standby rejoin`', async () => {
+    using world = await running(ALONE);
+    const before = copy(world).history;
+    world.kill('east-a1');
+    await world.onHost('east-a1', ({ disk }) => writeRecoverNote(disk, '/data', { reason: 'test' }));
+    world.start('east-a1');
+    await world.until('it notices', () => problem(world).includes('has begun another history'));
+    await expect(world.run('west', planned)).rejects.toThrow('has begun another history');
+    expect(copy(world).history).toBe(before);
+    await world.run('west', rejoined);
+    await world.application.finish();
+    await untilEqual(world, 'east');
+    expect(copy(world).history).not.toBe(before);
+  });
+
+  test('does not start without its setting', async () => {
+    using world = await running(ALONE);
+    restart(world, ['west-a1'], { standbyOf: '' });
+    await expect(world.pass(1_000)).rejects.toThrow('/data is a standby of site east');
+  });
+});
+
+describe('an empty replica with standbyOf', () => {
+  test('never forms a group that a site has had, or the first one', async () => {
+    using world = new TwoSites(1, ALONE);
+    for (const host of ['east-a1', 'west-a1']) world.start(host);
+    await world.pass(10_000);
+    expect(problem(world, 'east-a1')).toContain('start it at one site without standbyOf');
+    restart(world, ['east-a1'], { standbyOf: '' });
+    await world.untilFollowing('west');
+    world.empty('east-a1');
+    world.start('east-a1');
+    await world.pass(10_000);
+    expect(copy(world, 'east-a1').state).toBe('waiting');
+    await world.run('west', forced);
+    await world.untilFollowing('east');
+  });
+
+  test('joins its peers although the store is down', async () => {
+    using world = await running();
+    world.store.isDown = true;
+    world.empty('east-a2');
+    world.start('east-a2');
+    await world.pass(100);
+    await world.untilServing('east');
+  });
+
+  test('forms a group that is added to the site that serves, and the other site follows it', async () => {
+    using world = new TwoSites(1, { ...ALONE, groups: ['a', 'b'] });
+    world.start('east-a1', { standbyOf: '' });
+    await world.untilServing('east', ['a']);
+    restart(world, ['east-a1']);
+    for (const host of ['west-a1', 'west-b1']) world.start(host);
+    await world.untilFollowing('west', ['a']);
+    await world.pass(5_000);
+    expect(copy(world, 'west-b1').state).toBe('waiting');
+    world.start('east-b1');
+    await world.untilServing('east');
+    await world.untilFollowing('west');
+  });
+});
+
+describe('a planned promotion', () => {
+  test('under load loses nothing', () => busyPromotion(1));
+
+  test('goes there and back without loading a log again, and all replicas vote from the start', async () => {
+    using world = await running({ ...ONE_SEGMENT, groups: ['a', 'b'] });
+    for (const [to, from] of [
+      ['west', 'east'],
+      ['east', 'west'],
+    ] as const) {
+      const { groups } = await world.run(to, planned);
+      for (const { takeover } of groups) expect(takeover?.members.filter(({ incarnation }) => incarnation !== '')).toHaveLength(3);
+      await world.application.untilServed();
+      await world.run(from, rejoined);
+      await world.untilFollowing(from);
+    }
+    expect(await world.application.finish()).toEqual([]);
+    await untilEqual(world, 'east');
+    expect(world.count('standby loads again')).toBe(0);
+  });
+
+  test('is made once by two commands, and a third changes nothing', async () => {
+    using world = await running();
+    const both = [world.launch('west', planned), world.launch('west', planned)];
+    await world.until('both end', () => both.every(({ outcome }) => outcome.length > 0));
+    expect(both.map(({ outcome }) => outcome[0]?.status)).toEqual(['fulfilled', 'fulfilled']);
+    const after = await world.handovers();
+    expect(await world.run('west', planned)).toMatchObject({ groups: [{ takeover: null, isServing: true }] });
+    expect(await world.handovers()).toEqual(after);
+    expect(world.count('standby promoted')).toBe(3);
+  });
+
+  test('is cancelled for all groups if one does not stop, and the others serve again', async () => {
+    using world = await running({ ...ALONE, groups: ['a', 'b'] });
+    world.blind.add('east-b1');
+    await expect(world.run('west', planned)).rejects.toThrow(/was cancelled[^$]*broker group b did not/);
+    await world.application.untilServed();
+    expect(world.events.filter((event) => /group (superseded|reinstated)/.test(event))).toEqual([
+      'east-a1: group superseded',
+      'east-a1: group reinstated',
+    ]);
+    expect(await world.application.finish()).toEqual([]);
+    await untilEqual(world, 'east');
+  });
+
+  test('does not take the stop of a cancelled one for its own', async () => {
+    using world = await running(ALONE);
+    const first = world.launch('west', planned);
+    await world.until('east has stopped', () => world.count('group superseded') === 1);
+    world.kill(first.host);
+    await world.until('the standby replica has that stop', () => copy(world).isComplete);
+    world.cutOff.add('west');
+    await world.until('east cancels it', () => world.count('handover cancelled') === 1);
+    world.store.refuses = (name) => name.includes('_i');
+    await world.application.untilServed();
+    world.cutOff.clear();
+    await world.pass(1_500);
+    await expect(world.run('west', planned)).rejects.toThrow('was cancelled');
+    expect(recordOf(await world.handovers(), 'a')?.site).toBe('east');
+  });
+
+  test('is refused if the other site does not name this one, or a group is missing', async () => {
+    using world = await running({ ...ALONE, groups: ['a', 'b'] });
+    restart(world, ['east-a1'], { standbyOf: '' });
+    await world.pass(5_000);
+    await expect(world.run('west', planned)).rejects.toThrow('broker group a of site east would not notice a promotion');
+    world.kill('west-b1');
+    await expect(world.run('west', planned)).rejects.toThrow('no replica of broker group b answers');
+    expect((await world.handovers()).groups).toEqual([]);
+  });
+
+  test('can leave the group suspended', async () => {
+    using world = await running(ALONE);
+    await world.run('west', (site) => promote(site, { isForced: false, isSuspended: true }));
+    await world.pass(1_000);
+    const acknowledged = world.application.acknowledged.size;
+    await world.pass(3_000);
+    expect(world.application.acknowledged.size).toBe(acknowledged);
+    await resume(world, 'west', false);
+    await world.application.untilServed();
+  });
+});
+
+describe('a forced promotion', () => {
+  test('rewinds a standby replica that has read beyond it', () => readsBeyond(1));
+
+  test('stops the former site when that returns, for good', () => formerSiteReturns(1));
+
+  test('leaves a tail that the former site archives, and that is counted', async () => {
+    using world = await running(ONE_SEGMENT);
+    world.cutOff.add('east');
+    await world.pass(5_000);
+    for (const host of world.hosts('east')) world.kill(host, 'power');
+    const { history, point } = (await world.run('west', forced)).groups[0]?.takeover ?? expect.unreachable();
+    await world.application.untilServed();
+    const lost = await world.application.finish();
+    world.cutOff.clear();
+    world.start('east-a1');
+    await expect(world.run('east', (site) => rejoin(site, { isForced: false, timeoutMs: 3_000 }))).rejects.toThrow('it has no leader');
+    for (const host of world.hosts('east')) world.start(host);
+    await world.run('east', rejoined);
+    const tail = await lostTail(world.store.frozen(), { clusterId: 'east', brokerName: 'a', name: history }, point);
+    expect(tail?.topics.map(({ topic }) => topic)).toEqual(['mails', STREAM]);
+    expect(lost.length).toBeGreaterThan(0);
+    expect(tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0)).toBeGreaterThanOrEqual(lost.length);
+    await untilEqual(world, 'west');
+  });
+
+  test('takes the groups that follow, and the others later', async () => {
+    using world = await running({ ...ALONE, groups: ['a', 'b'] });
+    world.kill('west-b1');
+    expect(await world.run('west', forced)).toMatchObject({ groups: [{ brokerName: 'a' }], skipped: [expect.stringContaining('group b')] });
+    await world.application.untilServed();
+    world.start('west-b1');
+    await world.untilFollowing('west', ['b']);
+    expect((await world.run('west', planned)).groups.map(({ takeover }) => takeover?.isComplete)).toEqual([undefined, true]);
+    await world.application.untilServed();
+  });
+
+  test('needs a majority, and a replica that was down joins later', async () => {
+    using world = await running();
+    for (const host of ['west-a2', 'west-a3']) world.kill(host);
+    await expect(world.run('west', forced)).rejects.toThrow('needs a majority that follows: replica 1 is following, 2 of 3 do not answer');
+    world.start('west-a2');
+    await world.until('it follows', () => world.report('west-a2')?.copy?.state === 'following');
+    await world.run('west', forced);
+    expect(world.leader('west')?.replica?.membership()).toMatchObject({ voters: [1, 2], replacing: [3] });
+    world.start('west-a3');
+    await world.untilServing('west');
+    expect(world.count('standby loads again')).toBe(0);
+  });
+});
+
+describe('an operator who overrules the register', () => {
+  test('resumes a replaced site only with --force, and the other one then stops', async () => {
+    using world = await running(ALONE);
+    await world.run('west', planned);
+    world.kill('west-a1');
+    expect(await resume(world, 'east', false)).toMatchObject({ isSuperseded: true });
+    expect(world.leader('east')).toBeUndefined();
+    world.checks.length = 0;
+    await resume(world, 'east', true);
+    await world.until('east has claimed the group', () => world.count('group claimed') === 1 && world.leader('east') !== undefined);
+    world.checks.push(() => expect(world.leader('west')).toBeUndefined());
+    world.start('west-a1');
+    await world.run('west', rejoined);
+    await untilEqual(world, 'east');
+  });
+
+  test('recovers a standby replica while the store is down, and the other replicas join when it is back', async () => {
+    using world = await running();
+    world.checks.length = 0;
+    world.store.isDown = true;
+    for (const host of [...world.hosts('east'), 'west-a2']) world.kill(host);
+    await world.onHost('west-a2', ({ disk }) => writeRecoverNote(disk, '/data', { reason: 'region and store are lost' }));
+    world.start('west-a2');
+    await world.application.untilServed();
+    world.store.isDown = false;
+    await world.untilServing('west');
+    world.checks.push(() => expect(world.leader('east')).toBeUndefined());
+    for (const host of world.hosts('east')) world.start(host);
+    await world.run('east', rejoined);
+    await world.untilFollowing('east');
+  });
+});
+
+test('a store that is down delays the start of a site by ten seconds, and no later election', async () => {
+  using world = await running();
+  world.store.isDown = true;
+  restart(world, world.hosts('east'));
+  await world.pass(9_000);
+  expect(world.leader('east')).toBeUndefined();
+  await world.untilServing('east');
+  await world.pass(90_000);
+  world.checks.push(() => {
+    for (const host of world.hosts('east')) expect(world.report(host)?.member?.role).not.toBe('barred');
+  });
+  world.kill(world.hosts('east').find((host) => world.servers.get(host) === world.leader('east')) as string);
+  await world.application.untilServed();
+  expect(world.hosts('east').map((host) => problem(world, host))).toContainEqual(expect.stringContaining('would not notice a promotion'));
+});
