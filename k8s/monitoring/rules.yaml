@@ -412,12 +412,15 @@ groups:
     rules:
       - alert: LedgerMQConsumerLag
         # A stream is judged by the age of its oldest message that is not committed. A job queue is judged by its leader.
+        # The next leader continues the time of a trouble, but needs some readings to find it: the range bridges that gap.
         expr: >-
           max by (namespace, cluster, consumer_group, topic) (
             rocketmq_consumer_lag_latency_milliseconds
             unless on (namespace, cluster, node_id, consumer_group, topic) ledgermq_job_queue_trouble_seconds
           ) / 1000 > 300
-          or label_replace(max by (namespace, cluster, consumer_group, topic) (ledgermq_job_queue_trouble_seconds), "kind", "jobs", "", "") > 300
+          or label_replace(
+            max by (namespace, cluster, consumer_group, topic) (max_over_time(ledgermq_job_queue_trouble_seconds[2m])), "kind", "jobs", "", ""
+          ) > 300
         for: 5m
         labels: { severity: warning }
         annotations:

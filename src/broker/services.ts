@@ -213,7 +213,7 @@ function createJobs(
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
   const jobLists = new JobListService({ context, reader, entries, delayedCounts, commands: parts.commands, pops, notes: jobs.notes });
-  const jobHealth = new HealthService({ context, pops }, delayedCounts);
+  const jobHealth = new HealthService({ context, pops }, delayedCounts, commands);
   return { jobs, sends: new UniqueSends(context, commands, produce, jobs), delayedCounts, jobLists, jobHealth };
 }
 

@@ -24,6 +24,8 @@ import { QueueLocks } from '../groups/queue-locks.ts';
 import { Groups, isClaimed } from '../groups/state.ts';
 import { GroupBeginnings } from '../jobs/beginnings.ts';
 import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { TROUBLE_COMMANDS } from '../jobs/health/commands.ts';
+import { TroubleTable } from '../jobs/health/state.ts';
 import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
 import { NoteTable } from '../jobs/notes/state.ts';
 import { runRemovals } from '../jobs/removal/run-removals.ts';
@@ -138,6 +140,7 @@ export class BrokerStateMachine implements StateMachine {
   readonly pop: PopTable;
   readonly beginnings: GroupBeginnings = new GroupBeginnings(this);
   readonly workerGroups: WorkerGroups = new WorkerGroups(this);
+  readonly troubles: TroubleTable = new TroubleTable();
   readonly notes: NoteTable = new NoteTable(this, () => this.#options.ids);
   readonly quotas = new Quotas();
   readonly schedules = new Schedules((topicId) => this.topics.withId(topicId) !== undefined);
@@ -341,6 +344,7 @@ export class BrokerStateMachine implements StateMachine {
     this.#add(this.workerGroups, WORKER_COMMANDS, this.workerGroups);
     this.#add(this.beginnings, BEGINNING_COMMANDS, this.beginnings);
     this.#add(this.notes, NOTE_COMMANDS, this.notes);
+    this.#add(this.troubles, TROUBLE_COMMANDS, this.troubles);
     const commands = new GroupCommands({
       notes: this.notes,
       workerGroups: this.workerGroups,

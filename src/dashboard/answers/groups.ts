@@ -1,5 +1,6 @@
 import { consumerCountOf } from '../../client/admin/group-merge.ts';
 import { isReservedTopic } from '../../protocol/names.ts';
+import { MAX_WATCHED } from '../../protocol/operations/job-health.ts';
 import type { GroupPage, GroupRow, GroupsPage } from '../api/groups.ts';
 import { evidenceAbout } from '../diagnosis/evidence.ts';
 import { filterText, withFindings } from '../diagnosis/findings.ts';
@@ -26,12 +27,12 @@ export async function groupsPage(sources: Sources, query: Query): Promise<Groups
 
 export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { queues, failed }: JobQueues): GroupRow[] {
   const isComplete = value.failed.length === 0;
+  // A leader that has only just begun is no reason to judge a queue by its oldest job. An older release or too many queues are.
+  const willBeJudged = failed.length === 0 && [...queues.values()].reduce((sum, { topics }) => sum + topics.length, 0) <= MAX_WATCHED;
   return [...value.groups.values()].map((state) => {
     const { group, lag, deadLetters } = state;
     const oldestMs = lag === 0 ? 0 : sources.backlogs.oldestMs(group);
     const queue = queues.get(group);
-    // Until a new leader has judged a queue, its oldest job counts, unless no waiting job could run.
-    const isAtRest = failed.length === 0 && queue !== undefined && (queue.heldBy !== null || queue.waiting === queue.dependent);
     return {
       group,
       lag,
@@ -39,7 +40,7 @@ export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { qu
       trend: trendOf(sources, group, lag, isComplete, atMs),
       members: consumerCountOf(state),
       deadLetters,
-      ...(queue !== undefined && (queue.isJudged || isAtRest) && { trouble: queue.trouble }),
+      ...(queue !== undefined && (queue.isJudged || willBeJudged) && { trouble: queue.trouble }),
     };
   });
 }

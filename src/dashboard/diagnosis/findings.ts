@@ -152,6 +152,8 @@ export interface Cause {
    */
   readonly kind: 'known' | 'measured' | 'unrelated' | 'guess';
   readonly remedy?: Remedy;
+  /** Only the errors of this worker belong to it. */
+  readonly worker?: string;
 }
 
 /**
@@ -178,10 +180,13 @@ export function withFindings(
   const hint = early === null ? text : `${text} If one is running, this may be why. ${early}`;
   const isMeasured = cause?.kind === 'measured';
   const mayRetry = pop === null ? cause !== null || queues.some(({ lag }) => lag > 0) : pop.retrying > 0;
+  const handlerErrors = diagnosis.handlerErrors.filter(({ client }) => client === (cause?.worker ?? client));
   const evidence = [
     refused,
     ...textsOf(subscriptionFindings(diagnosis).filter(({ object }) => object === group)),
-    cause?.kind === 'unrelated' ? null : handlerCause(diagnosis, group, !isMeasured && mayRetry, pop === null ? 'message' : 'job'),
+    cause?.kind === 'unrelated'
+      ? null
+      : handlerCause({ ...diagnosis, handlerErrors }, group, !isMeasured && mayRetry, pop === null ? 'message' : 'job'),
     ...textsOf(filterFindings(diagnosis.filters.filter(isOwn), viewer, cause === null ? 1 : MIN_SKIPPED)),
     ...expiries,
   ].filter((each) => each !== null);

@@ -26,7 +26,7 @@ import type { Cause } from './findings.ts';
 import { sampleKeys } from './hot-key.ts';
 import { BLOCKED } from './limits.ts';
 import { directionOf, paceOf, popRetriesOf } from './pace.ts';
-import { queueCause } from './queue-cause.ts';
+import { heldCause, queueCause } from './queue-cause.ts';
 import { recentFailures } from './recent-failures.ts';
 
 /** A consumer group as it is now, and why it is behind. */
@@ -115,7 +115,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     controls,
     cause:
       ofQueue ??
-      heldBack ??
+      (heldBack && heldCause(heldBack, queue)) ??
       known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
       likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), turns: turnsOf(controls, pop, busiestKeys), blocked, keys }) ??
       known(queue?.trouble ? troubleCause(queue.trouble) : null),

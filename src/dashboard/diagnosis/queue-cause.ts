@@ -24,11 +24,19 @@ export async function queueCause(sources: Sources, queue: QueueRow, controls: Gr
     const text = `${counted(dependent, 'job')} ${dependent === 1 ? 'waits' : 'wait'} for other jobs.`;
     return 2 * dependent > queue.waiting && retrying === 0 && workers > 0 ? { text, kind: 'unrelated' } : null;
   }
-  if (SELF_EXPLAINING.has(trouble.kind)) return { text: troubleCause(trouble), kind: 'measured' };
+  const { kind, worker } = trouble;
+  if (SELF_EXPLAINING.has(kind)) return { text: troubleCause(trouble), kind: 'measured', ...(worker !== undefined && { worker }) };
   const isFair = controls?.limits.some(({ topic, fair }) => topic === trouble.topic && fair) === true;
   return trouble.kind === 'behind' && !isFair
     ? soon(sources.cluster.clock, floodCause(sources, group, trouble.topic), SAMPLE_MS, null)
     : null;
+}
+
+/** The cause of a queue that a control holds back. That alone does not say why the queue is in trouble. */
+export function heldCause(held: Cause, queue: QueueRow | undefined): Cause {
+  const trouble = queue?.trouble;
+  if (trouble?.kind !== 'noWorker' && trouble?.kind !== 'limited' && trouble?.kind !== 'paused') return held;
+  return { ...held, text: `${troubleCause(trouble)} ${held.text}` };
 }
 
 async function floodCause(sources: Sources, group: string, topic: string): Promise<Cause | null> {

@@ -11,6 +11,7 @@ export const TROUBLE_TEXTS: Readonly<Record<Trouble, { readonly title: string; r
     title: 'All jobs postponed',
     cause: 'The workers postpone every job with giveBack() or backOff(), and finish none. Look at what they wait for.',
   },
+  paused: { title: 'Paused for long', cause: 'Jobs have waited in a pause for over half an hour.' },
   unknownTag: {
     title: 'Unknown tag',
     cause: 'No worker knows the tag of some jobs. They are postponed, and fail after an hour. Deploy a worker with a handler for it.',
@@ -18,6 +19,7 @@ export const TROUBLE_TEXTS: Readonly<Record<Trouble, { readonly title: string; r
   failingWorker: { title: 'A worker fails', cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.' },
   blocked: { title: 'Blocked key', cause: 'Jobs wait behind a failed or slow job of their ordering key.' },
   behind: { title: 'Behind', cause: 'New jobs wait behind a backlog that will not be gone soon.' },
+  limited: { title: 'Over its limit', cause: 'For over half an hour, more jobs have arrived than a limit or back-off lets through.' },
 };
 
 export const troubleCause = ({ kind, worker }: QueueTrouble): string =>

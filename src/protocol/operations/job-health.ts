@@ -2,12 +2,25 @@ import { bool, list, map, oneOf, optional, text, u32, u53, type Value } from '..
 import { name, operation } from './operation.ts';
 
 /** What can be wrong with a job queue, the most urgent first. src/broker/jobs/health/rule.ts defines them. */
-export const TROUBLES = ['noWorker', 'failing', 'stalled', 'postponed', 'unknownTag', 'failingWorker', 'blocked', 'behind'] as const;
+export const TROUBLES = [
+  'noWorker',
+  'failing',
+  'stalled',
+  'postponed',
+  'paused',
+  'unknownTag',
+  'failingWorker',
+  'blocked',
+  'behind',
+  'limited',
+] as const;
 export type Trouble = (typeof TROUBLES)[number];
 
 /** A leader reads each job queue at this interval, and remembers this many steps. */
 export const HEALTH_STEP_MS = 10_000;
 export const HEALTH_STEPS = 30;
+/** A leader needs about 3 KB for each. Further job queues are judged like streams. */
+export const MAX_WATCHED = 10_000;
 
 const queueHealth = map({
   group: name,
@@ -26,7 +39,7 @@ const queueHealth = map({
   heldBy: optional(oneOf('pause', 'limit', 'keyLimit')),
   /** false: the leader has not read the queue yet, or watches too many. */
   isJudged: bool,
-  /** `worker`: with failingWorker, if the user may inspect the group. */
+  /** Without `isJudged`, what an earlier leader has found. `worker`: with failingWorker, if the user may inspect the group. */
   trouble: optional(map({ kind: oneOf(...TROUBLES), forMs: u53, worker: optional(text) })),
   /** Acknowledged jobs and failed attempts in each step, oldest first. */
   finished: list(u53, HEALTH_STEPS),

@@ -92,12 +92,18 @@ export const HEALTHY: Readonly<Record<string, Plan>> = {
   sms: {
     start: (queue) =>
       queue
-        .limit({ messages: 1, perMs: 1_000 })
-        .then(() => bulk(queue, 500))
+        .limit({ messages: 3, perMs: 1_000 })
+        .then(() => bulk(queue, 5_000))
         .then(() => plain(queue)),
   },
-  backups: { start: (queue) => queue.limit({ concurrency: 1 }).then(() => queue.work(() => sleep(2_000))) },
-  newsletters: { start: (queue) => queue.pause() },
+  backups: {
+    start: (queue) =>
+      queue
+        .limit({ concurrency: 1 })
+        .then(() => bulk(queue, 2_000))
+        .then(() => queue.work(() => sleep(300))),
+  },
+  newsletters: { start: (queue) => queue.pause({ forMs: HOUR_MS }) },
   imports: { start: (queue) => bulk(queue, 9_000).then(() => queue.work(() => sleep(300), { concurrency: 2 })), job: null },
   albums: {
     async start(queue) {

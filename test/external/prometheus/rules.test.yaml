@@ -1028,6 +1028,22 @@ tests:
             exp_annotations:
               summary: 'Job queue mails has been in trouble for 12m 0s in mails'
               runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
+  - name: 'LedgerMQConsumerLag fires for a job queue although its leader changes every four minutes, and ends after the trouble'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_job_queue_trouble_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="mails",topic="mails"}', values: '0+15x15 stale _x15 _ 0 510+15x13 stale' }
+      - { series: 'ledgermq_job_queue_trouble_seconds{cluster="c",node_id="a",replica_id="2",consumer_group="mails",topic="mails"}', values: '_x16 _ 0 270+15x13 stale _x15 _ 0x20' }
+    alert_rule_test:
+      - alertname: LedgerMQConsumerLag
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { cluster: c, consumer_group: mails, topic: mails, kind: jobs, severity: warning }
+            exp_annotations:
+              summary: 'Job queue mails has been in trouble for 11m 45s in mails'
+              runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
+      - alertname: LedgerMQConsumerLag
+        eval_time: 15m
+        exp_alerts: []
   - name: 'LedgerMQConsumersGone does not (no job could run)'
     interval: 15s
     input_series:

@@ -1,7 +1,9 @@
 import type { Task } from '../../../base/task.ts';
+import { dlqTopicOf } from '../../../protocol/names.ts';
 import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
 import { MAX_LISTED_TOPICS } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
+import type { Pause } from '../../controls/state.ts';
 import { lagCostOf, lagOf } from '../../groups/describe.ts';
 import { type GroupState, isClaimed } from '../../groups/state.ts';
 import { BlockedKeySummary } from '../../pop/by-key/blocked-keys.ts';
@@ -12,16 +14,19 @@ import type { TopicState } from '../../topics/state.ts';
 import { stateOfCheckpoint } from '../job-state.ts';
 import type { Attempts } from './attempts.ts';
 
-/** The figures that are compared over time. The last four are counters. */
+/** The figures that are compared over time. The last five are counters. */
 export interface Sample {
   /** Monotonic. */
   readonly atMs: number;
   /** Jobs that could run: they are due, and no pause or limit holds them back. */
   readonly ready: number;
+  /** Jobs that are due, but a pause or limit holds them back. */
+  readonly held: number;
   readonly retrying: number;
   readonly arrived: number;
   readonly finished: number;
   readonly failed: number;
+  readonly died: number;
   /** Jobs that have ended in any way, have failed, or were returned. */
   readonly moved: number;
 }
@@ -43,8 +48,7 @@ export interface Reading {
   readonly heldBy: QueueHealth['heldBy'];
   /** New jobs can pass a backlog, by the turns of keys or by priority. */
   readonly hasLanes: boolean;
-  /** A handler has paused the group. */
-  readonly isBackingOff: boolean;
+  readonly pause: Pause | null;
 }
 
 export interface HealthSources {
@@ -69,16 +73,18 @@ export function* readQueue({ context, pops }: HealthSources, group: GroupState, 
   const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - heldByKeys);
   const isLimited = due > 0 && share !== undefined && pops.gate.useOf(group.name, share).reached !== undefined;
   const ready = pause !== null || isLimited ? 0 : due;
+  const held = due - ready + heldByKeys;
+  const died = state.topics.named(dlqTopicOf(group.name))?.queues[0]?.nextOffset ?? 0;
   const moved = arrived - jobs.unfinished + failed + returned;
   const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
   return {
     ...jobs,
-    sample: { atMs: clock.monotonicMs(), ready, retrying, arrived, finished, failed, moved },
+    sample: { atMs: clock.monotonicMs(), ready, held, retrying, arrived, finished, failed, died, moved },
     attempts,
     workers: pops.registry.of(group.name).filter(readsTopic),
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
-    isBackingOff: pause?.isBackOff === true,
+    pause,
   };
 }
 

@@ -4,11 +4,15 @@
  * A queue is in trouble when jobs that could run do not, or when it finishes fewer jobs than arrive. The age of its oldest job says
  * nothing: a job may wait by intent for its retry, for other jobs, for a limit, or for the end of a pause.
  *
- * Only this file decides that. The leader applies it to each queue (watch.ts), and reports the trouble and how long it has lasted. The
- * alerts, the dashboard and the commands repeat that report.
+ * A *fault* is a trouble at once. A *hold* is a pause or limit that lets a queue fall behind. That is their purpose for a while, so a hold
+ * is a trouble only after HELD_MS.
+ *
+ * Only this file decides that. The leader applies it to each queue (watch.ts), and reports the trouble and how long it has lasted
+ * (verdict.ts). The alerts, the dashboard and the commands repeat that report.
  */
 
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
+import { UNTIL_RESUMED } from '../../controls/state.ts';
 import type { Streak } from './attempts.ts';
 import type { Reading, Sample } from './reading.ts';
 
@@ -24,13 +28,17 @@ const RECENT_STEPS = 6;
 const TURN = 0.2;
 /** A backlog that is gone within this time is a burst. */
 const CATCH_UP_MS = 300_000;
+/** Longer than a deployment, or than a peak that a limit is meant to flatten. */
+export const HELD_MS = 1_800_000;
 
-/** @param earlier the samples of the last minutes, oldest first @returns null if the queue is healthy */
-export function troubleOf(now: Reading, earlier: readonly Sample[]): Trouble | null {
-  const { sample, attempts, unfinished } = now;
-  if (now.isBackingOff) return unfinished > 0 && sample.finished === earlier[0]?.finished ? 'postponed' : null;
-  if (now.heldBy === 'pause') return null;
-  if (sample.ready > 0 && now.workers.length + now.inProgress === 0) return 'noWorker';
+/** @param earlier the samples of the last minutes, oldest first */
+export function faultOf(now: Reading, earlier: readonly Sample[]): Trouble | null {
+  const { sample, attempts, unfinished, pause } = now;
+  const isBackingOff = pause?.isBackOff === true;
+  if (pause !== null && !isBackingOff) return null;
+  // An operator's pause excuses missing workers. A handler's back-off does not.
+  if ((isBackingOff ? unfinished : sample.ready) > 0 && now.workers.length + now.inProgress === 0) return 'noWorker';
+  if (isBackingOff && unfinished > 0 && sample.finished === earlier[0]?.finished) return 'postponed';
   if (unfinished > 0 && sample.atMs - attempts.unknownTagMs < UNKNOWN_TAG_MS) return 'unknownTag';
   if (failingWorkerOf(now) !== undefined) return 'failingWorker';
   if (isFailing(now, earlier.at(-RECENT_STEPS) ?? earlier[0] ?? sample)) return 'failing';
@@ -39,18 +47,35 @@ export function troubleOf(now: Reading, earlier: readonly Sample[]): Trouble | n
   return trouble !== null && 2 * now.blocked > sample.ready ? 'blocked' : trouble;
 }
 
-/** A worker that fails every job, while another one finishes its jobs. */
+/** Jobs wait in a pause without an end, or the backlog behind a limit or a back-off grows. A bulk that is worked off is no hold. */
+export function holdOf({ sample, pause }: Reading, earlier: readonly Sample[]): 'paused' | 'limited' | null {
+  if (pause !== null && !pause.isBackOff) return pause.untilMs === UNTIL_RESUMED && sample.held > 0 ? 'paused' : null;
+  const [first = sample] = earlier;
+  // A limit is not reached at each moment.
+  const isHeld = [...earlier.slice(-RECENT_STEPS), sample].some(({ held }) => held > 0);
+  return isHeld && sample.ready + sample.held > first.ready + first.held ? 'limited' : null;
+}
+
+/** In a quiet queue, a new leader would need minutes to see a streak again. So it goes on until a job is finished. */
+export function assumeStreak({ attempts, sample }: Reading, kind: Trouble): void {
+  const streak = kind === 'failing' ? attempts.failures : kind === 'postponed' ? attempts.postponements : null;
+  if (attempts.finished === 0) streak?.add(MANY_JOBS, sample.atMs);
+}
+
+/** A worker that fails every job, while another one finishes jobs. That one may fail some, too. */
 export function failingWorkerOf({ workers, sample }: Reading): string | undefined {
-  if (!workers.some(({ acknowledged, failures }) => acknowledged > 0 && failures.length === 0)) return undefined;
+  if (!workers.some(({ acknowledged, failures }) => acknowledged > 0 && failures.length < MANY_JOBS)) return undefined;
   return workers.find(({ failures }) => isCurrent(failures, sample))?.name;
 }
 
 const isCurrent = ({ length, lastMs }: Streak, { atMs }: Sample): boolean => length >= MANY_JOBS && atMs - lastMs < CURRENT_MS;
 
-/** All jobs fail, or the retries pile up faster than jobs are finished. */
+/** All jobs fail, or retries and dead letters pile up faster than jobs are finished. */
 function isFailing({ sample, attempts: { failures } }: Reading, before: Sample): boolean {
   if (isCurrent(failures, sample) || Math.min(failures.length, sample.retrying) >= MANY_JOBS) return true;
-  return sample.retrying - before.retrying >= Math.max(MANY_JOBS, sample.finished - before.finished);
+  // The dead letters are those of all topics of the group.
+  const died = Math.min(sample.died - before.died, sample.failed - before.failed);
+  return sample.retrying - before.retrying + died >= Math.max(MANY_JOBS, sample.finished - before.finished);
 }
 
 function backlogTrouble({ sample: now, hasLanes }: Reading, earlier: readonly Sample[]): 'stalled' | 'behind' | null {

@@ -3,8 +3,11 @@ import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../../protocol/operations.ts';
 import { refuseWith } from '../../answers.ts';
 import type { DelayedCount, DelayedCounts } from '../../diagnosis/delayed-counts.ts';
+import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
 import { type HealthSources, jobTopicsOf, readQueue, type Sample } from './reading.ts';
+import { queueKeyOf } from './state.ts';
+import { lastKnownTrouble } from './verdict.ts';
 import { HealthWatch, type WatchedQueue } from './watch.ts';
 
 /** An answer ends with the group that reaches this number of queues. */
@@ -18,10 +21,10 @@ export class HealthService {
   readonly #sources: HealthSources;
   readonly #delayed: DelayedCounts;
 
-  constructor(sources: HealthSources, delayed: DelayedCounts) {
+  constructor(sources: HealthSources, delayed: DelayedCounts, commands: PendingCommands) {
     this.#sources = sources;
     this.#delayed = delayed;
-    this.watch = new HealthWatch(sources);
+    this.watch = new HealthWatch(sources, commands);
   }
 
   list(session: Session, requestId: number, request: Request): void {
@@ -33,7 +36,7 @@ export class HealthService {
 
   *#part(session: Session, { from, group: only }: Request, delayed: DelayedCount | null): Task<ResponseBody<'jobQueueHealth'>> {
     const { context } = this.#sources;
-    const { access, state } = context;
+    const { access, replica, state } = context;
     const viewer = access.pinned(session);
     const queues: QueueHealth[] = [];
     for (const group of only === undefined ? state.groups.from(from) : [state.groups.named(only) ?? []].flat()) {
@@ -44,6 +47,8 @@ export class HealthService {
         const now = yield* readQueue(this.#sources, group, topic);
         const { unfinished, inProgress, dependent, heldBy } = now;
         const retrying = now.sample.retrying + now.dueRetries;
+        const row = state.troubles.rows.get(queueKeyOf(topic.id, group.name));
+        const lastKnown = lastKnownTrouble(row, heldBy === 'pause', Math.floor(replica.logTimeMs()));
         queues.push({
           group: group.name,
           topic: topic.name,
@@ -55,7 +60,7 @@ export class HealthService {
           deadLetters: state.retries.countDead(group.name) ?? 0,
           workers: now.workers.length,
           ...(heldBy !== undefined && { heldBy }),
-          ...reportOf(this.watch.of(now), access.mayInspectGroup(viewer, group.name)),
+          ...reportOf(this.watch.of(now), lastKnown, access.mayInspectGroup(viewer, group.name)),
         });
       }
     }
@@ -65,13 +70,17 @@ export class HealthService {
 
 function reportOf(
   watched: WatchedQueue | undefined,
+  lastKnown: QueueHealth['trouble'],
   namesWorker: boolean,
 ): Pick<QueueHealth, 'isJudged' | 'trouble' | 'finished' | 'failed'> {
-  const { samples = [], trouble } = watched ?? {};
+  const { samples = [], trouble: found, fault, hold } = watched ?? {};
+  // A new leader needs some steps to confirm a suspicion, or what it has inherited.
+  const isJudged = found !== undefined || (fault === null && hold === null) || samples.length > 2;
+  const trouble = isJudged ? found : lastKnown;
   const stepsOf = (counter: 'finished' | 'failed'): number[] =>
     samples.slice(1).map((sample, before) => sample[counter] - (samples[before] as Sample)[counter]);
   return {
-    isJudged: watched !== undefined && (watched.sinceMs === null || samples.length > 1),
+    isJudged,
     ...(trouble !== undefined && { trouble: namesWorker ? trouble : { kind: trouble.kind, forMs: trouble.forMs } }),
     finished: stepsOf('finished'),
     failed: stepsOf('failed'),

@@ -10,7 +10,7 @@ import type { ViewProps } from '../view.ts';
 type Count = 'waiting' | 'inProgress' | 'retrying' | 'delayed' | 'deadLetters';
 
 /** The troubles in which no job is finished. */
-const STANDSTILLS: ReadonlySet<Trouble> = new Set(['noWorker', 'failing', 'stalled', 'postponed']);
+const STANDSTILLS: ReadonlySet<Trouble> = new Set(['noWorker', 'failing', 'stalled', 'postponed', 'paused']);
 
 export const severityOf = ({ kind }: QueueTrouble): 'bad' | 'warning' => (STANDSTILLS.has(kind) ? 'bad' : 'warning');
 
