@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { REMOVABLE_STATES } from '../../protocol/operations/job-lists.ts';
-import { Op } from '../../protocol/operations.ts';
+import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { callable, flag, refused, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
@@ -60,10 +60,16 @@ export class JobRemoval {
     return { removed, running, failed };
   }
 
-  /** @param places `next` of the previous step @throws LedgerError of a broker group, if none answers the first step */
-  async step(places?: readonly RemovalPlace[]): Promise<RemovalStep> {
+  /**
+   * @param places `next` of the previous step @param more filters that only the dashboard's lists have
+   * @throws LedgerError of a broker group, if none answers the first step
+   */
+  async step(
+    places?: readonly RemovalPlace[],
+    more: Pick<RequestBody<'jobRemoveAll'>, 'errorParts' | 'worker'> = {},
+  ): Promise<RemovalStep> {
     const { all: _, onProgress: __, dryRun: isTrial = false, ...filters } = this.#options;
-    const request = { topic: this.#topic, group: this.#group, isTrial, ...filters };
+    const request = { topic: this.#topic, group: this.#group, isTrial, ...filters, ...more };
     const brokerNames = places?.map(({ brokerName }) => brokerName) ?? (await this.#port.brokerNames(this.#topic));
     const ask = async (brokerName: string) => {
       const after = places?.find((place) => place.brokerName === brokerName)?.after ?? [];

@@ -43,7 +43,7 @@ const changes = new Shape<DeadLetterEdits>('changes', {
   keys: list(text, 'texts'),
   topic: text,
 });
-const filter = new Shape<DeadLetterFilter>('filters', { text, notReplayed: flag });
+const filter = new Shape<DeadLetterFilter>('filters', { text, notReplayed: flag, topic: text });
 const narrowing = new Shape<JobNarrowing>('filters', { key: text, tag: text, orderingKey: text, error: text, worker: text });
 const place = new Shape<JobPlace>('places', { brokerName: text, queueId, offset }, { required: ['brokerName', 'queueId', 'offset'] });
 const job = new Shape<Actions['runJob']['request']>(
@@ -62,6 +62,11 @@ const removal = new Shape<Actions['removeJobs']['request']>(
   { required: ['group', 'topic', 'state', 'narrowing'] },
 );
 const letters = list(letter, 'letters');
+const deadRemoval = new Shape<Actions['removeDead']['request']>(
+  'requests',
+  { group: text, letters, filter, places: list(removalPlace, 'places') },
+  { required: ['group'] },
+);
 const queues: Field<readonly QueueMove[]> = {
   allowed: 'a list of moves',
   read: (value, name) =>
@@ -102,6 +107,8 @@ export const ACTION_SHAPES: { readonly [A in ActionName]: Shape<Actions[A]['requ
   removeJob: job,
   previewRemove: removal,
   removeJobs: removal,
+  previewRemoveDead: deadRemoval,
+  removeDead: deadRemoval,
   setGroupSettings: new Shape<Actions['setGroupSettings']['request']>(
     'requests',
     { group: text, settings: GROUP_SETTINGS },

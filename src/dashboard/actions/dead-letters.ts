@@ -2,7 +2,6 @@ import type { DeadLetter } from '../../client/admin/dead-letter.ts';
 import type { ReplayedLetter } from '../../client/admin/dead-letter-replay.ts';
 import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import { isRetried } from '../../client/client-core.ts';
-import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { readersOf } from '../answers/topics.ts';
 import type {
@@ -37,7 +36,7 @@ export async function previewReplay(sources: Sources, request: Actions['previewR
     counts.set(topic, (counts.get(topic) ?? 0) + 1);
     if (replays > 0) again++;
   };
-  const found = letters === undefined ? await matching(dead, filter, cluster.clock) : null;
+  const found = letters === undefined ? await matching(sources, group, filter) : null;
   const chosen = letters ?? found?.letters ?? [];
   if (found === null) assertFew(chosen);
   const known = new Map(found?.letters.map((letter) => [letter as DeadLetterChoice, letter]));
@@ -58,7 +57,7 @@ export async function previewReplay(sources: Sources, request: Actions['previewR
 }
 
 /** @throws Refusal BAD_REQUEST */
-function matching(dead: DeadLetters, filter: DeadLetterFilter | undefined, clock: Clock): Promise<FoundDeadLetters> {
+function matching(sources: Sources, group: string, filter: DeadLetterFilter | undefined): Promise<FoundDeadLetters> {
   if (filter === undefined) throw badRequest('letters: choose some, or give a filter');
   const bounds = {
     before: [],
@@ -67,7 +66,7 @@ function matching(dead: DeadLetters, filter: DeadLetterFilter | undefined, clock
     searchTimeoutMs: SEARCH_MS,
     timeoutMs: ANSWER_MS,
   };
-  return findDeadLetters(dead, filter, bounds, clock);
+  return findDeadLetters(sources, group, filter, bounds);
 }
 
 /**

@@ -6,7 +6,7 @@ import type { Actions, Done } from '../api/actions.ts';
 import { ACTION_MS } from '../cluster.ts';
 import { badRequest, changed, failedGroups } from '../refusal.ts';
 import { partsOfKind } from '../search/error-kinds.ts';
-import { findJobs } from '../search/find-jobs.ts';
+import { findJobs, tidied } from '../search/find-jobs.ts';
 import type { Sources } from '../sources.ts';
 
 /** One step of a search whose progress the page shows. */
@@ -43,17 +43,15 @@ type Removal = Actions['removeJobs']['request'];
 export const previewRemove = (sources: Sources, request: Removal): Answer<'previewRemove'> => removalStep(sources, request, true);
 export const removeJobs = (sources: Sources, request: Removal): Answer<'removeJobs'> => removalStep(sources, request, false);
 
-/** The brokers know fewer filters than the page's list. To ignore one would remove more than the list shows. */
+/** It selects the jobs as findJobs() does for the list. */
 async function removalStep(
   { cluster }: Sources,
   { group, topic, state, narrowing, places }: Removal,
   dryRun: boolean,
 ): Answer<'removeJobs'> {
-  const { worker, error, ...exact } = narrowing;
-  const [part = '', ...more] = partsOfKind(error ?? '');
-  if (worker !== undefined) throw badRequest('Jobs cannot be removed by their worker. Empty that field.');
-  if (more.length > 0) throw badRequest('Jobs are removed by one part of their error. Shorten it to a text without “…”.');
-  const options = { state, ...exact, ...(error !== undefined && { error: part }), dryRun };
-  const { removed, next, failed } = await new JobRemoval(cluster, ACTION_MS, group, topic, options).step(places);
+  const { worker, error = '', ...exact } = tidied(narrowing);
+  const errorParts = partsOfKind(error);
+  const more = { ...(errorParts.length > 0 && { errorParts }), ...(worker !== undefined && { worker }) };
+  const { removed, next, failed } = await new JobRemoval(cluster, ACTION_MS, group, topic, { state, ...exact, dryRun }).step(places, more);
   return { removed, next, failed: failedGroups(failed) };
 }

@@ -3,7 +3,7 @@ import { askAll } from '../../client/admin/every-group.ts';
 import { isTransient } from '../../client/client-core.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { Actions, QueueMove, ResetPreview, ResetResult } from '../api/actions.ts';
+import type { Actions, QueueMove, QueueMovePreview, ResetPreview, ResetResult } from '../api/actions.ts';
 import { ACTION_MS, ANSWER_MS, type Cluster } from '../cluster.ts';
 import { failedGroups } from '../refusal.ts';
 import type { Sources } from '../sources.ts';
@@ -14,18 +14,40 @@ const MOVES_AT_ONCE = 32;
 const NONE = -1;
 const PASSED = 'The group has passed this offset since the preview.';
 
-export async function previewReset({ cluster, lists }: Sources, request: Actions['previewReset']['request']): Promise<ResetPreview> {
+export async function previewReset(
+  { cluster, lists, backlogs }: Sources,
+  request: Actions['previewReset']['request'],
+): Promise<ResetPreview> {
   const { group, topic, to, queue = {} } = request;
   const outcome = await resetOffsets(cluster, group, topic, to, { ...queue, dryRun: true }, ANSWER_MS);
   const members = (await lists.groups.get()).value.groups.get(group)?.members ?? 0;
-  const sum = (field: 'repeats' | 'skips'): number => outcome.queues.reduce((total, each) => total + (each[field] ?? 0), 0);
+  const lags = await backlogs.fresh(group).then(
+    ({ queues }) => queues.filter((each) => each.topic === topic && each.doneAhead !== undefined),
+    (error: unknown) => (error instanceof LedgerError ? [] : Promise.reject(error)),
+  );
+  const queues = outcome.queues.map(previewOf).map((move) => {
+    const lag = lags.find(({ brokerName, queueId }) => brokerName === move.brokerName && queueId === move.queueId);
+    return withDoneAhead(move, lag?.doneAhead ?? 0, to === 'last');
+  });
+  const sum = (field: 'repeats' | 'skips'): number => queues.reduce((total, each) => total + (each[field] ?? 0), 0);
   return {
-    queues: outcome.queues.map(previewOf),
+    queues,
     repeats: sum('repeats'),
     skips: sum('skips'),
     members,
     failed: failedGroups(outcome.failed),
   };
+}
+
+/**
+ * Workers finish jobs beyond the committed offset, which stays at the oldest retry. A move back repeats them, and a move to the end does
+ * not skip them. For a place in between, it is not known on which side they are.
+ */
+function withDoneAhead(move: QueueMovePreview, doneAhead: number, isToEnd: boolean): QueueMovePreview {
+  const { repeats, skips } = move;
+  if (repeats === null || skips === null) return move;
+  if (isToEnd) return { ...move, skips: Math.max(0, skips - doneAhead) };
+  return skips === 0 ? { ...move, repeats: repeats + doneAhead } : move;
 }
 
 const previewOf = ({
@@ -53,8 +75,9 @@ export async function reset({ cluster, lists }: Sources, { group, topic, queues 
   const { failed } = await askAll([...byGroup.keys()], async (brokerName) => {
     const committed = await committedIn(cluster, brokerName, group, topic);
     const moves = (byGroup.get(brokerName) ?? []).filter((move) => {
-      const offset = committed.get(move.queueId) ?? null;
-      if (offset === move.to) {
+      const { offset = null, doneAhead = 0 } = committed.get(move.queueId) ?? {};
+      // A move to the committed offset itself repeats the jobs that are finished beyond it.
+      if (offset === move.to && (doneAhead === 0 || move.from !== move.to)) {
         atPlace++;
         return false;
       }
@@ -71,7 +94,7 @@ export async function reset({ cluster, lists }: Sources, { group, topic, queues 
         } catch (error) {
           // The queue may have moved, and only the answer was lost. Without this, its earlier offset would be lost, too.
           const isUnknown = error instanceof LedgerError && isTransient(error);
-          if (isUnknown) restore.push({ brokerName, queueId, from: to, to: committed.get(queueId) ?? NONE });
+          if (isUnknown) restore.push({ brokerName, queueId, from: to, to: committed.get(queueId)?.offset ?? NONE });
           throw error;
         }
       });
@@ -80,7 +103,7 @@ export async function reset({ cluster, lists }: Sources, { group, topic, queues 
     }
   });
   lists.groups.forget();
-  return { moved: atPlace, restore: restore.filter(({ to }) => to > NONE), kept, failed: failedGroups(failed) };
+  return { moved: atPlace, restore: restore.filter(({ from, to }) => to > NONE && to !== from), kept, failed: failedGroups(failed) };
 }
 
 /** @returns why the queue must stay where it is; null if it can move */
@@ -93,10 +116,17 @@ function reasonToKeep({ from, to }: QueueMove, committed: number | null): string
   return to > from && committed > to ? PASSED : null;
 }
 
-async function committedIn(cluster: Cluster, brokerName: string, group: string, topic: string): Promise<ReadonlyMap<number, number>> {
+interface Committed {
+  readonly offset: number;
+  readonly doneAhead: number;
+}
+
+async function committedIn(cluster: Cluster, brokerName: string, group: string, topic: string): Promise<ReadonlyMap<number, Committed>> {
   try {
     const { body } = await cluster.askLeader(brokerName, Op.groupLag, { group, topic }, ACTION_MS);
-    return new Map(body.queues.flatMap(({ queueId, committedOffset }) => (committedOffset < 0 ? [] : [[queueId, committedOffset]])));
+    return new Map(
+      body.queues.flatMap(({ queueId, committedOffset: offset, doneAhead = 0 }) => (offset < 0 ? [] : [[queueId, { offset, doneAhead }]])),
+    );
   } catch (error) {
     if (error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND') return new Map();
     throw error;

@@ -1,10 +1,11 @@
 import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
+import type { DeadLetterFilter } from '../api/actions.ts';
 import type { DeadLetterPage, DeadLetterRow, DeadLettersPage, ExportedDeadLetter } from '../api/dead-letters.ts';
 import { ANSWER_MS } from '../cluster.ts';
 import { badRequest } from '../refusal.ts';
 import { PAGE_ROWS, type Query } from '../rows.ts';
 import { bodyStartOf, contentOf, labelsOf, textOf } from '../search/content.ts';
-import { findDeadLetters } from '../search/find-dead-letters.ts';
+import { findDeadLetters, isListed } from '../search/find-dead-letters.ts';
 import { ReadableTopics } from '../search/readable-topics.ts';
 import { answerOf, type Sources } from '../sources.ts';
 
@@ -17,7 +18,7 @@ const HIDDEN = { tag: null, keys: [], reason: null } as const;
 const PLACE = /^([^:]+):(\d{1,15})$/;
 
 export async function deadLettersPage(sources: Sources, query: Query): Promise<DeadLettersPage> {
-  const { cluster, lists } = sources;
+  const { lists } = sources;
   const group = query.text('group');
   const list = await lists.groups.get();
   const groups = [...list.value.groups.values()]
@@ -28,17 +29,13 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
   if (group === null)
     return { ...answerOf(sources, [list], list.value.failed), group, groups, rows: [], total: 0, searched: 0, next: null };
   const before = placesIn(query.text('cursor'));
-  const filter = { text: query.text('filter') ?? '', notReplayed: query.text('notReplayed') === 'true' };
   const bounds = { before, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
-  const found = await findDeadLetters(cluster.admin.deadLetters(group), filter, bounds, cluster.clock);
+  const found = await findDeadLetters(sources, group, filterIn(query), bounds);
   const next = found.next?.map(({ brokerName, offset }) => `${brokerName}:${offset}`).join(',') ?? null;
   const readable = new ReadableTopics(sources);
   const rows: DeadLetterRow[] = [];
-  for (const letter of found.letters) {
-    if (await readable.has(letter.origin.topic)) rows.push(rowOf(letter));
-    // A match would tell what its error or key contains.
-    else if (filter.text.trim() === '') rows.push({ ...factsOf(letter), ...HIDDEN, bodyStart: null });
-  }
+  for (const letter of found.letters)
+    rows.push((await readable.has(letter.origin.topic)) ? rowOf(letter) : { ...factsOf(letter), ...HIDDEN, bodyStart: null });
   return { ...answerOf(sources, [], found.failed), group, groups, rows, total: found.total, searched: found.searched, next };
 }
 
@@ -51,10 +48,16 @@ export async function deadLetterPage(sources: Sources, query: Query): Promise<De
   return { ...answerOf(sources, []), group, letter: rowOf(letter), reason, origin, content: contentOf(message) };
 }
 
-/** All dead letters of a group as JSON lines. */
-export async function* exportedDeadLetters(sources: Sources, group: string): AsyncGenerator<string> {
-  const readable = new ReadableTopics(sources);
-  for await (const letter of sources.cluster.admin.deadLetters(group)) {
+function filterIn(query: Query): DeadLetterFilter {
+  const topic = query.text('topic');
+  return { text: query.text('filter') ?? '', notReplayed: query.text('notReplayed') === 'true', ...(topic !== null && { topic }) };
+}
+
+/** The dead letters of a list as JSON lines. */
+export async function* exportedDeadLetters(sources: Sources, query: Query): AsyncGenerator<string> {
+  const [readable, filter] = [new ReadableTopics(sources), filterIn(query)];
+  for await (const letter of sources.cluster.admin.deadLetters(query.needed('group'))) {
+    if (!(await isListed(letter, filter, readable))) continue;
     const line = (await readable.has(letter.origin.topic)) ? exported(letter) : { ...factsOf(letter), ...HIDDEN, properties: {} };
     yield `${JSON.stringify(line)}\n`;
   }

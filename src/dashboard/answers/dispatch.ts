@@ -4,6 +4,7 @@ import { previewReplay, replay } from '../actions/dead-letters.ts';
 import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
 import { previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
 import { previewReset, reset } from '../actions/offsets.ts';
+import { previewRemoveDead, removeDead } from '../actions/remove-dead-letters.ts';
 import { changeSchedule } from '../actions/schedules.ts';
 import type { ActionName, Actions } from '../api/actions.ts';
 import type { PageName, Pages } from '../api/pages.ts';
@@ -51,6 +52,8 @@ const ACTIONS: { readonly [A in ActionName]: (sources: Sources, request: Actions
   removeJob,
   previewRemove,
   removeJobs,
+  previewRemoveDead,
+  removeDead,
   setGroupSettings,
   pauseGroup,
   resumeGroup,

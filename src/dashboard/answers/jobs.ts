@@ -87,8 +87,8 @@ function stateIn(query: Query): AnyState | null {
 }
 
 function narrowingIn(query: Query): JobNarrowing {
-  const fields = ['key', 'tag', 'orderingKey', 'error', 'worker'].map((name) => [name, query.text(name)?.trim()]);
-  return Object.fromEntries(fields.filter(([, text]) => text));
+  const fields = ['key', 'tag', 'orderingKey', 'error', 'worker'].map((name) => [name, query.text(name) ?? '']);
+  return Object.fromEntries(fields);
 }
 
 function rowOf(job: JobIn<AnyState>): JobRow {

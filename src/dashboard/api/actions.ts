@@ -28,6 +28,8 @@ export interface DeadLetterFilter {
   /** Part of the last error, the topic, a key, the tag, the member or the message id, in any letter case. */
   readonly text?: string;
   readonly notReplayed?: boolean;
+  /** Their original topic. */
+  readonly topic?: string;
 }
 
 /** A job must match all of them. */
@@ -49,12 +51,31 @@ interface JobQueue {
 }
 
 /** Where a removal goes on in each broker group. */
-type RemovalPlaces = readonly { readonly brokerName: string; readonly after: readonly number[] }[];
+export type RemovalPlaces = readonly { readonly brokerName: string; readonly after: readonly number[] }[];
+
+export interface RemovalResult {
+  readonly removed: number;
+  /** Dead letters that stay, because they were replayed. */
+  readonly replayed?: number;
+  readonly next: RemovalPlaces;
+  readonly failed: readonly FailedGroup[];
+}
 
 /** One step through the jobs of a state. Pass `next` as `places` until it is empty. */
 interface RemovalStep {
   readonly request: JobQueue & { readonly state: RemovableState; readonly narrowing: JobNarrowing; readonly places?: RemovalPlaces };
-  readonly answer: { readonly removed: number; readonly next: RemovalPlaces; readonly failed: readonly FailedGroup[] };
+  readonly answer: RemovalResult;
+}
+
+/** The same for dead letters: the chosen ones, or all that the list has with this filter. */
+interface DeadRemovalStep {
+  readonly request: {
+    readonly group: string;
+    readonly letters?: readonly DeadLetterChoice[];
+    readonly filter?: DeadLetterFilter;
+    readonly places?: RemovalPlaces;
+  };
+  readonly answer: RemovalResult;
 }
 
 export interface TopicGroupRow {
@@ -212,6 +233,9 @@ export interface Actions {
   readonly previewRemove: RemovalStep;
   /** Safe to repeat. */
   readonly removeJobs: RemovalStep;
+  readonly previewRemoveDead: DeadRemovalStep;
+  /** Safe to repeat. */
+  readonly removeDead: DeadRemovalStep;
   /** Replaces all settings of the group. */
   readonly setGroupSettings: { readonly request: { readonly group: string; readonly settings: GroupSettings }; readonly answer: Done };
   readonly pauseGroup: { readonly request: { readonly group: string } & PauseOptions; readonly answer: Done };

@@ -4,7 +4,8 @@
  * - `GET ui/api/PAGE?…` returns one of the answers in `Pages`. The query has the fields of `Queries[PAGE]`, each as text.
  * - `POST ui/api/act` takes one of the requests in `Actions`, with its name in `act`, and returns the answer beside it.
  * - `GET ui/api/body?…` (query of `message`) returns the complete body of a message as application/octet-stream.
- * - `GET ui/api/export?group=…` returns the dead letters of a consumer group as JSON lines, one `ExportedDeadLetter` a line.
+ * - `GET ui/api/export?group=…` returns the dead letters of a consumer group as JSON lines, one `ExportedDeadLetter` a line. It has
+ *   the filters of the page `deadLetters`.
  * - `POST ui/api/login` takes `user` and `password`, and sets the cookie of the session; `POST ui/api/logout` ends it.
  *
  * Every request has that cookie, or the header `authorization: Bearer TOKEN`. The token is the part of the page's address after `#`. Paths are
@@ -62,8 +63,14 @@ export interface Queries {
   };
   /** By id, which also finds delayed messages, or by place. */
   readonly message: { readonly id: string } | MessagePlace;
-  /** `filter` and `notReplayed`: see DeadLetterFilter. */
-  readonly deadLetters: { readonly group?: string; readonly cursor?: string; readonly filter?: string; readonly notReplayed?: 'true' };
+  /** `filter`, `notReplayed` and `topic`: see DeadLetterFilter. */
+  readonly deadLetters: {
+    readonly group?: string;
+    readonly cursor?: string;
+    readonly filter?: string;
+    readonly notReplayed?: 'true';
+    readonly topic?: string;
+  };
   readonly deadLetter: DeadLetterAddress & { readonly group: string };
   readonly brokers: ListQuery;
   readonly search: { readonly text: string };

@@ -214,16 +214,22 @@ export function Filter({ place, label, name = 'filter' }: FilterProps): JSX.Elem
     written.current = inAddress;
   }, [inAddress]);
   useEffect(() => () => clearTimeout(timer.current), []);
+  const write = (typed: string): void => {
+    clearTimeout(timer.current);
+    written.current = typed;
+    changeQuery({ [name]: typed, page: null, cursor: null });
+  };
   const onInput = (event: Event): void => {
     const typed = (event.currentTarget as HTMLInputElement).value;
     setText(typed);
     clearTimeout(timer.current);
-    timer.current = setTimeout(() => {
-      written.current = typed;
-      changeQuery({ [name]: typed, page: null, cursor: null });
-    }, TYPING_MS);
+    timer.current = setTimeout(() => write(typed), TYPING_MS);
   };
-  return h('input', { type: 'search', class: 'filter', placeholder: label, 'aria-label': label, value: text, onInput });
+  // Otherwise a quick click on a button beside it would act on the list without this filter.
+  const onBlur = (): void => {
+    if (text !== written.current) write(text);
+  };
+  return h('input', { type: 'search', class: 'filter', placeholder: label, 'aria-label': label, value: text, onInput, onBlur });
 }
 
 /** The fields of a list's query in the address. */

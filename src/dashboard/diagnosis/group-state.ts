@@ -81,7 +81,8 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const expired = expiredOf(details.parts);
   const filtered = filteredOf(details.parts);
   const nowMs = cluster.clock.wallMs();
-  const noted = plotOf(histories, 'lag', backlog.lag, nowMs);
+  const label = pop === null ? 'lag' : 'unfinished';
+  const noted = plotOf(histories, label, backlog.lag, nowMs);
   const [first] = noted?.series ?? [];
   const workload = { lag: backlog.lag, oldestMs: backlog.ageMs, pop };
   const pace = paceOf(histories, workload);
@@ -124,7 +125,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     blockedAt: blocking === null ? null : nextMessageOf(blocking),
     ...(blockedKeys !== null && { blockedKeys }),
     ...(busiestKeys.length > 0 && { busiestKeys }),
-    history: noted ?? lists.history.plot(SERIES.lag + group, 'lag'),
+    history: noted ?? lists.history.plot(SERIES.lag + group, label),
     histories,
     failed,
   };

@@ -84,11 +84,7 @@ export class PageService {
     if (sources.viewer.isReadOnly) throw withoutMessages();
     return name === 'body'
       ? download('message.bin', 'application/octet-stream', (await wantedMessage(sources, query)).message.body)
-      : download(
-          'dead-letters.jsonl',
-          'application/x-ndjson; charset=utf-8',
-          await begun(exportedDeadLetters(sources, query.needed('group'))),
-        );
+      : download('dead-letters.jsonl', 'application/x-ndjson; charset=utf-8', await begun(exportedDeadLetters(sources, query)));
   }
 
   /** Any path works, so that the page can be reached through a proxy that adds a prefix. */

@@ -27,15 +27,3 @@ export function partsOfKind(kind: string): string[] {
   const parts = kind.toLowerCase().split(GAP);
   return parts.map((part) => part.trim()).filter((part) => part !== '');
 }
-
-/** Whether an error has these parts in this order. */
-export function hasParts(error: string, parts: readonly string[]): boolean {
-  const text = error.toLowerCase();
-  let at = 0;
-  for (const part of parts) {
-    const found = text.indexOf(part, at);
-    if (found < 0) return false;
-    at = found + part.length;
-  }
-  return true;
-}

@@ -1,9 +1,10 @@
+import { hasParts } from '../../base/text-parts.ts';
 import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
-import type { DeadLetters } from '../../client/admin/dead-letters.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
-import type { Clock } from '../../io/clock.ts';
 import type { DeadLetterFilter } from '../api/actions.ts';
-import { hasParts, partsOfKind } from './error-kinds.ts';
+import type { Sources } from '../sources.ts';
+import { partsOfKind } from './error-kinds.ts';
+import { ReadableTopics } from './readable-topics.ts';
 
 export interface FoundDeadLetters {
   /** Newest first. */
@@ -31,32 +32,38 @@ interface Bounds {
 
 /** Finds the newest dead letters that match. Without an index, all must be read. */
 export async function findDeadLetters(
-  dead: DeadLetters,
+  sources: Sources,
+  group: string,
   filter: DeadLetterFilter,
   bounds: Bounds,
-  clock: Clock,
 ): Promise<FoundDeadLetters> {
   const { before, pageSize: limit, enough, searchTimeoutMs, timeoutMs } = bounds;
+  const { admin, clock } = sources.cluster;
+  const [dead, readable] = [admin.deadLetters(group), new ReadableTopics(sources)];
   const until = clock.monotonicMs() + searchTimeoutMs;
   const letters: DeadLetter[] = [];
   let searched = 0;
   for (let from = before; ; ) {
     const page = await dead.newest({ before: from, limit, timeoutMs });
     searched += page.letters.length;
-    letters.push(...page.letters.filter((letter) => isMatch(letter, filter)));
+    for (const letter of page.letters) if (await isListed(letter, filter, readable)) letters.push(letter);
     const { total, next, failed } = page;
     if (next === null || letters.length >= enough || clock.monotonicMs() >= until) return { letters, total, searched, next, failed };
     from = next;
   }
 }
 
-function isMatch(
+/** Whether the list has a dead letter. Its export, its replay and its removal ask the same. */
+export async function isListed(
   { message, msgId, origin, reason, member, replays }: DeadLetter,
-  { text = '', notReplayed = false }: DeadLetterFilter,
-): boolean {
-  if (notReplayed && replays > 0) return false;
+  { text = '', notReplayed = false, topic = origin.topic }: DeadLetterFilter,
+  readable: ReadableTopics,
+): Promise<boolean> {
+  if ((notReplayed && replays > 0) || origin.topic !== topic) return false;
   const wanted = text.trim().toLowerCase();
   if (wanted === '') return true;
+  // A match would tell what its error or key contains.
+  if (!(await readable.has(origin.topic))) return false;
   const labels = message.hasSoundProperties ? [message.tag, ...message.keys] : [];
   return [reason, origin.topic, member, msgId, ...labels].some((each) => hasParts(each ?? '', partsOfKind(wanted)));
 }

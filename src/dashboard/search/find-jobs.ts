@@ -1,8 +1,9 @@
+import { hasParts } from '../../base/text-parts.ts';
 import { type AnyState, type JobIn, JobLists, type PageOf } from '../../client/admin/job-lists.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import type { JobNarrowing } from '../api/actions.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
-import { hasParts, partsOfKind } from './error-kinds.ts';
+import { partsOfKind } from './error-kinds.ts';
 
 /** A broker searches for a second, beside the time for an election. */
 const LIST_MS = ANSWER_MS + 1_000;
@@ -20,10 +21,15 @@ export interface JobSearch {
   readonly searchTimeoutMs: number;
 }
 
+/** Without the spaces that come with pasted text, and without empty fields. A list and its acts must agree on this. */
+export function tidied(narrowing: JobNarrowing): JobNarrowing {
+  return Object.fromEntries(Object.entries(narrowing).flatMap(([name, text]) => (text.trim() === '' ? [] : [[name, text.trim()]])));
+}
+
 /** Reads pages of a list until enough jobs match. The brokers narrow by tag, keys and one part of the error; the rest happens here. */
 export async function findJobs(cluster: Cluster, search: JobSearch): Promise<PageOf<AnyState>> {
   const { group, topic, state, enough, searchTimeoutMs } = search;
-  const { worker, error = '', ...exact } = search.narrowing;
+  const { worker, error = '', ...exact } = tidied(search.narrowing);
   const parts = partsOfKind(error);
   const [longest] = parts.toSorted((a, b) => b.length - a.length);
   const wanted = { state, ...exact, ...(longest !== undefined && { error: longest }) };

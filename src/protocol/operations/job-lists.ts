@@ -11,6 +11,7 @@ export const REMOVABLE_STATES = ['waiting', 'retrying', 'delayed', 'deadLetter']
 export type RemovableState = (typeof REMOVABLE_STATES)[number];
 
 export const MAX_LISTED_JOBS = 200;
+const MAX_ERROR_PARTS = 256;
 /** A list has so much of each body. */
 export const LISTED_BODY_BYTES = 256;
 
@@ -101,6 +102,10 @@ export const jobRemoveAll = operation(179, {
     /** Missing: all. */
     state: optional(oneOf(...REMOVABLE_STATES)),
     ...filters,
+    /** The last error has these texts in this order. */
+    errorParts: optional(list(text, MAX_ERROR_PARTS)),
+    /** The worker of the last attempt. */
+    worker: optional(text),
     /** Only counts, and changes nothing. */
     isTrial: bool,
     /** `[]`, then `next`. */

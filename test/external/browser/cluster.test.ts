@@ -128,20 +128,20 @@ describe('a real cluster with faults', TIMEOUT, () => {
 
   test('dead letters are exported, and replayed by selection, corrected and by filter', async () => {
     await open('dead-letters/mailer');
-    expect((await downloaded('Export')).trim().split('\n')).toHaveLength(3);
+    expect((await downloaded('Export all')).trim().split('\n')).toHaveLength(3);
     await page.getByRole('row', { name: 'user-1' }).getByRole('checkbox').check();
     await press('Replay 1…');
-    await press('Replay 1 message');
+    await press('Replay 1 dead letter');
     await expect.poll(() => troubled.mailed, TIMEOUT).toEqual(['user-1']);
     await page.getByRole('row', { name: '<img' }).getByRole('link').first().click();
     await press('Edit and replay…');
     await page.getByRole('dialog').getByLabel('Body').fill('corrected');
     await press('Continue');
-    await press('Replay 1 message');
+    await press('Replay 1 dead letter');
     await expect.poll(() => troubled.mailed, TIMEOUT).toEqual(['user-1', 'corrected']);
     await open('dead-letters/mailer?notReplayed=true');
     await press('Replay all that match…');
-    await press('Replay 1 message');
+    await press('Replay 1 dead letter');
     await expect.poll(() => troubled.mailed, TIMEOUT).toEqual(['user-1', 'corrected', 'user-2']);
   });
 

@@ -449,8 +449,8 @@ describe('actions', () => {
     await page.getByRole('button', { name: 'Edit and replay…' }).click();
     await page.getByRole('textbox', { name: 'Body' }).fill('{"price":1}');
     await page.getByRole('button', { name: 'Continue' }).click();
-    await page.getByRole('button', { name: 'Replay 2 messages' }).click();
-    await page.getByText('1 message replayed').waitFor();
+    await page.getByRole('button', { name: 'Replay 2 dead letters' }).click();
+    await page.getByText('1 dead letter replayed').waitFor();
     expect(host.actions.at(-1)).toEqual({
       act: 'replay',
       group: 'billing',
@@ -471,7 +471,7 @@ describe('actions', () => {
     await page.getByRole('button', { name: 'Back' }).click();
     expect(await body.inputValue()).toBe('{"price":1}');
     await page.getByRole('button', { name: 'Continue' }).click();
-    await page.getByRole('button', { name: 'Replay 2 messages' }).click();
+    await page.getByRole('button', { name: 'Replay 2 dead letters' }).click();
     await page.getByRole('alert').getByText('BAD_NAME').waitFor();
     expect(await body.inputValue()).toBe('{"price":1}');
   });
@@ -501,8 +501,8 @@ describe('actions', () => {
     await page.waitForURL(/filter=price/);
     await page.getByRole('button', { name: 'Replay all that match…' }).click();
     await page.getByText('There may be older ones').waitFor();
-    await page.getByRole('button', { name: 'Replay 1 message' }).click();
-    await page.getByText('1 message replayed').waitFor();
+    await page.getByRole('button', { name: 'Replay 1 dead letter' }).click();
+    await page.getByText('1 dead letter replayed').waitFor();
     expect(host.actions).toEqual([
       { act: 'previewReplay', group: 'billing', filter: { text: 'price', notReplayed: true } },
       { act: 'replay', group: 'billing', letters, ownGroupOnly: true, retry: true },

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { errorKinds, hasParts, partsOfKind } from '../../../src/dashboard/search/error-kinds.ts';
+import { hasParts } from '../../../src/base/text-parts.ts';
+import { errorKinds, partsOfKind } from '../../../src/dashboard/search/error-kinds.ts';
 
 const times = (count: number, error: (i: number) => string): string[] => Array.from({ length: count }, (_, i) => error(i));
 

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
@@ -186,10 +187,19 @@ describe('a pop consumer', () => {
 
   test('that is connected is not reported as missing, however far it is behind', async () => {
     send(200);
-    pass(400_000);
-    ack(await pop());
+    // The leader judges the queue in the background.
+    const step = (): Promise<void> => {
+      pass(10_000);
+      return setImmediate();
+    };
+    for (let steps = 0; steps < 40; steps++) {
+      send(2);
+      ack(await pop());
+      await step();
+    }
     expect(await problems()).toEqual(only(/^consumerLag g/));
     session.closed = true;
+    await step();
     expect([await problems(), await cause()]).toEqual([
       only(/^noMembers g/),
       'No worker is connected. Start one. If one is running, it is paused or cannot reach the brokers.',

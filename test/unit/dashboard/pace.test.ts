@@ -215,13 +215,29 @@ describe('the health of a job queue', () => {
     expect([await trouble(), (await problems()).length]).toEqual([expected, expected === null ? 0 : 1]);
   });
 
-  test('a leader that finds a queue deserted dates that by its oldest job', async () => {
-    send(2);
-    await pass(400);
+  test.each([
+    ['a deserted queue', true, ['No worker']],
+    ['a bulk that is worked off', false, []],
+  ])('%s has the same problems before and after an election', async (_, isDeserted, expected) => {
+    send(900);
+    await work(isDeserted ? 5 : 400, 5, 0);
+    (workers.get('a') as FakeSession).closed = isDeserted;
+    if (isDeserted) await pass(1_000);
+    expect(await problems()).toEqual(expected);
+    const { replica } = cluster.groups.broker('a');
+    replica.follow(replica.role().term + 1);
+    replica.leadReady();
+    expect(await problems()).toEqual(expected);
+  });
+
+  test('a back-off without workers names the workers first', async () => {
+    send(3);
     (await pop(1)).ack();
-    (workers.get('a') as FakeSession).closed = true;
-    await pass(20);
-    expect(await problems()).toEqual(['No worker']);
+    const worker = workers.get('a') as FakeSession;
+    cluster.groups.broker('a').ask(worker, Op.groupBackOff, { group: 'g', forMs: 600_000 });
+    worker.closed = true;
+    await pass(30);
+    expect((await page()).cause).toMatch(/^No worker is connected.*backOff/);
   });
 
   test('a silent broker group is not taken for a missing worker', async () => {

@@ -1,4 +1,5 @@
 import { readU53 } from '../../../base/bytes.ts';
+import { hasParts } from '../../../base/text-parts.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
 import { decompressBodies } from '../../../protocol/body-codecs.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
@@ -27,7 +28,7 @@ export interface Row {
 }
 
 /** Which jobs of a group and topic are asked for. */
-export type Wanted = Omit<RequestBody<'jobList'>, 'limit' | 'after'>;
+export type Wanted = Omit<RequestBody<'jobList'>, 'limit' | 'after'> & Pick<RequestBody<'jobRemoveAll'>, 'errorParts' | 'worker'>;
 
 /** A candidate that is asked for. */
 interface Match {
@@ -80,7 +81,7 @@ export class Rows {
 
   async #match(candidate: Candidate): Promise<Match | null> {
     const before = this.#stateOf(candidate, Number.POSITIVE_INFINITY);
-    if (before === null || !(await this.#hasError(before))) return null;
+    if (before === null || !(await this.#hasFailure(before))) return null;
     const located = candidate.located ?? (await this.#scope.locator.locate(candidate.queue, candidate.offset as number));
     if (located === null) return null;
     const batch = await this.#batchOf(located.reference);
@@ -132,11 +133,14 @@ export class Rows {
     return letter === undefined ? failureAt(this.#scope, failurePosition) : this.#letters.at(letter.offset);
   }
 
-  async #hasError(state: State): Promise<boolean> {
-    const { error } = this.#request;
-    if (error === undefined) return true;
-    const text = state.reason ?? (await this.#failureOf(state)).reason;
-    return text?.toLowerCase().includes(error.toLowerCase()) === true;
+  async #hasFailure(state: State): Promise<boolean> {
+    const { error, errorParts, worker } = this.#request;
+    if ((error ?? errorParts ?? worker) === undefined) return true;
+    const { reason, consumer } = { ...state, ...(await this.#failureOf(state)) };
+    const hasError = [error === undefined ? undefined : [error], errorParts].every(
+      (parts) => parts === undefined || (reason !== undefined && hasParts(reason, parts)),
+    );
+    return hasError && consumer === (worker ?? consumer);
   }
 
   #isWanted({ bytes, messages }: Batch, index: number): boolean {

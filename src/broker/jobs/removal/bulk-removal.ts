@@ -53,7 +53,8 @@ interface Found {
   readonly next: ListPlace | null;
 }
 
-const isNarrowed = ({ tag, key, orderingKey, error }: Omit<Wanted, 'state'>): boolean => (tag ?? key ?? orderingKey ?? error) !== undefined;
+const isNarrowed = ({ tag, key, orderingKey, error, errorParts, worker }: Omit<Wanted, 'state'>): boolean =>
+  (tag ?? key ?? orderingKey ?? error ?? errorParts ?? worker) !== undefined;
 
 function statesOf({ state, error }: Request): readonly ListedState[] {
   if (state !== undefined) return [state];

@@ -61,6 +61,23 @@ export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmal
   );
 }
 
+/** The commands refuse `--worker`. Without it, they would act on more jobs than the list has. */
+const NARROWINGS: Readonly<Record<keyof JobNarrowing, readonly [title: string, flag: string]>> = {
+  error: ['Error contains', '--error'],
+  worker: ['Worker', '--worker'],
+  key: ['Key', '--key'],
+  tag: ['Tag', '--tag'],
+  orderingKey: ['Ordering key', '--ordering-key'],
+};
+
+export const narrowingFacts = (narrowing: JobNarrowing): (readonly [string, string])[] =>
+  Object.entries(narrowing).map(([name, text]) => [NARROWINGS[name as keyof JobNarrowing][0], text]);
+
+export const narrowingFlags = (narrowing: JobNarrowing): string =>
+  Object.entries(narrowing)
+    .map(([name, text]) => ` ${NARROWINGS[name as keyof JobNarrowing][1]} ${shellWord(text)}`)
+    .join('');
+
 /** Runs all retries, or those to which the list is narrowed. */
 export function RunAllButton({ narrowing, ...list }: JobList & { readonly narrowing: JobNarrowing }): JSX.Element {
   const isAll = Object.keys(narrowing).length === 0;
@@ -68,7 +85,7 @@ export function RunAllButton({ narrowing, ...list }: JobList & { readonly narrow
     label: isAll ? 'Run all now…' : 'Run all that match…',
     action: 'runRetries',
     answer: list.answer,
-    command: `ledgermq group retry ${shellWord(list.group)} --topic ${shellWord(list.answer.topic)}`,
+    command: `ledgermq group retry ${shellWord(list.group)} --topic ${shellWord(list.answer.topic)}${narrowingFlags(narrowing)}`,
     dialog: (onClose) => (isAll ? h(RunAllDialog, { ...list, onClose }) : h(RunMatchingDialog, { ...list, narrowing, onClose })),
   });
 }
@@ -202,7 +219,6 @@ function RunMatchingDialog({ narrowing, ...props }: DialogProps & { readonly nar
   const isSending = progress !== null && error === null;
   const left = places.length - (progress?.sent ?? 0);
   const start = (): void => send(progress?.sent ?? 0, progress ?? { started: 0, failed });
-  const { key, tag, orderingKey, worker } = narrowing;
   return h(
     Dialog,
     {
@@ -211,7 +227,7 @@ function RunMatchingDialog({ narrowing, ...props }: DialogProps & { readonly nar
       cancel: isSending ? 'Stop' : 'Cancel',
       buttons: mainButton(`Run ${formatNumberOf(left, 'job')}`, !isDone || left === 0 || isSending, start),
     },
-    facts(['Error contains', narrowing.error], ['Worker', worker], ['Key', key], ['Tag', tag], ['Ordering key', orderingKey]),
+    facts(...narrowingFacts(narrowing)),
     h('p', null, RETRY_TEXT),
     hasMore ? h('p', { class: 'warning' }, 'Further retries match. Repeat this afterwards for them.') : null,
     isDone || error !== null ? null : h('p', { class: 'secondary', role: 'status' }, 'Searching …'),

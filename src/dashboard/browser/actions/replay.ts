@@ -80,7 +80,7 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
       buttons: h(
         'button',
         { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: replay },
-        plan === null ? 'Replay' : `Replay ${formatNumberOf(plan.count, 'message')}`,
+        plan === null ? 'Replay' : `Replay ${formatNumberOf(plan.count, 'dead letter')}`,
       ),
     },
     plan === null
@@ -95,7 +95,7 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
       ? h(
           'label',
           { class: 'field' },
-          `Type ${plan.count} to replay so many messages`,
+          `Type ${plan.count} to replay so many`,
           h('input', {
             value: typed,
             inputMode: 'numeric',
@@ -126,10 +126,8 @@ function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly
     { class: 'stack' },
     count + refused.length === 0
       ? h('p', null, 'No dead letter matches.')
-      : h('p', null, `The messages are sent to their topics again. ${others}. The dead letters stay in the list.`),
-    again === 0
-      ? null
-      : h('p', { class: 'warning' }, `${formatNumberOf(again, 'message')} of these ${again === 1 ? 'was' : 'were'} replayed before.`),
+      : h('p', null, `They are sent to their topics again. ${others}. The dead letters stay in the list.`),
+    again === 0 ? null : h('p', { class: 'warning' }, `${formatCount(again)} of these ${again === 1 ? 'was' : 'were'} replayed before.`),
     hasMore ? h('p', null, 'These are the newest. There may be older ones: replay those afterwards.') : null,
     h(
       'ul',
@@ -139,11 +137,11 @@ function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly
           'li',
           { key: topic },
           h('strong', null, h(Name, { text: topic })),
-          `: ${formatNumberOf(count, 'message')} for `,
+          `: ${formatCount(count)} for `,
           groups === null
             ? 'groups that are not known yet'
             : groups.length === 0
-              ? 'no consumer group'
+              ? 'no group'
               : groups.map((name, at) => [at > 0 ? ', ' : '', h(Name, { text: name })]),
         ),
       ),
@@ -155,11 +153,11 @@ function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly
 }
 
 function noticeOf({ replayed, refused }: ReplayResult): Notice {
-  const done = `${formatNumberOf(replayed.length, 'message')} replayed.`;
+  const done = `${formatNumberOf(replayed.length, 'dead letter')} replayed.`;
   return refused.length === 0
     ? { text: done, severity: 'good' }
     : {
-        text: `${done} ${formatNumberOf(refused.length, 'message')} refused: ${refused[0]?.code} ${refused[0]?.message}`,
+        text: `${done} ${formatCount(refused.length)} refused: ${refused[0]?.code} ${refused[0]?.message}`,
         severity: 'warning',
       };
 }

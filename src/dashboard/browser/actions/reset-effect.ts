@@ -16,29 +16,46 @@ const COLUMNS: readonly Column<QueueMovePreview>[] = [
   { id: 'skips', title: 'Skipped', isNumber: true, cell: ({ skips }) => formatCount(skips) },
 ];
 
+const JOB_WARNING = 'All jobs from that point on run from their first attempt, also those that are finished or running.';
+
+interface EffectProps {
+  readonly group: string;
+  readonly plan: ResetPreview;
+  /** Workers share all queues of a topic, so only the sums matter. */
+  readonly hasJobs: boolean;
+  readonly isSkip?: boolean;
+}
+
+/** The label of the button that moves a job queue. */
+export function jobVerbOf({ repeats, skips }: ResetPreview): string {
+  const parts = [skips > 0 && `skip ${formatNumberOf(skips, 'job')}`, repeats > 0 && `run ${formatNumberOf(repeats, 'job')} again`];
+  const text = parts.filter((part) => part !== false).join(' and ') || 'continue there';
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+function othersText({ members }: ResetPreview, hasJobs: boolean, isSkip: boolean): string {
+  if (hasJobs) return isSkip ? 'Retries are skipped, too. Delayed jobs and dead letters stay.' : JOB_WARNING;
+  if (members === 0) return `It has no members now. ${POP_WARNING}`;
+  return `Its ${members === 1 ? 'member continues' : `${formatCount(members)} members continue`} at the new place.`;
+}
+
 /** What a move of offsets makes a group repeat or skip, in all and for each queue. */
-export function Effect({ group, plan }: { readonly group: string; readonly plan: ResetPreview }): JSX.Element {
-  const { queues, repeats, skips, members, failed } = plan;
+export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): JSX.Element {
+  const { queues, repeats, skips, failed } = plan;
+  const noun = hasJobs ? 'job' : 'message';
   const parts = [
-    skips > 0 ? `will never get ${formatNumberOf(skips, 'message')}` : '',
-    repeats > 0 ? `will get ${formatNumberOf(repeats, 'message')} again` : '',
+    skips > 0 ? `will never get ${formatNumberOf(skips, noun)}` : '',
+    repeats > 0 ? `will get ${formatNumberOf(repeats, noun)} again` : '',
   ].filter((part) => part !== '');
-  const effect = parts.length === 0 ? 'will neither skip nor repeat a message' : parts.join(' and ');
+  const effect = parts.length === 0 ? `will neither skip nor repeat a ${noun}` : parts.join(' and ');
   return h(
     'div',
     { class: 'stack' },
-    h(
-      'p',
-      null,
-      h('strong', null, h(Name, { text: group }), ` ${effect}.`),
-      members > 0
-        ? ` Its ${members === 1 ? 'member continues' : `${formatCount(members)} members continue`} at the new place.`
-        : ` It has no members now. ${POP_WARNING}`,
-    ),
+    h('p', null, h('strong', null, h(Name, { text: group }), ` ${effect}.`), ` ${othersText(plan, hasJobs, isSkip)}`),
     failed.length === 0
       ? null
       : h('p', { class: 'warning' }, `Without ${failed.map(({ brokerName }) => brokerName).join(', ')}, which did not answer.`),
-    h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
+    hasJobs ? null : h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
   );
 }
 

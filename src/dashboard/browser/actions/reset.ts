@@ -8,7 +8,7 @@ import { Name } from '../elements.ts';
 import { useTimeFormat } from '../settings.ts';
 import { readTime } from '../time-field.ts';
 import type { Notice } from '../view.ts';
-import { Effect, keyOf } from './reset-effect.ts';
+import { Effect, jobVerbOf, keyOf } from './reset-effect.ts';
 import { resetNotice } from './restore.ts';
 
 type Request = Actions['previewReset']['request'];
@@ -27,8 +27,15 @@ const KINDS: readonly (readonly [Kind, string])[] = [
   ['last', 'the end'],
 ];
 
+const JOB_KINDS: typeof KINDS = [
+  ['first', 'the oldest stored job'],
+  ['time', 'a time'],
+];
+
 interface ResetProps {
   readonly page: GroupPage;
+  /** The topic that the page shows. */
+  readonly shown: string;
   /** Skips everything that is stored now; otherwise the user chooses the place. */
   readonly isSkip: boolean;
   readonly onClose: () => void;
@@ -37,10 +44,11 @@ interface ResetProps {
 }
 
 /** Moves the committed offsets of a group after showing, for each queue, how many messages are repeated or skipped. */
-export function ResetDialog({ page, isSkip, onClose, refresh, notify }: ResetProps): JSX.Element {
+export function ResetDialog({ page, shown, isSkip, onClose, refresh, notify }: ResetProps): JSX.Element {
   const { group, topics } = page;
+  const hasJobs = page.pop !== null;
   const { isUtc } = useTimeFormat();
-  const [topic, setTopic] = useState(topics[0] ?? '');
+  const [topic, setTopic] = useState(shown);
   const [kind, setKind] = useState<Kind>(isSkip ? 'last' : 'first');
   const [time, setTime] = useState('');
   const [offset, setOffset] = useState('');
@@ -60,58 +68,59 @@ export function ResetDialog({ page, isSkip, onClose, refresh, notify }: ResetPro
   const plan = request === null ? null : preview.answer;
   const confirm = (): void => {
     if (plan === null) return;
-    const queues = plan.queues.map(({ brokerName, queueId, from, to: place }) => ({ brokerName, queueId, from, to: place }));
+    // A move to the same place would repeat the jobs that have been finished since the preview.
+    const moves = plan.queues.filter(({ from, to: place, repeats }) => !hasJobs || from !== place || repeats !== 0);
+    const queues = moves.map(({ brokerName, queueId, from, to: place }) => ({ brokerName, queueId, from, to: place }));
     run('reset', { group, topic, queues }, (result) => {
-      notify(resetNotice({ group, topic, notify, refresh }, result));
+      notify(resetNotice({ group, topic, hasJobs, notify, refresh }, result));
       refresh();
       onClose();
     });
   };
+  const onTopic = (name: string): void => {
+    setTopic(name);
+    setQueue(null);
+  };
+  const kinds = hasJobs ? JOB_KINDS : KINDS;
   return h(
     Dialog,
     {
-      title: [TITLES[page.pop === null ? 'stream' : 'jobs'][isSkip ? 'skip' : 'reset'], h(Name, { text: group })],
+      title: [TITLES[hasJobs ? 'jobs' : 'stream'][isSkip ? 'skip' : 'reset'], h(Name, { text: group })],
       onClose,
-      buttons: h(ConfirmButton, { plan, isSkip, isRunning, onClick: confirm }),
+      buttons: h(ConfirmButton, { plan, hasJobs, isSkip, isRunning, onClick: confirm }),
     },
     h(
       'div',
       { class: 'filters' },
-      h(Choice, {
-        label: 'Topic',
-        value: topic,
-        values: topics.map((name): [string, string] => [name, name]),
-        onChange: (name) => {
-          setTopic(name);
-          setQueue(null);
-        },
-      }),
-      h(QueueChoice, { queue, choices, onChange: setQueue }),
-      isSkip ? null : h(Choice, { label: 'Continue at', value: kind, values: KINDS, onChange: (value) => setKind(value as Kind) }),
+      h(Choice, { label: 'Topic', value: topic, values: topics.map((name): [string, string] => [name, name]), onChange: onTopic }),
+      hasJobs ? null : h(QueueChoice, { queue, choices, onChange: setQueue }),
+      isSkip ? null : h(Choice, { label: 'Continue at', value: kind, values: kinds, onChange: (value) => setKind(value as Kind) }),
       kind === 'time' ? h(TimeField, { value: time, isUtc, onInput: setTime }) : null,
       kind === 'offset' ? h(OffsetField, { value: offset, onInput: setOffset }) : null,
     ),
     kind === 'offset' && queue === null ? h('p', null, 'An offset is a place in one queue: choose the queue.') : null,
-    plan === null ? null : h(Effect, { group, plan }),
-    request !== null && plan === null && preview.error === null ? h('p', { class: 'secondary' }, 'Counting messages …') : null,
+    plan === null ? null : h(Effect, { group, plan, hasJobs, isSkip }),
+    request !== null && plan === null && preview.error === null ? h('p', { class: 'secondary' }, 'Counting …') : null,
     h(Failed, { error: preview.error ?? error }),
   );
 }
 
 interface ConfirmProps {
   readonly plan: ResetPreview | null;
+  readonly hasJobs: boolean;
   readonly isSkip: boolean;
   readonly isRunning: boolean;
   readonly onClick: () => void;
 }
 
-function ConfirmButton({ plan, isSkip, isRunning, onClick }: ConfirmProps): JSX.Element {
+function ConfirmButton({ plan, hasJobs, isSkip, isRunning, onClick }: ConfirmProps): JSX.Element {
   const disabled = plan === null || plan.queues.length === 0 || isRunning;
-  return h('button', { type: 'button', class: 'danger', disabled, onClick }, verbOf(plan, isSkip));
+  return h('button', { type: 'button', class: 'danger', disabled, onClick }, verbOf(plan, hasJobs, isSkip));
 }
 
-function verbOf(plan: ResetPreview | null, isSkip: boolean): string {
-  if (plan === null) return isSkip ? 'Skip' : 'Reset';
+function verbOf(plan: ResetPreview | null, hasJobs: boolean, isSkip: boolean): string {
+  if (plan === null) return isSkip ? 'Skip' : hasJobs ? 'Rewind' : 'Reset';
+  if (hasJobs) return isSkip ? `Skip ${formatNumberOf(plan.skips, 'job')}` : jobVerbOf(plan);
   return isSkip ? `Skip ${formatNumberOf(plan.skips, 'message')}` : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
 }
 

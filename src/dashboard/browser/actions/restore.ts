@@ -4,25 +4,31 @@ import { formatNumberOf } from '../../texts/format.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { NextStep, Notice } from '../view.ts';
-import { Effect, keyOf } from './reset-effect.ts';
+import { Effect, jobVerbOf, keyOf } from './reset-effect.ts';
 
 /** What was reset, and where to say so. */
 export interface ResetPlace {
   readonly group: string;
   readonly topic: string;
+  readonly hasJobs?: boolean;
   readonly notify: (notice: Notice) => void;
   readonly refresh: () => void;
 }
 
+const PARTLY_MOVED = 'A part of the queue stayed where it is, because it has moved since the jobs were counted.';
+
 /** Says what a reset did, and offers to restore the previous offsets. */
-export function resetNotice(place: ResetPlace, result: ResetResult, done = `${formatNumberOf(result.moved, 'queue')} moved`): Notice {
+export function resetNotice(place: ResetPlace, result: ResetResult, done = movedText(place, result, 'moved')): Notice {
   return withRestore(place, noticeOf(place, done, result), result.restore);
 }
 
-function noticeOf({ group, topic }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
+const movedText = ({ hasJobs }: ResetPlace, { moved }: ResetResult, verb: string): string =>
+  hasJobs ? (moved > 0 ? 'the workers continue at the new place' : 'nothing has moved') : `${formatNumberOf(moved, 'queue')} ${verb}`;
+
+function noticeOf({ group, topic, hasJobs }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
   const parts = [
     `${group}, ${topic}: ${done}.`,
-    kept.length === 0 ? '' : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
+    kept.length === 0 ? '' : hasJobs ? PARTLY_MOVED : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
     failed.length === 0 ? '' : `No answer from ${failed.map(({ brokerName }) => brokerName).join(', ')}.`,
   ];
   return { text: parts.filter((part) => part !== '').join(' '), severity: kept.length + failed.length === 0 ? 'good' : 'warning' };
@@ -31,7 +37,7 @@ function noticeOf({ group, topic }: ResetPlace, done: string, { kept, failed }: 
 function withRestore(place: ResetPlace, notice: Notice, queues: readonly QueueMove[]): Notice {
   if (queues.length === 0) return notice;
   const dialog: NextStep['dialog'] = (onClose, onDone) => h(RestoreDialog, { place, queues, onClose, onDone });
-  return { ...notice, next: { label: 'Restore the previous offsets…', dialog } };
+  return { ...notice, next: { label: place.hasJobs ? 'Undo…' : 'Restore the previous offsets…', dialog } };
 }
 
 interface RestoreProps {
@@ -44,7 +50,7 @@ interface RestoreProps {
 
 /** The group may have gone on since the reset, so restoring has a preview of its own. */
 function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.Element {
-  const { group, topic, notify, refresh } = place;
+  const { group, topic, hasJobs = false, notify, refresh } = place;
   const preview = usePreview('previewReset', { group, topic, to: 'last' });
   const plan = preview.answer === null ? null : planOf(queues, preview.answer);
   const { isRunning, error, run } = useAction();
@@ -56,23 +62,23 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
       const kept = new Set(result.kept.map(keyOf));
       const missing = queues.filter((queue) => kept.has(keyOf(queue)) || failed.some(({ brokerName }) => brokerName === queue.brokerName));
       onDone();
-      notify(withRestore(place, noticeOf(place, `${formatNumberOf(result.moved, 'queue')} restored`, { ...result, failed }), missing));
+      notify(withRestore(place, noticeOf(place, movedText(place, result, 'restored'), { ...result, failed }), missing));
       refresh();
     });
   };
   return h(
     Dialog,
     {
-      title: ['Restore the offsets of ', h(Name, { text: group }), ' in ', h(Name, { text: topic })],
+      title: [hasJobs ? 'Undo the move of ' : 'Restore the offsets of ', h(Name, { text: group }), ' in ', h(Name, { text: topic })],
       onClose,
       buttons: h(
         'button',
         { type: 'button', class: 'danger', disabled: plan === null || plan.queues.length === 0 || isRunning, onClick: restore },
-        plan === null ? 'Restore' : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`,
+        plan === null ? 'Restore' : hasJobs ? jobVerbOf(plan) : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`,
       ),
     },
-    plan === null ? null : h(Effect, { group, plan }),
-    plan === null && preview.error === null ? h('p', { class: 'secondary' }, 'Counting messages …') : null,
+    plan === null ? null : h(Effect, { group, plan, hasJobs }),
+    plan === null && preview.error === null ? h('p', { class: 'secondary' }, 'Counting …') : null,
     h(Failed, { error: preview.error ?? error }),
   );
 }

@@ -40,7 +40,7 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
         label: draft === null ? 'Edit and replay…' : 'Resume editing…',
         action: 'replay',
         answer,
-        command: `${command} --body TEXT`,
+        command: `ledgermq dlq replay ${shellWord(group)} ${letter.msgId} --body TEXT`,
         dialog: (onClose) => h(EditDialog, { page: answer, draft, onDraft: setDraft, onClose, refresh, notify }),
       }),
       h(ActionButton, {

@@ -1,8 +1,10 @@
-import { type ComponentChildren, h, type JSX } from 'preact';
+import { h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import type { DeadLetterFilter } from '../../api/actions.ts';
 import type { DeadLetterRow } from '../../api/dead-letters.ts';
 import { formatCount, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
 import { DownloadButton } from '../actions/download.ts';
+import { RemoveDeadLettersDialog } from '../actions/remove-jobs.ts';
 import { ReplayDialog } from '../actions/replay.ts';
 import { addressOf } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
@@ -29,7 +31,7 @@ export function DeadLettersView(props: ViewProps<'deadLetters'>): JSX.Element {
 
 type GroupCount = ViewProps<'deadLetters'>['answer']['groups'][number];
 const GROUPS: readonly Column<GroupCount>[] = [
-  { id: 'group', title: 'Consumer group', cell: ({ group }) => h(NameLink, { page: 'dead-letters', name: group }) },
+  { id: 'group', title: 'Queue or group', cell: ({ group }) => h(NameLink, { page: 'dead-letters', name: group }) },
   { id: 'deadLetters', title: 'Dead letters', isNumber: true, cell: ({ deadLetters }) => formatCount(deadLetters) },
 ];
 
@@ -83,15 +85,16 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
 
 interface ListProps extends ViewProps<'deadLetters'> {
   readonly group: string;
-  /** Further buttons. */
-  readonly children?: ComponentChildren;
+  /** The answer has only the dead letters from this topic. */
+  readonly topic?: string | undefined;
 }
 
 /** The dead letters of one group, on their page and in its tab. The selection survives refreshes and other pages of the list. */
-export function DeadLetterList({ answer, place, refresh, notify, group, children }: ListProps): JSX.Element {
+export function DeadLetterList(props: ListProps): JSX.Element {
+  const { answer, place, group, topic } = props;
   const { rows, total, next } = answer;
   const { cursor, filter, notReplayed } = place.query;
-  const isFiltered = filter !== undefined || notReplayed === 'true';
+  const isFiltered = filter !== undefined || notReplayed === 'true' || topic !== undefined;
   const [selected, setSelected] = useState<ReadonlyMap<string, DeadLetterRow>>(new Map());
   const select = (letters: readonly DeadLetterRow[], isSelected: boolean): void => {
     const changed = new Map(selected);
@@ -101,7 +104,6 @@ export function DeadLetterList({ answer, place, refresh, notify, group, children
     }
     setSelected(changed);
   };
-  const letters = [...selected.values()];
   return h(
     'div',
     null,
@@ -111,28 +113,7 @@ export function DeadLetterList({ answer, place, refresh, notify, group, children
         { class: 'narrowing' },
         h(Filter, { place, label: 'Filter by error, topic or key' }),
         h(NotReplayedSwitch, { isOn: notReplayed === 'true' }),
-        h(
-          'div',
-          { class: 'acts' },
-          h(DownloadButton, { label: 'Export', path: 'export', query: { group }, fileName: `${group}.jsonl` }),
-          h(ActionButton, {
-            label: selected.size > 0 ? `Replay ${formatCount(selected.size)}…` : isFiltered ? 'Replay all that match…' : 'Replay all…',
-            action: 'replay',
-            answer,
-            command: `ledgermq dlq retry ${shellWord(group)} --all`,
-            dialog: (onClose) =>
-              h(ReplayDialog, {
-                group,
-                letters: selected.size > 0 ? letters : { text: filter ?? '', notReplayed: notReplayed === 'true' },
-                onClose,
-                refresh,
-                notify,
-                onDone: () => setSelected(new Map()),
-              }),
-          }),
-          // They would ignore the selection.
-          selected.size === 0 && children,
-        ),
+        h(Acts, { ...props, letters: [...selected.values()], onDone: () => setSelected(new Map()) }),
       ),
     rows.length === 0
       ? h(NoRows, { answer })
@@ -146,6 +127,50 @@ export function DeadLetterList({ answer, place, refresh, notify, group, children
     rows.length === 0 && next === null && cursor === undefined
       ? null
       : h(Footer, { answer, place, isFiltered, selectedCount: selected.size, onClear: () => setSelected(new Map()) }),
+  );
+}
+
+interface ActsProps extends ListProps {
+  /** The selected ones. */
+  readonly letters: readonly DeadLetterRow[];
+  readonly onDone: () => void;
+}
+
+/** They act on the selection, or else on all pages of the list. */
+function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }: ActsProps): JSX.Element {
+  const { filter: text = '', notReplayed } = place.query;
+  const filter: DeadLetterFilter = { text, notReplayed: notReplayed === 'true', ...(topic !== undefined && { topic }) };
+  const all = text !== '' || filter.notReplayed ? 'all that match' : 'all';
+  const which = letters.length > 0 ? formatCount(letters.length) : all;
+  const flags = `${shellWord(group)} --all${topic === undefined ? '' : ` --topic ${shellWord(topic)}`}`;
+  const onRemoved = (): void => {
+    onDone();
+    refresh();
+  };
+  return h(
+    'div',
+    { class: 'acts' },
+    h(DownloadButton, {
+      label: `Export ${all}`,
+      path: 'export',
+      query: { group, topic, filter: text, notReplayed },
+      fileName: `${group}.jsonl`,
+    }),
+    h(ActionButton, {
+      label: `Replay ${which}…`,
+      action: 'replay',
+      answer,
+      command: `ledgermq dlq retry ${flags}`,
+      dialog: (onClose) => h(ReplayDialog, { group, letters: letters.length > 0 ? letters : filter, onClose, refresh, notify, onDone }),
+    }),
+    h(ActionButton, {
+      label: `Remove ${which}…`,
+      action: 'removeDead',
+      isDanger: true,
+      answer,
+      command: `ledgermq dlq remove ${flags}`,
+      dialog: (onClose) => h(RemoveDeadLettersDialog, { group, letters, filter, onClose, refresh: onRemoved, notify }),
+    }),
   );
 }
 

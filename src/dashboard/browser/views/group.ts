@@ -15,7 +15,7 @@ import { Controls, PauseButton, RemedyButton } from './group-controls.ts';
 import { PacePlots, PaceTiles } from './group-pace.ts';
 import { PopConsumers } from './group-pops.ts';
 import { TrendText } from './groups.ts';
-import { Jobs, TopicChoice } from './jobs.ts';
+import { Jobs, shownTopic, TopicChoice } from './jobs.ts';
 import { Health, severityOf } from './queues.ts';
 
 const QUEUES: readonly Column<GroupQueueRow>[] = [
@@ -215,20 +215,21 @@ function RecentRetries({ group, count }: { readonly group: string; readonly coun
   return count === 0 ? h('span', null, '0') : h(Link, { path: ['messages'], query: { topic: `%RETRY%${group}` } }, formatCount(count));
 }
 
-function ResetButton({ isSkip, answer, refresh, notify }: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {
+function ResetButton({ isSkip, answer, place, refresh, notify }: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {
   const [skip, reset] = answer.pop === null ? ['Skip all messages…', 'Reset offsets…'] : ['Skip all jobs…', 'Rewind…'];
+  const shown = shownTopic(answer, place);
   return h(ActionButton, {
     label: isSkip ? skip : reset,
     isDanger: true,
     action: 'reset',
     answer,
-    command: commandOf(answer, isSkip),
+    command: commandOf(answer.group, shown, isSkip),
     isDisabled: answer.topics.length === 0,
-    dialog: (onClose) => h(ResetDialog, { page: answer, isSkip, onClose, refresh, notify }),
+    dialog: (onClose) => h(ResetDialog, { page: answer, shown, isSkip, onClose, refresh, notify }),
   });
 }
 
-function commandOf({ group, topics }: GroupPage, isSkip: boolean): string {
-  const command = `ledgermq group ${isSkip ? 'skip' : 'reset-offset'} ${shellWord(group)} --topic ${shellWord(topics[0] ?? 'TOPIC')}`;
+function commandOf(group: string, topic: string, isSkip: boolean): string {
+  const command = `ledgermq group ${isSkip ? 'skip' : 'reset-offset'} ${shellWord(group)} --topic ${shellWord(topic || 'TOPIC')}`;
   return `${command}${isSkip ? '' : ' --to -15m'} --dry-run`;
 }

@@ -42,7 +42,8 @@ const hasErrors = (state: State): boolean => state === 'retrying' || state === '
 /** The jobs of a group in one of its topics, with a tab for each state. It asks for its own data. */
 export function Jobs({ answer: page, place, refresh: refreshPage, notify }: ViewProps<'group'>): JSX.Element {
   const { group } = page;
-  const { topic = busiestTopic(page), state, cursor } = place.query;
+  const { state, cursor } = place.query;
+  const topic = shownTopic(page, place);
   const narrowing = narrowingOf(place);
   const query = { group, topic, state, ...(state !== 'deadLetter' && { cursor, ...narrowing }) };
   const { answer, error, ...feed } = useFeed({ page: 'jobs', subject: topic, query, everyMs: REFRESH_MS }, addressOf([], query));
@@ -76,25 +77,26 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
     error === null ? null : h('div', { class: 'pad' }, h(Failed, { error })),
     isSummed ? h(Failures, { group, jobs: answer, total: count, place }) : null,
     answer.state === 'deadLetter' && answer.isReadable
-      ? h(DeadJobs, { list, place, isStream })
+      ? h(DeadJobs, { list, place, topic: page.topics.length > 1 ? answer.topic : undefined })
       : [!isEmpty && h(Tools, { list, place, narrowing, isStream }), h(Rows, { list, place, isStream })],
   );
 }
 
-/** The list of the page of dead letters. It has those of all topics of the group. */
-function DeadJobs({ list, place, isStream }: ListProps & { readonly isStream: boolean }): JSX.Element {
+/** The list of the page of dead letters. @param topic is named if the group has several */
+function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string | undefined }): JSX.Element {
   const { group, notify } = list;
   const { cursor, filter, notReplayed } = place.query;
-  const query = { group, cursor, filter, notReplayed };
-  const { answer, error, ...feed } = useFeed({ page: 'deadLetters', subject: group, query, everyMs: REFRESH_MS }, addressOf([], query));
+  const query = { group, topic, cursor, filter, notReplayed };
+  const { answer, error, ...feed } = useFeed(
+    { page: 'deadLetters', subject: `${group} ${topic}`, query, everyMs: REFRESH_MS },
+    addressOf([], query),
+  );
   if (answer === null) return h('div', { class: 'pad secondary' }, error === null ? 'Loading …' : h(Failed, { error }));
   const refresh = (): void => {
     feed.refresh();
     list.refresh();
   };
-  const narrowing = filter === undefined ? {} : { error: filter };
-  const removal = !isStream && h(RemoveAllButton, { ...list, refresh, state: 'deadLetter', narrowing });
-  return h(DeadLetterList, { answer, place, refresh, notify, group }, removal);
+  return h(DeadLetterList, { key: topic, answer, place, refresh, notify, group, topic });
 }
 
 /** Brokers of an earlier release have no lists, but count the jobs of all topics of a group. */
@@ -106,7 +108,7 @@ function Unlisted({ pop, error }: Pick<GroupPage, 'pop'> & { readonly error: Req
 
 /** Chooses the topic of `Jobs`, if the group has several. */
 export function TopicChoice({ answer, place }: Pick<ViewProps<'group'>, 'answer' | 'place'>): JSX.Element {
-  const { topic = busiestTopic(answer) } = place.query;
+  const topic = shownTopic(answer, place);
   if (answer.topics.length < 2)
     return h('span', { class: 'secondary' }, 'of ', h(Link, { path: ['topics', topic] }, h(Name, { text: topic })));
   const onChange = (event: Event): void => changeQuery({ topic: (event.currentTarget as HTMLSelectElement).value, cursor: null });
@@ -132,6 +134,9 @@ export function DelayedMessages({ topic, place }: { readonly topic: string; read
     h(Pages, { answer, place, name: 'delayedCursor' }),
   );
 }
+
+/** The topic whose jobs the page lists. */
+export const shownTopic = (page: GroupPage, { query }: Place): string => query['topic'] ?? busiestTopic(page);
 
 function busiestTopic({ topics, queues }: GroupPage): string {
   return queues.rows.find(({ topic }) => topics.includes(topic))?.topic ?? topics[0] ?? '';
@@ -190,7 +195,12 @@ function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | 
     hasErrors(state) && field('error', 'Error contains'),
   ];
   const action = state === 'retrying' && h(RunAllButton, { ...list, narrowing });
-  const removal = state !== 'inProgress' && state !== 'finished' && !isStream && h(RemoveAllButton, { ...list, state, narrowing });
+  const removal =
+    state !== 'inProgress' &&
+    state !== 'finished' &&
+    state !== 'deadLetter' &&
+    !isStream &&
+    h(RemoveAllButton, { ...list, state, narrowing });
   return isReadable || state === 'retrying'
     ? h('div', { class: 'narrowing' }, isReadable && fields, h('div', { class: 'acts' }, action, removal))
     : null;
