@@ -18,7 +18,7 @@ export async function pauseGroup(sources: Sources, { group, ...options }: Action
 
 export async function resumeGroup(sources: Sources, { group }: Actions['resumeGroup']['request']): Promise<Done> {
   assertEverywhere(await adminOf(sources).resume(group));
-  return { message: `${group} gets messages again.` };
+  return { message: `${group} is resumed.` };
 }
 
 export async function limitGroup(sources: Sources, { group, topic, limit }: Actions['limitGroup']['request']): Promise<Done> {

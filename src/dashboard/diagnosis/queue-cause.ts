@@ -14,6 +14,10 @@ const SAMPLE_JOBS = 100;
 const SAMPLE_MS = 1_000;
 /** One key floods a queue when it has this part of the jobs that are next. */
 const FLOOD = 0.8;
+/** With fewer retries, the jobs that fail are not among them: they die, or fail again at once. */
+const FEW_RETRIES = 5;
+/** The words of a control do not say why these are a trouble. */
+const BEYOND_CONTROLS: ReadonlySet<Trouble> = new Set(['noWorker', 'postponed', 'paused', 'limited']);
 /** The figures of a group show nothing of these. */
 const SELF_EXPLAINING: ReadonlySet<Trouble> = new Set(['unknownTag', 'failingWorker', 'postponed']);
 
@@ -25,18 +29,18 @@ export async function queueCause(sources: Sources, queue: QueueRow, controls: Gr
     return 2 * dependent > queue.waiting && retrying === 0 && workers > 0 ? { text, kind: 'unrelated' } : null;
   }
   const { kind, worker } = trouble;
-  if (SELF_EXPLAINING.has(kind)) return { text: troubleCause(trouble), kind: 'measured', ...(worker !== undefined && { worker }) };
+  if (SELF_EXPLAINING.has(kind) || (kind === 'failing' && retrying < FEW_RETRIES))
+    return { text: troubleCause(trouble), kind: 'measured', ...(worker !== undefined && { worker }) };
   const isFair = controls?.limits.some(({ topic, fair }) => topic === trouble.topic && fair) === true;
   return trouble.kind === 'behind' && !isFair
     ? soon(sources.cluster.clock, floodCause(sources, group, trouble.topic), SAMPLE_MS, null)
     : null;
 }
 
-/** The cause of a queue that a control holds back. That alone does not say why the queue is in trouble. */
+/** The cause of a group that a control holds back. */
 export function heldCause(held: Cause, queue: QueueRow | undefined): Cause {
   const trouble = queue?.trouble;
-  if (trouble?.kind !== 'noWorker' && trouble?.kind !== 'limited' && trouble?.kind !== 'paused') return held;
-  return { ...held, text: `${troubleCause(trouble)} ${held.text}` };
+  return trouble && BEYOND_CONTROLS.has(trouble.kind) ? { ...held, text: `${troubleCause(trouble)} ${held.text}` } : held;
 }
 
 async function floodCause(sources: Sources, group: string, topic: string): Promise<Cause | null> {

@@ -595,7 +595,7 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
   cancelDelayed: { message: 'The message will not be delivered.' },
   setGroupSettings: { message: 'The settings of billing are saved.' },
   pauseGroup: { message: 'billing is paused until it is resumed.' },
-  resumeGroup: { message: 'billing gets messages again.' },
+  resumeGroup: { message: 'billing is resumed.' },
   changeSchedule: { message: 'The schedule nightly is paused.' },
   limitGroup: { message: 'billing is limited on orders.' },
   setFairness: { message: 'The keys of orders take turns in billing.' },

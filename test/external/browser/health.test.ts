@@ -57,6 +57,7 @@ async function json<T>(...args: string[]): Promise<T> {
 
 async function look(name: string): Promise<void> {
   expect(await violations(page)).toEqual([]);
+  await page.mouse.move(0, 0);
   await takePictures(page, `health-${name}`, false);
   await page.setViewportSize({ width: 390, height: 1_200 });
   await expect.poll(() => page.evaluate('document.documentElement.scrollWidth'), PATIENT).toBe(390);

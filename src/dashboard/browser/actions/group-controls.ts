@@ -18,30 +18,35 @@ export interface ControlDialogProps {
   readonly notify: (notice: Notice) => void;
 }
 
+/** The words for what is controlled, and for what it gets. */
+const wordsOf = ({ pop }: GroupPage): readonly [whole: string, item: string] => (pop === null ? ['group', 'message'] : ['queue', 'job']);
+
 export function PauseDialog(props: ControlDialogProps): JSX.Element {
   const { group } = props.page;
+  const [whole, item] = wordsOf(props.page);
   const time = useField('', durationMsOf, DURATION_FORMS);
   const request = time.value === null ? null : { group, ...(time.value !== undefined && { forMs: time.value }) };
   return h(
     ControlDialog<'pauseGroup'>,
-    { ...props, verb: 'Pause', button: 'Pause group', action: 'pauseGroup', request },
-    h('p', null, 'The group gets no messages. Running handlers finish, and no attempt is counted. Retention continues.'),
+    { ...props, verb: 'Pause', button: `Pause ${whole}`, action: 'pauseGroup', request },
+    h('p', null, `No further ${item} is handed out. Running handlers finish, and no attempt is counted. Retention continues.`),
     time.input('For how long; empty: until it is resumed'),
   );
 }
 
 export function ResumeDialog(props: ControlDialogProps): JSX.Element {
+  const [whole] = wordsOf(props.page);
   return h(
     ControlDialog<'resumeGroup'>,
-    { ...props, verb: 'Resume', button: 'Resume group', action: 'resumeGroup', request: { group: props.page.group } },
-    h('p', null, 'The group works off its backlog, as fast as its handlers and limits allow.'),
+    { ...props, verb: 'Resume', button: `Resume ${whole}`, action: 'resumeGroup', request: { group: props.page.group } },
+    h('p', null, `The ${whole} works off its backlog, as fast as its handlers and limits allow.`),
   );
 }
 
 const ORDERS = [
   [undefined, 'As the application chooses'],
-  ['queue', 'One message of a queue at a time'],
-  ['key', 'One message of an ordering key at a time'],
+  ['queue', 'One at a time in each queue of the topic'],
+  ['key', 'One at a time for each ordering key'],
 ] as const;
 
 export function SettingsDialog(props: ControlDialogProps): JSX.Element {
@@ -65,7 +70,7 @@ export function SettingsDialog(props: ControlDialogProps): JSX.Element {
     ControlDialog<'setGroupSettings'>,
     { ...props, verb: 'Settings of', button: 'Save settings', action: 'setGroupSettings', request },
     h('p', null, 'Settings replace the options in the application, also while it runs. Where a field is empty, its options apply.'),
-    attempts.input('Attempts at a message before it is a dead letter'),
+    attempts.input(`Attempts at a ${wordsOf(props.page)[1]} before it is a dead letter`),
     delays.input('Delays before the retries; the last one repeats'),
     h(
       'label',

@@ -11,7 +11,7 @@ interface PaceProps {
 }
 
 /** How fast the group works. Brokers do not see how long the handlers of a stream take. */
-export function PaceTiles({ page: { pace, pop } }: PaceProps): JSX.Element {
+export function PaceTiles({ page: { pace, pop, queue } }: PaceProps): JSX.Element {
   const [arrived, finished] = pace === null ? [UNKNOWN, UNKNOWN] : rateTexts(pace);
   const over = pace === null ? 'not measured yet' : `last ${formatDuration(pace.overMs)}`;
   const mean = (title: string, ms: number | null = null, note = 'on average'): readonly [string, string, string?] =>
@@ -19,7 +19,8 @@ export function PaceTiles({ page: { pace, pop } }: PaceProps): JSX.Element {
   return h(Tiles, {
     tiles: [
       ['Arrived', arrived, over],
-      ['Finished', finished, over],
+      // The pace counts all that leave the backlog. The tab of finished jobs has a lower rate while some die.
+      [queue?.failedPerMin && queue.deadLetters > 0 ? 'Finished or dead' : 'Finished', finished, over],
       ...(pop === null
         ? [mean('New messages wait', pace?.waitMs, 'at this rate')]
         : [mean('A job waits', pace?.waitMs), mean('A job takes', pace?.handlingMs)]),
