@@ -18,14 +18,14 @@ spec:
       args:
         # A new topic gets queues only in the broker groups that are known, so all must be. The Job starts together with the brokers, so it
         # waits while they do not answer (exit codes 3 and 4), and while their upgrade is not finished.
-        # A refused login may pass, too: brokers read a changed secret within two minutes. 40 attempts take about three.
+        # A refused login may pass, too: brokers read a changed secret within two minutes. 25 attempts take a little longer.
         - |
           attempt() {
             for group in {{ join " " .Values.groups }}; do ledgermq raft status --group "$group" > /dev/null || return 3; done
             printf %s "$1" | ledgermq definitions apply -
           }
           refusals=0
-          while [ $refusals -lt 40 ]; do
+          while [ $refusals -lt 25 ]; do
             output=$(attempt "$1" 2>&1)
             status=$?
             printf '%s\n' "$output"
@@ -36,7 +36,7 @@ spec:
             esac
             sleep 3
           done
-          echo 'The brokers have refused the login of admin 40 times, so the definitions are not applied.'
+          echo 'The brokers have refused the login of admin 25 times, so the definitions are not applied.'
           echo 'Give them the password in the secret {{ include "ledgermq.name" . }}-admin, and upgrade again. Their event "login failed" has the reason.'
           exit 2
         - definitions

@@ -81,9 +81,9 @@ test.each([
 
 test.each(['raft', 'definitions'])('the Job outlasts a login that is refused to `%s` for a while, but not for ever', async (command) => {
   const refusal = 'AUTHENTICATION_FAILED: the user does not exist';
-  expect(await runJob(command, 39, 1, refusal)).toMatchObject({ status: 0 });
+  expect(await runJob(command, 24, 1, refusal)).toMatchObject({ status: 0 });
   const log = expect.stringContaining('the password in the secret ledgermq-admin');
-  expect(await runJob(command, 50, 1, refusal)).toEqual({ status: 2, log, attempts: 40 });
+  expect(await runJob(command, 50, 1, refusal)).toEqual({ status: 2, log, attempts: 25 });
 });
 
 test('the Job waits without a limit for brokers that do not know their users yet', async () => {
