@@ -9,7 +9,7 @@ import { Worker } from 'node:worker_threads';
 import { OLDEST_BROKER_NODE, refusalOf } from '../../base/node-version.ts';
 import { ConfigError, type ConfigKey, type Configuration, type ReplicaAddress, type SETTINGS } from '../../config.ts';
 import { FORMER_PROCESS_MS, lockDirectory } from '../../io/node/directory-lock.ts';
-import { programFile } from '../../io/node/programs.ts';
+import { KEEP_OUT_OF_BUNDLES, programFile } from '../../io/node/programs.ts';
 import { LOCK_NAME } from '../../log/metadata/meta.ts';
 import { ownEndpoint } from '../endpoints/own-cluster.ts';
 import { localConfiguration } from './configuration.ts';
@@ -54,10 +54,8 @@ export type FromBroker =
 export async function startBroker(settings: BrokerSettings = {}): Promise<RunningBroker> {
   const refusal = refusalOf(process.versions.node, OLDEST_BROKER_NODE);
   if (refusal !== null) throw new Error(`to run a broker, ${refusal}`);
-  if (!existsSync(WORKER)) {
-    const remedy = "keep ledgermq out of bundles, with --external:ledgermq for esbuild or serverExternalPackages: ['ledgermq'] for Next.js";
-    throw new ConfigError([`the broker's thread needs the file ${WORKER}, which is missing: ${remedy}`]);
-  }
+  if (!existsSync(WORKER))
+    throw new ConfigError([`the broker's thread needs the file ${WORKER}, which is missing: ${KEEP_OUT_OF_BUNDLES}`]);
   if (typeof settings !== 'object' || settings === null || Array.isArray(settings))
     throw new ConfigError(["startBroker() takes an object of settings, like { dataDir: './data/broker' }"]);
   const configuration = localConfiguration({ options: settings, env: process.env });

@@ -307,6 +307,16 @@ describe('other tools', () => {
     await expectRoundTrip(out, process.execPath, ['main.js']);
   });
 
+  test.each(['cjs', 'esm'])('a broker in a bundle of the format %s says how to leave it out', async (format) => {
+    const out = new Project(join(dir, `broker-${format}`));
+    const main = out.path(format === 'esm' ? 'main.mjs' : 'main.cjs');
+    const banner = "--banner:js=import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);";
+    app.write('embedded.mjs', "import { startBroker } from 'ledgermq/server';\nstartBroker();\n");
+    const args = ['embedded.mjs', '--bundle', '--platform=node', `--format=${format}`, `--outfile=${main}`];
+    await app.run(tools.bin('esbuild'), format === 'esm' ? [...args, banner] : args);
+    await expect(out.run(process.execPath, [main])).rejects.toThrow('keep ledgermq out of bundles');
+  });
+
   test('webpack bundles an application with its defaults', async () => {
     const out = new Project(join(dir, 'webpack'));
     const config = { mode: 'production', target: 'node', entry: app.path('trip.mjs'), output: { path: out.dir } };
