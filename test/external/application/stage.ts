@@ -85,7 +85,7 @@ export class Stage<Data extends object = object> {
    * @param call gets whether an earlier call may have done the work
    */
   async operate<T>(call: (queue: JobQueue, isRepeated: boolean) => Promise<T>): Promise<T> {
-    const deadlineMs = nowMs() + PATIENCE_MS;
+    const beganMs = nowMs();
     for (let isRepeated = false; ; isRepeated = true) {
       try {
         const result = await call(this.#operator, isRepeated);
@@ -93,19 +93,27 @@ export class Stage<Data extends object = object> {
         if (missed !== undefined) throw missed.error;
         return result;
       } catch (error) {
-        if (!isOutage(error) || nowMs() > deadlineMs) throw error;
+        if (!isOutage(error) || this.#isOverdue(beganMs)) throw error;
         await sleep(500);
       }
     }
   }
 
   /** @param what says what is missing */
-  async until(what: () => string, holds: () => boolean | Promise<boolean>, pollMs = 100): Promise<void> {
-    const deadlineMs = nowMs() + PATIENCE_MS;
+  async until(what: () => string | Promise<string>, holds: () => boolean | Promise<boolean>, pollMs = 100): Promise<void> {
+    const beganMs = nowMs();
     for (this.application.account.update(); !(await holds()); this.application.account.update()) {
-      if (nowMs() > deadlineMs) assert.fail(`waited in vain for ${what()}`);
+      if (this.#isOverdue(beganMs)) assert.fail(`waited in vain for ${await what()}`);
       await sleep(pollMs);
     }
+  }
+
+  /**
+   * Each outage renews the patience. A call about a spread queue needs all broker groups, and on overloaded cores the clients may not have
+   * connected to all of them before the next incident begins.
+   */
+  #isOverdue(beganMs: number): boolean {
+    return nowMs() > Math.max(beganMs, this.application.account.outages.at(-1)?.beganMs ?? 0) + PATIENCE_MS;
   }
 
   /** Waits until a handler has ended in this way for each of the jobs. */

@@ -1,9 +1,16 @@
 import assert from 'node:assert/strict';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
+import type { Stage } from '../stage.ts';
 
 const EVERY_MS = 1_000;
 const dueMsOf = (id: string): number => Number(id.split('@')[1]);
+
+/** Tells a schedule that stores nothing from jobs that no worker gets. */
+async function describe(stage: Stage, name: string): Promise<string> {
+  const { message: _, ...schedule } = (await stage.operate((queue) => queue.schedules())).find((each) => each.name === name) ?? {};
+  return JSON.stringify({ schedule, counts: await stage.operate((queue) => queue.counts()) });
+}
 
 export const schedules: Feature = {
   name: 'schedule',
@@ -15,9 +22,10 @@ export const schedules: Feature = {
     // Every process sets it at its start.
     for (let process = 0; process < 2; process++) await stage.operate((queue) => queue.setSchedule(name, schedule));
     const { account } = stage.application;
+    const begun = (): number => account.jobs.filter(({ id }) => id.startsWith(`${name}@`)).length;
     await stage.until(
-      () => `15 jobs of ${name}`,
-      () => account.jobs.filter(({ id }) => id.startsWith(`${name}@`)).length >= 15,
+      async () => `15 jobs of ${name}, of which ${begun()} have begun: ${await describe(stage, name)}`,
+      () => begun() >= 15,
       2_000,
     );
     assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.removeSchedule(name)) || isRepeated));
