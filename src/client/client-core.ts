@@ -32,6 +32,10 @@ export interface LeaderRequestOptions {
    * would add to the load of a slow leader, whose answers would all come too late.
    */
   readonly goesOn?: () => boolean;
+  /** Runs in the background after a failure, and must not reject. Until it ends, brokers remember their answer for this key. */
+  readonly followUp?: (error: LedgerError, key: RequestKey) => Promise<void>;
+  /** For a followUp that repeats the request. */
+  readonly key?: RequestKey;
 }
 
 /** Sends requests as promises and retries them at the current leader. Shared by consumers, transaction producers and the admin API. */
@@ -122,11 +126,16 @@ export class ClientCore {
     timeoutMs = this.requestTimeoutMs,
     options: LeaderRequestOptions = {},
   ): Promise<Reply<O>> {
-    const key = this.#keys.begin(op);
+    const key = options.key ?? this.#keys.begin(op);
+    let followUp: Promise<void> | undefined;
     try {
       return await this.#askLeader(brokerName, op, body, timeoutMs, options, key);
+    } catch (error) {
+      if (key !== null) followUp = options.followUp?.(error as LedgerError, key);
+      throw error;
     } finally {
-      this.#keys.end(key);
+      if (followUp === undefined) this.#keys.end(key);
+      else void followUp.then(() => this.#keys.end(key));
     }
   }
 

@@ -72,7 +72,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     };
     this.#pauses = new Pauses(settings.filters.keys());
     const { group, batchHandler } = settings;
-    this.#patience = new Patience(clock, settings.invisibleMs);
+    this.#patience = new Patience(clock, settings.reservedMs);
     this.#expiry = new Expiry(core, group, settings.onExpired);
     const setCapacity = (jobs: number): void => this.#handlers.setConcurrency(jobs);
     this.#batches =
@@ -295,7 +295,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
 
   /** Pops from one source. Messages that arrive after close() are given back. */
   async #pop(source: PopSource, maxMessages: number, waitMs: number, kind: PopConsumerKind): Promise<PoppedMessage[] | null> {
-    const answer = source.pop(maxMessages, waitMs, { consumer: { kind } }).then((popped) => {
+    const invisibleMs = kind === 'handler' ? this.#settings.reservedMs : this.#settings.invisibleMs;
+    const answer = source.pop(maxMessages, waitMs, { consumer: { kind }, invisibleMs }).then((popped) => {
       if (!this.#closed || popped === null) return popped;
       this.#handlers.add(popped);
       return [];

@@ -16,10 +16,10 @@ import { Renewal } from './renewal.ts';
 import { attemptSettingsOf } from './tag-options.ts';
 import { WorkerContext } from './worker-context.ts';
 
-/** A reservation is renewed each time this fraction of it has passed. The rest is the longest outage that a running job survives. */
-const RENEW_AT = 1 / 3;
 /** Messages that no handler has started after this time are returned, so that idle consumers can have them. */
 const MAX_HOLD_MS = 1_000;
+/** The same as a fraction of the invisible time, if that is short. */
+const HOLD_OF_INVISIBLE = 1 / 3;
 /** Maximum number of handler calls before the event loop serves sockets and timers. */
 const MAX_CALLS_PER_TURN = 256;
 /** Maximum duration of such a turn. */
@@ -202,7 +202,7 @@ export class PopHandlers {
       return;
     }
     this.#ahead.controls = first.delivery.controls;
-    const renewAfterMs = this.#settings.invisibleMs * RENEW_AT;
+    const { invisibleMs, renewEveryMs } = this.#settings;
     const nowMs = this.#clock.monotonicMs();
     const delivery: Delivery = {
       topic: first.queue.topic,
@@ -214,9 +214,9 @@ export class PopHandlers {
       isolation: first.delivery.mustIsolate ? 'draining' : 'none',
       running: new Set(),
       arrivedMs: nowMs,
-      renewMs: nowMs + renewAfterMs,
+      renewMs: nowMs + renewEveryMs,
       renewal: null,
-      returnMs: nowMs + Math.max(Math.min(holdMs, renewAfterMs), first.delivery.rateCostMs),
+      returnMs: nowMs + Math.max(Math.min(holdMs, invisibleMs * HOLD_OF_INVISIBLE), first.delivery.rateCostMs),
       timer: null,
     };
     this.#open.add(delivery);
@@ -334,6 +334,7 @@ export class PopHandlers {
   #handle(delivery: Delivery, popped: PoppedMessage): void {
     const context = new WorkerContext(this.#settings.group, popped.queue, this.#signals, this.#closings);
     context.begin(popped.attempts, delivery.fencingToken);
+    popped.delivery.extendsFromMs = this.#settings.invisibleMs;
     const call: Call = { delivery, popped, context, queue: popped, messages: [popped], startedMs: 0, notified: false, watchedMs: 0 };
     this.#running++;
     delivery.running.add(call);
@@ -433,8 +434,8 @@ export class PopHandlers {
   }
 
   #renew(delivery: Delivery, nowMs: number): void {
-    delivery.renewMs = nowMs + this.#settings.invisibleMs * RENEW_AT;
-    delivery.renewal ??= new Renewal(this.#clock, this.#settings.invisibleMs, delivery.arrivedMs, {
+    delivery.renewMs = nowMs + this.#settings.renewEveryMs;
+    delivery.renewal ??= new Renewal(this.#clock, this.#settings.reservedMs, delivery.arrivedMs, {
       // If another consumer got the messages that wait behind an ordered one, they would overtake it.
       held: () => [...Array.from(delivery.running, ({ popped }) => popped), ...delivery.waiting],
       worker: () => (this.#closed ? 'closing' : 'open'),

@@ -84,7 +84,7 @@ export class PopOutcomes {
 
   /** Reports that the handler of a message begins, and that no other runs. @returns whether the broker has confirmed it */
   isolate({ delivery }: PoppedMessage): Promise<boolean> {
-    const reported = delivery.changeInvisibleTime(this.#settings.invisibleMs, 'isolated');
+    const reported = delivery.changeInvisibleTime(this.#settings.reservedMs, 'isolated');
     this.track(reported);
     return reported.then(
       () => true,

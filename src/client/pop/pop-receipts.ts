@@ -102,7 +102,7 @@ export class PopReceipts {
       ...(reason !== undefined && { reason, member: this.#core.clientId }),
     };
     const { body } = await this.ask(Op.popChange, request);
-    if (begun && state === undefined) this.patience?.reserved(invisibleMs);
+    if (begun && state !== 'failed') this.patience?.reserved(invisibleMs);
     return { queueId, offset, checkpoint: body.checkpoint };
   }
 

@@ -19,6 +19,12 @@ import { type AttemptSettings, POP_ATTEMPTS, TAG_HANDLER, type TagOptions } from
 /** The upper limit of the brokers, so that a crash cannot hide a message forever. */
 const MAX_INVISIBLE_MS = 12 * 3_600_000;
 
+/**
+ * A handler's message is renewed this often within invisibleMs. It is reserved for one such interval longer, so a whole invisibleMs is left
+ * whenever an outage begins.
+ */
+const RENEWALS = 6;
+
 /** A gathered job counts as in progress, and keeps its place under a limit. */
 const MAX_BATCH_WAIT_MS = 60_000;
 
@@ -64,7 +70,7 @@ export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<C
   readonly maxMessages?: number;
   /** Number of bytes requested by one pop. Default 4 MiB. While as many bytes wait for a handler, the consumer fetches none ahead. */
   readonly maxBytes?: number;
-  /** How long a message is invisible to other consumers, 10 ms…12 h. Default 1 min. The time is extended while the handler runs. */
+  /** How long a message is invisible to other consumers, 10 ms…12 h. Default 1 min. A handler's message is renewed, so that at least this time is always left. */
   readonly invisibleMs?: number;
   /** How long a pop waits at the broker for messages. Default 15 s. Below 50 ms, the consumer pauses for up to 1 s after an empty pop. */
   readonly waitMs?: number;
@@ -151,6 +157,9 @@ export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typ
   readonly consumeFromWhere?: 'first' | 'last';
   /** Maximum number of messages that one pop requests for the handlers. */
   readonly maxMessagesForHandlers: number;
+  /** How long a pop or a renewal reserves the message of a handler, and the time until its next renewal. */
+  readonly reservedMs: number;
+  readonly renewEveryMs: number;
   readonly retryBackoff: BackoffOptions;
   readonly onSlowHandler: (slow: SlowHandler) => void;
   readonly onExpired?: (message: ReceivedMessage) => void;
@@ -164,6 +173,7 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
   checkHandlers(given);
   const settings = withDefaults(POP_CONSUMER_DEFAULTS, { ...given, ordered: order === true });
   const { onError = warn, onSlowHandler = () => {} } = given;
+  const renewEveryMs = Math.ceil(settings.invisibleMs / RENEWALS);
   return {
     ...settings,
     ...tagSettings(given, settings),
@@ -171,6 +181,8 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
     filters: filtersByTopic(given, onError),
     typedTopics: typedTopicsOf(given),
     maxMessagesForHandlers: given.maxMessages === undefined && !settings.ordered ? MAX_POP_MESSAGES : settings.maxMessages,
+    reservedMs: Math.min(MAX_INVISIBLE_MS, settings.invisibleMs + renewEveryMs),
+    renewEveryMs,
     retryBackoff: retryBackoffOf(given),
     onSlowHandler,
     onError,

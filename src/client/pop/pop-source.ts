@@ -1,8 +1,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { MAX_POP_QUEUES, type PopDelivery, type PopRequest, type PopResponse } from '../../protocol/operations/pops.ts';
 import { Op } from '../../protocol/operations.ts';
+import type { RequestKey } from '../../protocol/request-key.ts';
 import { detachFew } from '../arrival.ts';
-import type { ClientCore } from '../client-core.ts';
+import { type ClientCore, isTransient } from '../client-core.ts';
 import { Expiry } from '../consuming/expiry.ts';
 import { type MessageFilter, wanted } from '../consuming/message-filter.ts';
 import { ANSWER_GRACE_MS } from '../link.ts';
@@ -14,11 +15,13 @@ import { PoppedDelivery } from './popped-delivery.ts';
 import { PoppedMessage } from './popped-message.ts';
 
 /**
- * If an answer arrives too late, its messages are invisible to all consumers and have used an attempt. So a pop requests half as many bytes
- * after a timeout, and twice as many after an answer within this time.
+ * An answer that arrives too late is of no use. So a pop requests half as many bytes after a timeout, and twice as many after an answer
+ * within this time.
  */
 const SOON_MS = 1_000;
 const MIN_POP_BYTES = 16 * 1024;
+/** The pop was never sent, or the leader has refused it. */
+const CERTAINLY_EMPTY: ReadonlySet<string> = new Set(['NO_ROUTE', 'TOO_MANY', 'QUEUE_NOT_FOUND']);
 
 /** The fields that all pops of a source share. */
 type SourceRequest = Omit<PopRequest, 'maxMessages' | 'byKey'> & { readonly isByKey?: boolean };
@@ -85,7 +88,7 @@ export class PopSource {
   async pop(
     maxMessages: number,
     waitMs = this.#request.waitMs,
-    who: Pick<PopRequest, 'attempt' | 'consumer'> = {},
+    who: Partial<Pick<PopRequest, 'attempt' | 'consumer' | 'invisibleMs'>> = {},
   ): Promise<PoppedMessage[] | null> {
     const { clock } = this.#core.io;
     const askedMs = clock.monotonicMs();
@@ -110,8 +113,9 @@ export class PopSource {
     // The pop may need a key or a place that these free.
     this.receipts.acks.send();
     this.receipts.notes?.senders.result.send();
+    const followUp = (error: LedgerError, key: RequestKey): Promise<void> => this.#returnLost(request, key, error);
     // A worker pops again anyway, and its program must hear that a limit stops it.
-    const options = who.consumer?.kind === 'handler' ? ({ final: 'TOO_MANY' } as const) : {};
+    const options = who.consumer?.kind === 'handler' ? ({ followUp, final: 'TOO_MANY' } as const) : { followUp };
     const answer = this.#core.askLeader(this.brokerName, Op.pop, request, waitMs + ANSWER_GRACE_MS, options);
     const { body, raw } = await answer.catch((error: unknown) => {
       const { code } = error as LedgerError;
@@ -143,6 +147,23 @@ export class PopSource {
     // A handler may keep one of them for a long time.
     detachFew(popped, raw.length);
     return popped;
+  }
+
+  /**
+   * A pop that has failed may have reserved messages, which would wait for the end of that time and lose an attempt. So it is repeated in
+   * the background until the broker group tells them, and they are returned. If it had none, it may take one, which is returned, too.
+   */
+  async #returnLost(request: PopRequest, key: RequestKey, error: LedgerError): Promise<void> {
+    const options = this.receipts.patience?.options();
+    if (options?.goesOn?.() !== true || !isTransient(error) || CERTAINLY_EMPTY.has(error.code)) return;
+    const least = { waitMs: 0, maxMessages: 1, maxBytes: 1, ...(request.byKey && { byKey: { maxMessages: 1 } }) };
+    try {
+      const { body } = await this.#core.askLeader(this.brokerName, Op.pop, { ...request, ...least }, undefined, { ...options, key });
+      for (const { queueId, checkpoint, baseOffset: offset, count } of body.checkpoint === 0 ? [] : [body, ...(body.more ?? [])])
+        await this.receipts.giveBack({ queueId, checkpoint, offset }, offset + count, 0);
+    } catch {
+      // The program has got the pop's own error, and the messages come again at the end of their reservation.
+    }
   }
 
   /** Adds the messages of one queue to `popped`. @param batches in the order of their offsets */

@@ -19,6 +19,8 @@ export class PoppedDelivery {
   mustIsolate = false;
   /** Time in which the group's rate allows the messages of this pop; 0: it has none. */
   rateCostMs = 0;
+  /** Brokers take a shortened reservation for a failure. A handler that asks for this time or more shortens only its worker's margin. */
+  extendsFromMs = Number.POSITIVE_INFINITY;
   /** The group's controls at the time of the delivery; undefined: it had none. */
   readonly controls: ControlsNotice | undefined;
   /** Once it is set, the acknowledgement is this note. */
@@ -111,7 +113,7 @@ export class PoppedDelivery {
   }
 
   changeInvisibleTime(invisibleMs: number, state?: PopChangeRequest['state']): Promise<void> {
-    return this.#change(invisibleMs, true, state);
+    return this.#change(invisibleMs, true, state ?? (invisibleMs >= this.extendsFromMs ? 'working' : undefined));
   }
 
   /** Ends an attempt that has failed. The brokers keep its error until the retry begins. */

@@ -39,6 +39,8 @@ export interface Outage {
 
 /** The report of an end can still be on its way when an outage begins. */
 const REPORT_MS = 5_000;
+/** nginx avoids a broker for 10 s after a failed connection, and a client pauses between its attempts. */
+const RECONNECT_MS = 20_000;
 
 /** All jobs that the application has added, and what the journal says about them. */
 export class Account {
@@ -82,10 +84,10 @@ export class Account {
 
   /**
    * No incident is meant to outlast a reservation, but on overloaded cores a restart can. The brokers must then give the jobs in progress
-   * to other workers. A third of a reservation may be used when an outage begins, and workers must connect again after it.
+   * to other workers. The time in which the workers connect again belongs to the outage.
    */
   get longOutages(): Outage[] {
-    return this.outages.filter(({ beganMs, endedMs }) => endedMs - beganMs > POP_CONSUMER_DEFAULTS.invisibleMs / 2);
+    return this.outages.filter(({ beganMs, endedMs }) => endedMs - beganMs > POP_CONSUMER_DEFAULTS.invisibleMs - RECONNECT_MS);
   }
 
   isCutOff({ brokerName, beganMs, endedMs }: Run): boolean {

@@ -321,9 +321,10 @@ test('a pop that is asked again at another leader is parked there for as long as
   group.elect(2);
   group.net.reset(group.endpoints[0] as string);
   await group.clock.run(20_000);
-  const pops = group.requests.filter(({ op }) => op === Op.pop).map(({ atMs, body }) => atMs + (body as Requests[typeof Op.pop]).waitMs);
-  expect(pops).toHaveLength(2);
-  expect(pops[1]).toBeLessThan(endedMs);
+  const pops = group.requests.filter(({ op }) => op === Op.pop).map(({ atMs, body }) => ({ atMs, ...(body as Requests[typeof Op.pop]) }));
+  // The last one only asks for the messages of a lost answer.
+  expect(pops.map(({ waitMs }) => waitMs > 0)).toEqual([true, true, false]);
+  expect(pops.map(({ atMs, waitMs }) => atMs + waitMs)[1]).toBeLessThan(endedMs);
   await client.close();
 });
 

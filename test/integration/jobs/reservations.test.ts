@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { type JobQueue, LedgerClient, type LedgerError, type PoppedMessage } from '../../../src/index.ts';
-import type { Net } from '../../../src/io/net.ts';
+import type { FrameConnection, Net } from '../../../src/io/net.ts';
 import { decodeRequest } from '../../../src/protocol/frame.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { type Cluster, simulate } from './cluster.ts';
@@ -20,6 +20,29 @@ async function outage(cluster: Cluster, forMs: number): Promise<void> {
   cluster.kill('a');
   await cluster.sleep(forMs);
   cluster.start('a');
+}
+
+/** A client that can be cut off alone. Its connections lose all frames meanwhile, and break afterwards. */
+function breakable(cluster: Cluster): { client: LedgerClient; dropFor(forMs: number): Promise<void> } {
+  const { io } = cluster.options;
+  const connections: FrameConnection[] = [];
+  let isCutOff = false;
+  const dialFrames: Net['dialFrames'] = (url, maxBytes, handlers) => {
+    const connection = io.net.dialFrames(url, maxBytes, { ...handlers, onFrame: (...got) => isCutOff || handlers.onFrame(...got) });
+    const send = connection.send.bind(connection);
+    connection.send = (...sent) => isCutOff || send(...sent);
+    connections.push(connection);
+    return connection;
+  };
+  return {
+    client: new LedgerClient({ ...cluster.options, io: { ...io, net: { dialFrames } as Net } }),
+    async dropFor(forMs) {
+      isCutOff = true;
+      await cluster.sleep(forMs);
+      isCutOff = false;
+      for (const connection of connections.splice(0)) connection.destroy();
+    },
+  };
 }
 
 describe('an outage that is shorter than the reservation', () => {
@@ -67,6 +90,40 @@ describe('an outage that is shorter than the reservation', () => {
       expect(runs).toBe(1);
     }));
 
+  test.each([9_900, 19_900, 59_900])('repeats no job that has run for %i ms, when its renewal is almost due', (afterMs) =>
+    scenario(async (cluster, mails) => {
+      const link = breakable(cluster);
+      const began = Promise.withResolvers<void>();
+      let runs = 0;
+      const handler = (): Promise<void> => {
+        runs++;
+        began.resolve();
+        return cluster.sleep(150_000);
+      };
+      await link.client.jobs('mails').work(handler, quiet);
+      await mails.add('export');
+      await began.promise;
+      await mails.work(handler);
+      await cluster.sleep(afterMs);
+      await link.dropFor(54_000);
+      await cluster.sleep(200_000);
+      expect(runs).toBe(1);
+    }),
+  );
+
+  test.each([5_000, 40_000])('costs a job whose delivery is lost for %i ms neither an attempt nor its reservation', (forMs) =>
+    scenario(async (cluster, mails) => {
+      const link = breakable(cluster);
+      const attempts: number[] = [];
+      await link.client.jobs('mails').work((job) => void attempts.push(job.attempts), quiet);
+      await cluster.sleep(14_000);
+      await Promise.all([link.dropFor(forMs), mails.add('export')]);
+      expect(await mails.counts()).toMatchObject({ inProgress: 1 });
+      await cluster.sleep(15_000);
+      expect(attempts).toEqual([0]);
+    }),
+  );
+
   test('does not fail the ack() of a program that has asked for more time', () =>
     scenario(async (cluster, mails, app) => {
       await mails.add('export');
@@ -77,6 +134,30 @@ describe('an outage that is shorter than the reservation', () => {
     }));
 });
 
+test("a dead worker's job comes again a sixth later than invisibleMs at most", () =>
+  scenario(async (cluster, mails) => {
+    const link = breakable(cluster);
+    const began = Promise.withResolvers<void>();
+    await link.client.jobs('mails').work(() => new Promise(() => began.resolve()), quiet);
+    await mails.add('export');
+    await began.promise;
+    void link.dropFor(600_000);
+    let runs = 0;
+    await mails.work(() => void runs++);
+    await cluster.sleep(60_000);
+    expect(runs).toBe(0);
+    await cluster.sleep(10_500);
+    expect(runs).toBe(1);
+  }));
+
+test('a handler that asks for invisibleMs again is still in progress', () =>
+  scenario(async (cluster, mails) => {
+    await mails.work((job) => job.changeInvisibleTime(60_000).then(() => cluster.sleep(5_000)));
+    const { msgId } = await mails.add('export');
+    await cluster.sleep(1_000);
+    expect(await mails.state(msgId)).toMatchObject({ state: 'inProgress' });
+  }));
+
 test('while the brokers stay away, an end is given up with its reservation, or at close(), and reported', () =>
   scenario(async (cluster, mails) => {
     const errors: string[] = [];
@@ -86,10 +167,11 @@ test('while the brokers stay away, an end is given up with its reservation, or a
     await cluster.sleep(1_000);
     worker.pause();
     cluster.kill('a');
-    await cluster.sleep(11_000);
+    await cluster.sleep(14_000);
     expect(errors).toEqual([]);
     await cluster.sleep(3_000);
-    expect(errors).toHaveLength(1);
+    // The end of one job, and the renewal of the other.
+    expect(errors).toEqual(['NO_ROUTE', 'NO_ROUTE']);
     const beganMs = cluster.nowMs();
     await worker.close();
     expect(cluster.nowMs() - beganMs).toBeLessThanOrEqual(5_000 + 2 * 3_000);

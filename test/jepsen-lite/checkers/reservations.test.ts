@@ -5,7 +5,7 @@ import { INVISIBLE_MS, ReservationsChecker } from './reservations.ts';
 
 type Step = readonly [atMs: number, f: string, value: object];
 
-const AGAIN_MS = 10_000 + INVISIBLE_MS;
+const AGAIN_MS = 13_000 + INVISIBLE_MS;
 const FIRST = { worker: 'a', job: 'j', token: 5 };
 const again = (token: number): Step => [AGAIN_MS, 'run-begin', { worker: 'b', job: 'j', token }];
 
@@ -24,8 +24,8 @@ function anomalies(cutOffMs: number, later: readonly Step[]): number {
 
 test.each<[string, number, Step[], number]>([
   ['a job that is taken from a worker in contact', 0, [again(6)], 1],
-  ['a job that is taken after a short outage', 5_000, [again(6)], 1],
-  ['a job that is taken after a long outage', 10_000, [again(6)], 0],
+  ['a job that is taken after a short outage', 10_000, [again(6)], 1],
+  ['a job that is taken after a long outage', INVISIBLE_MS, [again(6)], 0],
   ['a job whose worker has died', Number.POSITIVE_INFINITY, [again(6)], 0],
   ['a retry', 0, [[12_000, 'run-fail', FIRST], again(6)], 0],
   ['an earlier delivery that arrives late', 0, [again(4)], 0],

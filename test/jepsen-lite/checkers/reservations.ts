@@ -1,11 +1,11 @@
 import { LiveWorkers, type Run } from '../../sim/checkers/live-workers.ts';
 import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
 
-/** Its jobs survive 10 s without contact, which is longer than most faults. */
+/** Its jobs survive this time without contact, which is longer than most faults. */
 export const INVISIBLE_MS = 15_000;
 const NS_PER_MS = 1e6;
 
-/** A live worker's job is not given to another, unless that worker was cut off until its reservation ended. */
+/** A live worker's job is not given to another, unless that worker was cut off for a whole reservation. */
 export class ReservationsChecker implements Checker {
   readonly name = 'live workers';
   readonly #findings = new Findings(this.name);

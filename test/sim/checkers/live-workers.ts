@@ -4,8 +4,6 @@ export const PROBE_EVERY_MS = 150;
 const MAX_PROBE_GAP_MS = 600;
 /** After an interruption, a request may still wait this long for its next attempt, and for earlier requests. */
 const RESUME_MS = 1_500;
-/** The part of a reservation that is left when its renewal is due. */
-const SURVIVED_SHARE = 2 / 3;
 
 /** A time in which all probes succeeded quickly. */
 interface Contact {
@@ -24,8 +22,8 @@ export interface Run {
 }
 
 /**
- * A live worker's job is not given to another, unless that worker was cut off until its reservation ended. That takes two thirds of a
- * reservation without contact. A worker that has died or is frozen has none, either.
+ * A live worker's job is not given to another, unless that worker was cut off for a whole reservation. A worker that has died or is frozen
+ * has no contact, either.
  */
 export class LiveWorkers {
   readonly #invisibleMs: number;
@@ -60,7 +58,7 @@ export class LiveWorkers {
     this.#runs.set(run.job, { ...run, beganMs: nowMs, hasFailed: false });
     if (before === undefined || before.hasFailed) return null;
     const cutOffMs = this.#cutOffMs(before.worker, before.beganMs - this.#invisibleMs, nowMs);
-    if (cutOffMs < SURVIVED_SHARE * this.#invisibleMs)
+    if (cutOffMs < this.#invisibleMs)
       return `${run.job} was given to ${run.worker}, although ${before.worker} had it and was cut off for at most ${Math.round(cutOffMs)} ms of ${this.#invisibleMs}`;
     this.excused++;
     return null;

@@ -139,20 +139,20 @@ describe('the renewal of three running jobs', () => {
 
   test('is one request, and only the job that another worker has taken is aborted', async () => {
     const { clock, renewals, aborted, errors, told } = await renewing(async () => ({ isRenewed: true, lost: [1] }));
-    await clock.run(2_500);
+    await clock.run(1_250);
     expect(renewals).toMatchObject([{ offsets: [0, 1, 2] }, { offsets: [0, 2] }]);
     expect([aborted(), errors.length, told()]).toEqual([[false, true, false], 1, []]);
   });
 
   test.each(['UNKNOWN_OPERATION', 'FEATURE_LEVEL'] as const)('is a request for each job after %s', async (code) => {
     const { clock, renewals, errors, told } = await renewing(() => Promise.reject(new LedgerError(code)));
-    await clock.run(2_500);
-    expect([renewals.length, told(), errors]).toEqual([1, Array(6).fill('hide 3000'), []]);
+    await clock.run(1_250);
+    expect([renewals.length, told(), errors]).toEqual([1, Array(6).fill('hide 3500'), []]);
   });
 
   test.each([
     [100, false],
-    [2_500, true],
+    [3_100, true],
   ])('is checked job by job only if an older broker answers too late (after %i ms)', async (answerMs, isChecked) => {
     const { clock, told } = await renewing((sleep) => sleep(answerMs).then(() => ({ isRenewed: true })));
     await clock.run(3_900);
