@@ -259,7 +259,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
       if (unit >= this.files.first && count > 0 && unit + count <= window.end) return window.read(unit, count, into);
       this.#remember(fromOffset, fromOffset, unit);
     }
-    return this.#readCold(fromOffset, maxUnits, into, this.#windows);
+    return this.#readCold(fromOffset, maxUnits, into, window !== undefined || this.#owner.windows.admits() ? this.#windows : null);
   }
 
   /** @param windows gets a window from this offset on. If units are dropped during the read, the queue no longer uses that list */

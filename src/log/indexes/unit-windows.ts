@@ -9,6 +9,8 @@ export const WINDOW_UNITS = 4_096;
 export const MAX_WINDOWS = 96;
 /** Enough for a few groups at different offsets. One long backlog then leaves the windows of other queues in place. */
 const MAX_WINDOWS_OF_QUEUE = 4;
+/** While there is no room, one of so many readers without a window gets one. */
+const ADMITTED_EVERY = 16;
 
 /** The verified units [first, end) of a queue's files. */
 export class UnitWindow {
@@ -52,6 +54,15 @@ export class UnitWindow {
 export class UnitWindows {
   /** Each with the list of its queue. Map and lists have the oldest first. */
   readonly #all = new Map<UnitWindow, UnitWindow[]>();
+  #asked = 0;
+
+  /**
+   * Whether a reader without a window should read one. With more backlogs than windows, each window would be dropped before its second use,
+   * and every read would verify eight times the units that it needs.
+   */
+  admits(): boolean {
+    return this.#all.size < MAX_WINDOWS || this.#asked++ % ADMITTED_EVERY === 0;
+  }
 
   add(window: UnitWindow, ofQueue: UnitWindow[]): void {
     if (ofQueue.length === MAX_WINDOWS_OF_QUEUE) this.#dropOldest(ofQueue);

@@ -724,4 +724,16 @@ describe('reading ahead', () => {
     expect(await readsFor(1)).toBe(0);
     expect(await readsFor(0)).toBeGreaterThan(0);
   });
+
+  test('more queues than windows, which are read in turn, do not displace all windows before their next use', async () => {
+    const log = makeLog(2 * MAX_WINDOWS).map((entry, queueId) => ({ ...entry, queueId, baseOffset: 0 }));
+    const { queues } = await stored(log);
+    let fromWindows = 0;
+    for (const { queueId } of [...log, ...log]) {
+      const read = queues.queue(TOPIC, 1, queueId).readUnits(0, 1, new UnitBatch(1), true);
+      if (typeof read === 'number') fromWindows++;
+      expect(await read).toBe(1);
+    }
+    expect(fromWindows).toBeGreaterThan(0.8 * MAX_WINDOWS);
+  });
 });
