@@ -20,6 +20,8 @@ const REDIRECT_BACKOFF = { baseMs: 10, factor: 2, capMs: 500, jitter: true } as 
 export interface Reply<O extends RequestOp> {
   readonly body: Responses[O];
   readonly raw: Uint8Array;
+  /** An earlier attempt of the request has failed, perhaps after some of its work. */
+  readonly isRepeated?: true;
 }
 
 export interface LeaderRequestOptions {
@@ -170,7 +172,8 @@ export class ClientCore {
       if (link?.ready) {
         try {
           const answer = this.ask(link, op, withWaitLimit(body, leftMs), { ms: leftMs, extension }, sent, key);
-          return await (operationOf(op)?.changesLeader ? answer : this.#whileLeading(brokerName, link, answer));
+          const reply = await (operationOf(op)?.changesLeader ? answer : this.#whileLeading(brokerName, link, answer));
+          return failure === null ? reply : { ...reply, isRepeated: true };
         } catch (error) {
           failure = withEarlier(error as LedgerError, failure);
           if (!isRetried(failure) || failure.code === final) throw failure;

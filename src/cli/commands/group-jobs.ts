@@ -132,9 +132,9 @@ async function remove(context: Context, group: string, flags: RemoveFlags): Prom
   const options = { ...Object.fromEntries(filters), all, dryRun, onProgress };
   using session = await AdminSession.open(context, flags);
   const run = async () => new JobRemoval(session.groups(), ADMIN_TIMEOUT_MS, group, topic, options).run();
-  const { removed, running, failed } = await run().catch(rethrowAsUsage);
-  if (flags.json) writeJson(context, { group, topic, dryRun, removed, running, failed: failedGroups(failed) });
-  else write(context, `${group}: ${text(removed)}\n`);
+  const { removed, isLowerBound, running, failed } = await run().catch(rethrowAsUsage);
+  if (flags.json) writeJson(context, { group, topic, dryRun, removed, isLowerBound, running, failed: failedGroups(failed) });
+  else write(context, `${group}: ${isLowerBound ? 'at least ' : ''}${text(removed)}\n`);
   if (running > 0)
     note(context, `jobs that match and stay, because they are in progress: ${grouped(running)}; repeat the command if they fail`);
   endWith(context, failed);

@@ -114,8 +114,10 @@ export interface RemoveAllOptions extends JobFilter {
 
 /** The result of removeAll(). */
 export interface RemovedJobs {
-  /** Number of jobs that the call has removed. It can be too low if a leader changed meanwhile, or a broker group failed. */
+  /** Number of jobs that the call has removed. */
   readonly removed: number;
+  /** Set if an answer was lost, as in a change of leader. The jobs that it had counted are removed, but missing in `removed`. */
+  readonly isLowerBound?: true;
   /** Jobs that match, but stay because workers have them. It is 0 if you name a `state` or an `error`. */
   readonly running: number;
   /** Broker groups whose jobs may still be there. Repeat the call. */

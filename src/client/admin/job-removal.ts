@@ -48,16 +48,18 @@ export class JobRemoval {
   async run(): Promise<RemovedJobs> {
     const failed: FailedGroup[] = [];
     let [removed, running] = [0, 0];
+    let isLowerBound = false;
     let places: readonly RemovalPlace[] | undefined;
     do {
       const step = await this.step(places);
       removed += step.removed;
       running += step.running;
+      isLowerBound ||= step.isLowerBound === true;
       failed.push(...step.failed);
       places = step.next;
       this.#options.onProgress?.({ removed, running });
     } while (places.length > 0);
-    return { removed, running, failed };
+    return { removed, ...(isLowerBound && { isLowerBound }), running, failed };
   }
 
   /**
@@ -73,12 +75,15 @@ export class JobRemoval {
     const brokerNames = places?.map(({ brokerName }) => brokerName) ?? (await this.#port.brokerNames(this.#topic));
     const ask = async (brokerName: string) => {
       const after = places?.find((place) => place.brokerName === brokerName)?.after ?? [];
-      return (await this.#port.askLeader(brokerName, Op.jobRemoveAll, { ...request, after }, this.#timeoutMs)).body;
+      const { body, isRepeated } = await this.#port.askLeader(brokerName, Op.jobRemoveAll, { ...request, after }, this.#timeoutMs);
+      return { ...body, isRepeated };
     };
     // After the first step, an error must not hide what has been removed.
     const { answers, failed } = await (places === undefined ? askEach(brokerNames, 'remove many jobs', ask) : askAll(brokerNames, ask));
+    const isLowerBound = !isTrial && (failed.length > 0 || answers.some(({ body }) => body.isRepeated));
     return {
       removed: answers.reduce((sum, { body }) => sum + body.removed, 0),
+      ...(isLowerBound && { isLowerBound }),
       running: answers.reduce((sum, { body }) => sum + body.running, 0),
       next: answers.flatMap(({ brokerName, body }) => (body.next === undefined ? [] : { brokerName, after: body.next })),
       failed,

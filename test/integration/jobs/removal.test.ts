@@ -1,6 +1,7 @@
 /** removeAll(), as an application sees it. `LEDGERMQ_JOB_SEEDS=200` runs more seeds. */
-import { expect, test } from 'vitest';
-import { type JobQueue, NonRetryableError, type RemoveAllOptions } from '../../../src/index.ts';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Removals } from '../../../src/broker/jobs/removal/removals.ts';
+import { type JobQueue, LedgerError, NonRetryableError, type RemoveAllOptions } from '../../../src/index.ts';
 import { Prng } from '../../sim/prng.ts';
 import { IS_FULL } from '../../tools/tiers.ts';
 import { type Cluster, simulate } from './cluster.ts';
@@ -57,6 +58,20 @@ test.each<[RemoveAllOptions, removed: number, running: number, left: number[]]>(
     expect([waiting, inProgress, retrying, delayed, deadLetter]).toEqual(left);
   }),
 );
+
+test('if the leadership ends before the answer, all jobs are removed, and the count says that it is too low', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const queue = await queueOf(cluster);
+    await queue.addMany(Array.from({ length: 100 }, () => ({ body: 'x' })));
+    const { of } = Removals.prototype;
+    const deposed = vi.spyOn(Removals.prototype, 'of').mockImplementationOnce(async function (this: Removals, ...found) {
+      await of.apply(this, found);
+      throw new LedgerError('NOT_LEADER');
+    });
+    onTestFinished(() => deposed.mockRestore());
+    expect(await queue.removeAll({ state: 'waiting' })).toEqual({ removed: 0, isLowerBound: true, running: 0, failed: [] });
+    expect((await queue.counts()).waiting).toBe(0);
+  }));
 
 test('a missing or empty filter removes nothing, and a broker group that is down is named', () =>
   simulate(2, ['a', 'b'], async (cluster) => {
