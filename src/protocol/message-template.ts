@@ -1,9 +1,11 @@
 import { LedgerError } from './errors.ts';
+import { checkUserGroupName } from './names.ts';
 import { MAX_SCHEDULED_MESSAGE_BYTES, type MessageTemplate } from './operations/schedules.ts';
 import { checkKey, checkTag, checkUserProperties, PROPERTY_HEADER_BYTES } from './properties.ts';
 
 /** Checks the message of a schedule. The broker does so too, because it is the one that encodes the batches. @throws LedgerError */
-export function checkTemplate({ bodyBase64, tag, keys, orderingKey, properties }: MessageTemplate): void {
+export function checkTemplate({ bodyBase64, tag, keys, orderingKey, properties, keepResultIn }: MessageTemplate): void {
+  if (keepResultIn !== undefined) checkUserGroupName(keepResultIn);
   if (tag !== undefined) checkTag(tag);
   for (const key of keys) checkKey(key);
   checkUserProperties(properties.map(({ name, value }) => [name, value]));

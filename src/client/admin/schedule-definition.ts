@@ -52,6 +52,7 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
     orderingKey: text,
     ttlMs: TTL_MS,
     priority: PRIORITY,
+    keepResultIn: text,
   },
   {
     required: ['topic', 'body'],
@@ -63,6 +64,7 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
       expiresAt: 'ttlMs, which counts from each due time',
       queue: 'orderingKey: a schedule may move to another broker group',
       data: 'body',
+      keepResult: 'keepResultIn, with the name of a group',
     },
   },
 );

@@ -9,6 +9,8 @@ export interface ScheduledMessage extends Pick<Message, 'topic' | 'tag' | 'keys'
   readonly body: Uint8Array | string | object;
   /** Consumers skip the message this long after its due time. */
   readonly ttlMs?: number;
+  /** A group of workers, which then store each result as for a job with `keepResult`. */
+  readonly keepResultIn?: string;
 }
 
 /** Times by a cron pattern. */

@@ -6,6 +6,7 @@ import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { text } from '../options/field.ts';
 import { configuredQueues, selectByOrderingKeyHash } from '../producing/selector.ts';
+import { markQueue } from '../results/queue-mark.ts';
 import { askAll, askEveryGroup, type FailedGroup, type GroupAnswer, type GroupPort } from './every-group.ts';
 import { asFeatureLevel } from './group-controls.ts';
 import { listTopics } from './partial-lists.ts';
@@ -44,11 +45,19 @@ export class ScheduleAdmin {
     checkScheduleName(text.read(name, 'name'));
     const request = { name, ...wireDefinition(definition) };
     const { record, copies } = await this.#locate(request.topic, name);
+    if (request.message.keepResultIn !== undefined) await this.#mark(record, request.message.keepResultIn);
     const brokerNames = copies.length > 0 ? liveOnes(copies) : [homeOf(record, name, request.message)];
     const set = await this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
     if (request.timing.skipIfUnfinishedIn === undefined || set.skipIfUnfinishedIn !== undefined) return set;
     const cause = `schedule ${name} is set, but stores every occurrence: the release of broker group ${set.brokerName} cannot skip them`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}. Upgrade its brokers`);
+  }
+
+  /** In all broker groups of the topic, since the schedule may move. @throws LedgerError FEATURE_LEVEL */
+  async #mark({ topic, placement }: TopicDescription, group: string): Promise<void> {
+    const brokerNames = placement.map(({ brokerName }) => brokerName);
+    const { refusal } = await markQueue(this.#port, brokerNames, { topic, group }, this.#timeoutMs);
+    if (refusal !== null) throw refusal;
   }
 
   async get(topic: string, name: string): Promise<Schedule | null> {

@@ -19,7 +19,7 @@ export interface JobQueueOptions {
    * workers. It never moves an existing group. Default: `first`.
    */
   readonly consumeFromWhere?: 'first' | 'last';
-  /** Stores the results of all jobs that this handle adds, unless add() says otherwise. Default false. */
+  /** Stores the results of all jobs and schedules that this handle adds, unless a job says otherwise. Default false. */
   readonly keepResult?: boolean;
   /** Options of the producer that adds the jobs. */
   readonly producer?: ProducerOptions;
@@ -100,18 +100,26 @@ export type JobTimes = (CronTimes | IntervalTimes) &
   };
 
 /** The job of each occurrence. */
-export type ScheduledJob<Body = JobBody> = Omit<ScheduledMessage, 'topic' | 'body'> & { readonly body: Body };
+export type ScheduledJob<Body = JobBody> = Omit<ScheduledMessage, 'topic' | 'body' | 'keepResultIn'> &
+  Pick<ResultOptions, 'keepResult'> & { readonly body: Body };
 
 /** When to add which job. */
 export type JobSchedule<Body = JobBody> = JobTimes & { readonly job: ScheduledJob<Body> };
 
 /** @throws LedgerError BAD_REQUEST */
-export function scheduleDefinitionOf(schedule: JobTimes & { readonly job?: object }, topic: unknown, group: string): ScheduleDefinition {
+export function scheduleDefinitionOf(
+  schedule: JobTimes & { readonly job?: object },
+  topic: unknown,
+  group: string,
+  keepsByDefault: boolean,
+): ScheduleDefinition {
   if (!isObject(schedule)) throw refused('schedule', 'an object with cron or everyMs', schedule);
   if ('message' in schedule && schedule.job === undefined)
     throw new LedgerError('BAD_REQUEST', 'message: a job queue calls it job; job must be an object like { body, tag }');
   const { job = {}, skipIfUnfinished = false, ...times } = schedule;
   if (!isObject(job)) throw refused('job', 'an object like { body, tag }', job);
   const skipping = flag.read(skipIfUnfinished, 'skipIfUnfinished') && { skipIfUnfinishedIn: group };
-  return { ...times, ...skipping, message: { body: {}, ...job, topic } } as ScheduleDefinition;
+  const { keepResult = keepsByDefault, ...message } = job as ResultOptions;
+  const keeping = flag.read(keepResult, 'keepResult') && { keepResultIn: group };
+  return { ...times, ...skipping, message: { body: {}, ...message, ...keeping, topic } } as ScheduleDefinition;
 }

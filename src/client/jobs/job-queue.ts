@@ -289,7 +289,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * schedule's name. @throws as admin.setSchedule()
    */
   async setSchedule(name: string, schedule: JobTimes & { readonly job?: Partial<ScheduledJob<Body>> }): Promise<Schedule> {
-    const definition = scheduleDefinitionOf(schedule, this.#topic, this.group);
+    const definition = scheduleDefinitionOf(schedule, this.#topic, this.group, this.#keepsResults);
     return this.#registered(() => this.#ports.admin.setSchedule(name, definition));
   }
 

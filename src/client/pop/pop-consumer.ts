@@ -77,7 +77,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     const setCapacity = (jobs: number): void => this.#handlers.setConcurrency(jobs);
     this.#batches =
       batchHandler === undefined ? null : new JobBatches(clock, settings, waitedFor(core, this, batchHandler), this.#expiry, setCapacity);
-    const noted = new NotedJobs(core, group, this.#settings.onError);
+    const noted = new NotedJobs(core, this.#settings);
     const handler = this.#jobHandler();
     this.#hasHandler = handler !== undefined;
     const plain: Handler<readonly ReceivedMessage[]> = (messages, context) =>

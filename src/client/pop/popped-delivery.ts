@@ -91,7 +91,7 @@ export class PoppedDelivery {
   }
 
   progressOf(id: string): Progress {
-    this.#progress ??= this.#notes.progressOf((json) => this.writeNote('progress', id, json));
+    this.#progress ??= this.#notes.progressOf(id, (json) => this.writeNote('progress', id, json));
     return this.#progress;
   }
 

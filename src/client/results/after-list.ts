@@ -24,13 +24,18 @@ export interface NamedJob {
   readonly msgId: string;
 }
 
+export interface EarlierJob extends NamedJob {
+  /** Its queue, if it has the topic, group and ordering key of the waiting job. */
+  readonly ownKeyIn?: number;
+}
+
 export interface AfterList {
-  readonly jobs: readonly NamedJob[];
+  readonly jobs: readonly EarlierJob[];
   /** The handler runs even if some of them have not finished. */
   readonly runsAfterFailures: boolean;
 }
 
-type Run = readonly [topic: string, group: string, brokerName: string, idHigh: string];
+type Run = readonly [topic: string, group: string, brokerName: string, idHigh: string, ownKeyIn?: number];
 type Packed = readonly [runsAfterFailures: boolean, runs: readonly Run[], runOfJob: readonly number[], distances: readonly number[]];
 
 /** A result of add() for a job with `keepResult`. */
@@ -49,15 +54,22 @@ export const withoutResult = (msgId: string): LedgerError =>
   new LedgerError('BAD_REQUEST', `job ${msgId} was added without keepResult, so the brokers cannot tell whether it ran`);
 
 /** @throws LedgerError BAD_REQUEST, MESSAGE_TOO_LARGE */
-export function encodeAfter(group: string, jobs: readonly ReturnType<typeof ADDED_JOB.read>[], runsAfterFailures: boolean): string {
+export function encodeAfter(
+  group: string,
+  jobs: readonly ReturnType<typeof ADDED_JOB.read>[],
+  runsAfterFailures: boolean,
+  hasOwnKey: (job: AddedJob) => boolean = () => false,
+): string {
   const remedy = 'let several jobs wait for parts of them, and one job for those';
   if (jobs.length > MAX_AFTER_JOBS)
     throw new LedgerError('BAD_REQUEST', `after can name ${MAX_AFTER_JOBS} jobs, not ${jobs.length}: ${remedy}`);
   const open = new Map<string, { readonly number: number; low: number }>();
   const [runs, runOfJob, distances] = [[] as Run[], [] as number[], [] as number[]];
-  for (const { topic, resultGroup, brokerName, queueId, msgId } of jobs) {
+  for (const job of jobs) {
+    const { topic, resultGroup, brokerName, queueId, msgId } = job;
     const { low } = parseMessageId(msgId);
-    const fields: Run = [topic, resultGroup, brokerName, msgId.slice(0, HIGH_DIGITS).toUpperCase()];
+    const named = [topic, resultGroup, brokerName, msgId.slice(0, HIGH_DIGITS).toUpperCase()] as const;
+    const fields: Run = resultGroup === group && hasOwnKey(job) ? [...named, queueId] : named;
     const key = `${fields.join(' ')} ${queueId}`;
     const run = open.get(key) ?? { number: runs.push(fields) - 1, low: 0 };
     open.set(key, run);
@@ -79,10 +91,10 @@ export function decodeAfter(value: string): AfterList {
   const json = inflateRawSync(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), { maxOutputLength: MAX_JSON_BYTES });
   const [runsAfterFailures, runs, runOfJob, distances] = JSON.parse(json.toString()) as Packed;
   const lows = runs.map(() => 0);
-  const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): NamedJob => {
-    const [topic, group, brokerName, high] = runs[number] as Run;
+  const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): EarlierJob => {
+    const [topic, group, brokerName, high, ownKeyIn] = runs[number] as Run;
     lows[number] = (lows[number] as number) + (distances[at] as number);
-    return { topic, group, brokerName, msgId: joinMessageId(high, lows[number]) };
+    return { topic, group, brokerName, msgId: joinMessageId(high, lows[number]), ...(ownKeyIn !== undefined && { ownKeyIn }) };
   });
   return { jobs, runsAfterFailures };
 }

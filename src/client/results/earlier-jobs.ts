@@ -1,7 +1,7 @@
 import type { EndOfJob } from '../../protocol/operations/notes.ts';
 import type { ClientCore } from '../client-core.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
-import { type AfterList, decodeAfter, type NamedJob } from './after-list.ts';
+import { type AfterList, decodeAfter, type EarlierJob, type NamedJob } from './after-list.ts';
 import { endsOf, outcomeOf } from './ends.ts';
 import { type WaitNote, waitNoteOf } from './note-json.ts';
 import type { JobOutcome } from './types.ts';
@@ -58,6 +58,11 @@ export class EarlierJobs {
     if (this.#ended < jobs.length) return false;
     if (this.#failures.size === 0 || runsAfterFailures) return true;
     throw new NonRetryableError(this.#failureText());
+  }
+
+  /** The first job that the last look has found unfinished. */
+  get awaited(): EarlierJob | undefined {
+    return this.#list.jobs[this.#ended];
   }
 
   async #advance(from: number): Promise<void> {

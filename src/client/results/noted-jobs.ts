@@ -6,10 +6,11 @@ import { failedAttempt } from '../consuming/failed-messages.ts';
 import { failureOf } from '../consuming/handler-result.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
+import type { PopSettings } from '../pop/pop-settings.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
 import { thrownText } from '../thrown.ts';
 import type { ErrorListener, Handler, HandlerResult, JobContext } from '../types.ts';
-import { isAfterFor } from './after-list.ts';
+import { type EarlierJob, isAfterFor } from './after-list.ts';
 import { EarlierJobs } from './earlier-jobs.ts';
 import { isLasting } from './waiting.ts';
 
@@ -23,11 +24,13 @@ type CallHandler = Handler<readonly ReceivedMessage[]>;
 export class NotedJobs {
   readonly #core: ClientCore;
   readonly #group: string;
+  readonly #isByKey: boolean;
   readonly #onError: ErrorListener;
 
-  constructor(core: ClientCore, group: string, onError: ErrorListener) {
+  constructor(core: ClientCore, { group, isByKey, onError }: Pick<PopSettings, 'group' | 'isByKey' | 'onError'>) {
     this.#core = core;
     this.#group = group;
+    this.#isByKey = isByKey;
     this.#onError = onError;
   }
 
@@ -89,14 +92,29 @@ export class NotedJobs {
     const nowMs = (): number => this.#core.router.logTimes.nowMs(job.brokerName) ?? 0;
     const earlier = new EarlierJobs(this.#core, after);
     const write = (json: string): Promise<void> => delivery.writeNote('wait', msgId, json).catch(() => undefined);
-    const mayRun = await earlier.look({ read: () => delivery.readNote('wait', msgId), write, nowMs }).catch((error: LedgerError) => {
-      if (isLasting(error) && error.code !== 'CLOSED') throw error;
+    let mayRun = false;
+    try {
+      mayRun = await earlier.look({ read: () => delivery.readNote('wait', msgId), write, nowMs });
+      this.#checkOrder(job, earlier.awaited);
+    } catch (error) {
+      if (isLasting(error) && (error as LedgerError).code !== 'CLOSED') throw error;
       // A broker group that does not answer says nothing about its jobs.
       this.#onError(error);
-      return false;
-    });
+    }
     if (mayRun) job.earlierJobs = earlier;
     else await job.waitFor(Math.round(Math.min(Math.max((nowMs() - job.storeTimeMs) * DELAY.shareOfAge, DELAY.minMs), DELAY.maxMs)));
     return mayRun;
+  }
+
+  /**
+   * With order by key, only the first unfinished job of a key is delivered. So an awaited job with the same key is behind this one, as a
+   * retried dead letter is, and each would wait for the other for ever.
+   * @throws NonRetryableError
+   */
+  #checkOrder({ delivery, queue }: PoppedMessage, awaited: EarlierJob | undefined): void {
+    const isByKey = (delivery.controls?.order ?? (this.#isByKey && 'key')) === 'key';
+    if (!isByKey || awaited?.ownKeyIn !== queue.queueId || awaited.brokerName !== queue.brokerName) return;
+    const cause = `it waits for job ${awaited.msgId}, which has the same orderingKey and is behind it`;
+    throw new NonRetryableError(`${cause}. That job can run now: retry this one`);
   }
 }

@@ -16,8 +16,10 @@ export class Progress {
   /** Monotonic ms. */
   #nextMs = 0;
   #timer: Timer | null = null;
+  /** The error of a write, until a call has rejected with it. */
+  #failure: unknown = null;
 
-  /** @param write stores a value behind the earlier ones; it reports its own errors */
+  /** @param write stores a value behind the earlier ones */
   constructor(clock: Clock, write: (json: string) => Promise<void>) {
     this.#clock = clock;
     this.#write = write;
@@ -27,11 +29,21 @@ export class Progress {
     return this.#newest;
   }
 
-  /** Resolves when the value is stored, or at once if it has to wait. Otherwise a loop that awaits each call would make five steps a second. */
+  /**
+   * Resolves when the value is stored, or at once if it has to wait. Otherwise a loop that awaits each call would make five steps a second.
+   * So the failure of a value that has waited rejects the next call.
+   */
   set(json: string): Promise<void> {
     this.#newest = json;
     this.#isUnsent = true;
-    return this.#sendIfDue();
+    const stored = this.#sendIfDue().then(() => {
+      const failure = this.#failure;
+      this.#failure = null;
+      if (failure !== null) throw failure;
+    });
+    // Many handlers do not await their progress, and the writer has reported the error.
+    stored.catch(() => undefined);
+    return stored;
   }
 
   /** Sends a value that waits. Later ones would be refused, since the attempt has ended. */
@@ -54,7 +66,9 @@ export class Progress {
     this.#isUnsent = false;
     this.#isWriting = true;
     this.#nextMs = this.#clock.monotonicMs() + INTERVAL_MS;
-    await this.#write(this.#newest as string);
+    await this.#write(this.#newest as string).catch((error: unknown) => {
+      this.#failure = error;
+    });
     this.#isWriting = false;
     void this.#sendIfDue();
   }

@@ -1,4 +1,4 @@
-import type { LedgerError } from '../../protocol/errors.ts';
+import { LedgerError } from '../../protocol/errors.ts';
 import type { NoteKind } from '../../protocol/operations/notes.ts';
 import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
 import { tooOldTo } from '../admin/job-lists.ts';
@@ -49,8 +49,14 @@ export class ReceiptNotes {
   }
 
   /** @param write stores one value */
-  progressOf(write: (json: string) => Promise<void>): Progress {
-    return new Progress(this.#core.io.clock, (json) => write(json).catch(this.#onError));
+  progressOf(id: string, write: (json: string) => Promise<void>): Progress {
+    const failed = (cause: LedgerError): void => {
+      const error = new LedgerError(cause.code, `the progress of job ${id} was not stored: ${cause.detail}`, [cause]);
+      this.#onError(error);
+      // Only finished jobs free the disks, so the handler must go on.
+      if (cause.code !== 'DISK_FULL') throw error;
+    };
+    return new Progress(this.#core.io.clock, (json) => write(json).catch(failed));
   }
 
   /** Resolves when all notes have been answered. */

@@ -28,12 +28,14 @@ export function withNoteProperties(job: AnyMessage & ResultOptions, topic: strin
   if (after === undefined && afterFailures !== undefined) throw new LedgerError('BAD_REQUEST', 'afterFailures needs after');
   const runs = afterFailures !== undefined && AFTER_FAILURES.read(afterFailures, 'afterFailures') === 'run';
   const earlier = after === undefined ? [] : AFTER.read(after, 'after');
-  const behind = earlier.find((each) => each.topic === topic && each.delayedKey !== undefined && each.delayedKey === message.orderingKey);
+  const hasOwnKey = (each: AddedJob): boolean =>
+    each.topic === topic && each.orderingKey !== undefined && each.orderingKey === message.orderingKey;
+  const behind = earlier.find((each) => each.isDelayed === true && hasOwnKey(each));
   if (behind !== undefined) {
     const cause = `the job would wait for the delayed job ${behind.msgId}, which has the same orderingKey and so may wait for it`;
     throw new LedgerError('BAD_REQUEST', `${cause}: give one of them another key`);
   }
-  if (earlier.length > 0) properties.push([Property.after, encodeAfter(group, earlier, runs)]);
+  if (earlier.length > 0) properties.push([Property.after, encodeAfter(group, earlier, runs, hasOwnKey)]);
   return properties.length === 0 ? message : Object.assign(message, { [JOB_PROPERTIES]: properties });
 }
 
@@ -46,5 +48,5 @@ export function addedJobOf(result: SendResult, message: AnyMessage): AddedJob {
   if (resultGroup === undefined) return result;
   const { orderingKey, delayMs = 0, delayTimeLevel = 0, deliverAt } = message;
   const isDelayed = delayMs > 0 || delayTimeLevel > 0 || deliverAt !== undefined;
-  return { ...result, resultGroup, ...(isDelayed && orderingKey !== undefined && { delayedKey: orderingKey }) };
+  return { ...result, resultGroup, ...(orderingKey !== undefined && { orderingKey, ...(isDelayed && { isDelayed }) }) };
 }

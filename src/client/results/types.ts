@@ -4,8 +4,10 @@ import type { SendResult } from '../types.ts';
 export interface AddedJob extends SendResult {
   /** Only for a job with `keepResult`: the group whose workers store its result. */
   readonly resultGroup?: string;
-  /** Only for a job with `keepResult` and a delay: its ordering key, which a job that waits for it must not have. */
-  readonly delayedKey?: string;
+  /** Only for a job with `keepResult`. With order by key, a job that waits for it could hold it up. */
+  readonly orderingKey?: string;
+  /** Only for a job with `keepResult`, an ordering key and a delay. */
+  readonly isDelayed?: true;
 }
 
 /** How a job with `keepResult` has ended. */

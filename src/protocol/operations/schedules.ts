@@ -45,6 +45,8 @@ export const messageTemplate = map({
   properties: list(map({ name: messageText, value: messageText })),
   ttlMs: optional(int(1, MAX_SCHEDULE_TIME_MS)),
   priority: optional(int(0, 255)),
+  /** A group. From feature level 11 on; older brokers drop the field. */
+  keepResultIn: optional(name),
 });
 export type MessageTemplate = Value<typeof messageTemplate>;
 

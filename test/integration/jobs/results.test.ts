@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import type { ClientCore } from '../../../src/client/client-core.ts';
 import { withNoteProperties } from '../../../src/client/results/result-options.ts';
-import { defineTopic, type LedgerError, NonRetryableError } from '../../../src/index.ts';
+import { defineTopic, type LedgerError, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { type Cluster, simulate as simulateWith } from './cluster.ts';
 
@@ -99,7 +99,8 @@ describe('outcome()', () => {
       const [late] = await worker.pop(1);
       await sleep(1_500);
       const [current] = await worker.pop(1);
-      await Promise.all([current?.setProgress('current'), late?.setProgress('late')]);
+      await current?.setProgress('current');
+      expect(await codeOf(late?.setProgress('late') as Promise<void>)).toBe('RECEIPT_EXPIRED');
       expect(await Promise.all([codeOf(late?.ack('late') as Promise<void>), codeOf(current?.ack('current') as Promise<void>)])).toEqual([
         'RECEIPT_EXPIRED',
         'undefined',
@@ -136,6 +137,21 @@ describe('outcome()', () => {
       await jobs.work(({ data }) => ({ at: data }), QUIET);
       expect((await jobs.outcome(await jobs.add('2026-01-02'))).result?.at).toEqual(new Date('2026-01-02'));
       expect((await jobs.outcome(await jobs.add('soon'))).state).toBe('deadLetter');
+    }));
+
+  test("a handle's keepResult also holds for its schedules, unless their job says otherwise", () =>
+    simulate(['a'], async ({ client, sleep }) => {
+      const app = client();
+      const jobs = app.jobs('T', KEEP);
+      await jobs.setSchedule('kept', { everyMs: 1_000 });
+      await jobs.setSchedule('plain', { everyMs: 1_000, job: { keepResult: false } });
+      const ids = new Map<string | undefined, string>();
+      const worker = await jobs.work(({ schedule, msgId }) => ids.set(schedule?.name, msgId).size > 0);
+      await sleep(1_500);
+      expect(await jobs.outcome(ids.get('kept') as string)).toMatchObject({ state: 'finished', result: true });
+      expect(await codeOf(jobs.outcome(ids.get('plain') as string))).toBe('BAD_REQUEST');
+      await worker.close();
+      expect(await codeOf(popAsOlder(app.core as ClientCore, 'a', 0))).toBe('GROUP_MODE_CONFLICT');
     }));
 
   test('another group of the topic stores no result, and does not wait', () =>
@@ -195,6 +211,29 @@ describe('progress', () => {
       await jobs.idle();
       expect(seen).toEqual([1, 2, 3, 4]);
       expect(await jobs.state(msgId)).toEqual({ group: 'T', state: 'finished', progress: 4 });
+    }));
+
+  test('ends a loop whose job was removed, and harms no handler that does not await it', () =>
+    simulate(['a'], async ({ client, sleep }) => {
+      const jobs = client().jobs('T');
+      const ends: string[] = [];
+      const errors: string[] = [];
+      const loop = async (job: PoppedMessage): Promise<void> => {
+        for (let step = 0; step < 500; step++) {
+          const stored = job.setProgress(step);
+          if (job.text() === 'awaits') await stored;
+          await sleep(10);
+        }
+      };
+      await jobs.work(async (job) => void ends.push(await codeOf(loop(job))), { onError: (error) => void errors.push(String(error)) });
+      const added = await jobs.addMany([{ body: 'awaits' }, { body: 'ignores' }]);
+      await sleep(500);
+      for (const { msgId } of added) await jobs.remove(msgId, { force: true });
+      await sleep(1_000);
+      expect(ends).toEqual(['RECEIPT_EXPIRED']);
+      await sleep(5_000);
+      expect(ends).toEqual(['RECEIPT_EXPIRED', 'undefined']);
+      expect(errors.join()).toContain(`the progress of job ${added[1]?.msgId} was not stored`);
     }));
 
   test('a loop that awaits each value is not slowed to five steps a second', () =>
@@ -394,6 +433,42 @@ describe('after', () => {
       const [second] = await worker.pop(10, 5_000);
       expect(await second?.earlier()).toMatchObject([{ state: 'finished', result: 7 }]);
     }));
+
+  test('with order by key, a job that stands before its retried part becomes a dead letter, and lets the part run', () =>
+    simulate(['a'], async ({ client, sleep }) => {
+      const jobs = client().jobs('T', KEEP);
+      let isMended = false;
+      const handlers = {
+        part: () => (isMended ? 1 : Promise.reject(new NonRetryableError('no source'))),
+        slow: () => sleep(5_000),
+        sum: () => 2,
+      };
+      await jobs.work(handlers, { ...QUIET, ordered: 'key' });
+      const part = await jobs.add('x', { tag: 'part', orderingKey: 'k' });
+      const slow = await jobs.add('x', { tag: 'slow', orderingKey: 'other' });
+      const sum = await jobs.add('x', { tag: 'sum', orderingKey: 'k', after: [part, slow] });
+      await sleep(1_000);
+      isMended = true;
+      await jobs.retry(part.msgId);
+      expect(await jobs.outcome(sum)).toMatchObject({ state: 'deadLetter', reason: expect.stringContaining(`${part.msgId}, which has`) });
+      expect(await jobs.outcome(part)).toMatchObject({ state: 'finished' });
+      await jobs.retry(sum.msgId);
+      expect(await jobs.outcome(sum)).toMatchObject({ state: 'finished', result: 2 });
+    }));
+
+  test.each([false, true, 'key'] as const)('waits for slow and failing parts with its own key (ordered: %s)', (ordered) =>
+    simulate(['a'], async ({ client, sleep }) => {
+      const jobs = client().jobs('T', KEEP);
+      const parts = await jobs.addMany(range(3).map(() => ({ body: 'part', orderingKey: 'k' })));
+      const sum = await jobs.add('sum', { orderingKey: 'k', after: parts });
+      const handler = async (job: PoppedMessage): Promise<void> => {
+        await sleep(500);
+        if (job.text() === 'part' && job.attempts === 0) throw new Error('once more');
+      };
+      await jobs.work(handler, { ...QUIET, ordered, retryBackoffBaseMs: 500 });
+      expect(await jobs.outcome(sum)).toMatchObject({ state: 'finished' });
+    }),
+  );
 
   test('refuses what could never start, and mistyped options', () =>
     simulate(['a'], async ({ client }) => {
