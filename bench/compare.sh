@@ -3,7 +3,7 @@
 # bench/README.md describes the settings, which are variables: RIVALS, ROWS, ROUNDS, SECONDS_EACH, WARMUP and others.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-known='limit nats-synced nats nats-go-synced nats-go bullmq-synced bullmq kafka-synced kafka rocketmq-synced rocketmq'
+known='before limit nats-synced nats nats-go-synced nats-go bullmq-synced bullmq kafka-synced kafka rocketmq-synced rocketmq'
 read -ra rivals <<<"${RIVALS-limit nats-synced nats-go-synced bullmq-synced bullmq kafka rocketmq-synced}"
 read -ra rows <<<"${ROWS:-sync-1 sync-16 sync-64 async-1024 batch-64 batch-64-retention consume pop e2e-50 e2e-200 e2e-1000 e2e-5000 e2e-15000}"
 missing_program=69

@@ -1,37 +1,50 @@
-/** Measures jobs as applications make them, on LedgerMQ and its rivals, and prints the table. `--write` also puts it into results.md. */
-import { execFileSync } from 'node:child_process';
+/** Measures jobs as applications make them, on LedgerMQ and its rivals, and prints the table. README.md describes the flags. */
+import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { markdownTable, rangeOf, rangeText } from './ranges.ts';
 import type { Figures, Paced } from './rivals/jobs/measure.ts';
 
-export interface Column extends Figures {
+/** The lists have an element for each round that has not failed. */
+export interface Column {
   readonly title: string;
-  readonly distant: Paced;
+  readonly near: Figures[];
+  readonly distant: Paced[];
 }
 
 const HEADING = '## Jobs as applications make them';
 /** By the name of their script in rivals/. */
-const CONTENDERS = { ledgermq: 'LedgerMQ', nats: 'NATS', bullmq: 'BullMQ, no replicas', 'nats-go': 'NATS, Go client' };
+const TITLES: Readonly<Record<string, string>> = {
+  ledgermq: 'LedgerMQ',
+  nats: 'NATS',
+  bullmq: 'BullMQ, no replicas',
+  'nats-go': 'NATS, Go client',
+  before: `LedgerMQ at ${process.env['BEFORE']}`,
+};
 
-const figure = (value: number): string => value.toLocaleString('en', { maximumSignificantDigits: 2 });
-const latency = ({ p50Ms, p99Ms, holds }: Paced): string => `${figure(p50Ms)}, ${figure(p99Ms)}${holds ? '' : ' (not held)'}`;
+const cell = (values: readonly number[]): string => (values.length === 0 ? '–' : rangeText(rangeOf(values)));
+
+function latency(rounds: readonly Paced[]): string {
+  const missed = rounds.filter(({ holds }) => !holds).length;
+  const remark = missed === 0 ? '' : `; not held in ${missed} of ${rounds.length}`;
+  return `${cell(rounds.map(({ p50Ms }) => p50Ms))}; ${cell(rounds.map(({ p99Ms }) => p99Ms))}${remark}`;
+}
 
 const ROWS: Readonly<Record<string, (column: Column) => string>> = {
-  'highest rate that holds, jobs a second': ({ highestRate }) => figure(highestRate),
-  'at 200 a second: p50, p99 in ms': ({ at200 }) => latency(at200),
-  'at 200 a second: processor time for a job in ms': ({ at200 }) => figure(at200.cpuMs),
-  'at 2,000 a second: p50, p99 in ms': ({ at2000 }) => latency(at2000),
-  'at 2,000 a second: processor time for a job in ms': ({ at2000 }) => figure(at2000.cpuMs),
-  'an old backlog, jobs a second': ({ backlogRate }) => figure(backlogRate),
-  'at 200 a second, with 1 ms between replicas and for each sync: p50, p99 in ms': ({ distant }) => latency(distant),
+  'highest rate that holds, jobs a second': ({ near }) => cell(near.map(({ highestRate }) => highestRate)),
+  'at 200 a second: p50; p99 in ms': ({ near }) => latency(near.map(({ at200 }) => at200)),
+  'at 200 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at200 }) => at200.cpuMs)),
+  'at 2,000 a second: p50; p99 in ms': ({ near }) => latency(near.map(({ at2000 }) => at2000)),
+  'at 2,000 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at2000 }) => at2000.cpuMs)),
+  'an old backlog, jobs a second': ({ near }) => cell(near.map(({ backlogRate }) => backlogRate)),
+  'at 200 a second, with 1 ms between replicas and for each sync: p50; p99 in ms': ({ distant }) => latency(distant),
 };
 
 export function jobsTable(columns: readonly Column[]): string {
-  const head = ['jobs of 200 bytes', ...columns.map(({ title }) => title)];
   const rows = Object.entries(ROWS).map(([label, cellOf]) => [label, ...columns.map(cellOf)]);
-  return [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+  return markdownTable(['jobs of 200 bytes', ...columns.map(({ title }) => title)], rows);
 }
 
 /** Makes the text the first section of the page, in place of that of an earlier run. */
@@ -40,23 +53,56 @@ export function withJobsSection(page: string, text: string): string {
   return [introduction, `${HEADING}\n\n${text}\n\n`, ...sections].join('');
 }
 
-function measure<Result>(script: string, row: string): Result {
-  console.error(`${script}: ${row}`);
+/** Without a row, the script only installs. @returns its output; null if it has failed */
+function run(script: string, ...row: string[]): string | null {
   const env = { SECONDS_EACH: '5', ...process.env, SYNCED: 'yes' };
   const program = join(import.meta.dirname, 'rivals', `${script}.sh`);
-  const line = execFileSync(program, [row], { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
-  console.error(line);
-  return JSON.parse(line) as Result;
+  const { status, stdout } = spawnSync(program, row, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
+  if (status === 0) return stdout;
+  console.error(`jobs-table.ts: ${[script, ...row].join(' ')} failed`);
+  process.exitCode = 1;
+  return null;
+}
+
+function measure<Result>(script: string, row: string): Result[] {
+  const line = run(script, row);
+  if (line !== null) console.error(line);
+  return line === null ? [] : [JSON.parse(line) as Result];
+}
+
+/** The contenders take turns, so that a slow phase of the machine meets all of them. */
+function measureAll(scripts: readonly string[], rounds: number): Column[] {
+  const columns = new Map(scripts.map((script): [string, Column] => [script, { title: TITLES[script] as string, near: [], distant: [] }]));
+  for (let round = 1; round <= rounds; round++) {
+    for (const [script, { near, distant }] of columns) {
+      console.error(`round ${round} of ${rounds}: ${script}`);
+      near.push(...measure<Figures>(script, 'jobs'));
+      distant.push(...measure<Paced>(script, 'jobs-distant'));
+    }
+  }
+  return [...columns.values()];
+}
+
+function refuse(cause: string): never {
+  console.error(`jobs-table.ts: ${cause}`);
+  process.exit(2);
 }
 
 if (import.meta.main) {
   const { values } = parseArgs({ options: { write: { type: 'boolean' } } });
-  const columns = Object.entries(CONTENDERS).map(
-    ([script, title]): Column => ({ title, ...measure<Figures>(script, 'jobs'), distant: measure<Paced>(script, 'jobs-distant') }),
-  );
+  const { ROUNDS = '3', RIVALS = 'nats bullmq nats-go' } = process.env;
+  // All rivals sync here, so their names in compare.sh mean the same.
+  const scripts = [...new Set(['ledgermq', ...(RIVALS.replaceAll('-synced', '').match(/\S+/g) ?? [])])];
+  const unknown = scripts.find((script) => !Object.hasOwn(TITLES, script));
+  if (unknown !== undefined) refuse(`RIVALS has ${unknown}; use some of: ${Object.keys(TITLES).slice(1).join(' ')}`);
+  if (!/^[1-9]\d*$/.test(ROUNDS)) refuse(`ROUNDS=${ROUNDS}: use a whole number from 1`);
+  if (!scripts.every((script) => run(script) !== null)) process.exit();
+  const table = jobsTable(measureAll(scripts, Number(ROUNDS)));
   const machine = `${availableParallelism()} cores (${cpus()[0]?.model.trim()}), with Node ${process.versions.node}`;
-  const text = `One run of [\`npx node bench/jobs-table.ts\`](README.md#the-table-of-jobs) on ${machine}.\n\n${jobsTable(columns)}`;
+  const rounds = ROUNDS === '1' ? 'One round' : `Medians and ranges of ${ROUNDS} rounds`;
+  const text = `${rounds} of [\`npx node bench/jobs-table.ts\`](README.md#the-table-of-jobs) on ${machine}.\n\n${table}`;
   console.log(text);
   const page = join(import.meta.dirname, 'results.md');
-  if (values.write) writeFileSync(page, withJobsSection(readFileSync(page, 'utf8'), text));
+  if (values.write && process.exitCode === 1) console.error('jobs-table.ts: results.md is unchanged, because measurements are missing');
+  else if (values.write) writeFileSync(page, withJobsSection(readFileSync(page, 'utf8'), text));
 }

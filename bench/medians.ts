@@ -1,11 +1,15 @@
-import { readFileSync } from 'node:fs';
-import { grouped } from '../src/cli/output/output.ts';
-import { type Latency, latencyCurve } from './latency-curve.ts';
-
 /**
- * Prints medians of JSON lines by peer, mode and size as a Markdown table, with the ratio of our rate to the other's in the same mode. Where
- * the load fixes the rate, the ratio is that of the median latencies. Several such rates also make a curve.
+ * Prints medians and ranges of JSON lines by peer, mode and size as a Markdown table: `node medians.ts FILE [--svg PICTURE]`
+ *
+ * It has the ratio of our rate to the other's in the same mode. Where the load fixes the rate, the ratio is that of the median latencies.
+ * Several such rates also make a curve.
  */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { parseArgs } from 'node:util';
+import { grouped } from '../src/cli/output/output.ts';
+import { type Latency, latencyPicture, latencyTable } from './latency-curve.ts';
+import { markdownTable, median, type Range, rangeOf, rangeText } from './ranges.ts';
+
 interface Line {
   readonly peer: string;
   readonly mode: string;
@@ -17,14 +21,10 @@ interface Line {
   readonly errors?: number;
 }
 
-const OURS = 'ledgermq';
 const PACED = 'e2e-rate-';
 
-export function median(values: readonly number[]): number {
-  const sorted = values.toSorted((left, right) => left - right);
-  const middle = Math.floor(sorted.length / 2);
-  return sorted.length % 2 === 1 ? (sorted[middle] as number) : ((sorted[middle - 1] as number) + (sorted[middle] as number)) / 2;
-}
+/** The worker of an earlier commit is compared with our worker, and all others with our stream. */
+const counterpartOf = (peer: string): string => (peer === 'before-worker' ? 'ledgermq-worker' : 'ledgermq');
 
 function ratioOf(ours: readonly Line[], theirs: readonly Line[]): string {
   const isPaced = ours[0]?.mode.startsWith(PACED) === true;
@@ -32,43 +32,51 @@ function ratioOf(ours: readonly Line[], theirs: readonly Line[]): string {
   return figure(theirs) === 0 ? '' : `${(figure(ours) / figure(theirs)).toFixed(2)}${isPaced ? ' (p50, lower is better)' : ''}`;
 }
 
-/** @param lines of one peer in one mode */
-function latencyOf(lines: readonly Line[]): Latency[] {
-  const { peer, mode } = lines[0] as Line;
-  const of = (field: 'p50_ms' | 'p99_ms'): number => median(lines.map((line) => line[field] ?? 0));
-  return mode.startsWith(PACED) ? [{ peer, rate: Number(mode.slice(PACED.length)), p50Ms: of('p50_ms'), p99Ms: of('p99_ms') }] : [];
+/** @returns null if no line has that latency. A run in which no message arrived has 0 */
+function latencyIn(lines: readonly Line[], field: 'p50_ms' | 'p99_ms'): Range | null {
+  const values = lines.flatMap((line) => line[field] || []);
+  return values.length === 0 ? null : rangeOf(values);
+}
+
+/** By mode, peer and size. */
+function groupsIn(text: string): Map<string, Line[]> {
+  const lines = text.split('\n').flatMap((raw) => (raw.startsWith('{') ? (JSON.parse(raw) as Partial<Line>) : []));
+  // Skips lines without a rate, such as those on memory and set-up.
+  const rated = lines.filter(
+    (line): line is Line => line.peer !== undefined && line.mode !== undefined && typeof line.msgs_per_s === 'number',
+  );
+  return Map.groupBy(rated, ({ mode, peer, msg_bytes }) => `${mode}\t${peer}\t${msg_bytes}`);
+}
+
+export function latenciesIn(text: string): Latency[] {
+  return [...groupsIn(text).values()].flatMap((lines) => {
+    const { peer, mode } = lines[0] as Line;
+    const [p50Ms, p99Ms] = [latencyIn(lines, 'p50_ms'), latencyIn(lines, 'p99_ms')];
+    return mode.startsWith(PACED) && p50Ms !== null && p99Ms !== null ? { peer, rate: Number(mode.slice(PACED.length)), p50Ms, p99Ms } : [];
+  });
 }
 
 export function mediansTable(text: string): string {
-  const groups = new Map<string, Line[]>();
-  for (const raw of text.split('\n')) {
-    if (!raw.startsWith('{')) continue;
-    const line = JSON.parse(raw) as Partial<Line>;
-    // Skips lines without a rate, such as those on memory and set-up.
-    if (line.peer === undefined || line.mode === undefined || typeof line.msgs_per_s !== 'number') continue;
-    const key = `${line.mode}\t${line.peer}\t${line.msg_bytes}`;
-    groups.set(key, [...(groups.get(key) ?? []), line as Line]);
-  }
+  const groups = groupsIn(text);
   const rows = [...groups.keys()].toSorted(new Intl.Collator('en', { numeric: true }).compare).map((key) => {
     const lines = groups.get(key) as Line[];
     const [mode, peer, bytes] = key.split('\t') as [string, string, string];
-    const ours = groups.get(`${mode}\t${OURS}\t${bytes}`);
-    const ratio = peer === OURS || ours === undefined ? '' : ratioOf(ours, lines);
-    const of = (field: 'p50_ms' | 'p99_ms'): string => {
-      const values = lines.flatMap((line) => line[field] ?? []);
-      return values.length === 0 ? '–' : median(values).toFixed(2);
-    };
-    const each = lines.map((line) => line.msgs_per_s);
-    const range = `${grouped(Math.min(...each))}–${grouped(Math.max(...each))}`;
+    const ours = groups.get(`${mode}\t${counterpartOf(peer)}\t${bytes}`);
+    const ratio = ours === lines || ours === undefined ? '' : ratioOf(ours, lines);
+    const latencies = [latencyIn(lines, 'p50_ms'), latencyIn(lines, 'p99_ms')].map((range) => (range === null ? '–' : rangeText(range)));
+    const rate = rangeOf(lines.map((line) => line.msgs_per_s));
+    const range = `${grouped(rate.min)}–${grouped(rate.max)}`;
     const errors = lines.reduce((sum, line) => sum + (line.errors ?? 0), 0);
-    return `| ${mode} | ${peer} | ${bytes} | ${grouped(median(each))} | ${of('p50_ms')} | ${of('p99_ms')} | ${lines.length} | ${ratio} | ${range} | ${errors} |`;
+    return [mode, peer, bytes, grouped(rate.median), ...latencies, String(lines.length), ratio, range, String(errors)];
   });
-  return [
-    '| mode | peer | bytes | msgs/s | p50 ms | p99 ms | runs | LedgerMQ ÷ peer | msgs/s, range | errors |',
-    '| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |',
-    ...rows,
-    latencyCurve([...groups.values()].flatMap(latencyOf)),
-  ].join('\n');
+  const head = ['mode', 'peer', 'bytes', 'msgs/s', 'p50 ms', 'p99 ms', 'runs', 'LedgerMQ ÷ peer', 'msgs/s, range', 'errors'];
+  return `${markdownTable(head, rows)}\n\n${latencyTable(latenciesIn(text))}`.trimEnd();
 }
 
-if (import.meta.main) process.stdout.write(mediansTable(readFileSync(process.argv[2] as string, 'utf8')));
+if (import.meta.main) {
+  const { values, positionals } = parseArgs({ allowPositionals: true, options: { svg: { type: 'string' } } });
+  if (positionals.length === 0) throw new Error('name a file with the JSON lines of compare.sh');
+  const text = positionals.map((file) => readFileSync(file, 'utf8')).join('\n');
+  console.log(mediansTable(text));
+  if (values.svg !== undefined) writeFileSync(values.svg, latencyPicture(latenciesIn(text)));
+}

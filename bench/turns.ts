@@ -9,7 +9,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { median } from './medians.ts';
+import { median } from './ranges.ts';
 import { BACKGROUND_CASES } from './turns/background-cases.ts';
 import { CLIENT_CASES } from './turns/client-cases.ts';
 import { JOB_CASES } from './turns/job-cases.ts';

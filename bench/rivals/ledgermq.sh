@@ -4,7 +4,26 @@
 . "$(dirname "$0")/common.sh"
 # With these, the programs would measure another cluster.
 unset LEDGERMQ_ENDPOINT LEDGERMQ_CONTEXT
-bench=(node "$project/src/cli/main.ts" bench)
+peer=ledgermq checkout=$project
+if [ "${IS_BEFORE:-}" = yes ]; then
+  need git npm
+  commit=$(git -C "$project" rev-parse -q --verify "${BEFORE:-}^{commit}") || fail "BEFORE=${BEFORE:-}: name the commit to compare with"
+  peer=before checkout=$cache/ledgermq-$commit
+  if [ ! -e "$checkout/complete" ]; then
+    mkdir -p "$checkout"
+    git -C "$project" archive "$commit" | tar -xC "$checkout"
+    (cd "$checkout" && npm ci --no-audit --no-fund >&2)
+    touch "$checkout/complete"
+  fi
+fi
+export CHECKOUT=$checkout
+bench=(node "$checkout/src/cli/main.ts" bench)
+
+# as_peer NAME COMMAND…: runs the load, and prints its lines under that name.
+as_peer() {
+  run_load "${@:2}" >"$data/lines.jsonl"
+  sed -E -e 's/"way":/"peer":"ledgermq","msg_bytes":1024,"mode":/' -e "s/(\"peer\": ?\")ledgermq\"/\\1$1\"/" "$data/lines.jsonl"
+}
 
 jobs_row() {
   local base at ports
@@ -13,7 +32,7 @@ jobs_row() {
   # The log is opened with O_DSYNC, so its writes are its syncs.
   place_servers fsync,fdatasync,pwrite64,pwritev "${ports[*]}" "$((base + 1)) $((base + 11)) $((base + 21))"
   for at in 0 1 2; do
-    serve "replica-$at" node --initial-old-space-size=128 --max-semi-space-size=1 "$project/src/cli/main.ts" broker \
+    serve "replica-$at" node --initial-old-space-size=128 --max-semi-space-size=1 "$checkout/src/cli/main.ts" broker \
       --cluster-id bench --broker-name a --replica-id $((at + 1)) --host "$host" --port "${ports[at]}" --data-dir "$data/$1/$at" \
       --auto-create-topics on --leader-priority $((at == 0)) \
       --replicas "$(printf '1@127.0.0.1:%s,2@127.0.0.1:%s,3@127.0.0.1:%s' "${ports[@]}")"
@@ -29,16 +48,13 @@ for row in ${rows[@]+"${rows[@]}"}; do
   case $row in
     jobs*) jobs_row "$row" ;;
     *-retention)
-      run_load node "${heavy_client[@]}" "$rivals/ledgermq/retention.ts" --dir "$data" \
+      as_peer "$peer" node "${heavy_client[@]}" "$checkout/bench/rivals/ledgermq/retention.ts" --dir "$data" \
         --batches "$count" --retention-mib "$RETENTION_MIB" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
     e2e-*)
-      run_load "${bench[@]}" e2e --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH"
-      run_load "${bench[@]}" e2e --workers 1 --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" >"$data/worker.jsonl"
-      sed -E 's/("peer": ?"ledgermq)"/\1-worker"/' "$data/worker.jsonl" ;;
-    *-*) run_load "${bench[@]}" produce --json --dir "$data" --mode "$mode" --concurrency "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
-    consume) run_load "${bench[@]}" consume --json --dir "$data" --backlog "$BACKLOG" ;;
-    *)
-      TMPDIR=$data run_load node "$project/bench/jobs.ts" --ways "$row" --messages "$JOBS" >"$data/jobs.jsonl"
-      sed 's/"way":/"peer":"ledgermq","msg_bytes":1024,"mode":/' "$data/jobs.jsonl" ;;
+      as_peer "$peer" "${bench[@]}" e2e --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH"
+      as_peer "$peer-worker" "${bench[@]}" e2e --workers 1 --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
+    *-*) as_peer "$peer" "${bench[@]}" produce --json --dir "$data" --mode "$mode" --concurrency "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
+    consume) as_peer "$peer" "${bench[@]}" consume --json --dir "$data" --backlog "$BACKLOG" ;;
+    *) TMPDIR=$data as_peer "$peer" node "$checkout/bench/jobs.ts" --ways "$row" --messages "$JOBS" ;;
   esac
 done

@@ -37,6 +37,8 @@ export interface Figures {
   readonly at200: Paced;
   readonly at2000: Paced;
   readonly backlogRate: number;
+  /** For one job of the backlog, from files and sockets. It shows whether the servers had the jobs in their own memory. */
+  readonly backlogReadBytes: number;
 }
 
 const SECONDS = Number(process.env['SECONDS_EACH']);
@@ -55,6 +57,9 @@ process.on('SIGTERM', () => process.exit(143));
 
 const usedCpuMs = (): number =>
   [...servers.split(' '), String(application.pid)].reduce((sum, pid) => sum + cpuMsIn(readProc(`${pid}/stat`)), 0);
+
+const readBytes = (): number =>
+  servers.split(' ').reduce((sum, pid) => sum + Number(/^rchar: (\d+)/m.exec(readProc(`${pid}/io`) ?? '')?.[1]), 0);
 
 async function run(step: Step): Promise<Outcome> {
   application.stdin.write(`${JSON.stringify(step)}\n`);
@@ -75,17 +80,19 @@ async function pace(rate: number, seconds: number): Promise<Paced> {
 }
 
 async function measureNear(): Promise<Figures> {
-  // The backlogs come first, so that the other steps push them out of the brokers' memory. The rehearsal warms up the code that reads them.
-  const rehearsal = { queue: 'rehearsal', jobs: Math.ceil(OLD_JOBS / 2) };
+  // The rehearsal's single jobs push the old ones out of the brokers' memory, however little the other steps write. Its drain warms up the
+  // code, and fills the caches for reads with other jobs. Each backlog is read only once.
   const old = { queue: 'old', jobs: OLD_JOBS };
-  for (const backlog of [rehearsal, old]) await run({ kind: 'fill', ...backlog, senders: SENDERS });
+  const rehearsal = { queue: 'rehearsal', jobs: OLD_JOBS };
+  for (const backlog of [old, rehearsal]) await run({ kind: 'fill', ...backlog, senders: SENDERS });
   await pace(2000, WARMUP_S);
   const at2000 = await pace(2000, SECONDS);
   const at200 = await pace(200, SECONDS);
   const highest = await highestRate(async (rate) => (await pace(rate, SECONDS / 2)).holds);
   await run({ kind: 'drain', ...rehearsal });
+  const beforeBytes = readBytes();
   const { jobs, seconds } = await run({ kind: 'drain', ...old });
-  return { highestRate: highest, at200, at2000, backlogRate: jobs / seconds };
+  return { highestRate: highest, at200, at2000, backlogRate: jobs / seconds, backlogReadBytes: (readBytes() - beforeBytes) / jobs };
 }
 
 async function measureDistant(): Promise<Paced> {

@@ -14,12 +14,26 @@ test('the search survives one stall, and ends if no rate holds', async () => {
   expect(await highestRate(async () => false)).toBe(0);
 });
 
-test('the table has two digits of each figure, and marks a rate that did not hold', () => {
-  const at200 = { p50Ms: 4.94, p99Ms: 12.3, cpuMs: 5.31, holds: true };
-  const at2000 = { p50Ms: 512, p99Ms: 1240, cpuMs: 0.864, holds: false };
-  const table = jobsTable([{ title: 'A', highestRate: 1834, at200, at2000, backlogRate: 22_222, distant: { ...at200, p50Ms: 9 } }]);
-  const cells = table.split('\n').map((line) => line.split('|')[2]?.trim());
-  expect(cells).toEqual(['A', '---', '1,800', '4.9, 12', '5.3', '510, 1,200 (not held)', '0.86', '22,000', '9, 12']);
+test('the table has the median and the range of each figure, and marks rates that did not hold and rows that failed', () => {
+  const round = (factor: number) => ({
+    highestRate: 1834 * factor,
+    at200: { p50Ms: 4.94 * factor, p99Ms: 12.3, cpuMs: 5.31, holds: true },
+    at2000: { p50Ms: 512, p99Ms: 1240, cpuMs: 0.864, holds: factor < 1 },
+    backlogRate: 22_222,
+    backlogReadBytes: 4_096,
+  });
+  const table = jobsTable([{ title: 'A', near: [2, 0.5, 1].map(round), distant: [] }]);
+  expect(table.split('\n').map((line) => line.split('|')[2]?.trim())).toEqual([
+    'A',
+    '---',
+    '1,800 (920–3,700)',
+    '4.9 (2.5–9.9); 12',
+    '5.3',
+    '510; 1,200; not held in 2 of 3',
+    '0.86',
+    '22,000',
+    '–; –',
+  ]);
 });
 
 test('a second run replaces its section, and keeps the rest of the page', () => {

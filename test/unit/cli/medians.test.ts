@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { median, mediansTable } from '../../../bench/medians.ts';
+import { latencyPicture } from '../../../bench/latency-curve.ts';
+import { latenciesIn, mediansTable } from '../../../bench/medians.ts';
+import { median } from '../../../bench/ranges.ts';
 
 describe('medians of measurements', () => {
   test('odd and even counts', () => {
@@ -15,15 +17,15 @@ describe('medians of measurements', () => {
         '\n',
       ),
     );
-    expect(table).toContain('| sync-16 | ledgermq | 1024 | 200 | 1.00 | 2.00 | 3 |  |');
-    expect(table).toContain('| sync-16 | other | 1024 | 50 | 1.00 | 2.00 | 1 | 4.00 |');
+    expect(table).toContain('| sync-16 | ledgermq | 1024 | 200 | 1 | 2 | 3 |  |');
+    expect(table).toContain('| sync-16 | other | 1024 | 50 | 1 | 2 | 1 | 4.00 |');
   });
 
   test('at a fixed rate, the ratio is that of the latencies', () => {
     const line = (peer: string, p50: number): string =>
       JSON.stringify({ peer, mode: 'e2e-rate-200', msg_bytes: 1024, msgs_per_s: 200, p50_ms: p50, p99_ms: 9 });
     expect(mediansTable([line('ledgermq', 1), line('other', 4)].join('\n'))).toContain(
-      '| other | 1024 | 200 | 4.00 | 9.00 | 1 | 0.25 (p50, lower is better) |',
+      '| other | 1024 | 200 | 4 | 9 | 1 | 0.25 (p50, lower is better) |',
     );
   });
 
@@ -41,16 +43,29 @@ describe('medians of measurements', () => {
   });
 });
 
-test('several steady rates make a curve of latency, with a sign for each peer', () => {
+describe('several steady rates', () => {
   const line = (peer: string, rate: number, p50: number): string =>
     JSON.stringify({ peer, mode: `e2e-rate-${rate}`, msg_bytes: 1024, msgs_per_s: rate, p50_ms: p50, p99_ms: 2 * p50 });
-  const lines = [line('ledgermq', 50, 2), line('ledgermq', 1000, 2), line('ledgermq-worker', 50, 2), line('ledgermq-worker', 1000, 5)];
-  const text = mediansTable([...lines, line('nats-synced', 50, 3)].join('\n'));
-  expect(text).toContain('| 1,000 | 2.0, 4.0 | 5.0, 10.0 | – |');
-  expect(text.split('\n').filter((row) => /^ +\d+ ms \|/.test(row))).toEqual([
-    '     5 ms |                      W',
-    '     3 ms |           N',
-    '     2 ms |         SW          S',
-  ]);
-  expect(mediansTable(line('ledgermq', 50, 2))).not.toContain('messages/s');
+  const lines = [
+    ...[1, 10, 4].map((p50) => line('ledgermq-worker', 50, p50)),
+    line('ledgermq-worker', 1000, 10),
+    line('before-worker', 50, 8),
+    line('a<b', 1000, 0),
+    line('a<b', 50, 3),
+  ].join('\n');
+
+  test('make a table with ranges, in which a run without a message has no latency', () => {
+    expect(mediansTable(lines)).toContain('| 50 | 4 (1–10); 8 (2–20) | 3; 6 | 8; 16 |\n| 1,000 | 10; 20 | – | – |');
+    expect(mediansTable(lines)).toContain('| before-worker | 1024 | 50 | 8 | 16 | 1 | 0.50 (p50');
+    expect(mediansTable(line('ledgermq', 50, 2))).not.toContain('messages a second');
+  });
+
+  test('make a picture with logarithmic axes, and a bar for each range', () => {
+    const picture = latencyPicture(latenciesIn(lines));
+    // 1 ms is at 300, 10 ms at 170, and 100 ms at 40.
+    expect(picture).toContain('points="90,222 390,170"');
+    expect(picture).toContain('d="M86 300h8m-4 0V170');
+    expect(picture).toContain('>a&#60;b<');
+    expect(() => latencyPicture(latenciesIn(line('ledgermq', 50, 2)))).toThrow('at least two rates');
+  });
 });
