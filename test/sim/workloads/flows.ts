@@ -1,3 +1,4 @@
+import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { ClientCore } from '../../../src/client/client-core.ts';
 import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
 import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
@@ -42,8 +43,8 @@ function fail({ number }: Job, text: string): never {
  */
 class FlowReferee {
   readonly jobs: Job[] = [];
-  /** Broker groups whose retention has deleted something. */
-  readonly trimmed = new Set<string>();
+  /** The states of all replicas so far, with their broker groups. */
+  readonly states = new Map<BrokerStateMachine, string>();
   /** Broker groups that have marked the first queue. */
   readonly marked = new Set<string>();
   /** An operator has tried to skip the backlog of the first queue. */
@@ -51,9 +52,14 @@ class FlowReferee {
   attempts = 0;
   isAudited = false;
 
+  /** Reads the states anew: an outcome can show a trim before the next watch() does. */
+  isTrimmed(brokerName: string): boolean {
+    return [...this.states].some(([state, name]) => name === brokerName && state.startPosition() > 0);
+  }
+
   check(job: Job, { state, result, reason }: JobOutcome): void {
     const { topic, brokerName } = job.added as AddedJob;
-    if (state === 'unknown' && !this.trimmed.has(brokerName)) fail(job, `is unknown although its log is whole: ${reason}`);
+    if (state === 'unknown' && !this.isTrimmed(brokerName)) fail(job, `is unknown although its log is whole: ${reason}`);
     if (state === 'skipped' && !job.maySkip && !(this.hasSkipped && topic === QUEUES[0])) fail(job, `counts as skipped: ${reason}`);
     if (state !== 'finished') return;
     if (!job.returned.has(result as string)) fail(job, `has the result ${result}, and its attempts have stored ${[...job.returned]}`);
@@ -71,7 +77,7 @@ class FlowReferee {
     for (const [at, earlier] of job.after.entries()) this.check(earlier, outcomes[at] as JobOutcome);
     const seen = job.progress;
     const progress = (await popped.lastProgress<number>()) ?? 0;
-    if (progress < seen && !this.trimmed.has(popped.brokerName)) fail(job, `has the progress ${progress} after ${seen}`);
+    if (progress < seen && !this.isTrimmed(popped.brokerName)) fail(job, `has the progress ${progress} after ${seen}`);
     job.progress = Math.max(job.progress, progress);
     void popped.setProgress(progress + 1);
     return { job, value: `${job.number}/${this.attempts++}` };
@@ -200,7 +206,7 @@ export function makeFlows(): Workload {
     // Each job of a chain starts up to a twentieth of its age late.
     graceMs: 120_000,
     watch: (brokerName, state) => {
-      if (state.startPosition() > 0) referee.trimmed.add(brokerName);
+      referee.states.set(state, brokerName);
       if (state.notes.isMarked(QUEUES[0], state.topics.named(QUEUES[0])?.id ?? 0)) referee.marked.add(brokerName);
     },
     ...finishing({ unfinished: () => (referee.isAudited ? null : 'not every job has an outcome') }),
