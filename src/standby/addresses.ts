@@ -1,7 +1,7 @@
 /** Standby replicas have no gossip. So each replica notes its address in the store, where the command `standby` finds all of a site. */
 import type { BrokerConfig } from '../config.ts';
 import type { Clock, Timer } from '../io/clock.ts';
-import { type ObjectStore, unlessUnreadable } from '../io/object-store.ts';
+import { type ObjectStore, UnreadableObject } from '../io/object-store.ts';
 import { map, text, u16, type Value } from '../protocol/schema.ts';
 import { folderOf, type SiteNames } from './register.ts';
 
@@ -13,16 +13,21 @@ export type Address = Value<typeof address>;
 
 const addressesOf = (names: SiteNames): string => `${folderOf(names)}/addresses-${names.clusterId}`;
 
-/** Tries until the store has the address, or until close(). Others report a store that fails. */
+/**
+ * Tries until the store has the address, or until close(). Others report a store that fails. Each start writes it again, so that it has the
+ * archive's current key.
+ */
 export function noteAddress(store: ObjectStore, clock: Clock, config: BrokerConfig): { close(): void } {
   const name = `${addressesOf(config)}/${config.brokerName}-${config.replicaId}`;
   const json = JSON.stringify({ host: config.advertisedHost, port: config.port });
   let timer: Timer | null = null;
   let isClosed = false;
-  const note = async (): Promise<void> => {
-    const noted = await store.get(name).catch(unlessUnreadable);
-    if (noted === null || new TextDecoder().decode(noted) !== json) await store.put(name, Buffer.from(json));
-  };
+  const note = (): Promise<void> =>
+    store.put(name, Buffer.from(json)).catch(async (error: unknown) => {
+      // A bucket may forbid overwriting.
+      const noted = await store.get(name);
+      if (noted === null || new TextDecoder().decode(noted) !== json) throw error;
+    });
   const attempt = (): void =>
     void note().catch(() => {
       if (!isClosed) timer = clock.setTimer(RETRY_MS, attempt);
@@ -41,6 +46,8 @@ export async function findAddresses(store: ObjectStore, names: SiteNames): Promi
   const folder = addressesOf(names);
   const read = await Promise.allSettled((await store.list(folder)).map((name) => store.get(`${folder}/${name}`)));
   const found = read.flatMap((each) => (each.status === 'fulfilled' ? (each.value ?? []) : []));
-  for (const each of read) if (each.status === 'rejected' && (unlessUnreadable(each.reason) ?? found.length === 0)) throw each.reason;
+  // That of a removed replica may need a key that was given up since.
+  const isFatal = (error: unknown): boolean => found.length === 0 || !(error instanceof UnreadableObject);
+  for (const each of read) if (each.status === 'rejected' && isFatal(each.reason)) throw each.reason;
   return found.map((bytes) => address(JSON.parse(new TextDecoder().decode(bytes)), folder));
 }

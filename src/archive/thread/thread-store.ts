@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads';
 import type { Clock } from '../../io/clock.ts';
 import { programFile } from '../../io/node/programs.ts';
-import { bucketOf, type ObjectStore, type StoreAddress, StoreError } from '../../io/object-store.ts';
+import { bucketOf, type ObjectStore, type StoreAddress, StoreError, UnreadableObject } from '../../io/object-store.ts';
 import type { ArchiveKeys } from '../keys.ts';
 
 export interface ThreadData {
@@ -13,7 +13,9 @@ export type Call =
   | { readonly method: 'put' | 'create'; readonly name: string; readonly bytes: Uint8Array }
   | { readonly method: 'get' | 'list' | 'delete'; readonly name: string; readonly after?: string | undefined };
 
-export type Answer = { readonly id: number; readonly result: unknown } | { readonly id: number; readonly error: string };
+export type Answer =
+  | { readonly id: number; readonly result: unknown }
+  | { readonly id: number; readonly error: string; readonly isUnreadable?: boolean };
 
 /** For a file system that hangs. A request to S3 watches its own progress, and may take longer on a slow link. */
 const TIMEOUT_MS = 6 * 60_000;
@@ -81,7 +83,7 @@ export class ThreadStore implements ObjectStore {
       const settle = (answer: Answer): void => {
         this.#waiting.delete(id);
         if (timer !== null) this.#clock.clearTimer(timer);
-        if ('error' in answer) reject(new StoreError(answer.error));
+        if ('error' in answer) reject(new (answer.isUnreadable ? UnreadableObject : StoreError)(answer.error));
         else resolve(answer.result as T);
       };
       this.#waiting.set(id, settle);

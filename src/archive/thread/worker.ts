@@ -2,6 +2,7 @@
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { openStore } from '../../io/node/open-store.ts';
 import { NodeRandom } from '../../io/node/random.ts';
+import { UnreadableObject } from '../../io/object-store.ts';
 import { SealedStore } from '../sealed-store.ts';
 import { type Answer, type Call, movable, type ThreadData } from './thread-store.ts';
 
@@ -15,6 +16,6 @@ broker.on('message', async (call: Call & { readonly id: number }) => {
     const result = await ('bytes' in call ? store[call.method](call.name, call.bytes) : store[call.method](call.name, call.after));
     broker.postMessage({ id, result } satisfies Answer, movable(result));
   } catch (error) {
-    broker.postMessage({ id, error: (error as Error).message } satisfies Answer);
+    broker.postMessage({ id, error: (error as Error).message, isUnreadable: error instanceof UnreadableObject } satisfies Answer);
   }
 });
