@@ -27,9 +27,17 @@
  *  - A member's directory is rewound or emptied only if `standby rejoin` has named its formation.
  */
 import { bool, list, map, nullable, text, u16, u32, u53, type Value } from '../protocol/schema.ts';
+import { MISSED_TERMS } from '../routing/records.ts';
 
 /** Enough for a replica that was down during several handovers. */
 const MAX_RETIRED = 8;
+/** Twice as long as `standby promote` waits. A stop that is older has lost its command. */
+export const ABANDONED_MS = 60_000;
+/**
+ * A promotion raises the term by this much. Clients follow the highest term, so it must stay above that of the former site, also after
+ * `raft recover` there. Terms have 32 bits, which is enough for 8,000 promotions.
+ */
+export const PROMOTION_TERMS = 8 * MISSED_TERMS;
 
 /** The end of a log. */
 export const logPoint = map({ lastIndex: u53, lastChecksum: u32, endPosition: u53, logTimeMs: u53 });

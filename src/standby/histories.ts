@@ -29,6 +29,7 @@ export async function isAddedGroup(store: ObjectStore, { clusterId, standbyOf, b
   return now.groups.length > 0 ? now.groups.every(({ site }) => site === clusterId) : own.length > 0 && other.length === 0;
 }
 
-async function lastSeenMs(history: History): Promise<number> {
+/** An uploader that still runs renews this time before it has come. */
+export async function lastSeenMs(history: History): Promise<number> {
   return (await history.status().catch(unlessUnreadable))?.freshUntilMs ?? 0;
 }

@@ -9,7 +9,7 @@ import { untilBeat } from '../io/waits.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import { MAX_TEXT } from '../protocol/schema.ts';
 import type { Replica } from '../replica/replica.ts';
-import { type Duty, dutyOf, type Handovers, recordOf, type Standing, withClaim, withoutStop } from './handover.ts';
+import { ABANDONED_MS, type Duty, dutyOf, type Handovers, recordOf, type Standing, withClaim, withoutStop } from './handover.ts';
 import { Register } from './register.ts';
 import type { RoleReport } from './report.ts';
 
@@ -23,8 +23,6 @@ const READ_MS = 5_000;
 const ABSENCE_MS = 60_000;
 /** Its leader then waits this long for the store. Beyond that, a store that is down would stop all sends. */
 const DOUBT_MS = 10_000;
-/** Twice as long as `standby promote` waits. A stop that is older has lost its command. */
-export const ABANDONED_MS = 60_000;
 /** The register is written again at this age, so that it needs no key of the archive that has been retired. */
 const RENEW_MS = 24 * 3_600_000;
 
@@ -49,7 +47,9 @@ export class SiteWatch {
   readonly #register: Register;
   /** null: the store has not answered yet. */
   #known: Handovers | null = null;
-  #problem = '';
+  /** Why the last read of the register has failed, and the last commit; '': it has not. */
+  #readError = '';
+  #commitError = '';
   #isInDoubt = true;
   /** Monotonic times. */
   #askedMs = Number.NEGATIVE_INFINITY;
@@ -78,7 +78,22 @@ export class SiteWatch {
     const role = broker.ready ? 'serving' : broker.isEstablished ? 'barred' : 'other';
     const isArchived = archiver.progress()?.lagBytes === 0;
     const member = { formation, role, isSuperseded: state.supersededBy > 0, isSuspended: state.isHeld, isArchived } as const;
-    return { problem: this.#problem, copy: null, member };
+    return { problem: this.#problem.slice(0, MAX_TEXT), copy: null, member };
+  }
+
+  get #problem(): string {
+    const { broker, config, state } = this.#ports;
+    if (this.#readError !== '') return `it would not notice a promotion of the other site: ${this.#readError}`;
+    if (!broker.isEstablished || this.#known === null) return '';
+    const duty = this.#duty?.kind;
+    if (duty === 'stop' || duty === 'reinstate')
+      return (
+        this.#commitError && `its leader cannot commit that it ${duty === 'stop' ? 'has stopped' : 'serves again'}: ${this.#commitError}`
+      );
+    const record = recordOf(this.#known, config.brokerName);
+    const isExplained = record !== undefined && (record.site !== config.clusterId || record.generation === state.generation);
+    if (duty !== 'stayStopped' || isExplained) return '';
+    return `it has stopped, although the archive does not give its group to site ${config.standbyOf}. If that site does not serve, and this is the log to continue, run \`ledgermq cluster resume --force\``;
   }
 
   get #standing(): Standing {
@@ -126,11 +141,11 @@ export class SiteWatch {
     try {
       this.#heard(await this.#register.read());
       if (broker.isEstablished) await this.#write();
-      this.#problem = '';
+      this.#readError = '';
     } catch (error) {
       if (!(error instanceof StoreError)) return failed(error);
-      if (this.#problem === '' && !this.#isClosed) onEvent('handovers unknown', { error: error.message });
-      this.#problem = `it would not notice a promotion of the other site: ${error.message}`.slice(0, MAX_TEXT);
+      if (this.#readError === '' && !this.#isClosed) onEvent('handovers unknown', { error: error.message });
+      this.#readError = error.message;
     }
     this.#isAsking = false;
   }
@@ -182,10 +197,13 @@ export class SiteWatch {
     void broker.archive
       .commit(command)
       .then(() => {
+        this.#commitError = '';
         archiver.hurry();
         onEvent(type === 'superseded' ? 'group superseded' : 'group reinstated', { brokerName: config.brokerName, ...fields });
       })
-      .catch(() => undefined)
+      .catch(({ message }: Error) => {
+        this.#commitError = message;
+      })
       .finally(() => {
         this.#isCommitting = false;
       });

@@ -13,6 +13,8 @@ import type { ArchivedGroup } from '../read-log.ts';
 /** Bytes that are appended at once, unless a single group is larger. */
 const RUN_BYTES = 2 * 1024 * 1024;
 const POLL_MS = 2;
+/** A disk counts as full while it is in its reserve, where writes still succeed. They may wait a second for their space there. */
+const STALLED_MS = 2_500;
 
 /**
  * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its sealed segments. All methods reject with a
@@ -82,11 +84,12 @@ export class LogWriter {
   }
 
   async #until(isDone: () => boolean): Promise<void> {
-    while (!isDone()) {
+    const { clock } = this.#io;
+    for (const stalledAtMs = clock.monotonicMs() + STALLED_MS; !isDone(); ) {
       if (this.log.poisoned !== null) throw this.log.poisoned;
       // The log itself would wait for space for ever.
-      if (this.log.diskFull) throw new DiskError('ENOSPC', 'write', this.#directory);
-      await sleep(this.#io.clock, POLL_MS);
+      if (this.log.diskFull && clock.monotonicMs() >= stalledAtMs) throw new DiskError('ENOSPC', 'write', this.#directory);
+      await sleep(clock, POLL_MS);
     }
   }
 }

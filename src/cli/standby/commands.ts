@@ -1,6 +1,16 @@
 import { promote } from '../../standby/operating/promotion.ts';
 import { rejoin } from '../../standby/operating/rejoin.ts';
-import { doubtOf, type GroupSurvey, NOT_EXCLUSIVE, obstacleOf, Refusal, type Site, surveySite } from '../../standby/operating/survey.ts';
+import {
+  doubtOf,
+  type GroupSurvey,
+  NOT_EXCLUSIVE,
+  obstacleOf,
+  problemsOf,
+  Refusal,
+  rivalOf,
+  type Site,
+  surveySite,
+} from '../../standby/operating/survey.ts';
 import { CommandError, type Context, Exit, programName } from '../context.ts';
 import { showTime } from '../input/times.ts';
 import { noteFailure } from '../output/failure.ts';
@@ -22,7 +32,8 @@ export async function showStatus(context: Context, flags: SiteFlags): Promise<vo
   using site = await openSite(context, flags);
   const survey = await surveySite(site);
   const groups = survey.map((group) => describe(site, group));
-  const problems = (await site.register.isExclusive()) ? [] : [NOT_EXCLUSIVE];
+  const rivals = await Promise.all(survey.map((group) => rivalOf(site, group)));
+  const problems = [...rivals.flatMap((text) => text ?? []), ...((await site.register.isExclusive()) ? [] : [NOT_EXCLUSIVE])];
   const pending = survey.filter(({ record }) => record !== undefined && record.rejoin < record.generation);
   const lost = await lostTails(context, site, pending);
   if (flags.json) writeJson(context, { clusterId: site.clusterId, standbyOf: site.standbyOf, groups, problems, lost });
@@ -67,7 +78,8 @@ export async function promoteSite(context: Context, { force = false, suspended =
     context.exit = Exit.timedOut;
   }
   if (!shown.some(({ promoted }) => promoted)) return;
-  if (suspended) note(context, `clients are kept out until \`${programName(context)} cluster resume\``);
+  if (suspended)
+    note(context, `clients are kept out until \`${programName(context)} cluster resume\`; give it only addresses of site ${clusterId}`);
   note(context, `to make site ${standbyOf} the standby, run \`${programName(context)} standby rejoin\` there`);
 }
 
@@ -104,10 +116,7 @@ function describe(site: Site, group: GroupSurvey): GroupRow {
   const lags = reports.flatMap(({ copy }) => copy?.lagMs ?? []);
   const state = stateOf(group);
   const ofGroup = isOwn ? state === 'no leader' && `broker group ${brokerName} has no leader` : (obstacleOf(group) ?? doubtOf(site, group));
-  const ofReplicas = [...Map.groupBy(reports, ({ problem }) => problem)].flatMap(([problem, some]) =>
-    problem === '' ? [] : `replica ${some.map(({ replicaId }) => replicaId).join(', ')} of group ${brokerName}: ${problem}`,
-  );
-  const problems = [...(ofGroup ? [ofGroup] : []), ...ofReplicas];
+  const problems = [...(ofGroup ? [ofGroup] : []), ...problemsOf(reports)];
   return { brokerName, state, replicas, answering: reports.length, lagMs: lags.length === 0 ? null : Math.max(...lags), problems };
 }
 

@@ -17,10 +17,11 @@ export async function lostTails(context: Context, site: Site, groups: readonly G
     const tail = await lostTail(site.store, place, takeover.point).catch(({ message }: Error) =>
       noteFailure(context, `the lost messages of group ${brokerName} cannot be counted: ${message}`),
     );
-    for (const counts of tail?.topics ?? []) {
-      const since = new Date(tail?.sinceMs ?? 0).toISOString();
+    if (!tail) continue;
+    for (const counts of tail.topics) {
+      const since = new Date(tail.sinceMs).toISOString();
       const [topic, from] = [quoted(counts.topic), quoted(site.store.url)];
-      const source = `--from ${from} --cluster-id ${place.clusterId} --broker-group ${brokerName} --history ${place.name}`;
+      const source = `--from ${from} --cluster-id ${place.clusterId} --broker-group ${brokerName} --history ${tail.history}`;
       const selection = `--since ${since}${counts.delayed > 0 ? ` --waiting-since ${since}` : ''}`;
       lost.push({
         brokerName,

@@ -2,6 +2,7 @@
 import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
 import { ConfigError } from '../../config.ts';
 import type { ObjectStore } from '../../io/object-store.ts';
+import { removeRecoverNote } from '../../replica/membership/forced-recovery.ts';
 import { recoverReplica } from '../../replica/recovery/recover.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { OpenFiles } from '../../standby/following/followed-log.ts';
@@ -74,6 +75,8 @@ export function watchSite(
   const { config, io, options, directory, event, failed } = host;
   if (config.standbyOf === '' || archiver === undefined) return undefined;
   const rejoin = async (): Promise<void> => {
+    // In a standby replica's directory, this note would overrule the register, and stop the site that serves.
+    await removeRecoverNote(io.disk, config.dataDir);
     await directory.retire(config.standbyOf);
     event('standby rejoins', { site: config.standbyOf });
     host.retired();

@@ -1,5 +1,7 @@
 import type { ArchivedSegment, History, HistoryStatus } from '../../archive/history.ts';
+import type { Chunk } from '../../archive/names.ts';
 import { type ArchivedGroup, ArchiveGap, ArchiveMismatch, type LogEnd, readLog } from '../../archive/read-log.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
 import type { Clock } from '../../io/clock.ts';
 import { type ObjectStore, type StoreError, UnreadableObject, unlessUnreadable } from '../../io/object-store.ts';
 import { LARGEST_GROUP_BYTES } from '../../log/group-codec.ts';
@@ -18,6 +20,14 @@ export interface Obstruction {
   /** It has outlasted a late upload. */
   readonly isLasting: boolean;
 }
+
+/** Applying such a chunk would end the replica, and each later start. */
+export const isTooNew = ({ featureLevel }: Chunk): boolean => featureLevel > NEWEST_FEATURE_LEVEL;
+
+export const tooNew = (history: History, { featureLevel }: Chunk): StoreError =>
+  new UnreadableObject(
+    `${history.url} has feature level ${featureLevel}, but this release supports only ${NEWEST_FEATURE_LEVEL}; upgrade this site`,
+  );
 
 /** Reads a history while it grows. A look at a history that has not grown costs one listing. */
 export class ArchiveTail {
@@ -55,15 +65,29 @@ export class ArchiveTail {
       const segment = await this.#chunksAt(end().position);
       const [next] = segment.chunks;
       const continues = next?.firstIndex === end().index + 1;
-      if (continues) for await (const groups of readLog(this.history, end(), undefined, [segment])) await append(groups);
+      if (continues) for await (const groups of this.#groupsIn([segment], end())) await append(groups);
       // After a change of leader, the next entry may be in a chunk that begins earlier.
       if (isThorough || (next !== undefined && !continues) || (this.status?.lastIndex ?? 0) > end().index)
-        for await (const groups of readLog(this.history, end())) await append(groups);
+        for await (const groups of this.#groupsIn(this.history.segments(end().position), end())) await append(groups);
       this.obstruction = null;
     } catch (error) {
       if (!(error instanceof ArchiveGap || error instanceof ArchiveMismatch || error instanceof UnreadableObject)) throw error;
       this.#obstructedAt(end().index, error);
     }
+  }
+
+  /** Like readLog(), up to the first chunk that is too new. */
+  async *#groupsIn(segments: Iterable<ArchivedSegment> | AsyncIterable<ArchivedSegment>, end: LogEnd): ReturnType<typeof readLog> {
+    let newer: Chunk | undefined;
+    async function* known(): AsyncGenerator<ArchivedSegment, void, void> {
+      for await (const segment of segments) {
+        newer = segment.chunks.find(isTooNew);
+        yield { ...segment, chunks: segment.chunks.filter((chunk) => !isTooNew(chunk)) };
+        if (newer !== undefined) return;
+      }
+    }
+    yield* readLog(this.history, end, undefined, known());
+    if (newer !== undefined) throw tooNew(this.history, newer);
   }
 
   async #lookAround(): Promise<void> {

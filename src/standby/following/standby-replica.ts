@@ -11,12 +11,11 @@ import { MAX_TEXT } from '../../protocol/schema.ts';
 import { RECOVER_NOTE, readRecoverNote } from '../../replica/membership/forced-recovery.ts';
 import type { PeerIdentity } from '../../replica/membership/formation.ts';
 import { decodeMembership } from '../../replica/membership/membership.ts';
-import { MISSED_TERMS } from '../../routing/records.ts';
-import { type GroupRecord, type Handovers, recordOf, type Takeover } from '../handover.ts';
+import { ABANDONED_MS, type GroupRecord, type Handovers, PROMOTION_TERMS, recordOf, type Takeover } from '../handover.ts';
 import { historyToFollow, isAddedGroup } from '../histories.ts';
 import { Register } from '../register.ts';
 import type { CopyReport, RoleReport } from '../report.ts';
-import { ArchiveTail } from './archive-tail.ts';
+import { ArchiveTail, isTooNew, tooNew } from './archive-tail.ts';
 import type { FollowedLog, Promotion } from './followed-log.ts';
 import { LogCopy, type LogCopyPorts } from './log-copy.ts';
 
@@ -26,12 +25,17 @@ const POLL_MS = 1_000;
 const HANDOVER_POLL_MS = 100;
 /** A standby replica whose read has lasted this long is far from the archive's end. */
 const LOADING_MS = 5_000;
+/** Planning a load lists a whole history. After a failure, the next attempt waits this many times as long as that took. */
+const REPLAN_FACTOR = 10;
+const MAX_REPLAN_MS = 60_000;
 
 export interface StandbyReplicaPorts extends LogCopyPorts {
   readonly store: ObjectStore;
   /** The other configured replicas that answer at their peer ports, which standby replicas do not open. */
   askPeers(): Promise<readonly PeerIdentity[]>;
 }
+
+const isDamage = (error: unknown): error is Error => error instanceof LogCorrupt || error instanceof IdentityLost;
 
 /**
  * A replica of the standby, or an empty one that does not know yet which site serves. Each step derives its work from the directory and the
@@ -49,6 +53,7 @@ export class StandbyReplica {
   /** A read has come as far as the archive allows, with this log. */
   #caughtUp: FollowedLog | null = null;
   #finalFor = 0;
+  #unplanned: { readonly error: unknown; readonly untilMs: number } | null = null;
   #problem = '';
   #wake: () => void = () => undefined;
   #isStopped = false;
@@ -74,7 +79,8 @@ export class StandbyReplica {
       while (!this.#isStopped) {
         if (await this.#step().catch((error: unknown) => this.#survive(error))) return true;
         const woken = new Promise<void>((wake) => (this.#wake = wake));
-        if (!this.#isStopped) await within(this.#ports.io.clock, this.#record?.stop ? HANDOVER_POLL_MS : POLL_MS, woken);
+        const isHandingOver = this.#record?.stop && this.#register.ageMs < ABANDONED_MS;
+        if (!this.#isStopped) await within(this.#ports.io.clock, isHandingOver ? HANDOVER_POLL_MS : POLL_MS, woken);
       }
       return false;
     } finally {
@@ -139,7 +145,7 @@ export class StandbyReplica {
     if (this.#isStopped && error instanceof StoreError) return false;
     if (error instanceof StoreError) this.#setProblem(error.message);
     else if (isOutOfSpace(error)) this.#setProblem('its disk is full; it needs one as large as those of the other site');
-    else if (error instanceof LogCorrupt || error instanceof IdentityLost) await this.#discard(error.message);
+    else if (isDamage(error)) await this.#discard(error.message);
     else throw error;
     return false;
   }
@@ -190,10 +196,26 @@ export class StandbyReplica {
   }
 
   async #load(history: History, following: Following, reason: string): Promise<void> {
-    const { start } = (await planRestore(history, null)).plan;
+    const start = await this.#startOf(history);
     this.#finalFor = 0;
     this.#tail = null;
     await this.#copy.begin(history, start, following, reason);
+  }
+
+  /** @returns the base of the segment at which a copy begins */
+  async #startOf(history: History): Promise<number> {
+    const { clock } = this.#ports.io;
+    const beganMs = clock.monotonicMs();
+    if (this.#unplanned !== null && beganMs < this.#unplanned.untilMs) throw this.#unplanned.error;
+    try {
+      const { plan, survey } = await planRestore(history, null);
+      if (survey.newest !== null && isTooNew(survey.newest.chunk)) throw tooNew(history, survey.newest.chunk);
+      return plan.start;
+    } catch (error) {
+      const nowMs = clock.monotonicMs();
+      this.#unplanned = { error, untilMs: nowMs + Math.min(REPLAN_FACTOR * (nowMs - beganMs), MAX_REPLAN_MS) };
+      throw error;
+    }
   }
 
   async #follow(tail: ArchiveTail, record: GroupRecord | undefined): Promise<void> {
@@ -279,11 +301,15 @@ export class StandbyReplica {
   /** `raft recover`, for a site whose store is lost. The higher generation makes the leader claim the group if the store returns. */
   async #continueAlone(): Promise<true> {
     const { config, directory } = this.#ports;
-    const log = (await this.#copy.exists()) ? await this.#copy.open() : null;
-    if (log?.isWhole !== true)
-      throw new LogRefused(
-        `${config.dataDir} has no complete log, so it cannot be recovered; delete its file ${RECOVER_NOTE} to follow again`,
-      );
+    const refuse = (why: string): never => {
+      throw new LogRefused(`${config.dataDir} cannot be recovered: ${why}. To cancel the recovery, delete its file ${RECOVER_NOTE}`);
+    };
+    // A member's start refuses this, too, but then the log would have the higher generation already.
+    if ((await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader)) refuse('its broker group has a leader at this site');
+    // The archive may be lost, so damage must not make it load again.
+    const unlessDamaged = (error: unknown): Promise<never> => (isDamage(error) ? refuse(error.message) : Promise.reject(error));
+    const log = (await this.#copy.exists()) ? await this.#copy.open().catch(unlessDamaged) : null;
+    if (log?.isWhole !== true) return refuse('it has no complete log');
     const { state } = log.files;
     const membership = state.membership();
     const members = config.replicas.map((one) => ({
@@ -292,7 +318,7 @@ export class StandbyReplica {
     }));
     return await this.#promote(log.end.index, {
       generation: Math.max(state.archive.generation, state.archive.supersededBy) + 1,
-      term: log.files.log.lastTerm + MISSED_TERMS,
+      term: log.files.log.lastTerm + PROMOTION_TERMS,
       epoch: (membership === null ? 0 : decodeMembership(membership.body).epoch) + 1,
       isSuspended: false,
       members,

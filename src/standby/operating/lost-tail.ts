@@ -8,6 +8,8 @@ import type { LogPoint } from '../handover.ts';
 
 /** What a replaced site has stored after the last entry that the promoted one has. */
 export interface LostTail {
+  /** Name of the history that has it. */
+  readonly history: string;
   /** Log time of its first entry. */
   readonly sinceMs: number;
   /** By name. `messages` have entered their queues, and `delayed` were sent with a delay. */
@@ -15,12 +17,24 @@ export interface LostTail {
 }
 
 /**
- * Counts what the replaced site has archived of it so far. Rejects with a StoreError or a SourceError.
+ * Counts what the replaced site has archived of it so far. After `raft recover`, that site continues its log in another history, which may
+ * have more of it or less. Rejects with a StoreError or a SourceError.
+ * @param place of the history that the promoted site has followed
  * @returns null if that has no messages
  */
-export async function lostTail(store: ObjectStore, place: HistoryPlace, { lastIndex, endPosition }: LogPoint): Promise<LostTail | null> {
-  const history = await History.open(store, place);
-  if (history === null) return null;
+export async function lostTail(store: ObjectStore, { name, ...group }: HistoryPlace, point: LogPoint): Promise<LostTail | null> {
+  let longest: LostTail | null = null;
+  for (const history of await History.find(store, group)) {
+    const continues = history.place.name > name && ((await history.status())?.lastIndex ?? 0) > point.lastIndex;
+    const tail = history.place.name === name || continues ? await tailIn(history, point) : null;
+    if (sizeOf(tail) > sizeOf(longest)) longest = tail;
+  }
+  return longest;
+}
+
+const sizeOf = (tail: LostTail | null): number => tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0) ?? 0;
+
+async function tailIn(history: History, { lastIndex, endPosition }: LogPoint): Promise<LostTail | null> {
   // The newest segment's snapshot may never have been uploaded.
   const source = await ArchiveSource.open(history, { fromPosition: endPosition - 2 * history.info.segmentBytes });
   if (source.endPosition <= endPosition) return null;
@@ -40,5 +54,5 @@ export async function lostTail(store: ObjectStore, place: HistoryPlace, { lastIn
       counts.set(topic.name, count);
     }
   }
-  return counts.size === 0 ? null : { sinceMs, topics: [...counts.values()].sort((a, b) => (a.topic < b.topic ? -1 : 1)) };
+  return { history: history.place.name, sinceMs, topics: [...counts.values()].sort((a, b) => (a.topic < b.topic ? -1 : 1)) };
 }

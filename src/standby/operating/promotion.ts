@@ -1,10 +1,17 @@
 /** `standby promote`: steps 1 and 4 of a handover; see `../handover.ts`. */
 import { History } from '../../archive/history.ts';
 import { sleep } from '../../io/waits.ts';
-import { MISSED_TERMS } from '../../routing/records.ts';
-import { type Handovers, recordOf, type Takeover, withoutStop, withStop, withTakeovers } from '../handover.ts';
+import {
+  ABANDONED_MS,
+  type Handovers,
+  PROMOTION_TERMS,
+  recordOf,
+  type Takeover,
+  withoutStop,
+  withStop,
+  withTakeovers,
+} from '../handover.ts';
 import type { ReplicaReport } from '../report.ts';
-import { ABANDONED_MS } from '../site-watch.ts';
 import {
   doubtOf,
   type GroupSurvey,
@@ -12,6 +19,7 @@ import {
   majorityOf,
   NOT_EXCLUSIVE,
   obstacleOf,
+  problemsOf,
   Refusal,
   type Site,
   type StandbyReport,
@@ -47,13 +55,16 @@ export async function promote(site: Site, options: PromoteOptions): Promise<Prom
   const foreign = survey.filter(({ isOwn }) => !isOwn);
   const skipped = foreign.flatMap((group) => obstacleOf(group) ?? []);
   const ready = foreign.filter((group) => obstacleOf(group) === null);
-  if (skipped.length > 0 && (ready.length === 0 || !options.isForced)) throw new Refusal('nothing was promoted:', skipped);
+  const problems = problemsOf(foreign.flatMap(({ reports }) => reports));
+  if (skipped.length > 0 && (ready.length === 0 || !options.isForced))
+    throw new Refusal('nothing was promoted:', [...skipped, ...problems]);
   if (ready.length > 0 && !options.isForced) {
     const doubts = [
       ...ready.flatMap((group) => doubtOf(site, group) ?? []),
       ...((await site.register.isExclusive()) ? [] : [NOT_EXCLUSIVE]),
     ];
-    if (doubts.length > 0) throw new Refusal(`nothing was promoted. If site ${site.standbyOf} is lost, add --force:`, doubts);
+    if (doubts.length > 0)
+      throw new Refusal(`nothing was promoted. If site ${site.standbyOf} is lost, add --force:`, [...doubts, ...problems]);
   }
   const now = ready.length === 0 ? null : await handOver(site, ready, options);
   const own = survey.filter((group) => group.isOwn || ready.includes(group));
@@ -78,7 +89,7 @@ async function handOver(site: Site, groups: readonly GroupSurvey[], options: Pro
   for (; names.some((name) => recordOf(now, name)?.site !== clusterId); now = await register.read()) {
     // Another command may have replaced the stop. Then both work for that one.
     const handover = recordOf(now, names[0] as string)?.stop?.handover;
-    if (handover === undefined) throw cancelled(site, late);
+    if (handover === undefined) throw await cancelled(site, late, options);
     const byGroup = Map.groupBy(await site.reports(), ({ brokerName }) => brokerName);
     const finals = names.map((name) => finalOf(byGroup.get(name) ?? [], handover, options.isForced));
     late = names.filter((_, at) => finals[at]?.length === 0);
@@ -108,7 +119,7 @@ function takeoverOf(voters: readonly StandbyReport[], used: Used, { isSuspended 
   const members = replicas
     .map((one) => ({ ...one, incarnation: voters.find(({ replicaId }) => replicaId === one.replicaId)?.copy.incarnation ?? '' }))
     .sort((a, b) => a.replicaId - b.replicaId);
-  return { history, point, isComplete, term: Math.max(used.term, lastTerm) + MISSED_TERMS, epoch: used.epoch + 1, isSuspended, members };
+  return { history, point, isComplete, term: Math.max(used.term, lastTerm) + PROMOTION_TERMS, epoch: used.epoch + 1, isSuspended, members };
 }
 
 /** Clients may know the term of a history that the standby has not followed. */
@@ -119,11 +130,12 @@ async function usedBy({ store, clusterId, standbyOf }: Site, brokerName: string)
   return { term: Math.max(0, ...infos.map(({ term }) => term)), epoch: Math.max(0, ...infos.map(({ epoch }) => epoch)) };
 }
 
-function cancelled({ standbyOf }: Site, late: readonly string[]): Refusal {
+async function cancelled(site: Site, late: readonly string[], { isForced }: PromoteOptions): Promise<Refusal> {
   const reasons = late.map(
     (name) => `the last entries of broker group ${name} did not reach a majority of this site within ${STOP_MS / 1_000} s`,
   );
-  return new Refusal(`the promotion was cancelled, and site ${standbyOf} serves again. If it is lost, add --force.`, reasons, true);
+  const outcome = isForced ? ':' : `, and site ${site.standbyOf} serves again. If it is lost, add --force.`;
+  return new Refusal(`the promotion was cancelled${outcome}`, [...reasons, ...problemsOf(await site.reports())], true);
 }
 
 /** @returns the groups that have a ready leader */

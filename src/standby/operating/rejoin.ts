@@ -62,11 +62,13 @@ async function untilArchived(site: Site, { isForced, timeoutMs, onWait }: Rejoin
 
 function waitOf({ standbyOf }: Site, { brokerName, reports, status }: GroupSurvey, isForced: boolean): string | null {
   if (reports.length === 0) return null;
-  if (reports.some(({ copy, member }) => copy === null && member === null)) return `a replica of broker group ${brokerName} is starting`;
+  if (reports.some(({ copy, member }) => copy === null && member === null))
+    return `a replica of broker group ${brokerName} is starting; if it cannot, stop it`;
   // Until then, the members here have the only other copy of the log.
   if (status === null) return `site ${standbyOf} has not finished its first upload of broker group ${brokerName}`;
   const members = reports.flatMap(({ member }) => member ?? []);
   if (isForced || members.length === 0 || members.some(({ isSuperseded, isArchived }) => isSuperseded && isArchived)) return null;
-  const why = members.some(({ role }) => role !== 'other') ? 'its leader is still uploading' : 'it has no leader';
+  const leader = reports.find(({ member }) => member !== null && member.role !== 'other');
+  const why = leader === undefined ? 'it has no leader' : leader.problem || 'its leader is still uploading';
   return `broker group ${brokerName} may have messages here that the archive lacks, because ${why}; --force gives them up`;
 }

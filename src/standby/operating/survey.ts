@@ -3,7 +3,7 @@ import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
 import type { Clock } from '../../io/clock.ts';
 import { type ObjectStore, unlessUnreadable } from '../../io/object-store.ts';
 import { type GroupRecord, recordOf } from '../handover.ts';
-import { newestHistory } from '../histories.ts';
+import { lastSeenMs, newestHistory } from '../histories.ts';
 import type { Register } from '../register.ts';
 import type { CopyReport, ReplicaReport } from '../report.ts';
 
@@ -75,6 +75,13 @@ export function majorityOf(reports: readonly ReplicaReport[], passes: (copy: Cop
 
 export const isFollowing = ({ state }: CopyReport): boolean => state === 'following';
 
+/** One line for the replicas of a group that report the same problem. */
+export function problemsOf(reports: readonly ReplicaReport[]): string[] {
+  const troubled = reports.filter(({ problem }) => problem !== '');
+  const alike = Map.groupBy(troubled, ({ brokerName, problem }) => `of group ${brokerName}: ${problem}`);
+  return [...alike].map(([text, some]) => `replica ${some.map(({ replicaId }) => replicaId).join(', ')} ${text}`);
+}
+
 /** Why the group cannot be promoted at all; null: it can. */
 export function obstacleOf({ brokerName, reports, replicas }: GroupSurvey): string | null {
   if (reports.length === 0) return `no replica of broker group ${brokerName} answers at this site; install or start it`;
@@ -103,3 +110,14 @@ export function doubtOf({ clusterId, standbyOf }: Site, { brokerName, reports, h
 
 export const NOT_EXCLUSIVE =
   'the store ignores the condition If-None-Match, so two commands at once could make both sites serve; upgrade it, or use another one';
+
+/**
+ * Without a record, nothing stops either of two sites that have each formed the group. Rejects with a StoreError.
+ * @returns null unless the other site archives a log of this group, too
+ */
+export async function rivalOf({ store, clock, standbyOf }: Site, { brokerName, isOwn, record }: GroupSurvey): Promise<string | null> {
+  if (!isOwn || record !== undefined) return null;
+  const other = await newestHistory(store, standbyOf, brokerName);
+  if (other === null || (await lastSeenMs(other)) < clock.wallMs()) return null;
+  return `both sites serve broker group ${brokerName}, each with a log of its own. Stop its replicas at the site that is to be the standby, empty their directories, and start them with standbyOf`;
+}

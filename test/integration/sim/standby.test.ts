@@ -1,11 +1,14 @@
 import { describe, expect, test } from 'vitest';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
 import type { Io } from '../../../src/io/io.ts';
+import { StoreError } from '../../../src/io/object-store.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { writeRecoverNote } from '../../../src/replica/membership/forced-recovery.ts';
 import { recordOf } from '../../../src/standby/handover.ts';
 import { lostTail } from '../../../src/standby/operating/lost-tail.ts';
 import { promote } from '../../../src/standby/operating/promotion.ts';
 import { rejoin } from '../../../src/standby/operating/rejoin.ts';
+import { rivalOf, surveySite } from '../../../src/standby/operating/survey.ts';
 import { Application, STREAM } from '../../sim/standby/application.ts';
 import { busyPromotion, forced, formerSiteReturns, planned, readsBeyond, rejoined, untilEqual } from '../../sim/standby/scenarios.ts';
 import { SEGMENT_BYTES, type SiteName, TwoSites, type TwoSitesOptions } from '../../sim/standby/two-sites.ts';
@@ -16,6 +19,8 @@ const SHORT_RETENTION = { retentionHours: 5 / 3_600 };
 const ALONE = { replicas: 1 };
 /** A log that stays within one segment can always be rewound. */
 const ONE_SEGMENT = { config: { segmentBytes: 64 * 1024 * 1024 } };
+/** A start verifies only the log after the newest snapshot. */
+const NO_SNAPSHOT = { ...ALONE, config: { ...ONE_SEGMENT.config, snapshotIntervalBytes: 2 ** 30 } };
 
 async function running(options: TwoSitesOptions = {}): Promise<TwoSites & { application: Application }> {
   const world = new TwoSites(1, options);
@@ -34,6 +39,19 @@ const files = (world: TwoSites, host: string) => world.machine(host).disk.paths(
 function restart(world: TwoSites, hosts: readonly string[], more = {}): void {
   for (const host of hosts) world.kill(host);
   for (const host of hosts) world.start(host, more);
+}
+
+/** Damages the first entry of a standby replica, which stays down. */
+async function damage(world: TwoSites, host: string) {
+  await world.until('the ring has no copy of the first write', () => copy(world, host).point.endPosition > 2 ** 20);
+  world.kill(host);
+  for (const path of files(world, host)) world.machine(host).disk.damage(path, 4_096 + 64, (bytes) => bytes.fill(7));
+}
+
+/** `ledgermq raft recover`. The replica stays down. */
+function recover(world: TwoSites, host: string) {
+  world.kill(host);
+  return world.onHost(host, ({ disk }) => writeRecoverNote(disk, '/data', { reason: 'test' }));
 }
 
 /** `ledgermq cluster resume`. */
@@ -118,21 +136,69 @@ describe('a standby replica', () => {
   });
 
   test('loads again if its log is damaged', async () => {
-    using world = await running({ ...ALONE, config: { ...ONE_SEGMENT.config, snapshotIntervalBytes: 2 ** 30 } });
-    await world.until('the ring has no copy of the first write', () => copy(world).point.endPosition > 2 ** 20);
-    world.kill('west-a1');
-    for (const path of files(world, 'west-a1')) world.machine('west-a1').disk.damage(path, 4_096 + 64, (bytes) => bytes.fill(7));
+    using world = await running(NO_SNAPSHOT);
+    await damage(world, 'west-a1');
     world.start('west-a1');
     await world.application.finish();
     await untilEqual(world, 'east');
     expect(world.count('standby loads again')).toBe(1);
   });
 
+  test("follows in its disk's reserve, as the other site writes in its own", async () => {
+    using world = await running({ ...ALONE, ...ONE_SEGMENT });
+    const { disk } = world.machine('west-a1');
+    const before = world.count('standby waits');
+    disk.capacityBytes = disk.usedBytes() + ONE_SEGMENT.config.segmentBytes;
+    restart(world, ['west-a1']);
+    await world.pass(4_000);
+    expect([copy(world).state, world.count('standby waits')]).toEqual(['following', before]);
+    await world.run('west', planned);
+  });
+
+  test('keeps its log before a newer feature level, and can be promoted with that', async () => {
+    using world = await running({ ...ALONE, config: SHORT_RETENTION });
+    world.cutOff.add('west');
+    await world.pass(1_000);
+    const { lastIndex, endPosition } = copy(world).point;
+    await world.until('the other site has trimmed beyond the standby replica', () => startOf(world) > endPosition + SEGMENT_BYTES);
+    await world.pass(1_000);
+    world.kill('east-a1');
+    const store = world.store.direct();
+    for (const name of [...world.store.contents.objects.keys()].filter((name) => Number(/_i(\d+)-/.exec(name)?.[1]) > lastIndex)) {
+      await store.put(name.replace(/_f\d+$/, `_f${NEWEST_FEATURE_LEVEL + 1}`), (await store.get(name)) as Uint8Array);
+      await store.delete(name);
+    }
+    world.cutOff.clear();
+    await world.pass(15_000);
+    expect(problem(world)).toContain(`has feature level ${NEWEST_FEATURE_LEVEL + 1}`);
+    expect((await world.run('west', forced)).groups).toMatchObject([{ takeover: { point: { lastIndex } }, isServing: true }]);
+  });
+
+  test('does not list a history all the time while that cannot be loaded', async () => {
+    using world = await running(ALONE);
+    await world.until('there are some segments', () => copy(world).point.endPosition > SEGMENT_BYTES);
+    world.kill('east-a1');
+    const { objects } = world.store.contents;
+    objects.delete([...objects.keys()].find((name) => name.includes('_i1-')) ?? expect.unreachable());
+    world.empty('west-a1');
+    world.start('west-a1');
+    world.store.latencyMs = 100;
+    let listings = 0;
+    const list = world.store.contents.list.bind(world.store.contents);
+    world.store.contents.list = (folder, after) => {
+      if (/\/0{16,}$/.test(folder)) listings++;
+      return list(folder, after);
+    };
+    await world.pass(60_000);
+    expect(problem(world)).toContain('cannot be restored');
+    expect(listings).toBeGreaterThan(0);
+    expect(listings).toBeLessThan(10);
+  });
+
   test('waits when the other site begins another history, until `standby rejoin`', async () => {
     using world = await running(ALONE);
     const before = copy(world).history;
-    world.kill('east-a1');
-    await world.onHost('east-a1', ({ disk }) => writeRecoverNote(disk, '/data', { reason: 'test' }));
+    await recover(world, 'east-a1');
     world.start('east-a1');
     await world.until('it notices', () => problem(world).includes('has begun another history'));
     await expect(world.run('west', planned)).rejects.toThrow('has begun another history');
@@ -173,6 +239,18 @@ describe('an empty replica with standbyOf', () => {
     world.start('east-a2');
     await world.pass(100);
     await world.untilServing('east');
+  });
+
+  test('is reported if it has formed its group without the setting, so that both sites serve', async () => {
+    using world = new TwoSites(1, ALONE);
+    const rival = () => world.run('east', async (site) => rivalOf(site, (await surveySite(site))[0] ?? expect.unreachable()));
+    await world.install();
+    expect(await rival()).toBeNull();
+    world.endComparison();
+    world.empty('west-a1');
+    world.start('west-a1', { standbyOf: '' });
+    await world.pass(3_000);
+    expect(await rival()).toContain('both sites serve broker group a');
   });
 
   test('forms a group that is added to the site that serves, and the other site follows it', async () => {
@@ -260,6 +338,17 @@ describe('a planned promotion', () => {
     expect((await world.handovers()).groups).toEqual([]);
   });
 
+  test('is joined by a replica that was down since its site was replaced', async () => {
+    using world = await running();
+    world.kill('east-a3');
+    await world.run('west', planned);
+    await world.run('east', rejoined);
+    await world.until('two follow', () => ['east-a1', 'east-a2'].every((host) => world.report(host)?.copy?.state === 'following'));
+    await world.run('east', planned);
+    world.start('east-a3');
+    await world.untilServing('east');
+  });
+
   test('can leave the group suspended', async () => {
     using world = await running(ALONE);
     await world.run('west', (site) => promote(site, { isForced: false, isSuspended: true }));
@@ -295,6 +384,41 @@ describe('a forced promotion', () => {
     expect(lost.length).toBeGreaterThan(0);
     expect(tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0)).toBeGreaterThanOrEqual(lost.length);
     await untilEqual(world, 'west');
+  });
+
+  test('keeps the clients, and has its tail counted, when the former site needs `raft recover`', async () => {
+    using world = await running({ ...ALONE, ...ONE_SEGMENT });
+    world.cutOff.add('east');
+    await world.pass(3_000);
+    await recover(world, 'east-a1');
+    const { history, point } = (await world.run('west', forced)).groups[0]?.takeover ?? expect.unreachable();
+    world.cutOff.clear();
+    world.start('east-a1');
+    await world.until('it has uploaded its log', () => world.report('east-a1')?.member?.isArchived === true);
+    await world.pass(1_000);
+    const termOf = (host: string) => world.servers.get(host)?.replica?.role().term ?? 0;
+    expect(termOf('west-a1')).toBeGreaterThan(termOf('east-a1'));
+    const tail = await lostTail(world.store.frozen(), { clusterId: 'east', brokerName: 'a', name: history }, point);
+    expect(tail?.topics.map(({ topic }) => topic)).toEqual(['mails', STREAM]);
+    expect(tail?.history).not.toBe(history);
+  });
+
+  test('bars a former site that cannot commit its stop, and `standby rejoin` says why it waits', async () => {
+    using world = await running({ ...ALONE, newestFeatureLevel: { east: 10 } });
+    await world.run('west', forced);
+    await world.until('east is barred', () => world.report('east-a1')?.member?.role === 'barred');
+    await expect(world.run('east', (site) => rejoin(site, { isForced: false, timeoutMs: 5_000 }))).rejects.toThrow(
+      /its leader cannot commit that it has stopped.*feature level/,
+    );
+    await world.application.untilServed();
+  });
+
+  test('that is cancelled says what keeps the replicas', async () => {
+    using world = await running(ALONE);
+    world.kill('east-a1');
+    const list = world.store.contents.list.bind(world.store.contents);
+    world.store.contents.list = (folder, after) => (after ? Promise.reject(new StoreError('access denied')) : list(folder, after));
+    await expect(world.run('west', forced)).rejects.toThrow(/^the promotion was cancelled:[^$]*replica 1 of group a: access denied$/);
   });
 
   test('takes the groups that follow, and the others later', async () => {
@@ -338,12 +462,53 @@ describe('an operator who overrules the register', () => {
     await untilEqual(world, 'east');
   });
 
+  test('is told so by a stopped site that the register has forgotten', async () => {
+    using world = await running(ALONE);
+    await world.run('west', planned);
+    expect(problem(world, 'east-a1')).toBe('');
+    world.kill('west-a1');
+    const { objects } = world.store.contents;
+    for (const name of objects.keys()) if (name.includes('/handovers/')) objects.delete(name);
+    await world.until('it says so', () => problem(world, 'east-a1').includes('cluster resume --force'));
+  });
+
+  test('does not do so by a `raft recover` that was pending when the site rejoined', async () => {
+    using world = await running();
+    await world.run('west', planned);
+    await recover(world, 'east-a3');
+    await world.run('east', rejoined);
+    // It reads the register before it has carried out the recovery.
+    world.machine('east-a3').disk.faults.latencyMs = 50;
+    world.store.latencyMs = 1;
+    world.start('east-a3');
+    await world.untilFollowing('east');
+    expect(world.count('group claimed')).toBe(0);
+  });
+
+  test('cannot recover a standby replica beside its promoted group', async () => {
+    using world = await running();
+    await recover(world, 'west-a3');
+    await world.run('west', planned);
+    world.start('west-a3');
+    await expect(world.pass(5_000)).rejects.toThrow('its broker group');
+    expect(world.count('standby promoted', 'west-a3')).toBe(0);
+  });
+
+  test('keeps the directory of a damaged standby replica that is to be recovered', async () => {
+    using world = await running(NO_SNAPSHOT);
+    await damage(world, 'west-a1');
+    await recover(world, 'west-a1');
+    world.start('west-a1');
+    await expect(world.pass(3_000)).rejects.toThrow('cannot be recovered');
+    expect(world.count('standby loads again')).toBe(0);
+  });
+
   test('recovers a standby replica while the store is down, and the other replicas join when it is back', async () => {
     using world = await running();
     world.checks.length = 0;
     world.store.isDown = true;
-    for (const host of [...world.hosts('east'), 'west-a2']) world.kill(host);
-    await world.onHost('west-a2', ({ disk }) => writeRecoverNote(disk, '/data', { reason: 'region and store are lost' }));
+    for (const host of world.hosts('east')) world.kill(host);
+    await recover(world, 'west-a2');
     world.start('west-a2');
     await world.application.untilServed();
     world.store.isDown = false;

@@ -38,6 +38,8 @@ export interface TwoSitesOptions {
   readonly replicas?: number;
   /** They may be lower than users may set. */
   readonly config?: Partial<BrokerConfig>;
+  /** Of a site with an older release. */
+  readonly newestFeatureLevel?: Partial<Record<string, number>>;
 }
 
 /**
@@ -61,7 +63,8 @@ export class TwoSites implements Disposable {
   /** Called after each step of time. */
   readonly checks: (() => void | Promise<void>)[] = [];
   onEvent: (host: string, name: string) => void = () => undefined;
-  readonly #endComparison: () => void;
+  /** For sites that do not share a log. */
+  readonly endComparison: () => void;
   readonly #world: ToyWorld;
   readonly #machines = new Map<string, SimProcess>();
   readonly #options: TwoSitesOptions;
@@ -76,11 +79,11 @@ export class TwoSites implements Disposable {
     this.store = new SimStore(this.prng.fork());
     const standingClock = { monotonicMs: () => 0 } as Clock;
     this.#register = new Register(this.store.direct(), standingClock, { clusterId: 'east', standbyOf: 'west' });
-    this.#endComparison = compareDigests((error) => this.#world.scheduler.fail(error));
+    this.endComparison = compareDigests((error) => this.#world.scheduler.fail(error));
   }
 
   [Symbol.dispose](): void {
-    this.#endComparison();
+    this.endComparison();
   }
 
   get wallMs(): number {
@@ -124,6 +127,7 @@ export class TwoSites implements Disposable {
   start(host: string, more: Partial<BrokerConfig> = {}): void {
     if (this.machine(host).alive) return;
     const config = { ...this.configOf(host), ...more };
+    const newestFeatureLevel = this.#options.newestFeatureLevel?.[config.clusterId];
     const run = async (io: Io): Promise<never> => {
       for (;;) {
         const server = new Server(config, io, {
@@ -132,6 +136,7 @@ export class TwoSites implements Disposable {
           limits: { retentionCheckMs: 1_000 },
           archiveStore: this.#storeOf(config.clusterId as SiteName, io, host),
           archiveChunkBytes: 96 * KIB,
+          ...(newestFeatureLevel !== undefined && { newestFeatureLevel }),
           onEvent: (name) => {
             this.events.push(`${host}: ${name}`);
             this.onEvent(host, name);
