@@ -93,7 +93,7 @@ export class SiteWatch {
     const record = recordOf(this.#known, config.brokerName);
     const isExplained = record !== undefined && (record.site !== config.clusterId || record.generation === state.generation);
     if (duty !== 'stayStopped' || isExplained) return '';
-    return `it has stopped, although the archive does not give its group to site ${config.standbyOf}. If that site does not serve, and this is the log to continue, run \`ledgermq cluster resume --force\``;
+    return `it has stopped, although the archive does not give its group to site ${config.standbyOf}. If that site does not serve, and this is the log to continue, run \`ledgermq cluster resume --take-back\``;
   }
 
   get #standing(): Standing {

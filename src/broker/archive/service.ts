@@ -51,10 +51,10 @@ export class ArchiveService {
     session.respond(Op.archiveSync, requestId, { logTimeMs, isDone, progress: this.#archive.progress() });
   }
 
-  resume(session: Session, requestId: number, { isCheck, isForced = false }: RequestBody<'clusterResume'>): void {
+  resume(session: Session, requestId: number, { isCheck, takesBack = false }: RequestBody<'clusterResume'>): void {
     const { leadership, state } = this.#context;
     if (leadership.isEstablished && state.archive.supersededBy > 0) {
-      this.#resumeSuperseded(session, requestId, isForced && !isCheck);
+      this.#resumeSuperseded(session, requestId, takesBack && !isCheck);
       return;
     }
     if (refuseUnlessReady(this.#context, session, requestId)) return;
@@ -70,10 +70,10 @@ export class ArchiveService {
   }
 
   /** The higher generation makes the leader claim the group, so that the other site stops if it returns. */
-  #resumeSuperseded(session: Session, requestId: number, isForced: boolean): void {
+  #resumeSuperseded(session: Session, requestId: number, takesBack: boolean): void {
     const { brokerName, archive } = this.#context.state;
     const response = { held: null, overdue: null, isSuperseded: true };
-    if (!isForced) {
+    if (!takesBack) {
       session.respond(Op.clusterResume, requestId, response);
       return;
     }

@@ -12,6 +12,7 @@ import { grouped, note, Progress, write, writeJson } from '../output/output.ts';
 interface ResumeFlags extends ClientFlags {
   readonly group?: string;
   readonly force?: boolean;
+  readonly takeBack?: boolean;
   readonly timeout: number;
 }
 
@@ -32,10 +33,8 @@ export function registerResume(cluster: Command, context: Context): void {
       ),
   )
     .option('--group <brokerName>', 'broker group (default: all)')
-    .option(
-      '--force',
-      'do not wait for replicas that are still missing; also resume groups that a standby has replaced, if that site is gone',
-    )
+    .option('--force', 'do not wait for replicas that are still missing')
+    .option('--take-back', 'resume the groups that a standby has replaced, because that site is gone; it stops if it returns')
     .option('--timeout <seconds>', 'how long to wait for them', seconds, 600)
     .action((flags: ResumeFlags) => resume(context, flags));
 }
@@ -44,14 +43,14 @@ async function resume(context: Context, flags: ResumeFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const leaders = await untilComplete(context, session, flags);
   const superseded = leaders.filter(({ isSuperseded }) => isSuperseded).map(({ brokerName }) => brokerName);
-  if (superseded.length > 0 && !flags.force)
+  if (superseded.length > 0 && !flags.takeBack)
     throw new CommandError(
       Exit.failed,
-      `nothing was resumed: the other site has replaced broker group ${superseded.join(', ')}. To follow it, run \`ledgermq standby rejoin\`. If it is gone, add --force: what it has stored since its promotion is then lost`,
+      `nothing was resumed: the other site has replaced broker group ${superseded.join(', ')}. To follow it, run \`ledgermq standby rejoin\`. If it is gone, add --take-back: what it has stored since its promotion is then lost`,
     );
   const groups = [];
   for (const { brokerName, held, isSuperseded } of leaders) {
-    const { overdue } = (await session.leader(Op.clusterResume, { isCheck: false, isForced: isSuperseded }, brokerName)).body;
+    const { overdue } = (await session.leader(Op.clusterResume, { isCheck: false, takesBack: isSuperseded }, brokerName)).body;
     groups.push({ brokerName, resumed: held !== null || isSuperseded, restoredToMs: held?.restoredToMs ?? null, overdue });
     if (isSuperseded && !flags.json)
       write(context, `group ${brokerName} serves again; restart the clients that have used the other site\n`);

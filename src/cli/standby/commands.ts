@@ -78,8 +78,7 @@ export async function promoteSite(context: Context, { force = false, suspended =
     context.exit = Exit.timedOut;
   }
   if (!shown.some(({ promoted }) => promoted)) return;
-  if (suspended)
-    note(context, `clients are kept out until \`${programName(context)} cluster resume\`; give it only addresses of site ${clusterId}`);
+  if (suspended) note(context, `clients are kept out until \`${programName(context)} cluster resume\` at site ${clusterId}`);
   note(context, `to make site ${standbyOf} the standby, run \`${programName(context)} standby rejoin\` there`);
 }
 

@@ -89,6 +89,8 @@ describe('two sites of two broker groups with their archive in S3', { timeout: T
       });
       await send(...bodies);
       expect(await standby(from, 'status')).toMatchObject({ exit: 1, stdout: expect.stringContaining('superseded') });
+      const resumed = await cli(['cluster', 'resume', '--force', '--endpoint', sites[from]?.endpoints.join(',') ?? '']);
+      expect(resumed).toMatchObject({ exit: 1, stderr: expect.stringContaining('nothing was resumed') });
       expect(await standby(from, 'rejoin')).toMatchObject({ exit: 0, stdout: `group a follows site ${to}\ngroup b follows site ${to}\n` });
     }
     expect(await stored()).toEqual(['1', '2', '3', '4', '5', '6']);

@@ -55,13 +55,13 @@ function recover(world: TwoSites, host: string) {
 }
 
 /** `ledgermq cluster resume`. */
-async function resume(world: TwoSites, site: SiteName, isForced: boolean) {
+async function resume(world: TwoSites, site: SiteName, takesBack: boolean) {
   const leader = () => world.hosts(site).find((host) => world.servers.get(host)?.broker?.isEstablished);
   await world.until('there is a leader', () => leader() !== undefined);
   let answer: unknown;
   await world.onHost('operator', async (io: Io) => {
     const client = new WireClient(io, `ws://${leader()}:7460`);
-    answer = (await insist(io, () => client.request(Op.clusterResume, { isCheck: false, isForced }))).body;
+    answer = (await insist(io, () => client.request(Op.clusterResume, { isCheck: false, takesBack }))).body;
   });
   return answer;
 }
@@ -447,7 +447,7 @@ describe('a forced promotion', () => {
 });
 
 describe('an operator who overrules the register', () => {
-  test('resumes a replaced site only with --force, and the other one then stops', async () => {
+  test('resumes a replaced site only with --take-back, and the other one then stops', async () => {
     using world = await running(ALONE);
     await world.run('west', planned);
     world.kill('west-a1');
@@ -469,7 +469,7 @@ describe('an operator who overrules the register', () => {
     world.kill('west-a1');
     const { objects } = world.store.contents;
     for (const name of objects.keys()) if (name.includes('/handovers/')) objects.delete(name);
-    await world.until('it says so', () => problem(world, 'east-a1').includes('cluster resume --force'));
+    await world.until('it says so', () => problem(world, 'east-a1').includes('cluster resume --take-back'));
   });
 
   test('does not do so by a `raft recover` that was pending when the site rejoined', async () => {

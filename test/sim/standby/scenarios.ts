@@ -139,7 +139,7 @@ export async function randomHandovers(seed: number): Promise<{ readonly events: 
     crashes.isOn = true;
     store.faultRate = prng.pick([0, 0, 0.01, 0.05]);
     await world.pass(prng.between(0, 6_000));
-    const isForced = mayForce && prng.chance(0.6);
+    const isForced = mayForce && (round % 2 === 0 || prng.chance(0.3));
     if (prng.chance(isForced ? 0.5 : 0.1)) world.cutOff.add(otherOf(standby));
     if (isForced && prng.chance(0.4)) for (const host of world.hosts(otherOf(standby))) crashes.plan(host, 0, prng.between(2_000, 15_000));
     const commands = [isForced ? forced : planned, ...(prng.chance(0.3) ? [planned] : [])];
