@@ -6,7 +6,7 @@ import { halfDelayOf } from '../../protocol/half-delay.ts';
 import type { MessageId } from '../../protocol/message-id.ts';
 import { dlqTopicOf, isDlqTopic, isRetryTopic } from '../../protocol/names.ts';
 import { Property } from '../../protocol/properties.ts';
-import { BATCH_HEADER_BYTES, batchFlags } from '../../protocol/record-batch.ts';
+import { BATCH_HEADER_BYTES, BatchFlag, batchFlags } from '../../protocol/record-batch.ts';
 import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { timeOfDayOf } from '../delay/clock-wait.ts';
@@ -54,6 +54,8 @@ export interface Trace {
   readonly resultGroup: string | undefined;
   /** It has no place yet, because its transaction has not ended. */
   readonly isInTransaction: boolean;
+  /** Its transaction has ended without giving it a place. */
+  readonly isRolledBack: boolean;
 }
 
 /** An entry that has the message: the one that stored it, a replay, or a copy that retention has made. */
@@ -102,7 +104,8 @@ export class Tracer {
         const isInTransaction = all.some(({ entry }) => halfMessages.get(readU53(entry, Entry.position)) !== undefined);
         const isComplete = all.every(({ read }) => read.size < MAX_REFERENCES);
         if (sightings.length === 0 && isComplete) sightings.push(...all.flatMap((stored) => this.#pastCancellation(stored)));
-        const verdict = judge({ topic, sightings, isComplete, isInTransaction, ...originOf(all) });
+        const isRolledBack = !isInTransaction && all.some((stored) => isUncommitted(stored, topic));
+        const verdict = judge({ topic, sightings, isComplete, isInTransaction, isRolledBack, ...originOf(all) });
         if ((await this.#readReferences(all)) === 0) return verdict;
       }
       throw new LedgerError('NOT_READY', 'the message is retried faster than its state can be read; try again');
@@ -219,6 +222,9 @@ async function placeIn(
   if (baseOffset + distance < queue.minOffset && !findsDeleted) return null;
   return { queue, offset: baseOffset + distance, timeMs };
 }
+
+const isUncommitted = ({ entry, references }: Stored, { id }: TopicState): boolean =>
+  (batchFlags(entry, ENTRY_HEADER_BYTES) & BatchFlag.half) !== 0 && ![...references.values()].some(({ topicId }) => topicId === id);
 
 function originOf(all: readonly Stored[]): Pick<Trace, 'storedPosition' | 'resultGroup'> {
   const positions = all.map(({ entry }) => (entry[Entry.type] === EntryType.relocated ? -1 : readU53(entry, Entry.position)));

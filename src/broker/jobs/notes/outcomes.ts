@@ -115,10 +115,10 @@ export class Outcomes {
 const NOT_RETAINED: EndOfJob = { state: 'unknown', reason: 'retention has deleted its end' };
 
 /** The end of a job that has no result in the log. */
-function endOf({ state, reason }: State, { isComplete }: Trace): EndOfJob {
+function endOf({ state, reason }: State, { isComplete, isRolledBack }: Trace): EndOfJob {
   if (state === 'deadLetter') return { state, ...(reason !== undefined && { reason }) };
-  // A job whose transaction was rolled back has no place.
-  if (state === 'removed' || state === 'notRetained') return { state: 'skipped', reason: 'it was removed' };
+  if (state === 'removed') return { state: 'skipped', reason: 'it was removed' };
+  if (state === 'notRetained' && isRolledBack) return { state: 'skipped', reason: 'its transaction was rolled back' };
   if (state === 'expired') return { state: 'skipped', reason: 'it has expired' };
   if (state === 'finished') return { state: 'skipped', reason: 'it was passed without a run: removed, expired, filtered or skipped' };
   if (state === 'unknown' && reason !== undefined) return { state: 'skipped', reason };

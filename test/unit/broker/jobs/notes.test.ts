@@ -106,6 +106,14 @@ test('a result outlives its job, and a job that outlives its result is not taken
   expect(await notes.ends(0, 1)).toEqual(['unknown', '"kept"']);
 });
 
+test('a job that retention has taken from its queue is not taken for removed while the log still has its bytes', async () => {
+  const notes = new Notes();
+  notes.add(0);
+  // A trim in steps moves the start of the queues further than that of the log.
+  notes.state.topics.queue(1, 0)?.logBegins(1);
+  expect(await notes.ends(0)).toEqual(['unknown']);
+});
+
 test('full disks refuse progress, but store a result', async () => {
   const notes = new Notes();
   notes.add(0);
