@@ -83,7 +83,7 @@ async function measureNear(): Promise<Figures> {
   // The rehearsal's single jobs push the old ones out of the brokers' memory, however little the other steps write. Its drain warms up the
   // code, and fills the caches for reads with other jobs. Each backlog is read only once.
   const old = { queue: 'old', jobs: OLD_JOBS };
-  const rehearsal = { queue: 'rehearsal', jobs: OLD_JOBS };
+  const rehearsal = { queue: 'rehearsal', jobs: 2 * OLD_JOBS };
   for (const backlog of [old, rehearsal]) await run({ kind: 'fill', ...backlog, senders: SENDERS });
   await pace(2000, WARMUP_S);
   const at2000 = await pace(2000, SECONDS);
