@@ -17,6 +17,12 @@ spec:
           expr: floor(max by (namespace, cluster, node_id) (ledgermq_raft_members{role="voter"}) / 2) + 1
         - record: group:mark:max
           expr: max by (namespace, cluster, node_id) (ledgermq_group_mark)
+        # 1 if the group has a log of the other site, and none of its replicas runs as a member.
+        - record: group:standby:max
+          expr: >-
+            (max by (namespace, cluster, node_id) (ledgermq_standby_state{state=~"loading|following"})
+            unless on (namespace, cluster, node_id) ledgermq_server_state{state="running"} == 1)
+            or max by (namespace, cluster, node_id) (ledgermq_server_state) * 0
         - record: replica:disk_used:ratio
           expr: 1 - ledgermq_disk_free_bytes / ledgermq_disk_total_bytes
         - record: replica:log_write_seconds:p99
@@ -32,18 +38,21 @@ spec:
     - name: ledgermq-groups
       rules:
         - alert: LedgerMQNoLeader
-          expr: max by (namespace, cluster, node_id) (ledgermq_raft_is_leader) == 0
+          # The replicas of a standby elect none.
+          expr: max by (namespace, cluster, node_id) (ledgermq_raft_is_leader unless ignoring (state) ledgermq_server_state{state="following"} == 1) == 0
           for: 30s
           labels: { severity: critical }
           annotations:
             summary: 'Broker group {{ $labels.node_id }} has no leader'
             runbook_url: docs/operations/alerts.md#ledgermqnoleader
         - alert: LedgerMQMajorityDown
-          # Uses the values of the last day, because missing brokers report nothing. Removed groups do not count.
+          # Uses the values of the last day, because missing brokers report nothing. Removed groups do not count, nor do those that have
+          # become a standby.
           expr: >-
             (count by (namespace, cluster, node_id) (ledgermq_server_state{state="running"} == 1) or last_over_time(group:majority:max[1d]) * 0)
             < on (namespace, cluster, node_id) last_over_time(group:majority:max[1d])
             unless on (namespace, cluster, node_id) last_over_time(group:mark:max[1d]) == 2
+            unless on (namespace, cluster, node_id) last_over_time(group:standby:max[1d]) == 1
           for: 1m
           labels: { severity: critical }
           annotations:
@@ -284,6 +293,25 @@ spec:
           annotations:
             summary: 'The archive of {{ $labels.node_id }} has a gap'
             runbook_url: docs/operations/alerts.md#ledgermqarchivegap
+        - alert: LedgerMQStandbyBehind
+          # A missing broker group reports nothing, so the second part counts the groups. Its value is the number of missing ones.
+          expr: >-
+            max by (namespace, cluster, node_id) (ledgermq_standby_lag_seconds) > 120
+            or max by (namespace, cluster) (ledgermq_standby_followed_groups)
+            - count by (namespace, cluster) (group by (namespace, cluster, node_id) (ledgermq_server_state)) > 0
+          for: 1m
+          labels: { severity: warning }
+          annotations:
+            summary: 'Standby {{ $labels.cluster }} {{ if $labels.node_id }}is {{ $value | humanizeDuration }} behind in broker group {{ $labels.node_id }}{{ else }}lacks {{ $value }} of the broker groups of the other site{{ end }}'
+            runbook_url: docs/operations/alerts.md#ledgermqstandbybehind
+        - alert: LedgerMQSuperseded
+          # A promotion stops the site for a minute at most before it is decided. The other minutes are for `standby rejoin`.
+          expr: max by (namespace, cluster, node_id) (ledgermq_group_superseded) == 1
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: 'Broker group {{ $labels.node_id }} of site {{ $labels.cluster }} was replaced by the other site, and does not follow it'
+            runbook_url: docs/operations/alerts.md#ledgermqsuperseded
         - alert: LedgerMQDigestMismatch
           # Compared only while all replicas are at the same checkpoint, which moves once a minute.
           expr: >-
@@ -460,7 +488,8 @@ spec:
             summary: 'Messages of {{ $labels.topic }} become dead letters of {{ $labels.consumer_group }}'
             runbook_url: docs/operations/alerts.md#ledgermqdeadletters
         - alert: LedgerMQTransactionsUnanswered
-          expr: max by (namespace, cluster, node_id) (ledgermq_transaction_unanswered_seconds) > 600
+          # The transactions of a replaced site are answered at the other one.
+          expr: max by (namespace, cluster, node_id) (ledgermq_transaction_unanswered_seconds unless ledgermq_group_superseded == 1) > 600
           for: 5m
           labels: { severity: warning }
           annotations:

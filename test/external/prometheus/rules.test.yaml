@@ -16,6 +16,30 @@ tests:
             exp_annotations:
               summary: 'Broker group a has no leader'
               runbook_url: docs/operations/alerts.md#ledgermqnoleader
+  - name: 'LedgerMQNoLeader fires for a promoted group whose third replica still follows'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '0+0x8' }
+      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="3"}', values: '0+0x8' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="3",state="following"}', values: '1+0x8' }
+    alert_rule_test:
+      - alertname: LedgerMQNoLeader
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: critical }
+            exp_annotations:
+              summary: 'Broker group a has no leader'
+              runbook_url: docs/operations/alerts.md#ledgermqnoleader
+  - name: 'LedgerMQNoLeader does not (a standby)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '1+0x8' }
+    alert_rule_test:
+      - alertname: LedgerMQNoLeader
+        eval_time: 2m
+        exp_alerts: []
   - name: 'LedgerMQNoLeader does not (a failover)'
     interval: 15s
     input_series:
@@ -69,6 +93,38 @@ tests:
           - exp_labels: { cluster: c, node_id: a, severity: critical }
             exp_annotations:
               summary: 'Broker group a: fewer than a majority of its replicas are running'
+              runbook_url: docs/operations/alerts.md#ledgermqmajoritydown
+  - name: 'LedgerMQMajorityDown does not (a site has become the standby, and is down later)'
+    interval: 1m
+    input_series:
+      - { series: 'ledgermq_raft_members{cluster="c",node_id="a",replica_id="1",role="voter"}', values: '3+0x2 stale' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="running"}', values: '1+0x2 0+0x5 stale' }
+      - { series: 'ledgermq_standby_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '_x3 1+0x5 stale' }
+    alert_rule_test:
+      - alertname: LedgerMQMajorityDown
+        eval_time: 20m
+        exp_alerts: []
+  - name: 'LedgerMQMajorityDown fires for a former standby that is down, and for a group that has lost its disks'
+    interval: 1m
+    input_series:
+      - { series: 'ledgermq_raft_members{cluster="c",node_id="a",replica_id="1",role="voter"}', values: '_x3 3+0x2 stale' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="running"}', values: '0+0x2 1+0x2 stale' }
+      - { series: 'ledgermq_standby_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '1+0x2 stale' }
+      - { series: 'ledgermq_raft_members{cluster="c",node_id="b",replica_id="1",role="voter"}', values: '3+0x2 stale' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="b",replica_id="1",state="running"}', values: '1+0x2 0+0x20' }
+      - { series: 'ledgermq_standby_state{cluster="c",node_id="b",replica_id="1",state="waiting"}', values: '_x3 1+0x20' }
+      - { series: 'ledgermq_standby_state{cluster="c",node_id="b",replica_id="1",state="following"}', values: '_x3 0+0x20' }
+    alert_rule_test:
+      - alertname: LedgerMQMajorityDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: critical }
+            exp_annotations:
+              summary: 'Broker group a: fewer than a majority of its replicas are running'
+              runbook_url: docs/operations/alerts.md#ledgermqmajoritydown
+          - exp_labels: { cluster: c, node_id: b, severity: critical }
+            exp_annotations:
+              summary: 'Broker group b: fewer than a majority of its replicas are running'
               runbook_url: docs/operations/alerts.md#ledgermqmajoritydown
   - name: 'LedgerMQMajorityDown does not (two of three are left)'
     interval: 15s
@@ -696,6 +752,65 @@ tests:
       - alertname: LedgerMQBacklogFillsDisk
         eval_time: 20m
         exp_alerts: []
+  - name: 'LedgerMQStandbyBehind fires (one replica is stuck)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_standby_lag_seconds{cluster="c",node_id="a",replica_id="1"}', values: '5+0x20' }
+      - { series: 'ledgermq_standby_lag_seconds{cluster="c",node_id="a",replica_id="2"}', values: '0+15x20' }
+    alert_rule_test:
+      - alertname: LedgerMQStandbyBehind
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: warning }
+            exp_annotations:
+              summary: 'Standby c is 5m 0s behind in broker group a'
+              runbook_url: docs/operations/alerts.md#ledgermqstandbybehind
+  - name: 'LedgerMQStandbyBehind fires (a broker group is missing)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_standby_followed_groups{cluster="c",node_id="a",replica_id="1"}', values: '2+0x20' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '1+0x20' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="2",state="following"}', values: '1+0x20' }
+    alert_rule_test:
+      - alertname: LedgerMQStandbyBehind
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { cluster: c, severity: warning }
+            exp_annotations:
+              summary: 'Standby c lacks 1 of the broker groups of the other site'
+              runbook_url: docs/operations/alerts.md#ledgermqstandbybehind
+  - name: 'LedgerMQStandbyBehind does not (idle groups, of which one is promoted already)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_standby_lag_seconds{cluster="c",node_id="a",replica_id="1"}', values: '70+0x20' }
+      - { series: 'ledgermq_standby_followed_groups{cluster="c",node_id="a",replica_id="1"}', values: '2+0x20' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '1+0x20' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="b",replica_id="1",state="running"}', values: '1+0x20' }
+    alert_rule_test:
+      - alertname: LedgerMQStandbyBehind
+        eval_time: 5m
+        exp_alerts: []
+  - name: 'LedgerMQSuperseded fires'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_group_superseded{cluster="c",node_id="a",replica_id="1"}', values: '1+0x40' }
+    alert_rule_test:
+      - alertname: LedgerMQSuperseded
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: warning }
+            exp_annotations:
+              summary: 'Broker group a of site c was replaced by the other site, and does not follow it'
+              runbook_url: docs/operations/alerts.md#ledgermqsuperseded
+  - name: 'LedgerMQSuperseded does not (a promotion two minutes ago, and a site that has rejoined)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_group_superseded{cluster="c",node_id="a",replica_id="1"}', values: '0+0x15 1+0x20' }
+      - { series: 'ledgermq_group_superseded{cluster="c",node_id="b",replica_id="1"}', values: '1+0x8 0+0x30' }
+    alert_rule_test:
+      - alertname: LedgerMQSuperseded
+        eval_time: 6m
+        exp_alerts: []
   - name: 'LedgerMQDigestMismatch fires'
     interval: 15s
     input_series:
@@ -1137,6 +1252,15 @@ tests:
             exp_annotations:
               summary: 'Transactions of a wait for a producer to report their outcome'
               runbook_url: docs/operations/alerts.md#ledgermqtransactionsunanswered
+  - name: 'LedgerMQTransactionsUnanswered does not (a replaced site)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_transaction_unanswered_seconds{cluster="c",node_id="a",replica_id="1"}', values: '700+15x40' }
+      - { series: 'ledgermq_group_superseded{cluster="c",node_id="a",replica_id="1"}', values: '1+0x40' }
+    alert_rule_test:
+      - alertname: LedgerMQTransactionsUnanswered
+        eval_time: 8m
+        exp_alerts: []
   - name: 'LedgerMQTransactionsUnanswered does not'
     interval: 15s
     input_series:

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { httpGet } from '../../../src/cli/local/local-ports.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
-import { allQueries } from '../../unit/k8s/monitoring/dashboard-files.ts';
+import { allQueries, filledIn } from '../../unit/k8s/monitoring/dashboard-files.ts';
 import { alerts, allRules, readRules } from '../../unit/k8s/monitoring/rule-files.ts';
 import { Load } from './load.ts';
 import { PrometheusServer } from './prometheus-server.ts';
@@ -23,14 +23,6 @@ afterAll(async () => {
   await Promise.all([prometheus.stop(), cluster.stop()]);
 });
 
-/** What a dashboard makes of it with everything selected, over the last quarter of a minute. */
-const filledIn = (expr: string): string =>
-  expr
-    .replaceAll('$__rate_interval', '15s')
-    .replaceAll('$cluster', 'local')
-    .replaceAll('$namespace', '')
-    .replaceAll(/\$(group|topic|consumer_group)\b/g, '.*');
-
 describe('a real Prometheus', () => {
   test('all replicas are up, under the name that the rules ask for', async () => {
     await until('three targets are up', async () => {
@@ -41,7 +33,9 @@ describe('a real Prometheus', () => {
   });
 
   test('every panel of every dashboard shows something', async () => {
-    const waiting = new Map(allQueries().map(({ panel, expr }) => [`${panel}: ${expr}`, filledIn(expr)]));
+    // standby.test.ts has those that need a second site.
+    const queries = allQueries().filter(({ expr }) => !expr.includes('ledgermq_standby_'));
+    const waiting = new Map(queries.map(({ panel, expr }) => [`${panel}: ${expr}`, filledIn(expr, 'local')]));
     expect(waiting.size).toBeGreaterThan(80);
     await until(
       'every query has data',

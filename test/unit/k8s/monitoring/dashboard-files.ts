@@ -51,3 +51,11 @@ export function allQueries(): Query[] {
     panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ panel: `${file}: ${title}`, expr }))),
   );
 }
+
+/** What a dashboard makes of a query with everything selected, over the last quarter of a minute. */
+export const filledIn = (expr: string, cluster: string): string =>
+  expr
+    .replaceAll('$__rate_interval', '15s')
+    .replaceAll('$cluster', cluster)
+    .replaceAll('$namespace', '')
+    .replaceAll(/\$(group|topic|consumer_group)\b/g, '.*');
