@@ -78,6 +78,11 @@ archive:
   # Networks of the store, to which the network policy lets the brokers connect. Empty: all, but only at the store's port.
   networks: []
 
+# One of two sites that share the archive (docs/operations/kubernetes.md#a-standby). Their volumes say which one serves, not their values.
+standby:
+  # The clusterId of the other site: its NAME, unless it has settings.clusterId. Set it at both sites, but not before the first one runs.
+  of: ''
+
 # While this is enabled, the chart has a Job for each group in place of its brokers. It reaches the store as `archive` says.
 restore:
   enabled: false

@@ -86,6 +86,9 @@ priorityClassName: {{ quote . }}
 {{/* Not empty if the pods need the archive's settings and secret. */}}
 {{- define "ledgermq.usesStore" }}{{ if or .Values.archive.url .Values.restore.enabled }}yes{{ end }}{{ end }}
 
+{{/* The other site, if there is one. After `helm upgrade --reuse-values`, the values of an older chart lack `standby`. */}}
+{{- define "ledgermq.otherSite" }}{{ (.Values.standby).of | default "" }}{{ end }}
+
 {{/* The mounts of a container that has the brokers' settings. */}}
 {{- define "ledgermq.mounts" -}}
 - { name: data, mountPath: /data }
@@ -203,6 +206,7 @@ envFrom: {{ prepend $extra (dict "configMapRef" (dict "name" (include "ledgermq.
     {{- end }}
   {{- end }}
 {{- end }}
+{{- with include "ledgermq.otherSite" $ }}{{ $_ := set $own "standbyOf" . }}{{ end }}
 {{- $all := merge (dict) $own $defaults }}
 {{- $ofPod := list "replicaId" "advertisedHost" "advertisedIp" "machine" "zone" "peerSecret" "peerSecretAlso" }}
 {{- range $key, $value := $.Values.settings }}
@@ -210,6 +214,8 @@ envFrom: {{ prepend $extra (dict "configMapRef" (dict "name" (include "ledgermq.
     {{- fail (printf "settings.%s: write a setting as in docs/reference/config.md, such as settings.retentionHours" $key) }}
   {{- else if has $key (list "clientTls" "peerTls" "adminTls" "clientAccess") }}
     {{- fail (printf "settings.%s: use security.enabled and security.optional instead" $key) }}
+  {{- else if eq $key "standbyOf" }}
+    {{- fail "settings.standbyOf: use standby.of instead" }}
   {{- else if or (hasKey $own $key) (has $key $ofPod) }}
     {{- fail (printf "settings.%s: the chart sets this itself; remove it" $key) }}
   {{- end }}
@@ -218,6 +224,28 @@ envFrom: {{ prepend $extra (dict "configMapRef" (dict "name" (include "ledgermq.
 {{- range $key, $value := $all }}
 {{- /* toJson writes a large number without an exponent. */}}
 LEDGERMQ_{{ snakecase $key | upper }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+{{- end }}
+{{- end }}
+
+{{/* A command that prints the state of each broker group of one of two sites. It needs the variables below. */}}
+{{- define "ledgermq.siteState" }}node --input-type=module --eval "$SITE_STATE"{{ end }}
+
+{{/* Scaling must not change these, or it would run the definitions Job again. */}}
+{{- define "ledgermq.siteVariables" -}}
+{{- $ports := dict }}
+{{- range $group := .Values.groups }}
+  {{- $set := printf "%s-%s" (include "ledgermq.name" $) $group }}
+  {{- $urls := list }}
+  {{- range until (int ($.Values.initialReplicas | default $.Values.replicas)) }}
+    {{- $urls = append $urls (printf "%s://%s-%d.%s.%s.svc:7462" (ternary "https" "http" $.Values.security.enabled) $set . $set $.Release.Namespace) }}
+  {{- end }}
+  {{- $_ := set $ports $group $urls }}
+{{- end -}}
+- { name: SITE_STATE, value: {{ .Files.Get "programs/site-state.mjs" | replace "$" "$$" | quote }} }
+- { name: ADMIN_PORTS, value: {{ toJson $ports | quote }} }
+{{- if .Values.security.enabled }}
+- { name: ADMIN_TOKEN_FILE, value: /run/secrets/ledgermq/token }
+- { name: NODE_EXTRA_CA_CERTS, value: /run/secrets/ledgermq/ca.crt }
 {{- end }}
 {{- end }}
 
@@ -230,6 +258,9 @@ LEDGERMQ_{{ snakecase $key | upper }}: {{ kindIs "string" $value | ternary $valu
       - { name: LEDGERMQ_USER, value: admin }
       - { name: LEDGERMQ_PASSWORD_FILE, value: /run/secrets/ledgermq/password }
       - { name: LEDGERMQ_CA_FILE, value: /run/secrets/ledgermq/ca.crt }
+      {{- end }}
+      {{- if include "ledgermq.otherSite" . }}
+      {{- include "ledgermq.siteVariables" . | nindent 6 }}
       {{- end }}
     resources:
       requests: { cpu: 10m, memory: 128Mi }
@@ -249,5 +280,8 @@ volumes:
       sources:
         - secret: { name: {{ $name }}-tls, items: [{ key: ca.crt, path: ca.crt }] }
         - secret: { name: {{ $name }}-admin }
+        {{- if include "ledgermq.otherSite" . }}
+        - secret: { name: {{ $name }}-metrics }
+        {{- end }}
   {{- end }}
 {{- end }}

@@ -129,6 +129,9 @@ spec:
         - { protocol: TCP, port: 7460 } # client
         - { protocol: TCP, port: 7461 } # peers
         - { protocol: UDP, port: 7461 } # gossip
+        {{- if include "ledgermq.otherSite" . }}
+        - { protocol: TCP, port: 7462 } # admin, for `ledgermq standby` in a broker's pod
+        {{- end }}
     - ports:
         - { protocol: UDP, port: 53 }
         - { protocol: TCP, port: 53 }

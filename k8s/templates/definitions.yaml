@@ -26,6 +26,13 @@ spec:
           }
           refusals=0
           while [ $refusals -lt 25 ]; do
+            {{- with include "ledgermq.otherSite" . }}
+            if {{ include "ledgermq.siteState" $ }} | grep -E ': (following|behind|superseded)$'; then
+              echo 'The definitions are not applied, because this site does not serve. It gets those of site {{ . }} with the log.'
+              echo 'To apply these after a promotion, delete this Job, and upgrade.'
+              exit 0
+            fi
+            {{- end }}
             output=$(attempt "$1" 2>&1)
             status=$?
             printf '%s\n' "$output"

@@ -16,6 +16,13 @@
 {{- if and .Values.service.nodePort (eq .Values.service.type "ClusterIP") }}
   {{- fail "service.nodePort has no effect with ClusterIP: set service.type to NodePort" }}
 {{- end }}
+{{- with include "ledgermq.otherSite" . }}
+  {{- if not $.Values.archive.url }}
+    {{- fail "standby.of needs archive.url: the two sites meet only in the archive" }}
+  {{- else if eq . (($.Values.settings).clusterId | default $name | toString) }}
+    {{- fail (printf "standby.of must name the other site, but this one is %s, too. Give the second site a settings.clusterId of its own, and name that at the first one" .) }}
+  {{- end }}
+{{- end }}
 {{- with and .Values.restore.enabled .Values.restore }}
   {{- if not (or .from $.Values.archive.url) }}
     {{- fail "restore.from: give the archive, such as s3://backups/ledgermq" }}
@@ -84,5 +91,8 @@
 {{- end }}
 {{- with $steps }}
   {{- $advice := "If you did not mean that, correct the values. Otherwise run these commands, and then repeat the upgrade:" }}
+  {{- if include "ledgermq.otherSite" $ }}
+    {{- $advice = print "The commands below are for the site that serves: for a standby, see docs/operations/kubernetes.md#change-the-two-sites. " $advice }}
+  {{- end }}
   {{- fail (printf "nothing was changed, because the values add or remove replicas. %s\n\n%s\n" $advice (join "\n" .)) }}
 {{- end }}

@@ -1,5 +1,6 @@
 {{- $name := include "ledgermq.name" . }}
 # `helm test`: sends a message through the client service and consumes it, with a topic and a consumer group that it deletes again.
+# A standby accepts no clients, so there it checks that all replicas follow.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,6 +17,20 @@ spec:
       command: [sh, -ec]
       args:
         - |
+          {{- if include "ledgermq.otherSite" . }}
+          # A pod is ready a little before it has caught up.
+          for attempt in $(seq 20); do
+            states=$({{ include "ledgermq.siteState" . }})
+            echo "$states" | grep -q ': behind$' || break
+            sleep 3
+          done
+          echo "$states"
+          echo "$states" | grep -qv ': following$' || exit 0
+          if echo "$states" | grep -qE ': (following|behind|superseded)$'; then
+            echo 'This site neither serves nor follows with all its replicas. `ledgermq standby status` in one of their pods says what to do.'
+            exit 1
+          fi
+          {{- end }}
           name=helm-test-$(date +%s)
           ledgermq topic create "$name" --queues 1
           trap 'ledgermq group delete "$name" || true; ledgermq topic delete "$name"' EXIT

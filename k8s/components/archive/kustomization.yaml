@@ -1,5 +1,5 @@
 # A backup of all broker groups of an overlay, which must name the bucket as overlays/archive does. The secret is made by hand:
-# docs/operations/kubernetes.md#backup.
+# docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -1,5 +1,5 @@
 # TLS on every port, logins and permissions, for all broker groups of an overlay. The secrets are made by hand or by cert-manager:
-# docs/operations/kubernetes.md#security.
+# docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 namespace: ledgermq

@@ -1,4 +1,4 @@
-# The cluster of `prod` with a backup: docs/operations/kubernetes.md#backup.
+# The cluster of `prod` with a backup: docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

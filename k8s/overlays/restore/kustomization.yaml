@@ -1,4 +1,4 @@
-# A Job for each broker group in place of its brokers. It restores the volume of the first pod: docs/operations/kubernetes.md#backup.
+# A Job for each broker group in place of its brokers. It restores the volume of the first pod: docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ledgermq

@@ -1,4 +1,4 @@
-# Between `prod` and `secure`: clients with and without TLS and logins work. docs/operations/kubernetes.md#security.
+# Between `prod` and `secure`: clients with and without TLS and logins work. docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ledgermq

@@ -81,7 +81,7 @@ describe('the chart and the kustomizations make the same objects', () => {
 describe('the chart', () => {
   test('gives each setting the name of its variable', async () => {
     const isFree = (key: string): boolean =>
-      !/Tls$|^(brokerName|replicaId|dataDir|host|port|replicas|machine|zone|clientAccess|advertised.*|peerSecret.*)$/.test(key);
+      !/Tls$|^(brokerName|replicaId|dataDir|host|port|replicas|machine|zone|clientAccess|advertised.*|peerSecret.*|standbyOf)$/.test(key);
     const keys = CONFIG_KEYS.filter(isFree);
     const broker = brokerOf(await chartObjects(keys.map((key) => `--set settings.${key}=${key}`).join(' ')));
     expect(variablesOf(broker?.env)).toMatchObject(Object.fromEntries(keys.map((key) => [environmentOf(key), key])));
@@ -272,6 +272,11 @@ describe('the chart', () => {
     ['security.optional=true', 'set security.enabled, too'],
     ['service.nodePort=30460', 'set service.type to NodePort'],
     ['archive.url=backups', '/archive/url'],
+    ['standby.of=east', 'standby.of needs archive.url'],
+    ['standby.of=eu.east,archive.url=s3://b', '/standby/of'],
+    ['standby.of=ledgermq,archive.url=s3://b', 'must name the other site'],
+    ['standby.of=west,settings.clusterId=west,archive.url=s3://b', 'must name the other site'],
+    ['settings.standbyOf=east', 'use standby.of'],
     ['restore.enabled=true', 'restore.from: give the archive'],
     ['restore.enabled=true,restore.from=s3://b,restore.histories.x=h', 'has no such group'],
     ['ingress.enabled=true', 'ingress.host: give the name'],
