@@ -7,7 +7,7 @@ import { Site } from './site.ts';
 /** An address of this machine that pods can reach. The store listens there. */
 const OWN_ADDRESS = process.env['LEDGERMQ_TEST_OWN_ADDRESS'];
 const turnOn = runbook('kubernetes.md', 'Turn it on');
-const restore = runbook('kubernetes.md', 'Restore with Helm');
+const restore = runbook('kubernetes.md', 'Restore');
 const EXPORT = 'message export orders';
 
 /** A release of one replica is archived, and restored beside it as three replicas. */

@@ -32,7 +32,7 @@ export function firstRelease(site: Site): void {
     const secret = (): Promise<string> => site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'");
     const before = [await site.podIds(), await site.claims(), await secret()];
     for (const replicas of [5, 3]) {
-      const upgrade = runbook('kubernetes.md', 'Scale with Helm')(0).replace('replicas=5', `replicas=${replicas}`);
+      const upgrade = runbook('kubernetes.md', 'Change the number of replicas')(0).replace('replicas=5', `replicas=${replicas}`);
       await site.run(await stepsFor(site, upgrade));
       await site.run(upgrade);
       await site.settled(replicas);
@@ -117,7 +117,7 @@ export function secureRelease(site: Site): void {
       },
     };
     writeFileSync(site.path('users.json'), JSON.stringify(values));
-    await site.run(`${runbook('kubernetes.md', 'Secure with Helm')(0)} --set replicas=1 --set 'groups={a,b}' -f users.json`);
+    await site.run(`${runbook('kubernetes.md', 'Security')(0)} --set replicas=1 --set 'groups={a,b}' -f users.json`);
     await site.kubectl('create secret generic passwords --from-literal=shop="$(openssl rand -hex 16)"');
     await makeCertificate(site);
     await site.settled(2);
@@ -129,7 +129,7 @@ export function secureRelease(site: Site): void {
 
   site.scenario('helm upgrade refuses to drop a group, and its steps remove it', async () => {
     const pods = await site.podIds();
-    const upgrade = `${runbook('kubernetes.md', 'Upgrade with Helm')(0)} --set 'groups={a}'`;
+    const upgrade = `${runbook('kubernetes.md', 'Upgrade')(0)} --set 'groups={a}'`;
     const steps = await stepsFor(site, upgrade);
     await until('the removal of group b', () => site.run(steps).then(() => true));
     await site.run(upgrade);

@@ -17,7 +17,7 @@ const DELIVERY_TIMEOUT_MS = 600_000;
 
 const { LedgerClient } = (await import(CLIENT_OF_IMAGE)) as typeof import('../../../../src/index.ts');
 const [endpoints, topic] = process.argv.slice(2) as [string, string];
-const client = new LedgerClient({ endpoints });
+const client = new LedgerClient({ endpoints: endpoints.split(',') });
 
 let sent = 0;
 const unacknowledged = new Set<number>();

@@ -25,6 +25,8 @@ export interface Account {
 /** A check waits for so many further messages, which shows that the cluster works after the scenario. */
 const FURTHER_MESSAGES = 20;
 
+const endpointOf = (site: Site, scheme: string): string => `${scheme}://ledgermq.${site.namespace}.svc:7460`;
+
 /** A pod that sends to a topic and consumes it, through the client service (load-program.ts). */
 export class Load {
   readonly #site: Site;
@@ -39,23 +41,30 @@ export class Load {
   /** Creates the topic, and resolves when its first messages are consumed. */
   static async start(site: Site, topic = 'orders', variables: Variables = {}): Promise<Load> {
     await site.ledgermq(`topic create ${topic} --queues 4`);
-    return Load.#start(site, topic, 'ws', {}, variables);
+    return Load.#start(site, topic, [endpointOf(site, 'ws')], {}, variables);
   }
 
-  /** Uses the topic `orders` with TLS, as the user `shop`. The site's directory must have `ca.crt`. */
-  static startWithLogin(site: Site, password: string): Promise<Load> {
-    const files = { password, 'ca.crt': readFileSync(site.path('ca.crt'), 'utf8') };
+  /** Uses the topic `orders` with TLS, as the user `shop`. Each site's directory must have `ca.crt`. @param others its standby */
+  static startWithLogin(site: Site, password: string, ...others: Site[]): Promise<Load> {
+    const sites = [site, ...others];
+    const files = { password, 'ca.crt': sites.map((each) => readFileSync(each.path('ca.crt'), 'utf8')).join('') };
     const variables = { LEDGERMQ_USER: 'shop', LEDGERMQ_PASSWORD_FILE: '/load/password', LEDGERMQ_CA_FILE: '/load/ca.crt' };
-    return Load.#start(site, 'orders', 'wss', files, variables);
+    return Load.#start(
+      site,
+      'orders',
+      sites.map((each) => endpointOf(each, 'wss')),
+      files,
+      variables,
+    );
   }
 
-  static async #start(site: Site, topic: string, scheme: string, files: object, variables: Variables): Promise<Load> {
+  static async #start(site: Site, topic: string, endpoints: readonly string[], files: object, variables: Variables): Promise<Load> {
     const metadata = { name: `load-${topic}` };
     const data = { ...files, 'load.mts': readFileSync(join(import.meta.dirname, 'load-program.ts'), 'utf8') };
     const container = {
       name: 'load',
       image: `ledgermq:${VERSION}`,
-      command: ['node', '/load/load.mts', `${scheme}://ledgermq.${site.namespace}.svc:7460`, topic],
+      command: ['node', '/load/load.mts', endpoints.join(','), topic],
       env: Object.entries(variables).map(([name, value]) => ({ name, value })),
       resources: { requests: { cpu: '100m' } },
       securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },

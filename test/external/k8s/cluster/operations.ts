@@ -8,6 +8,9 @@ import { runbook } from './runbook.ts';
 import { until } from './shell.ts';
 import { nameOf, type Site, secondsSince } from './site.ts';
 
+const APPLY = runbook('kubernetes.md', 'Apply a change')(0);
+const scale = runbook('kubernetes.md', 'Scale by hand');
+
 /** The life of one broker group of `prod`, under load. Each scenario continues where the previous one ended. */
 export class Operations {
   readonly #site: Site;
@@ -59,7 +62,7 @@ export class Operations {
     editOverlay(site, (prod) => {
       prod.images = [{ name: 'ledgermq', newTag: 'released' }];
     });
-    await site.run(runbook('kubernetes.md', 'Production with kustomize')(0));
+    await site.run(runbook('kubernetes.md', 'Install with an overlay')(0));
     await site.settled(3);
     expect(await site.ledgermq('--version')).not.toContain(VERSION);
     expect(new Set((await site.pods()).map(({ spec }) => spec.nodeName)).size).toBe(3);
@@ -71,7 +74,7 @@ export class Operations {
     const data = await site.incarnations();
     editOverlay(site, (prod) => delete prod.images);
     const startedMs = performance.now();
-    await site.run(runbook('kubernetes.md', 'Upgrade, or another setting')(0));
+    await site.run(APPLY);
     const duration = secondsSince(startedMs);
     await site.settled(3);
     for (const pod of await site.pods()) expect(await site.kubectl(`exec ${nameOf(pod)} -- ledgermq --version`)).toContain(VERSION);
@@ -107,10 +110,9 @@ export class Operations {
   async #scale(): Promise<string> {
     const site = this.#site;
     const [pods, claims] = [await site.podIds(), await site.claims()];
-    const up = runbook('kubernetes.md', 'From three replicas to five');
-    await site.run(`${up(0)}\n${up(1)}`);
+    await site.run(scale(0));
     await site.settled(5);
-    await site.run(runbook('kubernetes.md', 'From five to three')(0));
+    await site.run(scale(1));
     await site.settled(3);
     expect([await site.podIds(), await site.claims()]).toEqual([pods, claims]);
     return this.#load.check();
@@ -122,21 +124,19 @@ export class Operations {
     cpSync(site.path('k8s/overlays/prod/group-c'), site.path('k8s/overlays/prod/group-d'), { recursive: true });
     site.edit('k8s/overlays/prod/group-d/kustomization.yaml', (text) => text.replaceAll(/(: |=|-)c\b/g, '$1d'));
     editOverlay(site, (prod) => prod.resources.push('group-d'));
-    const add = runbook('kubernetes.md', 'A new group takes load');
-    await site.run(add(0));
+    await site.run(APPLY);
     await site.knowsGroups(2);
-    await site.run(add(1));
+    await site.run(runbook('kubernetes.md', 'Add or remove a broker group')(0));
     await until('messages in group d', async () => {
       const { queues } = JSON.parse(await site.ledgermq('topic describe orders --json')) as {
         queues: { brokerName: string; maxOffset: number }[];
       };
       return queues.some(({ brokerName, maxOffset }) => brokerName === 'd' && maxOffset > 0);
     });
-    const remove = runbook('kubernetes.md', 'A group goes');
     // The second command is refused until the group's messages are consumed.
-    await until('the removal of group d', () => site.run(remove(0)).then(() => true));
+    await until('the removal of group d', () => site.run(scale(2)).then(() => true));
     editOverlay(site, (prod) => prod.resources.pop());
-    await site.run(remove(1));
+    await site.run(scale(3));
     await site.settled(3);
     expect([await site.podIds(), await site.claims()]).toEqual([pods, claims]);
     await site.knowsGroups(1);
@@ -148,7 +148,8 @@ export class Operations {
     const pods = await site.podIds();
     patchSets(site, '/spec/volumeClaimTemplates/0/spec/resources/requests/storage', '3Gi');
     // The block before it grows the existing volumes, which needs a CSI driver.
-    await site.run(runbook('kubernetes.md', 'Larger volumes')(1));
+    const [deleteSet = ''] = runbook('kubernetes.md', 'Larger volumes')(1).split('\n');
+    await site.run(`${deleteSet}\n${APPLY}`);
     expect(await site.kubectl("get statefulset ledgermq-a -o 'jsonpath={..requests.storage}'")).toBe('3Gi');
     await site.settled(3);
     expect(await site.podIds()).toEqual(pods);

@@ -9,6 +9,7 @@ import { secureClientOutside } from './outside.ts';
 import { securedLater, secureProduction } from './security.ts';
 import { PATIENCE_MS, Shell } from './shell.ts';
 import { Site } from './site.ts';
+import { twoSites } from './standby.ts';
 import { subchart } from './subchart.ts';
 
 /** Scenarios mostly wait for pods, so several sequences of them run side by side, in separate namespaces. */
@@ -46,6 +47,7 @@ describe('on Kubernetes', () => {
 
   if (!IS_FULL) return;
   describe('alone', () => {
+    twoSites();
     operations.onNodes();
     operations.onGroups();
   });

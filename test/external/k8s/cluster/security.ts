@@ -6,18 +6,21 @@ import { runbook } from './runbook.ts';
 import { until } from './shell.ts';
 import { nameOf, type Site, secondsSince } from './site.ts';
 
-const fromTheStart = runbook('kubernetes.md', 'A secure cluster from the start');
-/** The blocks of that section. */
-const [MANIFESTS, PASSWORDS, CA, CERTIFICATE, TLS_SECRET, ROLLOUT, USER] = [0, 1, 2, 3, 4, 5, 6];
+const certificate = runbook('kubernetes.md', 'Create the certificate');
+const users = runbook('kubernetes.md', 'Create users');
+const INSTALL = runbook('kubernetes.md', 'Install with an overlay')(0);
+const SECRETS = runbook('kubernetes.md', 'Create the secrets by hand')(0);
+
+const withOverlay = (script: string, overlay: string): string => script.replace('overlays/prod', `overlays/${overlay}`);
 
 /** Makes a CA, the brokers' certificate, and its secret. */
 export async function makeCertificate(site: Site): Promise<void> {
-  await site.run([CA, CERTIFICATE, TLS_SECRET].map(fromTheStart).join('\n'));
+  await site.run([0, 1, 2].map(certificate).join('\n'));
 }
 
 /** Creates the topic `orders` and the user `shop`. @returns the user's password */
 export async function makeUser(site: Site): Promise<string> {
-  const output = await site.run(fromTheStart(USER));
+  const output = await site.run(users(1));
   const password = /^password: (.*)$/m.exec(output)?.[1];
   if (password === undefined) throw new Error(`no password in: ${output}`);
   return password;
@@ -32,9 +35,11 @@ async function expectLoginRequired(site: Site): Promise<void> {
 export function secureProduction(site: Site): void {
   site.scenario('secure production', async () => {
     await fitOverlay(site, ['a', 'b', 'c']);
-    await site.run([MANIFESTS, PASSWORDS].map(fromTheStart).join('\n'));
+    // The pods of a secure cluster wait for the other secrets.
+    const [apply = '', peerSecret = ''] = withOverlay(INSTALL, 'secure').split('\n');
+    await site.run([apply, peerSecret, SECRETS].join('\n'));
     await makeCertificate(site);
-    await site.run(fromTheStart(ROLLOUT));
+    await site.run(users(0));
     await site.knowsGroups(3);
     const load = await Load.startWithLogin(site, await makeUser(site));
     await expectLoginRequired(site);
@@ -51,7 +56,7 @@ export function securedLater(site: Site): void {
 
   site.scenario('change the peer secret', async () => {
     await fitOverlay(site, ['a']);
-    await site.run(runbook('kubernetes.md', 'Production with kustomize')(0));
+    await site.run(INSTALL);
     await site.settled(3);
     load = await Load.start(site, 'plain');
     const secret = async (): Promise<object> => JSON.parse(await site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'")) as object;
@@ -69,16 +74,16 @@ export function securedLater(site: Site): void {
   });
 
   site.scenario('secure a running cluster', async () => {
-    const step = runbook('kubernetes.md', 'Secure a running cluster');
-    await site.run(fromTheStart(PASSWORDS));
+    const apply = runbook('kubernetes.md', 'Apply a change')(0);
+    await site.run(SECRETS);
     await makeCertificate(site);
-    await site.run(step(0));
+    await site.run(withOverlay(apply, 'secure-optional'));
     await site.settled(3);
     const plain = load;
     load = await Load.startWithLogin(site, await makeUser(site));
     await plain.check();
     await plain.stop();
-    await site.run(step(1));
+    await site.run(withOverlay(apply, 'secure'));
     await site.settled(3);
     await expectLoginRequired(site);
     return load.check();
@@ -89,7 +94,7 @@ export function securedLater(site: Site): void {
     const loaded = (): Promise<number[]> =>
       Promise.all(pods.map(async (pod) => (await site.kubectl(`logs ${nameOf(pod)}`)).split('"certificate loaded"').length));
     const before = await loaded();
-    await site.run(`${fromTheStart(CERTIFICATE)}\n${runbook('kubernetes.md', 'Renew a certificate')(0)}`);
+    await site.run(`${certificate(1)}\n${runbook('kubernetes.md', 'Renew a certificate')(0)}`);
     await until('all brokers to load it', async () => (await loaded()).every((count, at) => count > (before[at] as number)));
     await site.settled(3);
     return load.check();

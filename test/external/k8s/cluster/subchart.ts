@@ -5,7 +5,7 @@ import { runbook } from './runbook.ts';
 import { until } from './shell.ts';
 import type { Site } from './site.ts';
 
-const logs = runbook('kubernetes.md', 'Topics and users with Helm')(0);
+const logs = runbook('kubernetes.md', 'Topics and users')(0);
 const UPGRADE = 'helm upgrade shop ./shop -n ledgermq --wait --wait-for-jobs --timeout 6m -f values.json';
 const MAILS = { topics: [{ name: 'mails' }], jobQueues: [{ topic: 'mails' }], groupSettings: [{ group: 'mails', maxAttempts: 5 }] };
 
