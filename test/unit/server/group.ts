@@ -10,6 +10,8 @@ import { startServer } from '../../../src/server/start-server.ts';
 import type { Server } from '../../../src/server.ts';
 
 const READY_TIMEOUT_MS = 30_000;
+/** For tests that count at one leader: the replicas share an event loop, and a pause of it must not start an election. */
+export const STEADY_LEADER = { electionTimeoutMs: '20s' } as const;
 
 /** Three real replicas in this process, with their admin pages and their logs in memory. */
 export class TestGroup {

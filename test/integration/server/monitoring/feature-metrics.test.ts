@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { metricValue, TestGroup } from '../../../unit/server/group.ts';
+import { metricValue, STEADY_LEADER, TestGroup } from '../../../unit/server/group.ts';
 
 /** Metrics beyond plain sends: transactions, delays, members and the digest, on three replicas. */
 let group: TestGroup;
@@ -8,6 +8,7 @@ let client: LedgerClient;
 let leader = 0;
 beforeAll(async () => {
   group = await TestGroup.make();
+  group.flags = STEADY_LEADER;
   await group.start(1, 2, 3);
   await group.ready();
   client = new LedgerClient({ endpoints: group.endpoints() });

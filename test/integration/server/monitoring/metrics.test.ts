@@ -9,7 +9,7 @@ import { BrokerCounters } from '../../../../src/server/monitoring/broker-counter
 import { ServerMetrics } from '../../../../src/server/monitoring/server-metrics.ts';
 import type { Server } from '../../../../src/server.ts';
 import { pageText } from '../../../tools/support/page-text.ts';
-import { metricValue, TestGroup } from '../../../unit/server/group.ts';
+import { metricValue, STEADY_LEADER, TestGroup } from '../../../unit/server/group.ts';
 
 const NOTHING_YET = {
   state: 'recovering',
@@ -36,6 +36,7 @@ describe('metrics of a server', () => {
 
   test('metrics: three replicas show what was produced and consumed, one leader, and no series of what was deleted', async () => {
     await using group = await TestGroup.make();
+    group.flags = STEADY_LEADER;
     await group.start(1, 2, 3);
     await group.ready();
     await using client = new LedgerClient({ endpoints: group.endpoints() });
@@ -114,6 +115,7 @@ describe('metrics of a server', () => {
 
   test('metrics: a disk that does not answer how old a backlog is does not hold up the page that would say so', async () => {
     await using group = await TestGroup.make();
+    group.flags = STEADY_LEADER;
     await group.start(1, 2, 3);
     await group.ready();
     await using client = new LedgerClient({ endpoints: group.endpoints() });
