@@ -40,6 +40,8 @@ export class Observations implements Lifecycle {
   retentionWait: Wait | null = null;
   /** Retention is copying messages for a trim. */
   isRelocating = false;
+  /** Its last trim was a step, so more copies follow. */
+  isStepping = false;
   /** At their last measurement, the disks had no room for pops. */
   disksStopWorkers = false;
   /** Expired messages that consumers have skipped. */
@@ -66,6 +68,7 @@ export class Observations implements Lifecycle {
     this.attempts = new AttemptTable();
     this.oldBacklogs = [];
     this.retentionWait = null;
+    this.isStepping = false;
     this.disksStopWorkers = false;
     this.unreadTopics = [];
     this.expired = new WeakMap();

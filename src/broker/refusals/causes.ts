@@ -120,8 +120,8 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     const workers = context.observations.disksStopWorkers ? '. Workers have no room either, so they wait until space is freed' : '';
     if (backlog?.pinsDisk === true)
       return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog)}. Larger disks help, too${workers}`;
-    const { retentionWait: wait, isRelocating } = context.observations;
-    if (isRelocating)
+    const { retentionWait: wait, isRelocating, isStepping } = context.observations;
+    if (isRelocating || isStepping)
       return `the disks of broker group ${context.state.brokerName} are full, and retention is copying the messages that must be kept, to free the space behind them. Wait a moment. Larger disks help, too`;
     if (wait !== null && wait.reason !== 'withinLimits')
       return `the disks of broker group ${context.state.brokerName} are full, and ${waitText(wait)}. Larger disks help, too`;

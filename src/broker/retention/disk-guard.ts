@@ -131,6 +131,7 @@ export class DiskGuard implements Deadline, Lifecycle {
   keepOpen(wayOut: WayOut): void {
     if (wayOut !== this.#wayOut) this.#measureAt = 0;
     this.#wayOut = wayOut;
+    this.#context.observations.isStepping = wayOut.isStepping;
   }
 
   /** Refuses sends that would take the space of these copies. */

@@ -51,6 +51,12 @@ test('a burst between two steps leaves the space that the later ones lose', asyn
   await expectWayOut(disks);
 });
 
+test('a send that is refused between two steps is told to wait for the copies', async () => {
+  const disks = await stepping();
+  await burst(disks);
+  expect([...disks.session.details.values()].at(-1)).toMatch(/retention is copying the messages that must be kept/);
+});
+
 test('workers go on beside the steps, but leave them their space', async () => {
   const disks = await stepping();
   expect(await disks.pop({ maxMessages: 1 })).toMatchObject({ count: 1 });
