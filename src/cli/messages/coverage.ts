@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { History } from '../../archive/history.ts';
 import { isoTime } from '../../archive/restore/plan.ts';
+import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { hasUncertainEnd } from '../../reader/inspect.ts';
@@ -45,7 +46,7 @@ export async function catchUp(context: Context, session: AdminSession, histories
   };
   const refused = ({ place: { brokerName } }: History, error: unknown): void => {
     if (!(error instanceof LedgerError)) throw error;
-    const writesNoArchive = error.code === 'BAD_REQUEST' || error.code === 'UNKNOWN_OPERATION';
+    const writesNoArchive = error.code === 'BAD_REQUEST' || isFromOlderBroker(error);
     if (!writesNoArchive) uploads.set(brokerName, { untilMs: Infinity, problem: `may be behind its cluster: ${error.message}` });
   };
   const inCluster = histories.filter(({ place }) => session.brokers.some(({ brokerName }) => brokerName === place.brokerName));

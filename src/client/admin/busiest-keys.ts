@@ -1,9 +1,10 @@
 import { checkUserGroupName } from '../../protocol/names.ts';
 import { type ListedKey, MAX_LISTED_KEYS } from '../../protocol/operations/group-controls.ts';
 import { Op } from '../../protocol/operations.ts';
+import { throwAsFeatureLevel } from '../older-brokers.ts';
 import { text } from '../options/field.ts';
 import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
-import { asFeatureLevel, placesOf } from './group-controls.ts';
+import { placesOf } from './group-controls.ts';
 import type { BusyKey, BusyKeys } from './group-controls-types.ts';
 
 /** The busiest keys, as far as the broker groups have answered. */
@@ -15,7 +16,7 @@ export interface BusyKeyList extends BusyKeys {
 export async function busiestKeys(port: GroupPort, group: string, topic: string, timeoutMs: number): Promise<BusyKeyList> {
   checkUserGroupName(text.read(group, 'group'));
   const { answers, failed } = await askAll(await placesOf(port, topic, timeoutMs), async (brokerName) => {
-    return (await port.askLeader(brokerName, Op.groupKeys, { group, topic }, timeoutMs).catch(asFeatureLevel)).body;
+    return (await port.askLeader(brokerName, Op.groupKeys, { group, topic }, timeoutMs).catch(throwAsFeatureLevel)).body;
   });
   if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
   const keys = answers.flatMap(({ brokerName, body }) => body.keys.map((listed) => busyKeyOf(brokerName, listed)));

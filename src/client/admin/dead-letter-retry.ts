@@ -5,6 +5,7 @@ import { droppedOfOffset, type SendResult } from '../../protocol/operations/send
 import { Op } from '../../protocol/operations.ts';
 import { Property, type PropertyList } from '../../protocol/properties.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import type { Copy, CopySender } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 import { type ReplayedLetter, replayMessage } from './dead-letter-replay.ts';
@@ -20,12 +21,6 @@ export type RetryOutcome = ReplayedLetter | null | LedgerError;
 
 interface Retry extends Copy {
   readonly letter: DeadLetter;
-}
-
-/** The error of a request that the release of a broker group does not know. */
-export function lacksRetries(error: unknown, brokerName: string, what: string): unknown {
-  if (!(error instanceof LedgerError) || error.code !== 'UNKNOWN_OPERATION') return error;
-  return new LedgerError('FEATURE_LEVEL', `the release of broker group ${brokerName} cannot ${what} a dead letter: upgrade its brokers`);
 }
 
 /**
@@ -78,7 +73,7 @@ async function retryInQueue(copies: CopySender, left: Retry[], outcomes: Map<Dea
         outcomes.set(letter, outcomeOf(letter, queue, result));
       }
     } catch (error) {
-      if (!(error instanceof LedgerError) || !OF_ONE_LETTER.has(error.code)) throw lacksRetries(error, brokerName, 'retry');
+      if (!(error instanceof LedgerError) || !OF_ONE_LETTER.has(error.code)) throw ifTooOldTo('retry a dead letter', brokerName, error);
       outcomes.set(first.letter, new LedgerError(error.code, `${first.msgId} was not retried: ${error.detail}. ${REPLAY_INSTEAD}`));
       left.shift();
     }

@@ -4,13 +4,14 @@ import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import { callable, flag, list, orEndless, text, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { QUEUE_OFFSET, TIMEOUT } from './admin-fields.ts';
 import { CopySender } from './copy-sender.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { type DeadLetterChanges, type ReplayedLetter, Replayer } from './dead-letter-replay.ts';
-import { lacksRetries, type RetryOutcome, retryLetters } from './dead-letter-retry.ts';
+import { type RetryOutcome, retryLetters } from './dead-letter-retry.ts';
 import { askAll, type FailedGroup, groupsOf, warnOfMissed } from './every-group.ts';
 
 /** Long enough for an election to complete. */
@@ -229,7 +230,7 @@ export class DeadLetters {
   async remove({ brokerName, offset }: DeadLetterPlace): Promise<boolean> {
     const { body } = await this.#core
       .askLeader(brokerName, Op.deadLetterRemove, { group: this.group, offsets: [offset] }, TIMEOUT_MS)
-      .catch((error: unknown) => Promise.reject(lacksRetries(error, brokerName, 'remove')));
+      .catch((error: unknown) => Promise.reject(ifTooOldTo('remove a dead letter', brokerName, error)));
     const [error = 0] = body.errors;
     if (error === 0 || errorCodeOf(error) === 'MESSAGE_NOT_FOUND') return error === 0;
     const remedy = `\`ledgermq dlq purge ${this.group}\` deletes dead letters with their marks`;

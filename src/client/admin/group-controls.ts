@@ -10,6 +10,7 @@ import {
   MAX_PAUSE_MS,
 } from '../../protocol/operations/group-controls.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
+import { isFromOlderBroker, throwAsFeatureLevel } from '../older-brokers.ts';
 import { type Field, list, milliseconds, refused, text, whole, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { askAll, type FailedGroup, type GroupOutcome, type GroupPort } from './every-group.ts';
@@ -153,7 +154,7 @@ export class GroupControlAdmin {
     brokerNames?: readonly string[],
   ): Promise<ControlOutcome> {
     checkUserGroupName(text.read(group, 'group'));
-    const askEach = (brokerName: string): ReturnType<typeof ask> => ask(brokerName).catch(asFeatureLevel);
+    const askEach = (brokerName: string): ReturnType<typeof ask> => ask(brokerName).catch(throwAsFeatureLevel);
     const names = brokerNames ?? (await this.#port.brokerNames());
     const known = await askAll(names, askEach);
     // A broker group that is down may be missing from the routes. It would go on as before when it is back.
@@ -190,18 +191,13 @@ export async function controlsAt(port: GroupPort, brokerName: string, group: str
     }
   } catch (error) {
     // A broker of an earlier release has no controls.
-    if (!(error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION')) throw error;
+    if (!isFromOlderBroker(error)) throw error;
   }
   return found;
 }
 
 const oneGroupText = ([first]: readonly string[]): string =>
   `For an undivided limit, use a topic in one broker group: \`ledgermq topic create NAME --group ${first}\`, or admin.createTopic(name, {}, ['${first}'])`;
-
-/** A broker of an earlier release does not know the request. The remedy is the same as for a feature level that is too low. */
-export function asFeatureLevel(error: unknown): never {
-  throw error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION' ? new LedgerError('FEATURE_LEVEL') : error;
-}
 
 /** A program that pauses a group must not go on as if it were paused. @throws LedgerError the first error of a broker group */
 export function assertEverywhere({ done, failed: [first] }: GroupOutcome): void {

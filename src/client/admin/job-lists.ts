@@ -12,6 +12,7 @@ import {
 import { MAX_CHOSEN_RETRIES } from '../../protocol/operations/jobs.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Reply } from '../client-core.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import { milliseconds, text, textOrNone, whole, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { valuesOfNotes } from '../results/note-json.ts';
@@ -151,18 +152,13 @@ export async function askEach<T>(
   ask: (brokerName: string) => Promise<T>,
 ): Promise<{ readonly answers: readonly GroupAnswer<T>[]; readonly failed: readonly FailedGroup[] }> {
   const { answers, failed: all } = await askAll(brokerNames, (brokerName) =>
-    ask(brokerName).catch((error: LedgerError) =>
-      Promise.reject(error.code === 'UNKNOWN_OPERATION' ? tooOldTo(action, brokerName) : error),
-    ),
+    ask(brokerName).catch((error: LedgerError) => Promise.reject(ifTooOldTo(action, brokerName, error))),
   );
   const failed = all.filter(({ error }) => error.code !== 'TOPIC_NOT_FOUND' && error.code !== 'GROUP_NOT_FOUND');
   const first = failed[0] ?? all.find(({ error }) => error.code === 'GROUP_NOT_FOUND') ?? all[0];
   if (answers.length === 0 && first !== undefined) throw first.error;
   return { answers, failed };
 }
-
-export const tooOldTo = (action: string, brokerName: string): LedgerError =>
-  new LedgerError('FEATURE_LEVEL', `the release of broker group ${brokerName} cannot ${action}: upgrade its brokers`);
 
 export function checkHasErrors(state: AnyState): void {
   if (state !== 'retrying' && state !== 'deadLetter')

@@ -3,6 +3,7 @@ import { checkUserGroupName } from '../../protocol/names.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import { JOB_STATES } from '../../protocol/operations/jobs.ts';
 import { Op, type RequestBody, type Responses } from '../../protocol/operations.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import { flag, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { JobState } from '../results/job-state.ts';
@@ -10,7 +11,7 @@ import { stateWithNotes } from '../results/note-json.ts';
 import { findDedupKey } from './dedup-keys.ts';
 import { askAll, type GroupPort } from './every-group.ts';
 import type { JobPage } from './job-list-types.ts';
-import { JobLists, tooOldTo } from './job-lists.ts';
+import { JobLists } from './job-lists.ts';
 
 /** Names a job: the `msgId` from send(), or a deduplication key that is taken. A free key names its newest dead letter. */
 export type JobId = string | { readonly dedupKey: string };
@@ -123,8 +124,7 @@ export class JobAdmin {
     const found = answers.map(({ body }) => body).filter(hasJob);
     const failure = failed.find(({ error }) => error.code !== 'TOPIC_NOT_FOUND') ?? (answers.length === 0 ? failed[0] : undefined);
     if (found.length > 0 || failure === undefined) return found;
-    if (failure.error.code !== 'UNKNOWN_OPERATION') throw failure.error;
-    throw tooOldTo(op === Op.jobRun ? 'run jobs early' : 'look up jobs', failure.brokerName);
+    throw ifTooOldTo(op === Op.jobRun ? 'run jobs early' : 'look up jobs', failure.brokerName, failure.error);
   }
 }
 

@@ -1,6 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { type KeyTopicsRequest, MAX_KEY_TOPICS } from '../../protocol/operations/messages.ts';
 import { Op } from '../../protocol/operations.ts';
+import { isFromOlderBroker } from '../older-brokers.ts';
 import type { GroupPort } from './every-group.ts';
 
 /** A broker reads for half a second for each page. */
@@ -20,8 +21,7 @@ export async function topicsWithKey(
   const topics: string[] = [];
   for (let pages = 0, from = 0; pages < MAX_PAGES; pages++) {
     const { body } = await port.askLeader(brokerName, Op.keyTopics, { ...wanted, from }, timeoutMs).catch((error: unknown) => {
-      const isOlder = error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION';
-      throw isOlder ? needsTopic('has a release that searches one topic at a time') : error;
+      throw isFromOlderBroker(error) ? needsTopic('has a release that searches one topic at a time') : error;
     });
     topics.push(...body.topics);
     if (topics.length > MAX_KEY_TOPICS) throw needsTopic(`has this key in more than ${MAX_KEY_TOPICS} topics`);

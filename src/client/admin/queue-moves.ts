@@ -1,6 +1,6 @@
-import { LedgerError } from '../../protocol/errors.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
 import { registerWorkers } from '../jobs/register-workers.ts';
+import { isFromOlderBroker } from '../older-brokers.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
 import { assertEverywhere } from './group-controls.ts';
 import { homeOf } from './topic-home.ts';
@@ -19,7 +19,7 @@ export async function jobQueuesAt(port: GroupPort, brokerName: string, timeoutMs
       [rows, from] = [rows.concat(queues), next];
     }
   } catch (error) {
-    if (!(error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION')) throw error;
+    if (!isFromOlderBroker(error)) throw error;
   }
   return rows;
 }

@@ -4,11 +4,11 @@ import { checkScheduleName, scheduleNotFoundText } from '../../protocol/occurren
 import type { ListedSchedule, MessageTemplate } from '../../protocol/operations/schedules.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
+import { isFromOlderBroker, throwAsFeatureLevel } from '../older-brokers.ts';
 import { text } from '../options/field.ts';
 import { configuredQueues, selectByOrderingKeyHash } from '../producing/selector.ts';
 import { markQueue } from '../results/queue-mark.ts';
 import { askAll, askEveryGroup, type FailedGroup, type GroupAnswer, type GroupPort } from './every-group.ts';
-import { asFeatureLevel } from './group-controls.ts';
 import { listTopics } from './partial-lists.ts';
 import { scheduleOf, wireDefinition } from './schedule-definition.ts';
 import type { Schedule, ScheduleDefinition, ScheduleList } from './schedule-types.ts';
@@ -124,7 +124,7 @@ export class ScheduleAdmin {
     const adopter = copies.find(({ brokerName, body }) => brokerName !== source && !body.isMoving)?.brokerName;
     const target = adopter ?? (isOpen ? source : homeOf(record, name, here.message));
     // A group that cannot take schedules yet must show before this one is stopped.
-    await this.#port.askLeader(target, Op.scheduleList, { topic, name, after: '' }, this.#timeoutMs).catch(asFeatureLevel);
+    await this.#port.askLeader(target, Op.scheduleList, { topic, name, after: '' }, this.#timeoutMs).catch(throwAsFeatureLevel);
     await this.#port.askLeader(source, Op.scheduleStop, { topic, name }, this.#timeoutMs);
     const schedule = (await this.#listAt(source, { topic, name }))[0]?.body;
     if (schedule?.message === undefined || !schedule.isMoving) return null;
@@ -149,7 +149,7 @@ export class ScheduleAdmin {
     ask: (brokerName: string) => Promise<unknown>,
   ): Promise<Schedule> {
     const answers = await askEveryGroup(brokerNames, async (at) => {
-      await ask(at).catch(asFeatureLevel);
+      await ask(at).catch(throwAsFeatureLevel);
       return this.#listAt(at, { topic, name });
     });
     const [first] = described(answers.flatMap(({ body }) => body));
@@ -187,7 +187,7 @@ export class ScheduleAdmin {
       }
     } catch (error) {
       // A broker of an earlier release has no schedules.
-      if (!(error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION')) throw error;
+      if (!isFromOlderBroker(error)) throw error;
     }
     return found;
   }

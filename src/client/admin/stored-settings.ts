@@ -1,11 +1,7 @@
-/**
- * Each broker group stores its own copy of quotas, retentions, backlog policies and the controls of consumer groups. This file reads them
- * in one form, to compare them and to copy them (topic-spread.ts).
- */
-import { LedgerError } from '../../protocol/errors.ts';
 import { isDlqTopic } from '../../protocol/names.ts';
 import type { LimitUse, ListedControls } from '../../protocol/operations/group-controls.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
+import { isFromOlderBroker } from '../older-brokers.ts';
 import { ADMIN_TIMEOUT_MS, askAll, type FailedGroup, type GroupPort } from './every-group.ts';
 import { controlsAt } from './group-controls.ts';
 import { limitRequest, limitsNothing } from './group-limits.ts';
@@ -38,7 +34,7 @@ export async function settingsAt(port: GroupPort, brokerName: string, topics: re
       return (await port.askLeader(brokerName, op, body, ADMIN_TIMEOUT_MS)).body;
     } catch (error) {
       // A broker of an earlier release has no such settings.
-      if (error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION') return {};
+      if (isFromOlderBroker(error)) return {};
       throw error;
     }
   };

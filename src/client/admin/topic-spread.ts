@@ -4,8 +4,9 @@ import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
+import { throwAsFeatureLevel } from '../older-brokers.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
-import { asFeatureLevel, controlsAt } from './group-controls.ts';
+import { controlsAt } from './group-controls.ts';
 import { limitRequest, limitsNothing } from './group-limits.ts';
 import { isLimit, type StoredSetting, settingsAt } from './stored-settings.ts';
 
@@ -131,5 +132,5 @@ async function divide(port: GroupPort, { group, limit }: RequestBody<'groupLimit
 }
 
 async function ask<O extends RequestOp>(port: GroupPort, brokerName: string, op: O, body: Requests[O]): Promise<Responses[O]> {
-  return (await port.askLeader(brokerName, op, body, ADMIN_TIMEOUT_MS).catch(asFeatureLevel)).body;
+  return (await port.askLeader(brokerName, op, body, ADMIN_TIMEOUT_MS).catch(throwAsFeatureLevel)).body;
 }

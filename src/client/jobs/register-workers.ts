@@ -1,7 +1,7 @@
-import { LedgerError } from '../../protocol/errors.ts';
 import type { QueueBegin } from '../../protocol/operations/jobs.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import { askAll, type FailedGroup, type GroupOutcome, type GroupPort } from '../admin/every-group.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 
 /** A topic and the group of its workers. */
 export interface QueueNames {
@@ -51,8 +51,7 @@ function refuseSecondGroup(failed: readonly FailedGroup[]): void {
   if (refusal !== undefined) throw refusal.error;
 }
 
-function explained({ brokerName, error }: FailedGroup): FailedGroup {
-  if (error.code !== 'UNKNOWN_OPERATION') return { brokerName, error };
-  const cause = `the release of broker group ${brokerName} cannot register job queues: upgrade its brokers`;
-  return { brokerName, error: new LedgerError('FEATURE_LEVEL', cause) };
-}
+const explained = ({ brokerName, error }: FailedGroup): FailedGroup => ({
+  brokerName,
+  error: ifTooOldTo('register job queues', brokerName, error),
+});

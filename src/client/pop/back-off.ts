@@ -1,8 +1,9 @@
 import { MAX_BACK_OFF_MS } from '../../protocol/operations/group-controls.ts';
 import { Op } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS, askAll, briefBeyond, groupsOf, warnOfMissed } from '../admin/every-group.ts';
-import { asFeatureLevel, assertEverywhere } from '../admin/group-controls.ts';
+import { assertEverywhere } from '../admin/group-controls.ts';
 import type { ClientCore } from '../client-core.ts';
+import { throwAsFeatureLevel } from '../older-brokers.ts';
 import { refused, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 
@@ -33,7 +34,7 @@ export function backOff(core: ClientCore, group: string, topic: string, ownBroke
   const request = { group, forMs };
   const routed = [ownBroker, ...(core.router.topic(topic)?.route.placement ?? []).map(({ brokerName }) => brokerName)];
   const port = briefBeyond(groupsOf(core), routed);
-  const ask = (brokerName: string) => port.askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(asFeatureLevel);
+  const ask = (brokerName: string) => port.askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(throwAsFeatureLevel);
   const otherNames = [...core.router.brokers].map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== ownBroker);
   const asked = askAll(otherNames, ask);
   const own = ask(ownBroker);

@@ -1,10 +1,10 @@
 import { DEFAULT_DELAY_LEVELS, parseDelayLevels } from '../../base/delay-table.ts';
 import type { Random } from '../../io/random.ts';
-import type { LedgerError } from '../../protocol/errors.ts';
 import { retryDelayOf } from '../../protocol/operations/group-controls.ts';
 import { backoffMs } from '../backoff.ts';
 import type { HandlerContext } from '../consuming/call-signals.ts';
 import { failedAttempt, NO_FURTHER_ATTEMPT, type RetryRequest, suspendedMs } from '../consuming/failed-messages.ts';
+import { isFromOlderBroker } from '../older-brokers.ts';
 import type { AckListener } from './pop-acks.ts';
 import type { PopSettings } from './pop-settings.ts';
 import type { PoppedDelivery } from './popped-delivery.ts';
@@ -106,7 +106,7 @@ export class PopOutcomes {
     try {
       await delivery.deadLetter(undefined, failure ?? null);
     } catch (error) {
-      if ((error as LedgerError).code !== 'UNKNOWN_OPERATION') throw error;
+      if (!isFromOlderBroker(error)) throw error;
       await delivery.changeInvisibleTime(delayMs);
     }
   }

@@ -2,8 +2,8 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { ControlsNotice } from '../../protocol/operations/group-controls.ts';
 import { type PopChangeRequest, type PopReceiptFields, type PopRenewRequest, receiptExpiredText } from '../../protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
-import { asFeatureLevel } from '../admin/group-controls.ts';
 import type { ClientCore, Reply } from '../client-core.ts';
+import { throwAsFeatureLevel } from '../older-brokers.ts';
 import type { ReceiptNotes } from '../results/receipt-notes.ts';
 import { type BackOff, backOff } from './back-off.ts';
 import type { Patience } from './patience.ts';
@@ -68,7 +68,7 @@ export class PopReceipts {
   async backOffKey({ queueId, offset, checkpoint }: PopReceiptFields, forMs: number, controls?: ControlsNotice): Promise<void> {
     const [group, topic] = [this.#group, this.#topic];
     const request = { group, topic, queueId, checkpoint, offset, forMs };
-    const { body } = await this.ask(Op.popBackOff, request).catch(asFeatureLevel);
+    const { body } = await this.ask(Op.popBackOff, request).catch(throwAsFeatureLevel);
     // With an order, the message itself holds its key back.
     if (body.isFair || this.#isOrdered || controls?.order !== undefined) return;
     const text = `backOff() for a key delayed only one job, because group ${group} is not fair on ${topic}; call limit({ fair: true })`;

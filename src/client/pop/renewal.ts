@@ -1,11 +1,9 @@
 import type { Clock } from '../../io/clock.ts';
 import type { LedgerError } from '../../protocol/errors.ts';
 import type { PopRenewRequest } from '../../protocol/operations/pops.ts';
+import { needsUpgrade } from '../older-brokers.ts';
 import { PoppedDelivery } from './popped-delivery.ts';
 import type { PoppedMessage } from './popped-message.ts';
-
-/** Refusals of a broker group below feature level 8. */
-const UNSUPPORTED: ReadonlySet<string> = new Set(['UNKNOWN_OPERATION', 'FEATURE_LEVEL']);
 
 export interface RenewalPorts {
   /** The messages of the pop that run or wait now. */
@@ -68,9 +66,8 @@ export class Renewal {
     try {
       lost = await PoppedDelivery.renewAll(deliveries, this.#invisibleMs, this.#ports.worker());
     } catch (error) {
-      const { code } = error as LedgerError;
-      if (UNSUPPORTED.has(code)) return this.#singly(this.#stillHeld(messages));
-      if (code !== 'RECEIPT_EXPIRED') throw error;
+      if (needsUpgrade(error)) return this.#singly(this.#stillHeld(messages));
+      if ((error as LedgerError).code !== 'RECEIPT_EXPIRED') throw error;
       lost = messages.map(({ receipt }) => receipt.offset);
     }
     // Older brokers do not say which messages another consumer has taken from a checkpoint whose time was over.

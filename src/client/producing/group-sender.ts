@@ -10,6 +10,7 @@ import { backoffMs } from '../backoff.ts';
 import type { BufferPool } from '../buffer-pool.ts';
 import { DELAYED_HALF, isHalf } from '../delay.ts';
 import type { ClientIo, Link } from '../link.ts';
+import { asFeatureLevel } from '../older-brokers.ts';
 import { ROUTE_WAIT_MS, type Router } from '../router.ts';
 import { BodyCompression } from './body-compression.ts';
 import type { LatencyTracker } from './latency-tracker.ts';
@@ -552,12 +553,8 @@ const NEEDS: { readonly [O in SendOp]?: string } = {
 
 /** The error of a request that was refused as a whole. Every broker knows `send`, so an unknown operation is a deduplicated one. */
 function frameErrorOf(error: LedgerError, frame: SendFrame): LedgerError {
-  if (error.code !== 'UNKNOWN_OPERATION') return error;
   const need = NEEDS[opOf(frame)] ?? 'dedupKey needs feature level 8';
-  return new LedgerError(
-    'FEATURE_LEVEL',
-    `${need}, which the release of this broker does not have: upgrade the brokers, or send without the key`,
-  );
+  return asFeatureLevel(error, `${need}, which the release of this broker does not have: upgrade the brokers, or send without the key`);
 }
 
 /** Creates the error of a rejected batch. A broker of an earlier release gives no cause. */

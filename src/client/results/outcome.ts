@@ -2,8 +2,8 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { LedgerError } from '../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../protocol/message-id.ts';
 import { type EndOfJob, MAX_OUTCOME_WAIT_MS } from '../../protocol/operations/notes.ts';
-import { tooOldTo } from '../admin/job-lists.ts';
 import type { ClientCore } from '../client-core.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import { parseChecked } from '../typed/json-body.ts';
 import { ADDED_JOB, type NamedJob, withoutResult } from './after-list.ts';
 import { askForEnds, brokerNamesOf, outcomeOf } from './ends.ts';
@@ -33,7 +33,7 @@ export async function awaitOutcome(core: ClientCore, job: WantedJob, options: Wa
   let { brokerName: home } = job;
   const ask = async (brokerName: string): Promise<EndOfJob | undefined> => {
     const { ends } = await askForEnds(core, [{ ...job, brokerName }], true, MAX_OUTCOME_WAIT_MS).catch((error: LedgerError) => {
-      throw error.code === 'UNKNOWN_OPERATION' ? tooOldTo('store results', brokerName) : error;
+      throw ifTooOldTo('store results', brokerName, error);
     });
     if (ends[0]?.state !== 'absent') home = brokerName;
     return ends[0];

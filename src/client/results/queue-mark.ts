@@ -1,8 +1,8 @@
 import type { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { askAll, type GroupPort } from '../admin/every-group.ts';
-import { tooOldTo } from '../admin/job-lists.ts';
 import type { QueueNames } from '../jobs/register-workers.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import { isUnreached } from '../pop/waiting-start.ts';
 
 export interface Marking {
@@ -26,10 +26,7 @@ export async function markQueue(
   const { answers, failed } = await askAll(brokerNames, (name) => port.askLeader(name, Op.jobQueueMark, { topic, group }, timeoutMs));
   // A broker group learns of a new topic within moments.
   const refusal = failed.find(({ error }) => !isUnreached(error) && error.code !== 'TOPIC_NOT_FOUND');
-  if (refusal !== undefined) {
-    const { brokerName, error } = refusal;
-    return { refusal: error.code === 'UNKNOWN_OPERATION' ? tooOldTo('store results', brokerName) : error, missed: [] };
-  }
+  if (refusal !== undefined) return { refusal: ifTooOldTo('store results', refusal.brokerName, refusal.error), missed: [] };
   if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
   return { refusal: null, missed: failed.map(({ brokerName }) => brokerName) };
 }

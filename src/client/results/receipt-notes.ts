@@ -1,8 +1,8 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { NoteKind } from '../../protocol/operations/notes.ts';
 import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
-import { tooOldTo } from '../admin/job-lists.ts';
 import type { ClientCore, Reply } from '../client-core.ts';
+import { ifTooOldTo } from '../older-brokers.ts';
 import { type NotePorts, NoteSender } from './note-sender.ts';
 import { Progress } from './progress.ts';
 
@@ -65,6 +65,6 @@ export class ReceiptNotes {
   }
 
   readonly #explain = (error: LedgerError): never => {
-    throw error.code === 'UNKNOWN_OPERATION' ? tooOldTo('store progress', this.#place.brokerName) : error;
+    throw ifTooOldTo('store progress', this.#place.brokerName, error);
   };
 }

@@ -1,5 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ClientCore } from '../client-core.ts';
+import { needsUpgrade } from '../older-brokers.ts';
 import { milliseconds, orEndless, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { WaitOptions } from './types.ts';
@@ -18,14 +19,12 @@ const LASTING: ReadonlySet<string> = new Set([
   'BAD_REQUEST',
   'BAD_NAME',
   'CLOSED',
-  'FEATURE_LEVEL',
   'GROUP_NOT_FOUND',
   'GROUP_MODE_CONFLICT',
   'TOPIC_NOT_FOUND',
-  'UNKNOWN_OPERATION',
 ]);
 
-export const isLasting = (error: unknown): boolean => !(error instanceof LedgerError) || LASTING.has(error.code);
+export const isLasting = (error: unknown): boolean => !(error instanceof LedgerError) || LASTING.has(error.code) || needsUpgrade(error);
 
 export interface Polling<T> {
   /** @returns undefined to look again */

@@ -1,6 +1,5 @@
-import { tooOldTo } from '../../client/admin/job-lists.ts';
+import { ifTooOldTo } from '../../client/older-brokers.ts';
 import type { QueuesPage } from '../api/queues.ts';
-import { isOlder } from '../readings/job-queues.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, type Sources } from '../sources.ts';
 
@@ -20,7 +19,7 @@ const SORTS = {
 export async function queuesPage(sources: Sources, query: Query): Promise<QueuesPage> {
   const list = await sources.lists.countedJobQueues.get();
   const rows = [...list.value.queues.values()];
-  const failed = list.value.failed.map((each) => (isOlder(each) ? { ...each, error: tooOldTo('list job queues', each.brokerName) } : each));
+  const failed = list.value.failed.map((each) => ({ ...each, error: ifTooOldTo('list job queues', each.brokerName, each.error) }));
   return {
     ...answerOf(sources, [list], failed),
     ...rowsOf(rows, query, SORTS, ({ group, topics }) => [group, ...topics]),

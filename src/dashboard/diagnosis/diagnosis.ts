@@ -1,4 +1,5 @@
 import { askAll, type FailedGroup } from '../../client/admin/every-group.ts';
+import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import type {
   Diagnosis,
   FilterUse,
@@ -32,7 +33,7 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
   const { answers, failed } = await askAll(await cluster.brokerNames(), ask);
   const parts = answers.map(({ body }) => body);
   return {
-    failed: failed.filter(({ error }) => error.code !== 'UNKNOWN_OPERATION'),
+    failed: failed.filter(({ error }) => !isFromOlderBroker(error)),
     refusals: merged(
       parts.flatMap(({ refusals = [] }) => refusals),
       ({ code, topic, group, user, isTraffic }) => JSON.stringify([code, topic, group, user, isTraffic]),

@@ -1,4 +1,5 @@
 import { askAll, type FailedGroup, type GroupPort } from '../../client/admin/every-group.ts';
+import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import { HEALTH_STEP_MS, type QueueHealth, TROUBLES, type Trouble } from '../../protocol/operations/job-health.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
 import type { QueueRow } from '../api/queues.ts';
@@ -28,13 +29,10 @@ export async function readJobQueues(cluster: GroupPort, wanted: Omit<RequestBody
     return parts;
   });
   const parts = answers.flatMap(({ body }) => body).sort((a, b) => (a.group < b.group ? -1 : 1));
-  const hasOlder = failed.some(isOlder);
+  const hasOlder = failed.some(({ error }) => isFromOlderBroker(error));
   const rows = [...Map.groupBy(parts, ({ group }) => group)].map(([group, own]) => [group, rowOf(group, own, hasOlder)] as const);
   return { queues: new Map(rows), failed };
 }
-
-/** Its release judges no job queues. */
-export const isOlder = ({ error }: FailedGroup): boolean => error.code === 'UNKNOWN_OPERATION';
 
 export const rankOf = (kind: Trouble): number => TROUBLES.indexOf(kind);
 

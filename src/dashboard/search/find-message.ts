@@ -2,6 +2,7 @@ import { findDedupKey } from '../../client/admin/dedup-keys.ts';
 import { askAll, type FailedGroup } from '../../client/admin/every-group.ts';
 import { topicsWithKey } from '../../client/admin/key-topics.ts';
 import { ANY_MESSAGE_ID, type FoundMessage, foundMessage, isOwnMessageId } from '../../client/admin/message-search.ts';
+import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { MessagePlace } from '../api/actions.ts';
@@ -60,7 +61,7 @@ export async function messagesNamed(
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
       // An ordinary key may be too long for a deduplication key. Brokers of 0.1.0 have no such keys.
-      if (error.code !== 'BAD_REQUEST' && error.code !== 'UNKNOWN_OPERATION') failure = error;
+      if (error.code !== 'BAD_REQUEST' && !isFromOlderBroker(error)) failure = error;
     }
   }
   const messages: FoundMessage[] = [];

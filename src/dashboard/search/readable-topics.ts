@@ -1,3 +1,4 @@
+import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { ANSWER_MS } from '../cluster.ts';
@@ -37,7 +38,7 @@ export class ReadableTopics {
     } catch (failure) {
       const { errors } = failure as AggregateError;
       // Brokers of an earlier release cannot say. They still refuse to read the topic itself.
-      if (errors.some((error) => error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION')) return true;
+      if (errors.some(isFromOlderBroker)) return true;
       throw errors[0];
     }
   }

@@ -1,4 +1,5 @@
 import { backlogPolicies, setBacklogPolicy } from '../../../client/admin/backlog-policies.ts';
+import { isFromOlderBroker } from '../../../client/older-brokers.ts';
 import { text, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
@@ -30,7 +31,7 @@ export const BACKLOGS: Kind<Definition> = {
   async list({ session }) {
     const { brokerGroups, done, failed } = await backlogPolicies(session.groups());
     // Brokers of earlier releases have no policies.
-    const outcome = { done, failed: failed.filter(({ error }) => error.code !== 'UNKNOWN_OPERATION') };
+    const outcome = { done, failed: failed.filter(({ error }) => !isFromOlderBroker(error)) };
     return acrossGroups(
       brokerGroups.flatMap(({ policies }) => policies),
       outcome,

@@ -1,7 +1,8 @@
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import { needsUpgrade } from '../../../client/older-brokers.ts';
 import { PoppedDelivery } from '../../../client/pop/popped-delivery.ts';
 import type { Clock, Timer } from '../../../io/clock.ts';
-import { asLedgerError, type ErrorCode } from '../../../protocol/errors.ts';
+import { asLedgerError } from '../../../protocol/errors.ts';
 import { POP_CONSUMER_SILENCE_MS, type PopRenewRequest } from '../../../protocol/operations/pops.ts';
 import type { RocketMqClient } from './client-call.ts';
 
@@ -16,8 +17,6 @@ const MOST_MS = 3 * 3_600_000;
 const MAX_HELD = 200_000;
 /** Clients and queues whose last answer is remembered. */
 const MAX_ANSWERS = 100_000;
-/** The broker group cannot renew a delivery under its receipts: it has an earlier release or feature level. */
-const UNSUPPORTED: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_OPERATION', 'FEATURE_LEVEL']);
 
 /** Sends a popRenew for the messages of one Held. @returns false if the consumer has sent no heartbeat @throws LedgerError */
 export type Renew = (request: Pick<PopRenewRequest, 'offsets' | 'invisibleMs' | 'ageMs' | 'isHeard'>) => Promise<boolean>;
@@ -160,7 +159,8 @@ export class Renewals {
     try {
       if (!held.isChanged) return await renew({ offsets, invisibleMs: RENEWED_MS, ageMs: Math.round(nowMs - sinceMs), isHeard });
     } catch (error) {
-      if (!UNSUPPORTED.has(asLedgerError(error).code)) throw error;
+      // An older broker group cannot renew a delivery under its receipts.
+      if (!needsUpgrade(error)) throw error;
     }
     if (!isHeard) return false;
     held.isChanged = true;
