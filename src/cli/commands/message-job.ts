@@ -35,7 +35,7 @@ export function registerJob(message: Command, context: Context): void {
     message
       .command('run')
       .description(
-        'Starts a retry or a postponed job of a pop group now, and ends the rest of its key. A delayed job enters its queue, for all groups.',
+        'Starts a retry or a postponed job of a pop group now, and ends the back-off of its key. A delayed job enters its queue, for all groups.',
       ),
   )
     .requiredOption('--topic <topic>', 'topic of the message')

@@ -55,7 +55,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxAnsweredClients: ['clients that can repeat a request and get its first answer', 'the longest idle is forgotten'],
   answerMs: ['idle time of such a client', 'it is forgotten'],
   maxAnswerNumbers: [
-    'numbers in all these answers',
+    'total size of these stored answers, in units of 8 bytes',
     'a repetition can fail with `ANSWER_FORGOTTEN`: check whether the request took effect',
   ],
   maxRelocatedBatches: ['batches of retries and delayed messages that outlive their segment', 'old segments stay, and fill the disks'],

@@ -201,8 +201,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Starts a retry, a postponed job or a delayed job before its time, and ends the rest of its key. A delayed job enters its queue for all
-   * groups. Safe to repeat.
+   * Starts a retry, a postponed job or a delayed job before its time, and ends the back-off of its key. A delayed job enters its queue for
+   * all groups. Safe to repeat.
    * @returns false if the job is in another state, or there is none
    */
   runNow(job: JobId): Promise<boolean> {
