@@ -71,7 +71,7 @@ export class PopReceipts {
     const { body } = await this.ask(Op.popBackOff, request).catch(throwAsFeatureLevel);
     // With an order, the message itself holds its key back.
     if (body.isFair || this.#isOrdered || controls?.order !== undefined) return;
-    const text = `backOff() for a key delayed only one job, because group ${group} is not fair on ${topic}; call limit({ fair: true })`;
+    const text = `backOff() for a key delayed only one job, because group ${group} is not fair on ${topic}; call fair()`;
     this.#core.warnings.warn(`back-off of ${group}`, () => text);
   }
 

@@ -152,7 +152,7 @@ describe('a back-off for one key', () => {
   test('delays only its job in another group, and warns of that', async () => {
     await simulate(8, ['a'], async (cluster) => {
       expect(await runsAfterBackOff(cluster, null)).toEqual(['busy 1 0', 'busy 1 5', 'other 1 0']);
-      expect(cluster.warnings).toEqual([expect.stringContaining('call limit({ fair: true })')]);
+      expect(cluster.warnings).toEqual([expect.stringContaining('call fair()')]);
     });
   });
 });
