@@ -1,19 +1,21 @@
 import { onTopic } from '../protocol/access/actions.ts';
-import type { ErrorCode } from '../protocol/errors.ts';
 import { OPERATIONS, Op, type OperationName, type RequestBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
-import { readCurrent, refuse, refuseWith } from './answers.ts';
+import { type Answer, type Asking, answer, askedBy, readCurrent, refuse, withBytes } from './answers.ts';
 import { heldCause } from './archive/hold.ts';
 import { brokerTime } from './broker-time.ts';
 import type { BrokerContext } from './context.ts';
 import { getDedupKey } from './dedup/service.ts';
 import type { ListQueue } from './list-queue.ts';
-import { ANY_REQUEST, causeOf } from './refusals/causes.ts';
+import { ANY_REQUEST } from './refusals/causes.ts';
 import type { Services } from './services.ts';
-import { type Request, requester, type Session } from './session.ts';
+import type { Request, Session } from './session.ts';
 
-/** Answers a request with `session.respond()` or `session.refuse()`, at once or later. @param key null if the request has none */
-type Handler<K extends OperationName> = (
+/** Returns the answer, or throws a LedgerError to refuse the request (answers.ts). */
+type Handler<K extends OperationName> = (body: RequestBody<K>, asking: Asking) => Answer<K>;
+
+/** Answers with `session.respond()` or `session.refuse()`, at once or later. @param key null if the request has none */
+type TrafficHandler<K extends OperationName> = (
   session: Session,
   requestId: number,
   body: RequestBody<K>,
@@ -21,170 +23,53 @@ type Handler<K extends OperationName> = (
   raw: Uint8Array,
 ) => void;
 
-/** The gateway answers these itself. */
-type GatewayOperation = 'hello' | 'authenticate' | 'relay';
-type Handlers = { readonly [K in Exclude<OperationName, GatewayOperation>]: Handler<K> };
+/** The gateway answers the others itself. */
+type BrokerOperation = Exclude<OperationName, 'hello' | 'authenticate' | 'relay'>;
+type StartingWith<P extends string> = Extract<BrokerOperation, `${P}${string}`>;
 
-type StartingWith<P extends string> = Extract<keyof Handlers, `${P}${string}`>;
-type MessageOperation =
-  | 'ping'
+type TrafficOperation =
+  | StartingWith<'send' | 'pull' | 'pop'>
   | 'route'
-  | 'send'
-  | 'sendDeduplicated'
-  | 'sendUnique'
-  | 'sendJobs'
-  | 'sendRetries'
-  | 'keyTopics'
-  | StartingWith<'message' | 'dedup' | 'delay' | 'transaction' | 'producer' | 'schedule'>;
+  | 'transactionEnd'
+  | 'transactionOutcomes'
+  | 'offsetCommit'
+  | 'groupJoin'
+  | 'groupHeartbeat';
+type Handlers<K extends BrokerOperation> = { readonly [Name in Exclude<K, TrafficOperation>]: Handler<Name> };
+
+type MessageOperation = 'keyTopics' | StartingWith<'message' | 'dedup' | 'delay' | 'transaction' | 'producer' | 'schedule'>;
 type JobOperation = StartingWith<'job'>;
-type ConsumerOperation = 'pull' | 'sendBack' | Exclude<StartingWith<'offset' | 'group' | 'deadLetter' | 'pop'>, 'groupMark'>;
+type GroupOperation = Exclude<StartingWith<'offset' | 'group' | 'deadLetter'>, 'groupMark'>;
+type AdminOperation = Exclude<BrokerOperation, MessageOperation | JobOperation | GroupOperation>;
 
-function handlersOf(services: Services, context: BrokerContext): Handlers {
+/** Requests that come with the traffic. Their services gather or park them, and so answer them themselves. */
+function trafficHandlers(services: Services): { readonly [Name in TrafficOperation]: TrafficHandler<Name> } {
+  const { backlogs, commits, groups, jobs, pops, pulls, routes, sendBacks, sends, transactions } = services;
   return {
-    ...messageHandlers(services, context),
-    ...jobHandlers(services, context),
-    ...consumerHandlers(services),
-    ...adminHandlers(services, context),
-  };
-}
-
-/** Requests that send, look up and cancel messages. */
-function messageHandlers(services: Services, context: BrokerContext): Pick<Handlers, MessageOperation> {
-  const { access, metrics } = context;
-  const { delays, messages, routes, schedules, searches, sends, transactions } = services;
-  return {
-    ping: (session, id) => session.respond(Op.ping, id, brokerTime(context)),
     route: (session, id, { topics }) => routes.answer(session, id, topics),
     send: (session, id, body, _key, raw) => sends.send('send', session, id, body, raw),
     sendDeduplicated: (session, id, body, _key, raw) => sends.send('sendDeduplicated', session, id, body, raw),
     sendUnique: (session, id, body, _key, raw) => sends.send('sendUnique', session, id, body, raw),
     sendJobs: (session, id, body, _key, raw) => sends.send('sendJobs', session, id, body, raw),
     sendRetries: (session, id, body, _key, raw) => sends.send('sendRetries', session, id, body, raw),
-    dedupKeyGet: (session, id, body) => getDedupKey(context, session, id, body),
-    messageGet: (session, id, body) => {
-      const refused = (topic: string): boolean => refuseFor(session, id, access.refusalOf(session, 'messageGet', [onTopic(topic, 'Sub')]));
-      if (body.id === '' && refused(body.topic)) return;
-      answer(session, id, messages.get(body), ({ response, batch }) => {
-        if (!refused(response.topic)) session.respond(Op.messageGet, id, response, batch);
-      });
-    },
-    messageQuery: (session, id, body) => searches.query(session, id, body),
-    keyTopics: (session, id, body) => searches.topics(session, id, body),
-    delayCancel: (session, id, body, key) =>
-      answer(session, id, delays.cancel(body, key), () => {
-        metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, requestId: id, ...requester(session) });
-        session.respond(Op.delayCancel, id, {});
-      }),
-    delayList: (session, id, body) => answer(session, id, delays.list(body), (response) => session.respond(Op.delayList, id, response)),
-    delayCount: (session, id, { topic }) =>
-      answer(session, id, services.delayedCounts.of(topic), (count) => session.respond(Op.delayCount, id, count)),
     transactionEnd: (session, id, body) => transactions.end(session, id, body),
     transactionOutcomes: (session, id, body) => transactions.endAll(session, id, body),
-    producerHeartbeat: (session, id, body) => transactions.heartbeat(session, id, body),
-    transactionGet: (session, id, body) => transactions.get(session, id, body),
-    transactionList: (session, id, body) => transactions.list(session, id, body),
-    scheduleSet: (session, requestId, body, key) => schedules.set({ session, requestId, key }, body),
-    schedulePause: (session, requestId, body, key) => schedules.halt('schedulePause', { session, requestId, key }, body),
-    scheduleResume: (session, requestId, body, key) => schedules.resume({ session, requestId, key }, body),
-    scheduleRun: (session, requestId, body, key) => schedules.run({ session, requestId, key }, body),
-    scheduleStop: (session, requestId, body, key) => schedules.halt('scheduleStop', { session, requestId, key }, body),
-    scheduleRemove: (session, requestId, body, key) => schedules.remove({ session, requestId, key }, body),
-    scheduleList: (session, id, body) => schedules.list(session, id, body),
-  };
-}
-
-/** Requests about jobs and their queues. */
-function jobHandlers({ jobs, jobLists, jobHealth }: Services, { metrics }: BrokerContext): Pick<Handlers, JobOperation> {
-  return {
-    jobState: (session, id, body) => answer(session, id, jobs.state(session, body), (found) => session.respond(Op.jobState, id, found)),
-    jobRemove: (session, id, body) =>
-      answer(session, id, jobs.remove(body), (isRemoved) => {
-        const { topic, group, id: msgId } = body;
-        if (isRemoved) metrics.event('job remove', { topic, group, msgId, requestId: id, ...requester(session) });
-        session.respond(Op.jobRemove, id, { isRemoved });
-      }),
-    jobQueueRegister: (session, id, body) =>
-      answer(session, id, jobs.registration.register(session, body), (done) => session.respond(Op.jobQueueRegister, id, done)),
-    jobQueueMark: (session, id, body) => answer(session, id, jobs.notes.mark(body), () => session.respond(Op.jobQueueMark, id, {})),
-    jobNote: (session, id, body) => answer(session, id, jobs.notes.read(body), (note) => session.respond(Op.jobNote, id, note)),
-    jobOutcomes: (session, id, body) =>
-      answer(session, id, jobs.notes.outcomes.of(body), (ends) => session.respond(Op.jobOutcomes, id, ends)),
-    jobQueueList: (session, id, { from }) => jobs.registration.list(session, id, from),
-    jobQueueHealth: (session, id, body) => jobHealth.list(session, id, body),
-    jobFailures: (session, id, body) => answer(session, id, jobs.failures(body), (found) => session.respond(Op.jobFailures, id, found)),
-    jobList: (session, id, body) =>
-      answer(session, id, jobLists.list(body), ({ response, bodies }) => session.respond(Op.jobList, id, response, bodies)),
-    jobCount: (session, id, body) => answer(session, id, jobLists.count(body), (counts) => session.respond(Op.jobCount, id, counts)),
-    jobRemoveAll: (session, id, body) =>
-      answer(session, id, jobLists.removeAll(session, body), (done) => {
-        const { topic, group, isTrial } = body;
-        if (done.removed > 0 && !isTrial)
-          metrics.event('jobs remove', { topic, group, jobs: done.removed, requestId: id, ...requester(session) });
-        session.respond(Op.jobRemoveAll, id, done);
-      }),
-    jobRun: (session, id, body, key) =>
-      answer(session, id, jobs.run(body, key), (isStarted) => {
-        const { topic, group, id: msgId } = body;
-        if (isStarted) metrics.event('job run', { topic, group, msgId, requestId: id, ...requester(session) });
-        session.respond(Op.jobRun, id, { isStarted });
-      }),
-    jobRetriesRun: (session, id, body) =>
-      answer(session, id, jobs.runRetries(body), (done) => {
-        const { topic, group } = body;
-        if (done.started > 0) metrics.event('job retries run', { topic, group, jobs: done.started, requestId: id, ...requester(session) });
-        session.respond(Op.jobRetriesRun, id, done);
-      }),
-  };
-}
-
-/** Requests of consumers, and about their groups. */
-function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation> {
-  const { backlogs, commits, controls, groupAdmin, groupRemoval, groups, pops, pulls, sendBacks } = services;
-  return {
+    groupJoin: (session, id, body) => groups.join(session, id, body),
+    groupHeartbeat: (session, id, body) => groups.heartbeat(session, id, body),
     pull: (session, id, body) => {
       backlogs.reportDrops(session, body);
       pulls.pull(session, id, body);
     },
     offsetCommit: (session, id, body, key) => commits.commit(session, id, body, key),
-    offsetFetch: (session, id, body) => commits.fetch(session, id, body),
-    groupJoin: (session, id, body) => groups.join(session, id, body),
-    groupHeartbeat: (session, id, body) => groups.heartbeat(session, id, body),
-    groupRelease: (session, id, body, key) => groups.release(session, id, body, key),
-    groupIsolate: (session, id, body) => groups.isolate(session, id, body),
-    groupLeave: (session, id, body) => groups.leave(session, id, body),
-    groupExpired: (session, id, body) => groupAdmin.countExpired(session, id, body),
-    groupHandlerError: (session, id, body) => services.diagnosis.handlerFailed(session, id, body),
-    groupMembers: (session, id, { group }) => groupAdmin.members(session, id, group),
-    groupLock: (session, id, body) => services.locks.lock(session, id, body),
-    groupUnlock: (session, id, body) => services.locks.unlock(session, id, body),
-    groupList: (session, id, body) => groupAdmin.list(session, id, body),
-    groupDescribe: (session, id, { group }) => groupAdmin.describe(session, id, group),
-    groupLag: (session, id, body) => groupAdmin.lag(session, id, body),
-    groupResetOffset: (session, id, body, key) => groupAdmin.resetOffset(session, id, body, key),
-    groupDelete: (session, id, body, key) => groupRemoval.delete(session, id, body, key),
-    groupForget: (session, requestId, body, key) => backlogs.forget({ session, requestId, key }, body),
-    groupSettingsSet: (session, id, body, key) => controls.setSettings(session, id, body, key),
-    groupPause: (session, id, body, key) => controls.pause(session, id, body, key),
-    groupResume: (session, id, body, key) => controls.resume(session, id, body, key),
-    groupBackOff: (session, id, body, key) => controls.backOff(session, id, body, key),
-    groupLimit: (session, id, body, key) => controls.limit(session, id, body, key),
-    groupFairLimit: (session, id, body, key) => controls.fairLimit(session, id, body, key),
-    groupFair: (session, id, body, key) => controls.fair(session, id, body, key),
-    groupControls: (session, id, body) => controls.list(session, id, body),
-    groupKeys: (session, id, body) => pops.busiestKeys.list(session, id, body),
     sendBack: (session, id, body, key) => sendBacks.sendBack(session, id, body, key),
-    deadLetterMark: (session, id, body, key) => sendBacks.mark(session, id, body, key),
-    deadLettersPurge: (session, requestId, body, key) => backlogs.purge({ session, requestId, key }, body),
-    deadLetterRemove: (session, id, body) => sendBacks.remove(session, id, body),
-    deadLetterMarks: (session, id, body) => sendBacks.marks(session, id, body),
     pop: (session, id, body, key) => {
       backlogs.reportDrops(session, body);
-      services.jobs.registration.popping(session, body);
+      jobs.registration.popping(session, body);
       pops.pop(session, id, body, key);
     },
     popAck: (session, id, body, key) => pops.acks.single(session, id, body, key),
     popAckRanges: (session, id, body, key) => pops.acks.ranges(session, id, body, key),
-    popNotes: (session, id, body, key) => services.jobs.notes.write(session, id, body, key),
+    popNotes: (session, id, body, key) => jobs.notes.write(session, id, body, key),
     popChange: (session, id, body, key) => pops.receipts.change(session, id, body, key),
     popBackOff: (session, id, body, key) => pops.receipts.backOff(session, id, body, key),
     popDeadLetter: (session, id, body, key) => pops.receipts.deadLetter(session, id, body, key),
@@ -194,71 +79,180 @@ function consumerHandlers(services: Services): Pick<Handlers, ConsumerOperation>
   };
 }
 
-/** Requests about topics, quotas, users and the cluster. */
-function adminHandlers(services: Services, context: BrokerContext): Omit<Handlers, MessageOperation | JobOperation | ConsumerOperation> {
-  const { archive, backlogs, cluster, featureLevel, quotas, retentions, topics, users } = services;
+/** Requests that look up, cancel and schedule messages. */
+function messageHandlers(services: Services, context: BrokerContext): Handlers<MessageOperation> {
+  const { access, metrics } = context;
+  const { delayedCounts, delays, messages, schedules, searches, transactions } = services;
   return {
-    queueRange: (session, id, body) => topics.queueRange(session, id, body),
-    topicCreate: (session, id, body, key) => topics.create(session, id, body, key),
-    topicUpdate: (session, id, body, key) => topics.update(session, id, body, key),
-    topicDelete: (session, id, { topic }, key) => topics.delete(session, id, topic, key),
-    topicList: (session, id, body) => topics.list(session, id, body),
-    topicPut: (session, id, body, key) => topics.put(session, id, body, key),
-    topicReadable: (session, id, { topic }) =>
-      session.respond(Op.topicReadable, id, { isReadable: context.access.mayRead(session, topic) }),
-    topicUnordered: (session, id, { topic }) => topics.warnings.report(session, id, topic),
-    quotaSet: (session, id, body, key) => quotas.set(session, id, body, key),
-    quotaRemove: (session, id, body, key) => quotas.remove(session, id, body, key),
-    quotaList: (session, id) => quotas.list(session, id),
-    retentionSet: (session, id, body, key) => retentions.set(session, id, body, key),
-    retentionRemove: (session, id, body, key) => retentions.remove(session, id, body, key),
-    retentionList: (session, id) => retentions.list(session, id),
-    backlogPolicySet: (session, requestId, body, key) => backlogs.setPolicy({ session, requestId, key }, body),
-    backlogPolicyList: (session, id) => backlogs.listPolicies(session, id),
-    dropList: (session, id) => backlogs.listDrops(session, id),
-    dropsClear: (session, requestId, body, key) => backlogs.clearDrops({ session, requestId, key }, body),
-    userPut: (session, id, body, key) => users.put(session, id, body, key),
-    userList: (session, id, body) => users.list(session, id, body),
-    clusterStatus: (session, id) => cluster.status(session, id),
-    raftStatus: (session, id) => cluster.raftStatus(session, id),
-    history: (session, id, body) => cluster.history(session, id, body),
-    diagnose: (session, id) => services.diagnosis.diagnose(session, id),
-    raftTransfer: (session, id, body) => cluster.transfer(session, id, body),
-    raftAdd: (session, id, body) => cluster.addReplica(session, id, body),
-    raftRemove: (session, id, body) => cluster.removeReplica(session, id, body),
-    groupMark: (session, id, body, key) => cluster.mark(session, id, body, key),
-    routeDrop: (session, id, body) => cluster.dropRoute(session, id, body),
-    archiveSync: (session, id, body) => archive.sync(session, id, body),
-    clusterResume: (session, id, body) => archive.resume(session, id, body),
-    verifyChain: (session, id, body) => cluster.verifyChain(session, id, body),
-    featureLevelRaise: (session, id, { level }) =>
-      featureLevel.raise(level, { by: `${session.clientId} (${session.address})`, ...requester(session) }, (error, now) => {
-        if (error !== null) session.refuse(id, error, raiseCause(context, error));
-        else session.respond(Op.featureLevelRaise, id, { featureLevel: now });
-      }),
+    dedupKeyGet: (body) => getDedupKey(context, body),
+    messageGet: (body, { session }) => {
+      if (body.id === '') access.check(session, 'messageGet', [onTopic(body.topic, 'Sub')]);
+      return messages.get(body).then(({ response, batch }) => {
+        access.check(session, 'messageGet', [onTopic(response.topic, 'Sub')]);
+        return withBytes(response, batch);
+      });
+    },
+    messageQuery: (body) => searches.query(body),
+    keyTopics: (body, { session }) => searches.topics(body, session),
+    delayCancel: async (body, asking) => {
+      await delays.cancel(body, asking.key);
+      metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, ...askedBy(asking) });
+      return {};
+    },
+    delayList: (body) => delays.list(body),
+    delayCount: ({ topic }) => delayedCounts.of(topic),
+    producerHeartbeat: (body, { session }) => transactions.heartbeat(body, session),
+    transactionGet: (body, { session }) => transactions.get(body, session),
+    transactionList: (body, { session }) => transactions.list(body, session),
+    scheduleSet: (body) => schedules.set(body),
+    schedulePause: (body) => schedules.halt('schedulePause', body),
+    scheduleResume: (body) => schedules.resume(body),
+    scheduleRun: (body) => schedules.run(body),
+    scheduleStop: (body) => schedules.halt('scheduleStop', body),
+    scheduleRemove: (body) => schedules.remove(body),
+    scheduleList: (body, { session }) => schedules.list(body, session),
   };
 }
 
-function raiseCause(context: BrokerContext, code: ErrorCode): string {
-  if (code !== 'FEATURE_LEVEL') return causeOf(context, code, ANY_REQUEST);
-  const { brokerName, featureLevel } = context.state;
-  return `broker group ${brokerName} stays at feature level ${featureLevel}, because a replica is down or runs a release without the requested level; \`ledgermq raft status\` shows the replicas`;
+/** Requests about jobs and their queues. */
+function jobHandlers({ jobs, jobLists, jobHealth }: Services, { metrics }: BrokerContext): Handlers<JobOperation> {
+  return {
+    jobState: (body, { session }) => jobs.state(session, body),
+    jobRemove: async (body, asking) => {
+      const isRemoved = await jobs.remove(body);
+      if (isRemoved) metrics.event('job remove', { topic: body.topic, group: body.group, msgId: body.id, ...askedBy(asking) });
+      return { isRemoved };
+    },
+    jobQueueRegister: (body, { session }) => jobs.registration.register(session, body),
+    jobQueueMark: (body) => jobs.notes.mark(body).then(() => ({})),
+    jobNote: (body) => jobs.notes.read(body),
+    jobOutcomes: (body) => jobs.notes.outcomes.of(body),
+    jobQueueList: (body, { session }) => jobs.registration.list(body, session),
+    jobQueueHealth: (body, { session }) => jobHealth.list(body, session),
+    jobFailures: (body) => jobs.failures(body),
+    jobList: (body) => jobLists.list(body).then(({ response, bodies }) => withBytes(response, bodies)),
+    jobCount: (body) => jobLists.count(body),
+    jobRemoveAll: async (body, asking) => {
+      const { topic, group, isTrial } = body;
+      const done = await jobLists.removeAll(asking.session, body);
+      if (done.removed > 0 && !isTrial) metrics.event('jobs remove', { topic, group, jobs: done.removed, ...askedBy(asking) });
+      return done;
+    },
+    jobRun: async (body, asking) => {
+      const isStarted = await jobs.run(body, asking.key);
+      if (isStarted) metrics.event('job run', { topic: body.topic, group: body.group, msgId: body.id, ...askedBy(asking) });
+      return { isStarted };
+    },
+    jobRetriesRun: async (body, asking) => {
+      const { topic, group } = body;
+      const done = await jobs.runRetries(body);
+      if (done.started > 0) metrics.event('job retries run', { topic, group, jobs: done.started, ...askedBy(asking) });
+      return done;
+    },
+  };
 }
 
-/** @returns whether there is a reason, with which the request was refused */
-function refuseFor(session: Session, requestId: number, reason: string | null): boolean {
-  if (reason !== null) session.refuse(requestId, 'NO_PERMISSION', reason);
-  return reason !== null;
+/** Requests about consumer groups and their dead letters. */
+function groupHandlers(services: Services): Handlers<GroupOperation> {
+  const { backlogs, commits, controls, diagnosis, groupAdmin, groupRemoval, groups, locks, pops, sendBacks } = services;
+  return {
+    offsetFetch: (body) => commits.fetch(body),
+    groupRelease: (body, { session }) => groups.release(body, session),
+    groupIsolate: (body) => groups.isolate(body),
+    groupLeave: (body) => groups.leave(body),
+    groupExpired: (body) => groupAdmin.countExpired(body),
+    groupHandlerError: (body, { session }) => diagnosis.handlerFailed(body, session),
+    groupMembers: (body) => groupAdmin.members(body),
+    groupLock: (body) => locks.lock(body),
+    groupUnlock: (body) => locks.unlock(body),
+    groupList: (body, { session }) => groupAdmin.list(body, session),
+    groupDescribe: (body) => groupAdmin.describe(body),
+    groupLag: (body) => groupAdmin.lag(body),
+    groupResetOffset: (body) => groupAdmin.resetOffset(body),
+    groupDelete: (body) => groupRemoval.delete(body),
+    groupForget: (body) => backlogs.forget(body),
+    groupSettingsSet: (body, asking) => controls.setSettings(body, asking),
+    groupPause: (body, asking) => controls.pause(body, asking),
+    groupResume: (body, asking) => controls.resume(body, asking),
+    groupBackOff: (body) => controls.backOff(body),
+    groupLimit: (body, asking) => controls.limit(body, asking),
+    groupFairLimit: (body, asking) => controls.fairLimit(body, asking),
+    groupFair: (body, asking) => controls.fair(body, asking),
+    groupControls: (body, { session }) => controls.list(body, session),
+    groupKeys: (body, { session }) => pops.busiestKeys.list(body, session),
+    deadLetterMark: (body) => sendBacks.mark(body),
+    deadLettersPurge: (body) => backlogs.purge(body),
+    deadLetterRemove: (body) => sendBacks.remove(body),
+    deadLetterMarks: (body) => sendBacks.marks(body),
+  };
 }
 
-function answer<T>(session: Session, requestId: number, result: Promise<T>, respond: (value: T) => void): void {
-  result.then(respond, (error: unknown) => refuseWith(session, requestId, error));
+/** Requests about topics, quotas, users and the cluster. */
+function adminHandlers(services: Services, context: BrokerContext): Handlers<AdminOperation> {
+  const { archive, backlogs, cluster, diagnosis, featureLevel, quotas, retentions, topics, users } = services;
+  return {
+    ping: () => brokerTime(context),
+    queueRange: (body, { session }) => topics.queueRange(body, session),
+    topicCreate: (body, { session }) => topics.create(body, session),
+    topicUpdate: (body) => topics.update(body),
+    topicDelete: (body) => topics.delete(body),
+    topicList: (body, { session }) => topics.list(body, session),
+    topicPut: (body, asking) => topics.put(body, asking),
+    topicReadable: ({ topic }, { session }) => ({ isReadable: context.access.mayRead(session, topic) }),
+    topicUnordered: ({ topic }) => topics.warnings.report(topic),
+    quotaSet: (body) => quotas.set(body),
+    quotaRemove: (body) => quotas.remove(body),
+    quotaList: () => quotas.list(),
+    retentionSet: (body) => retentions.set(body),
+    retentionRemove: (body) => retentions.remove(body),
+    retentionList: () => retentions.list(),
+    backlogPolicySet: (body) => backlogs.setPolicy(body),
+    backlogPolicyList: () => backlogs.listPolicies(),
+    dropList: (_body, { session }) => backlogs.listDrops(session),
+    dropsClear: (body) => backlogs.clearDrops(body),
+    userPut: (body) => users.put(body),
+    userList: (body) => users.list(body),
+    clusterStatus: () => cluster.status(),
+    raftStatus: () => cluster.raftStatus(),
+    history: (body, { session }) => cluster.history(body, session),
+    diagnose: (_body, { session }) => diagnosis.diagnose(session),
+    raftTransfer: (body, asking) => cluster.transfer(body, asking),
+    raftAdd: (body, asking) => cluster.addReplica(body, asking),
+    raftRemove: (body, asking) => cluster.removeReplica(body, asking),
+    groupMark: (body) => cluster.mark(body),
+    routeDrop: (body, asking) => cluster.dropRoute(body, asking),
+    archiveSync: (body) => archive.sync(body),
+    clusterResume: (body) => archive.resume(body),
+    verifyChain: (body) => cluster.verifyChain(body),
+    featureLevelRaise: (body, { session }) => featureLevel.raise(body, session),
+  };
+}
+
+function handlersOf(services: Services, context: BrokerContext): [BrokerOperation, TrafficHandler<never>][] {
+  const { commands } = services;
+  const handlers = {
+    ...messageHandlers(services, context),
+    ...jobHandlers(services, context),
+    ...groupHandlers(services),
+    ...adminHandlers(services, context),
+  };
+  // The tables have checked each response against its operation.
+  const answering =
+    (op: never, handle: (body: never, asking: Asking) => unknown): TrafficHandler<never> =>
+    (session, requestId, body, key) => {
+      const respond = (response: unknown, raw?: Uint8Array): void => session.respond(op, requestId, response as never, raw);
+      const respondInSteps = (response: unknown): void => session.respondInSteps(op, requestId, response as never);
+      const request = { session, requestId, key, context, commands, respond, respondInSteps };
+      answer(request, () => handle(body, request));
+    };
+  const answered = Object.entries(handlers).map(([name, handle]) => [name, answering(Op[name as BrokerOperation] as never, handle)]);
+  return [...Object.entries(trafficHandlers(services)), ...answered] as [BrokerOperation, TrafficHandler<never>][];
 }
 
 interface Route {
-  readonly name: keyof Handlers;
-  readonly operation: (typeof OPERATIONS)[keyof Handlers];
-  readonly handler: Handler<never>;
+  readonly name: BrokerOperation;
+  readonly operation: (typeof OPERATIONS)[BrokerOperation];
+  readonly handler: TrafficHandler<never>;
 }
 
 /** Whether an application could take a barred replica's answer for the state of the site that serves. Operators may still look. */
@@ -276,7 +270,7 @@ export class Dispatcher {
   constructor(context: BrokerContext, services: Services) {
     this.#context = context;
     this.#lists = services.lists;
-    const handlers = Object.entries(handlersOf(services, context)) as [keyof Handlers, Handler<never>][];
+    const handlers = handlersOf(services, context);
     this.#routes = new Map(handlers.map(([name, handler]) => [Op[name], { name, operation: OPERATIONS[name], handler }]));
   }
 
@@ -305,10 +299,10 @@ export class Dispatcher {
 
   #serve({ name, operation, handler }: Route, session: Session, { requestId, body, raw, key }: Request): void {
     const refusal = this.#context.access.refusal(session, name, operation.needs, body);
-    if (refuseFor(session, requestId, refusal)) return;
     const { archive, brokerName } = this.#context.state;
     const { bar } = this.#context.leadership;
-    if (bar !== null && mayMislead(name, operation, body)) session.refuse(requestId, 'NOT_READY', bar);
+    if (refusal !== null) session.refuse(requestId, 'NO_PERMISSION', refusal);
+    else if (bar !== null && mayMislead(name, operation, body)) session.refuse(requestId, 'NOT_READY', bar);
     else if (archive.isHeld && operation.movesMessages) session.refuse(requestId, 'NOT_READY', heldCause(brokerName));
     else handler(session, requestId, body as never, key ?? null, raw);
   }

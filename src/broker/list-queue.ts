@@ -15,7 +15,7 @@ export class ListQueue implements Lifecycle {
   readonly #congested = new WeakSet<Session>();
   /** Sessions whose first answer is in #reads. */
   readonly #reading = new WeakSet<Session>();
-  /** Settles when the last answer that was passed to readInTurn() has ended. */
+  /** Settles when the last answer that was passed to readSingly() has ended. */
   #reads: Promise<void> = Promise.resolve();
 
   constructor(scheduler: Scheduler) {
@@ -33,7 +33,7 @@ export class ListQueue implements Lifecycle {
    * would delay the assignments of all groups. The session's further lists wait, so sessions take turns.
    * @param answer must not reject
    */
-  readInTurn(session: Session, answer: () => Promise<void>): void {
+  readSingly(session: Session, answer: () => Promise<void>): void {
     this.#reading.add(session);
     this.#reads = this.#reads.then(async () => {
       if (!session.closed) await answer();

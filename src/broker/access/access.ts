@@ -16,6 +16,7 @@ import {
 import { PermissionRules } from '../../protocol/access/permission-rules.ts';
 import { showPermission } from '../../protocol/access/permissions.ts';
 import type { UserRecord } from '../../protocol/access/user.ts';
+import { LedgerError } from '../../protocol/errors.ts';
 import type { OperationName } from '../../protocol/operations.ts';
 import type { Session } from '../session.ts';
 import type { Accounts } from './accounts.ts';
@@ -127,6 +128,12 @@ export class Access {
     const rights = this.#rightsOf(session);
     const missing = needs.find((need) => !rights.allows(need));
     return missing === undefined ? null : this.#refuse(session, operation, missing);
+  }
+
+  /** As refusalOf(). @throws LedgerError NO_PERMISSION */
+  check(session: Session, operation: OperationName, needs: readonly Need[]): void {
+    const refusal = this.refusalOf(session, operation, needs);
+    if (refusal !== null) throw new LedgerError('NO_PERMISSION', refusal);
   }
 
   /** @returns the parts that the session may not send, with the reason for one of them; null if it may send all */

@@ -2,15 +2,12 @@ import { checkedUser, MAX_PASSWORDS, packUser, type UserRecord } from '../../pro
 import { checkUserSize, deletedUser, hashOfUser } from '../../protocol/access/user-versions.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import type { ListedUser } from '../../protocol/operations/users.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
-import { refuseUnlessReady, refuseWith } from '../answers.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, checkReady } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
-import { logAndAnswer } from '../proposals/changes.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { change } from '../proposals/changes.ts';
 import { ANY_REQUEST, causeOf } from '../refusals/causes.ts';
-import type { Session } from '../session.ts';
 import type { Accounts } from './accounts.ts';
 
 /** Highest version that a client may set: each later change needs one more. */
@@ -24,36 +21,24 @@ const TOO_MANY_USERS = `the cluster has ${StateLimits.maxUsers} users, which is 
 /** Handles administrators' requests about users. */
 export class UserService {
   readonly #context: BrokerContext;
-  readonly #commands: PendingCommands;
   readonly #accounts: Pick<Accounts, 'haveAdmin' | 'passwordKey'>;
 
-  constructor(context: BrokerContext, commands: PendingCommands, accounts: Pick<Accounts, 'haveAdmin' | 'passwordKey'>) {
+  constructor(context: BrokerContext, accounts: Pick<Accounts, 'haveAdmin' | 'passwordKey'>) {
     this.#accounts = accounts;
     this.#context = context;
-    this.#commands = commands;
   }
 
-  put(session: Session, requestId: number, request: RequestBody<'userPut'>, key: RequestKey | null): void {
+  put(request: RequestBody<'userPut'>): Answer<'userPut'> {
     const { name, version, deleted } = request.user;
-    const done = logAndAnswer(
-      this.#context,
-      { session, requestId, key },
-      {
-        op: Op.userPut,
-        logged: [deleted ? 'user delete' : 'user put', { name, version }],
-        cause: (code) => this.#cause(code, name),
-        response: () => ({}),
+    return change({
+      command: () => {
+        checkReady(this.#context);
+        return { type: 'userPut', user: packUser(this.#whole(request)), repairs: false };
       },
-    );
-    if (this.#commands.repeated(key, done) || refuseUnlessReady(this.#context, session, requestId)) return;
-    let user: UserRecord;
-    try {
-      user = this.#whole(request);
-    } catch (error) {
-      refuseWith(session, requestId, error);
-      return;
-    }
-    this.#commands.propose({ type: 'userPut', user: packUser(user), repairs: false }, done, [], { key });
+      logged: [deleted ? 'user delete' : 'user put', { name, version }],
+      cause: (code) => this.#cause(code, name),
+      response: () => ({}),
+    });
   }
 
   /** Adds the passwords that stay. @throws LedgerError BAD_REQUEST; USER_CONFLICT if this group has another record than the client saw */
@@ -78,7 +63,7 @@ export class UserService {
     });
   }
 
-  list(session: Session, requestId: number, { name, after, keys }: RequestBody<'userList'>): void {
+  list({ name, after, keys }: RequestBody<'userList'>): Answer<'userList'> {
     const { users } = this.#context.state;
     const found = name === '' ? users.names().filter((each) => each > after) : users.encoded(name) === undefined ? [] : [name];
     const page: ListedUser[] = [];
@@ -88,12 +73,7 @@ export class UserService {
       pageBytes += (users.encoded(each) as Uint8Array).length;
       if (pageBytes >= PAGE_BYTES) break;
     }
-    session.respond(Op.userList, requestId, {
-      users: page,
-      more: found.length > page.length,
-      admin: this.#accounts.haveAdmin,
-      passwordKey: this.#accounts.passwordKey,
-    });
+    return { users: page, more: found.length > page.length, admin: this.#accounts.haveAdmin, passwordKey: this.#accounts.passwordKey };
   }
 
   #cause(code: ErrorCode, name: string): string {

@@ -1,13 +1,12 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import type { ArchiveProgress, Hold } from '../../protocol/operations/archive.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
-import { refuse, refuseUnlessReady, reportChange } from '../answers.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, checkReady, type ReadyAnswer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { countOverdue } from '../delay/overdue.ts';
 import type { AdminHooks } from '../ports.ts';
-import { proposeChange } from '../proposals/changes.ts';
+import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { ANY_REQUEST } from '../refusals/causes.ts';
-import type { Session } from '../session.ts';
 import type { CommandIn } from '../state/command.ts';
 import type { ARCHIVE_COMMANDS } from './commands.ts';
 
@@ -35,66 +34,43 @@ export class ArchiveService {
     this.#archive = archive;
   }
 
-  sync(session: Session, requestId: number, request: RequestBody<'archiveSync'>): void {
+  sync(request: RequestBody<'archiveSync'>): Answer<'archiveSync'> {
     const { replica, state, leadership } = this.#context;
-    if (!leadership.isEstablished && refuseUnlessReady(this.#context, session, requestId)) return;
-    if (this.#archive === null) {
-      session.refuse(
-        requestId,
-        'BAD_REQUEST',
-        `the leader of broker group ${state.brokerName} has no archive; give it the setting archiveUrl`,
-      );
-      return;
-    }
+    if (!leadership.isEstablished) checkReady(this.#context);
+    if (this.#archive === null)
+      throw new LedgerError('BAD_REQUEST', `the leader of broker group ${state.brokerName} has no archive; give it the setting archiveUrl`);
     const logTimeMs = Math.min(request.logTimeMs || Number.POSITIVE_INFINITY, replica.logTimeMs());
     const isDone = this.#archive.sync(logTimeMs);
-    session.respond(Op.archiveSync, requestId, { logTimeMs, isDone, progress: this.#archive.progress() });
+    return { logTimeMs, isDone, progress: this.#archive.progress() };
   }
 
-  resume(session: Session, requestId: number, { isCheck, takesBack = false }: RequestBody<'clusterResume'>): void {
+  resume({ isCheck, takesBack = false }: RequestBody<'clusterResume'>): Answer<'clusterResume'> {
     const { leadership, state } = this.#context;
-    if (leadership.isEstablished && state.archive.supersededBy > 0) {
-      this.#resumeSuperseded(session, requestId, takesBack && !isCheck);
-      return;
-    }
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
+    if (leadership.isEstablished && state.archive.supersededBy > 0) return this.#resumeSuperseded(takesBack && !isCheck);
+    checkReady(this.#context);
     const held = this.#hooks.raftStatus().held ?? null;
-    if (held === null || isCheck) {
-      session.respond(Op.clusterResume, requestId, { held, overdue: null });
-      return;
-    }
-    // The count only informs, so an index that cannot be read must not keep the group held.
-    void countOverdue(this.#context)
-      .catch(() => null)
-      .then((overdue) => this.#endHold(session, requestId, held, overdue));
+    return held === null || isCheck ? { held, overdue: null } : this.#endHold(held);
   }
 
   /** The higher generation makes the leader claim the group, so that the other site stops if it returns. */
-  #resumeSuperseded(session: Session, requestId: number, takesBack: boolean): void {
+  #resumeSuperseded(takesBack: boolean): Answer<'clusterResume'> {
     const { brokerName, archive } = this.#context.state;
     const response = { held: null, overdue: null, isSuperseded: true };
-    if (!takesBack) {
-      session.respond(Op.clusterResume, requestId, response);
-      return;
-    }
-    const command = { type: 'reinstated', generation: archive.supersededBy + 1 } as const;
-    this.#commands.propose(command, (error) => {
-      reportChange(this.#context, session, requestId, 'group reinstated', { brokerName, generation: command.generation }, error);
-      if (error === null) session.respond(Op.clusterResume, requestId, response);
-      else refuse(this.#context, session, requestId, error, ANY_REQUEST);
+    if (!takesBack) return response;
+    const generation = archive.supersededBy + 1;
+    return change({
+      command: { type: 'reinstated', generation },
+      logged: ['group reinstated', { brokerName, generation }],
+      response: () => response,
     });
   }
 
-  #endHold(session: Session, requestId: number, held: Hold, overdue: number | null): void {
+  async #endHold(held: Hold): Promise<ReadyAnswer<'clusterResume'>> {
+    // The count only informs, so an index that cannot be read must not keep the group held.
+    const overdue = await countOverdue(this.#context).catch(() => null);
+    checkReady(this.#context);
     const { brokerName } = this.#context.state;
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
-    const asking = { session, requestId, key: null };
-    proposeChange(this.#context, this.#commands, asking, {
-      op: Op.clusterResume,
-      command: { type: 'resume' },
-      logged: ['group resume', { brokerName }],
-      response: () => ({ held, overdue }),
-    });
+    return change({ command: { type: 'resume' }, logged: ['group resume', { brokerName }], response: () => ({ held, overdue }) });
   }
 
   /** Leader only. Rejects with a LedgerError. */

@@ -1,14 +1,11 @@
-import type { EventFields, EventName } from '../../metrics/events.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
 import { type KeyChange, type ListedControls, MAX_KEY_INTERVAL_MS, type TopicLimit } from '../../protocol/operations/group-controls.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
-import { reportChange } from '../answers.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, type Asking, inSteps, reportChange } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
-import { proposeChange } from '../proposals/changes.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
+import { change, type Logged } from '../proposals/changes.ts';
 import type { Session } from '../session.ts';
 import type { CommandsIn } from '../state/command.ts';
 import { type CONTROL_COMMANDS, UNCHANGED } from './commands.ts';
@@ -20,20 +17,7 @@ const PART_ROWS = 500;
 
 const TOO_MANY = `a broker group keeps settings, pauses or limits of ${StateLimits.maxControlledGroups} consumer groups, and ${StateLimits.maxGroupLimits} limits, at most: remove some (\`ledgermq group controls\` lists them)`;
 
-/** One request that changes controls. */
-interface Change {
-  readonly op: (typeof Op)[
-    | 'groupSettingsSet'
-    | 'groupPause'
-    | 'groupResume'
-    | 'groupBackOff'
-    | 'groupLimit'
-    | 'groupFairLimit'
-    | 'groupFair'];
-  readonly command: CommandsIn<typeof CONTROL_COMMANDS>;
-  /** null: consumers may ask for it so often that it is not logged. */
-  readonly logged: readonly [event: EventName, fields: EventFields] | null;
-}
+type ControlCommand = CommandsIn<typeof CONTROL_COMMANDS>;
 
 /**
  * Handles requests about the controls of consumer groups. They take effect in PopGate, in the pull service and in the retry service;
@@ -41,102 +25,84 @@ interface Change {
  */
 export class ControlService {
   readonly #context: BrokerContext;
-  readonly #commands: PendingCommands;
   readonly #gate: PopGate;
 
-  constructor(context: BrokerContext, commands: PendingCommands, gate: PopGate) {
+  constructor(context: BrokerContext, gate: PopGate) {
     this.#context = context;
-    this.#commands = commands;
     this.#gate = gate;
   }
 
-  setSettings(session: Session, requestId: number, { group, settings }: RequestBody<'groupSettingsSet'>, key: RequestKey | null): void {
+  setSettings({ group, settings }: RequestBody<'groupSettingsSet'>, asking: Asking): Answer<'groupSettingsSet'> {
     const [maxAttempts, retryDelaysMs, order] = packSettings(settings);
     const command = { type: 'groupSettingsSet', group, maxAttempts, retryDelaysMs, order } as const;
-    const fields = { maxAttempts, retryDelaysMs: retryDelaysMs.join(','), order };
-    this.#change(session, requestId, key, { op: Op.groupSettingsSet, command, logged: ['consumer group settings', fields] });
+    return this.#change(asking, command, ['consumer group settings', { maxAttempts, retryDelaysMs: retryDelaysMs.join(','), order }]);
   }
 
-  pause(session: Session, requestId: number, { group, forMs }: RequestBody<'groupPause'>, key: RequestKey | null): void {
-    const command = { type: 'groupPause', group, forMs, isBackOff: false } as const;
-    this.#change(session, requestId, key, { op: Op.groupPause, command, logged: ['consumer group pause', { forMs }] });
+  pause({ group, forMs }: RequestBody<'groupPause'>, asking: Asking): Answer<'groupPause'> {
+    return this.#change(asking, { type: 'groupPause', group, forMs, isBackOff: false }, ['consumer group pause', { forMs }]);
   }
 
-  resume(session: Session, requestId: number, { group }: RequestBody<'groupResume'>, key: RequestKey | null): void {
-    const command = { type: 'groupResume', group, ifDue: false } as const;
-    this.#change(session, requestId, key, { op: Op.groupResume, command, logged: ['consumer group resume', {}] });
+  resume({ group }: RequestBody<'groupResume'>, asking: Asking): Answer<'groupResume'> {
+    return this.#change(asking, { type: 'groupResume', group, ifDue: false }, ['consumer group resume', {}]);
   }
 
-  backOff(session: Session, requestId: number, { group, forMs }: RequestBody<'groupBackOff'>, key: RequestKey | null): void {
-    this.#change(session, requestId, key, {
-      op: Op.groupBackOff,
-      command: { type: 'groupPause', group, forMs, isBackOff: true },
-      logged: null,
-    });
+  /** Consumers may ask for it so often that it is not logged. */
+  backOff({ group, forMs }: RequestBody<'groupBackOff'>): Answer<'groupBackOff'> {
+    checkUserGroupName(group);
+    const command = { type: 'groupPause', group, forMs, isBackOff: true } as const;
+    return change({ command, logged: null, subject: command, cause: (code) => controlCause(code, group), response: () => this.#others() });
   }
 
-  limit(session: Session, requestId: number, { group, limit }: RequestBody<'groupLimit'>, key: RequestKey | null): void {
-    const fault = shareFault(limit);
-    const command = { type: 'groupLimit', group, ...limit } as const;
-    if (fault !== null) session.refuse(requestId, 'BAD_REQUEST', fault);
-    else this.#change(session, requestId, key, { op: Op.groupLimit, command, logged: ['consumer group limit', { ...limit }] });
+  limit({ group, limit }: RequestBody<'groupLimit'>, asking: Asking): Answer<'groupLimit'> {
+    checkShare(limit);
+    return this.#change(asking, { type: 'groupLimit', group, ...limit }, ['consumer group limit', { ...limit }]);
   }
 
-  fairLimit(session: Session, requestId: number, request: RequestBody<'groupFairLimit'>, key: RequestKey | null): void {
-    const { perKey, ...shared } = request.limit;
+  fairLimit({ group, limit: { perKey, ...shared } }: RequestBody<'groupFairLimit'>, asking: Asking): Answer<'groupFairLimit'> {
+    checkShare(shared);
+    this.#checkFairness(shared.topic, perKey);
     const fields = { ...shared, keyConcurrency: perKey.concurrency, keyMessages: perKey.messages, keyPerMs: perKey.perMs };
-    const fault = shareFault(shared) ?? this.#fairnessFault(shared.topic, perKey);
-    const command = { type: 'groupFairLimit', group: request.group, ...fields } as const;
-    if (fault !== null) session.refuse(requestId, 'BAD_REQUEST', fault);
-    else this.#change(session, requestId, key, { op: Op.groupFairLimit, command, logged: ['consumer group limit', fields] });
+    return this.#change(asking, { type: 'groupFairLimit', group, ...fields }, ['consumer group limit', fields]);
   }
 
-  fair(session: Session, requestId: number, { group, perKey, ...own }: RequestBody<'groupFair'>, key: RequestKey | null): void {
+  fair({ group, perKey, ...own }: RequestBody<'groupFair'>, asking: Asking): Answer<'groupFair'> {
     const { concurrency = UNCHANGED, rate } = perKey;
+    if (own.isFair) this.#checkFairness(own.topic, rate);
     const fields = { ...own, keyConcurrency: concurrency, keyMessages: rate?.messages ?? UNCHANGED, keyPerMs: rate?.perMs ?? UNCHANGED };
-    const fault = own.isFair ? this.#fairnessFault(own.topic, rate) : null;
-    const command = { type: 'groupFair', group, ...fields } as const;
-    if (fault !== null) session.refuse(requestId, 'BAD_REQUEST', fault);
-    else
-      this.#change(session, requestId, key, {
-        op: Op.groupFair,
-        command,
-        logged: ['consumer group fairness', { ...fields, isFair: String(own.isFair) }],
-      });
+    const logged: Logged = ['consumer group fairness', { ...fields, isFair: String(own.isFair) }];
+    return this.#change(asking, { type: 'groupFair', group, ...fields }, logged);
   }
 
-  #fairnessFault(topic: string, rate: KeyChange['rate']): string | null {
+  #checkFairness(topic: string, rate: KeyChange['rate']): void {
     if ((this.#context.state.topics.named(topic)?.priorities ?? 0) > 0)
-      return `topic ${topic} has priorities, so its messages have no ordering keys that could take turns: use a topic without priorities`;
-    if (rate === undefined || rate.messages === 0 || rate.perMs <= rate.messages * MAX_KEY_INTERVAL_MS) return null;
-    return `the rate for a key must be at least 1 message in ${MAX_KEY_INTERVAL_MS} ms, not ${rate.messages} in ${rate.perMs} ms`;
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `topic ${topic} has priorities, so its messages have no ordering keys that could take turns: use a topic without priorities`,
+      );
+    if (rate === undefined || rate.messages === 0 || rate.perMs <= rate.messages * MAX_KEY_INTERVAL_MS) return;
+    const cause = `the rate for a key must be at least 1 message in ${MAX_KEY_INTERVAL_MS} ms, not ${rate.messages} in ${rate.perMs} ms`;
+    throw new LedgerError('BAD_REQUEST', cause);
   }
 
-  #change(session: Session, requestId: number, key: RequestKey | null, { op, command, logged }: Change): void {
+  #change(asking: Asking, command: ControlCommand, [event, fields]: Logged): Answer<'groupPause'> {
     const context = this.#context;
     const { group } = command;
     const undoing = this.#undoing(command);
-    const name = nameRefusal(() => checkUserGroupName(group));
-    if (name !== null) {
-      session.refuse(requestId, name.code, name.detail);
-      return;
-    }
-    const asking = { session, requestId, key };
-    proposeChange(context, this.#commands, asking, {
-      op,
+    checkUserGroupName(group);
+    return change({
       command,
-      logged: logged === null ? null : [logged[0], { group, ...logged[1] }],
+      logged: [event, { group, ...fields }],
       subject: command,
-      cause: (code) => (code === 'TOO_MANY' ? TOO_MANY : code === 'GROUP_MODE_CONFLICT' ? hasMembersText(group) : undefined),
+      cause: (code) => controlCause(code, group),
       response: () => {
-        if (undoing !== null) reportChange(context, session, requestId, ...undoing, null);
-        return op === Op.groupBackOff ? this.#others() : { isKnown: context.state.groups.named(group) !== undefined, ...this.#others() };
+        if (undoing !== null) reportChange(context, asking, ...undoing);
+        return { isKnown: context.state.groups.named(group) !== undefined, ...this.#others() };
       },
     });
   }
 
   /** The warning for a program that sets its own limit at each start, and so undoes what an operator has set. */
-  #undoing(command: Change['command']): Change['logged'] {
+  #undoing(command: ControlCommand): Logged | null {
     if (command.type !== 'groupLimit' && command.type !== 'groupFairLimit') return null;
     const { group, topic } = command;
     const { perKey, keepsFairness = false } = this.#context.state.controls.of(group)?.limits.get(topic)?.limit ?? {};
@@ -152,7 +118,7 @@ export class ControlService {
     return others.size === 0 ? {} : { others: [...others] };
   }
 
-  list(session: Session, requestId: number, { group: wanted, after }: RequestBody<'groupControls'>): void {
+  list({ group: wanted, after }: RequestBody<'groupControls'>, session: Session): Answer<'groupControls'> {
     const { access, state } = this.#context;
     const names = wanted === '' ? state.controls.groups() : [wanted];
     const groups: ListedControls[] = [];
@@ -164,7 +130,7 @@ export class ControlService {
       groups.push(listed);
       rows += 1 + listed.limits.length;
     }
-    session.respondInSteps(Op.groupControls, requestId, { groups, hasMore: wanted === '' && rows >= PART_ROWS });
+    return inSteps({ groups, hasMore: wanted === '' && rows >= PART_ROWS });
   }
 
   /** @returns null if the group has no controls */
@@ -180,10 +146,12 @@ export class ControlService {
   }
 }
 
-function shareFault({ part, parts, concurrency }: TopicLimit): string | null {
-  const isEmpty = part >= parts || (concurrency > 0 && concurrency < parts);
-  return isEmpty ? `share ${part} of ${parts} of a concurrency of ${concurrency} would allow no delivery` : null;
+function checkShare({ part, parts, concurrency }: TopicLimit): void {
+  if (part >= parts || (concurrency > 0 && concurrency < parts))
+    throw new LedgerError('BAD_REQUEST', `share ${part} of ${parts} of a concurrency of ${concurrency} would allow no delivery`);
 }
 
-const hasMembersText = (group: string): string =>
-  `consumer group ${group} has members that pull from its queues, and limits apply only to pop consumers and RocketMQ's gRPC clients: stop the members first, or give them the options maxMessagesPerSecond and concurrency`;
+function controlCause(code: ErrorCode, group: string): string | undefined {
+  if (code !== 'GROUP_MODE_CONFLICT') return code === 'TOO_MANY' ? TOO_MANY : undefined;
+  return `consumer group ${group} has members that pull from its queues, and limits apply only to pop consumers and RocketMQ's gRPC clients: stop the members first, or give them the options maxMessagesPerSecond and concurrency`;
+}

@@ -12,12 +12,13 @@ import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { retriedLetterOf } from '../../protocol/letter-retry.ts';
 import type { DedupUse } from '../../protocol/operations/dedup.ts';
 import type { SendPart } from '../../protocol/operations/send.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
 import { BatchFlag, batchCount, batchFlags } from '../../protocol/record-batch.ts';
-import { refuse } from '../answers.ts';
+import type { Answer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
+import { refusalError } from '../refusals/causes.ts';
 import { sendCause } from '../refusals/send-cause.ts';
 import type { Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
@@ -92,14 +93,11 @@ export function guardedSendCause(context: BrokerContext, code: ErrorCode, part: 
   return sendCause(context, code, part);
 }
 
-export function getDedupKey(context: BrokerContext, session: Session, requestId: number, request: RequestBody<'dedupKeyGet'>): void {
+export function getDedupKey(context: BrokerContext, request: RequestBody<'dedupKeyGet'>): Answer<'dedupKeyGet'> {
   const { state, replica } = context;
   const topic = state.topics.named(request.topic);
-  if (topic === undefined) {
-    refuse(context, session, requestId, 'TOPIC_NOT_FOUND', request);
-    return;
-  }
+  if (topic === undefined) throw refusalError(context, 'TOPIC_NOT_FOUND', request);
   const [key, nowMs] = [Buffer.from(request.key), replica.logTimeMs()];
   const stored = state.jobKeys.find(topic.id, key, request.group ?? null, nowMs) ?? state.dedupKeys.find(topic.id, key, nowMs);
-  session.respond(Op.dedupKeyGet, requestId, stored === null ? {} : { stored });
+  return stored === null ? {} : { stored };
 }

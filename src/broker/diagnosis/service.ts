@@ -10,7 +10,8 @@ import {
   type Unfair,
 } from '../../protocol/operations/diagnosis.ts';
 import { acksManually } from '../../protocol/operations/pops.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { type GroupState, isSelfAssigned } from '../groups/state.ts';
 import { partlyReadTopics } from '../groups/subscribers.ts';
@@ -54,14 +55,14 @@ export class DiagnosisService {
     this.#sources = sources;
   }
 
-  diagnose(session: Session, requestId: number): void {
-    session.respondInSteps(Op.diagnose, requestId, () => this.#diagnosis(session));
+  diagnose(session: Session): Answer<'diagnose'> {
+    return inSteps(() => this.#diagnosis(session));
   }
 
-  handlerFailed(session: Session, requestId: number, { group, topic, reason }: RequestBody<'groupHandlerError'>): void {
+  handlerFailed({ group, topic, reason }: RequestBody<'groupHandlerError'>, session: Session): Answer<'groupHandlerError'> {
     this.#context.observations.handlerErrors.add(`${group} ${topic}`, { group, topic, reason, client: session.clientId });
     noteHandlerError(this.#context, group, topic, reason);
-    session.respond(Op.groupHandlerError, requestId, {});
+    return {};
   }
 
   *#diagnosis(session: Session): Task<Diagnosis> {

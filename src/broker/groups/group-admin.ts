@@ -1,16 +1,16 @@
 import { checkUserGroupName } from '../../protocol/names.ts';
-import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
-import { refuse, refuseWith } from '../answers.ts';
+import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
+import { type Answer, answerLater, inSteps, type ReadyAnswer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { ListQueue } from '../list-queue.ts';
 import { groupLagOf } from '../offsets/backlog.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
-import { logAndAnswer } from '../proposals/changes.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { change } from '../proposals/changes.ts';
+import { refusalError } from '../refusals/causes.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
 import { groupDescription, groupLag } from './describe.ts';
+import type { GroupState } from './state.ts';
 
 /** Cost limit of one part of a list, in queues whose lag is added up. Encoding a consumer group costs as much as GROUP_COST queues. */
 const PART_LAGS = 8_000;
@@ -21,24 +21,22 @@ const MAX_QUEUES_OF_SMALL_LAG = 1_000;
 /** Handles operators' requests about consumer groups: their list, members and lag, and resets of their offsets. */
 export class GroupAdminService {
   readonly #context: BrokerContext;
-  readonly #commands: PendingCommands;
   readonly #popConsumers: ConsumerRegistry;
   readonly #lists: ListQueue;
 
-  constructor(context: BrokerContext, commands: PendingCommands, popConsumers: ConsumerRegistry, lists: ListQueue) {
+  constructor(context: BrokerContext, popConsumers: ConsumerRegistry, lists: ListQueue) {
     this.#context = context;
-    this.#commands = commands;
     this.#popConsumers = popConsumers;
     this.#lists = lists;
   }
 
-  list(session: Session, requestId: number, { from }: RequestBody<'groupList'>): void {
+  list({ from }: RequestBody<'groupList'>, session: Session): Answer<'groupList'> {
     const { state, access } = this.#context;
     // Only the array is copied in this turn: reading the names of 50,000 groups takes more than 10 ms.
     const wanted = state.groups.from(from ?? '');
     const viewer = access.pinned(session);
     const registry = this.#popConsumers;
-    session.respondInSteps(Op.groupList, requestId, function* (budget) {
+    return inSteps(function* (budget) {
       const groups: ResponseBody<'groupList'>['groups'][number][] = [];
       let cost = 0;
       for (const group of wanted) {
@@ -55,28 +53,24 @@ export class GroupAdminService {
     });
   }
 
-  members(session: Session, requestId: number, name: string): void {
-    session.respond(Op.groupMembers, requestId, { members: [...(this.#context.state.groups.named(name)?.members.keys() ?? [])].sort() });
+  members({ group }: RequestBody<'groupMembers'>): Answer<'groupMembers'> {
+    return { members: [...(this.#context.state.groups.named(group)?.members.keys() ?? [])].sort() };
   }
 
-  describe(session: Session, requestId: number, name: string): void {
+  describe(request: RequestBody<'groupDescribe'>): Answer<'groupDescribe'> {
     const context = this.#context;
     const registry = this.#popConsumers;
-    const group = context.state.groups.named(name);
-    if (group === undefined) {
-      refuse(context, session, requestId, 'GROUP_NOT_FOUND', { group: name });
-      return;
-    }
+    const group = this.#existing(request.group);
     const expired = context.observations.expired.get(group);
     const filtered = context.observations.filtered.get(group);
-    session.respondInSteps(Op.groupDescribe, requestId, function* (budget) {
+    return inSteps(function* (budget) {
       const description = yield* groupDescription(group, context, registry, budget);
       return { ...description, ...(expired !== undefined && { expired }), ...(filtered !== undefined && { filtered }) };
     });
   }
 
   /** Unknown names are not counted, or a client could create series of metrics without limit. */
-  countExpired(session: Session, requestId: number, { group: name, topic, messages }: RequestBody<'groupExpired'>): void {
+  countExpired({ group: name, topic, messages }: RequestBody<'groupExpired'>): Answer<'groupExpired'> {
     const { state, metrics, observations } = this.#context;
     const group = state.groups.named(name);
     if (group !== undefined && state.topics.named(topic) !== undefined) {
@@ -84,44 +78,38 @@ export class GroupAdminService {
       observations.expired.set(group, Math.min(sum, Number.MAX_SAFE_INTEGER));
       metrics.messagesExpired(topic, name, messages);
     }
-    session.respond(Op.groupExpired, requestId, {});
+    return {};
   }
 
-  lag(session: Session, requestId: number, request: RequestBody<'groupLag'>): void {
-    const group = this.#context.state.groups.named(request.group);
-    const answer = (): Promise<void> =>
-      this.#answerLag(session, requestId, request).catch((error: unknown) => refuseWith(session, requestId, error));
-    if (group !== undefined && group.offsets.size + group.owned.size > MAX_QUEUES_OF_SMALL_LAG) this.#lists.readInTurn(session, answer);
-    else void answer();
-  }
-
-  async #answerLag(session: Session, requestId: number, { group: name, topic }: RequestBody<'groupLag'>): Promise<void> {
+  lag({ group: name, topic }: RequestBody<'groupLag'>): Answer<'groupLag'> {
     const { state, replica, scheduler } = this.#context;
-    const group = state.groups.named(name);
-    if (group === undefined) refuse(this.#context, session, requestId, 'GROUP_NOT_FOUND', { group: name });
-    else session.respondInSteps(Op.groupLag, requestId, await groupLagOf(group, topic, state, replica.logTimeMs(), scheduler));
+    const read = async (): Promise<ReadyAnswer<'groupLag'>> =>
+      inSteps(await groupLagOf(this.#existing(name), topic, state, replica.logTimeMs(), scheduler));
+    const { offsets, owned } = this.#existing(name);
+    if (offsets.size + owned.size <= MAX_QUEUES_OF_SMALL_LAG) return read();
+    return (request) => this.#lists.readSingly(request.session, () => answerLater(request, read()));
   }
 
-  resetOffset(session: Session, requestId: number, request: RequestBody<'groupResetOffset'>, key: RequestKey | null): void {
+  #existing(name: string): GroupState {
+    const group = this.#context.state.groups.named(name);
+    if (group === undefined) throw refusalError(this.#context, 'GROUP_NOT_FOUND', { group: name });
+    return group;
+  }
+
+  resetOffset(request: RequestBody<'groupResetOffset'>): Answer<'groupResetOffset'> {
     const { group, queueId, offset } = request;
-    const done = logAndAnswer(
-      this.#context,
-      { session, requestId, key },
-      {
-        op: Op.groupResetOffset,
-        logged: ['offset reset', { group, topic: request.topic, queueId, offset }],
-        subject: request,
-        response: ([previous = -1]) => ({ previous }),
+    return change({
+      command: () => {
+        const name = nameRefusal(() => checkUserGroupName(group));
+        const topic = this.#context.state.topics.named(request.topic);
+        const refusal = this.#context.leadership.refusal() ?? name?.code ?? (topic === undefined ? 'TOPIC_NOT_FOUND' : null);
+        if (refusal !== null || topic === undefined || !(Number.isSafeInteger(offset) && offset >= 0))
+          throw refusalError(this.#context, refusal ?? 'BAD_REQUEST', request);
+        return { type: 'groupResetOffset', group, topicId: topic.id, queueId, offset };
       },
-    );
-    if (this.#commands.repeated(key, done)) return;
-    const name = nameRefusal(() => checkUserGroupName(group));
-    const topic = this.#context.state.topics.named(request.topic);
-    const refusal = this.#context.leadership.refusal() ?? name?.code ?? (topic === undefined ? 'TOPIC_NOT_FOUND' : null);
-    if (refusal !== null || topic === undefined || !(Number.isSafeInteger(offset) && offset >= 0)) {
-      refuse(this.#context, session, requestId, refusal ?? 'BAD_REQUEST', request);
-      return;
-    }
-    this.#commands.propose({ type: 'groupResetOffset', group, topicId: topic.id, queueId, offset }, done, [], { key });
+      logged: ['offset reset', { group, topic: request.topic, queueId, offset }],
+      subject: request,
+      response: ([previous = -1]) => ({ previous }),
+    });
   }
 }

@@ -1,17 +1,14 @@
 import type { Budget, Task } from '../../base/task.ts';
 import { groupUsersText } from '../../protocol/backlog-texts.ts';
 import { checkGroupName, dlqTopicOf, isDlqTopic, retryTopicOf } from '../../protocol/names.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
-import { refuseUnlessReady } from '../answers.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, checkReady } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { PresentWorkers } from '../jobs/present-workers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import { logAndAnswer } from '../proposals/changes.ts';
+import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
-import type { Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 
 /** Maximum number of groups that one entry expires. Removing one from the sorted list of 50,000 takes up to 0.4 ms. */
@@ -42,27 +39,18 @@ export class GroupRemoval implements Deadline, Lifecycle {
     this.#workers = workers;
   }
 
-  delete(session: Session, requestId: number, { group, deadLetters }: RequestBody<'groupDelete'>, key: RequestKey | null): void {
-    const done = logAndAnswer(
-      this.#context,
-      { session, requestId, key },
-      {
-        op: Op.groupDelete,
-        logged: ['group delete', { group }],
-        subject: { group },
-        cause: (code) => (code === 'GROUP_IN_USE' ? this.#users(group) : undefined),
-        response: ([left = 0]) => ({ deadLetters: left }),
+  delete({ group, deadLetters }: RequestBody<'groupDelete'>): Answer<'groupDelete'> {
+    return change({
+      command: () => {
+        checkGroupName(group);
+        checkReady(this.#context);
+        return this.#workers(group).length > 0 ? 'GROUP_IN_USE' : { type: 'groupDelete', group, deadLetters };
       },
-    );
-    if (this.#commands.repeated(key, done)) return;
-    const name = nameRefusal(() => checkGroupName(group));
-    if (name !== null) {
-      session.refuse(requestId, name.code, name.detail);
-      return;
-    }
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
-    if (this.#workers(group).length > 0) done('GROUP_IN_USE', [], 0, null);
-    else this.#commands.propose({ type: 'groupDelete', group, deadLetters }, done, [], { key });
+      logged: ['group delete', { group }],
+      subject: { group },
+      cause: (code) => (code === 'GROUP_IN_USE' ? this.#users(group) : undefined),
+      response: ([left = 0]) => ({ deadLetters: left }),
+    });
   }
 
   #users(group: string): string {

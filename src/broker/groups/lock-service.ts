@@ -1,11 +1,13 @@
-import { Op, type RequestBody } from '../../protocol/operations.ts';
-import { refuse, refuseUnlessReady } from '../answers.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, checkReady } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { MAX_MEMBER_NAME_CHARACTERS } from '../limits.ts';
+import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { Session } from '../session.ts';
+import type { CommandOf } from '../state/commands.ts';
 
 /** As in RocketMQ: a client begins work for 30 s after a renewal, and its handlers have 30 s more to finish. */
 export const LOCK_MS = 60_000;
@@ -30,34 +32,22 @@ export class LockService implements Deadline, Lifecycle {
     this.#commands = commands;
   }
 
-  lock(session: Session, requestId: number, request: RequestBody<'groupLock'>): void {
-    if (this.#refuses(session, requestId, request)) return;
-    const { group, member } = request;
-    this.#commands.propose({ type: 'queuesLock', group, member, queues: this.#queuesOf(request) }, (error, [index = 0, ...errors]) => {
-      if (error !== null) refuse(this.#context, session, requestId, error, { group });
-      else session.respond(Op.groupLock, requestId, { index, errors });
-    });
+  lock(request: RequestBody<'groupLock'>): Answer<'groupLock'> {
+    const command = { type: 'queuesLock', ...this.#locksOf(request) } as const;
+    return change({ command, logged: null, subject: { group: request.group }, response: ([index = 0, ...errors]) => ({ index, errors }) });
   }
 
-  unlock(session: Session, requestId: number, request: RequestBody<'groupUnlock'>): void {
-    if (this.#refuses(session, requestId, request)) return;
-    const { group, member, upToIndex } = request;
-    this.#commands.propose({ type: 'queuesUnlock', group, member, queues: this.#queuesOf(request), upToIndex }, (error) => {
-      if (error !== null) refuse(this.#context, session, requestId, error, { group });
-      else session.respond(Op.groupUnlock, requestId, {});
-    });
+  unlock(request: RequestBody<'groupUnlock'>): Answer<'groupUnlock'> {
+    const command = { type: 'queuesUnlock', ...this.#locksOf(request), upToIndex: request.upToIndex } as const;
+    return change({ command, logged: null, subject: { group: request.group }, response: () => ({}) });
   }
 
-  #refuses(session: Session, requestId: number, { member }: RequestBody<'groupLock'>): boolean {
-    if (refuseUnlessReady(this.#context, session, requestId)) return true;
-    if (member.length > 0 && member.length <= MAX_MEMBER_NAME_CHARACTERS) return false;
-    session.refuse(requestId, 'BAD_NAME', `the member name must have 1 to ${MAX_MEMBER_NAME_CHARACTERS} characters`);
-    return true;
-  }
-
-  #queuesOf({ queues }: RequestBody<'groupLock'>): (readonly [topicId: number, queueId: number])[] {
+  #locksOf({ group, member, queues }: RequestBody<'groupLock'>): Omit<CommandOf<'queuesLock'>, 'type'> {
+    checkReady(this.#context);
+    if (member.length === 0 || member.length > MAX_MEMBER_NAME_CHARACTERS)
+      throw new LedgerError('BAD_NAME', `the member name must have 1 to ${MAX_MEMBER_NAME_CHARACTERS} characters`);
     const { topics } = this.#context.state;
-    return queues.map(({ topic, queueId }) => [topics.named(topic)?.id ?? NO_TOPIC, queueId]);
+    return { group, member, queues: queues.map(({ topic, queueId }) => [topics.named(topic)?.id ?? NO_TOPIC, queueId]) };
   }
 
   becameReady(): void {

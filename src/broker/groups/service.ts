@@ -1,17 +1,17 @@
 import type { Budget, Task } from '../../base/task.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
-import { errorCodeOf } from '../../protocol/errors.ts';
+import { type ErrorCode, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { noTopicText } from '../../protocol/names.ts';
 import type { GroupBegin, GroupHeartbeatRequest, GroupJoinRequest, GroupReleaseRequest } from '../../protocol/operations/groups.ts';
 import { Op, PushKind, type RequestBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
-import { refuse, refuseUnlessReady, refuseWith } from '../answers.ts';
+import { type Answer, checkReady, refuse, refuseUnlessReady, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { GroupStarts } from '../offsets/group-starts.ts';
 import type { AbandonedPops } from '../pop/abandoned-pops.ts';
+import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { causeFor, refusalError } from '../refusals/causes.ts';
 import { joinCause } from '../refusals/join-cause.ts';
 import type { Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
@@ -236,52 +236,46 @@ export class GroupService implements Lifecycle {
     });
   }
 
-  leave(session: Session, requestId: number, request: RequestBody<'groupLeave'>): void {
+  leave(request: RequestBody<'groupLeave'>): Answer<'groupLeave'> {
     const { group, member } = request;
-    this.#commands.propose({ type: 'groupLeave', group, member }, (error) => {
-      if (error !== null) refuse(this.#context, session, requestId, error, request);
-      else session.respond(Op.groupLeave, requestId, {});
-    });
+    return change({ command: { type: 'groupLeave', group, member }, logged: null, subject: request, response: () => ({}) });
   }
 
-  isolate(session: Session, requestId: number, request: RequestBody<'groupIsolate'>): void {
+  isolate(request: RequestBody<'groupIsolate'>): Answer<'groupIsolate'> {
     const { group, member, topic, queueId, epoch, offset } = request;
     const topicId = this.#context.state.topics.named(topic)?.id ?? 0;
-    this.#commands.propose({ type: 'groupIsolate', group, member, topicId, queueId, epoch, offset }, (error) => {
-      if (error !== null) refuse(this.#context, session, requestId, error, request);
-      else session.respond(Op.groupIsolate, requestId, {});
+    const command = { type: 'groupIsolate', group, member, topicId, queueId, epoch, offset } as const;
+    return change({ command, logged: null, subject: request, response: () => ({}) });
+  }
+
+  release(request: GroupReleaseRequest, session: Session): Answer<'groupRelease'> {
+    const cause = (code: ErrorCode, results: readonly number[]): string => {
+      const queue = request.queues[results.findIndex((result) => result !== 0 && errorCodeOf(result) === code)];
+      return causeFor(this.#context, session, code, { ...request, ...queue });
+    };
+    return change({
+      command: () => ({ type: 'groupRelease', group: request.group, member: request.member, queues: this.#released(request) }),
+      logged: null,
+      cause,
+      response: (results) => {
+        const code = refusedRelease(results);
+        if (code !== null) throw new LedgerError(code, cause(code, results));
+        return {};
+      },
     });
   }
 
-  release(session: Session, requestId: number, request: GroupReleaseRequest, key: RequestKey | null): void {
-    const done = (error: ErrorCode | null, results: readonly number[]): void => {
-      const code = error ?? refusedRelease(results);
-      if (code !== null)
-        refuse(this.#context, session, requestId, code, {
-          ...request,
-          ...request.queues[results.findIndex((result) => result !== 0 && errorCodeOf(result) === code)],
-        });
-      else session.respond(Op.groupRelease, requestId, {});
-    };
-    if (this.#commands.repeated(key, done)) return;
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
+  #released(request: GroupReleaseRequest): QueueOffset[] {
+    checkReady(this.#context);
     // Replicas of an earlier release crash when they apply a release without a member name, and again at each start.
-    if (request.member === '') {
-      refuse(this.#context, session, requestId, 'UNKNOWN_MEMBER', request);
-      return;
-    }
-    const { state } = this.#context;
-    const queues: QueueOffset[] = [];
-    for (const { topic: name, queueId, offset, epoch } of request.queues) {
-      const topic = state.topics.named(name);
-      if (topic === undefined || !Number.isSafeInteger(offset) || offset < NO_OFFSET) {
-        if (topic === undefined) session.refuse(requestId, 'TOPIC_NOT_FOUND', noTopicText(name));
-        else session.refuse(requestId, 'BAD_REQUEST', `an offset must be a whole number from ${NO_OFFSET} on, not ${offset}`);
-        return;
-      }
-      queues.push([topic.id, queueId, offset, epoch]);
-    }
-    this.#commands.propose({ type: 'groupRelease', group: request.group, member: request.member, queues }, done, [], { key });
+    if (request.member === '') throw refusalError(this.#context, 'UNKNOWN_MEMBER', request);
+    return request.queues.map(({ topic: name, queueId, offset, epoch }) => {
+      const topic = this.#context.state.topics.named(name);
+      if (topic === undefined) throw new LedgerError('TOPIC_NOT_FOUND', noTopicText(name));
+      if (!Number.isSafeInteger(offset) || offset < NO_OFFSET)
+        throw new LedgerError('BAD_REQUEST', `an offset must be a whole number from ${NO_OFFSET} on, not ${offset}`);
+      return [topic.id, queueId, offset, epoch];
+    });
   }
 
   /** The member may only have lost its connection: it has closeGraceMs to continue over another one. */

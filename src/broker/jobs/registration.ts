@@ -2,7 +2,8 @@ import { bitsOf } from '../../protocol/access/actions.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
-import { Op, PushKind, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
+import { PushKind, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
+import { type Answer, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { isClaimed } from '../groups/state.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
@@ -39,8 +40,7 @@ export class WorkerRegistration {
     if (topic === undefined) throw topicNotFound(request.topic);
     // Before the permission: a user who may only send needs no warning then.
     if (state.workerGroups.isRegistered(group, topic)) return { isKnown: true, isRegistered: true };
-    const denial = access.refusalOf(session, 'jobQueueRegister', [{ kind: 'Group', name: group, actions: bitsOf(['Sub', 'Create']) }]);
-    if (denial !== null) throw new LedgerError('NO_PERMISSION', denial);
+    access.check(session, 'jobQueueRegister', [{ kind: 'Group', name: group, actions: bitsOf(['Sub', 'Create']) }]);
     const isKnown = readsTopic(state.groups.named(group), topic);
     if (begin === 'alone' && state.workerGroups.isSecond(group, topic)) throw this.#secondGroup(session, group, topic);
     if (isTrial) return { isKnown, isRegistered: false };
@@ -53,10 +53,10 @@ export class WorkerRegistration {
     return { isKnown, isRegistered: true };
   }
 
-  list(session: Session, requestId: number, from: string): void {
+  list({ from }: RequestBody<'jobQueueList'>, session: Session): Answer<'jobQueueList'> {
     const { access, state } = this.#context;
     const [groups, viewer] = [state.groups.from(from), access.pinned(session)];
-    session.respondInSteps(Op.jobQueueList, requestId, function* (budget) {
+    return inSteps(function* (budget) {
       const queues: ResponseBody<'jobQueueList'>['queues'][number][] = [];
       for (const group of groups) {
         if (budget.shouldYield(1 + group.offsets.size)) yield;

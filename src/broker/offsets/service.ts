@@ -5,7 +5,7 @@ import { checkGroupName } from '../../protocol/names.ts';
 import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
-import { refuse } from '../answers.ts';
+import { type Answer, refuse } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { GatheredCommit, QueueOffset } from '../groups/commands.ts';
@@ -162,14 +162,14 @@ export class OffsetService implements Deadline, Lifecycle {
     session.respond(Op.offsetCommit, requestId, { errors, ...causes });
   }
 
-  fetch(session: Session, requestId: number, request: RequestBody<'offsetFetch'>): void {
+  fetch(request: RequestBody<'offsetFetch'>): Answer<'offsetFetch'> {
     const { topics, groups } = this.#context.state;
     const group = groups.named(request.group);
     const offsets = request.queues.map(({ topic: name, queueId }) => {
       const topic = topics.named(name);
       return topic === undefined ? -1 : (group?.offsets.get(queueKey(topic.id, queueId)) ?? -1);
     });
-    session.respond(Op.offsetFetch, requestId, { offsets });
+    return { offsets };
   }
 
   leadershipLost(): void {

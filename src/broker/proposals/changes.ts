@@ -1,55 +1,57 @@
-/** Requests that change the replicated state with one command: propose it, log the outcome, answer. */
 import type { EventFields, EventName } from '../../metrics/events.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
-import type { RequestOp, Responses, SendOp } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
-import { reportChange } from '../answers.ts';
-import type { BrokerContext } from '../context.ts';
+import { answer, type Reply, readCurrent, reportChange } from '../answers.ts';
 import { ANY_REQUEST, causeFor, type Subject } from '../refusals/causes.ts';
-import type { Session } from '../session.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
-import type { CommandDone, PendingCommands } from './pending-commands.ts';
+import type { CommandDone } from './pending-commands.ts';
 
-/** A request that waits for its answer. */
-export interface Asking {
-  readonly session: Session;
-  readonly requestId: number;
-  /** Recognises a repetition of the request; null if it has no key. */
-  readonly key: RequestKey | null;
-}
+export type Logged = readonly [event: EventName, fields: EventFields];
 
-type AnsweredOp = Exclude<RequestOp, SendOp>;
-
-/** How the outcome of a command is logged and answered. */
-export interface Reply<O extends AnsweredOp> {
-  readonly op: O;
+/** A request that changes the replicated state with one command. */
+export interface Change<T> {
+  /**
+   * A function examines the state first, which a repetition of an applied request must not do. It throws a LedgerError to refuse the
+   * request, or returns a code, which is logged and answered as if apply had refused the command.
+   */
+  readonly command: PlainCommand | (() => PlainCommand | ErrorCode);
+  /** A code that `command` returns is answered only behind a read barrier. */
+  readonly confirmsRefusal?: boolean;
+  /** Remembered with the outcome: a repetition finds it in `before`. */
+  readonly note?: readonly number[];
   /** The event gets the requester and the error, too. null: the request is too frequent for the log. */
-  readonly logged: readonly [event: EventName, fields: EventFields] | null;
+  readonly logged: Logged | null;
   /** What the usual text of an error names. */
   readonly subject?: Subject;
   /** The text of an error that only this request can explain; undefined selects the usual text. */
-  cause?(code: ErrorCode): string | undefined;
-  /** The response to an applied command. @param before the outcome of an earlier attempt, if that was applied instead */
-  response(results: readonly number[], before: StoredResult | null): Responses[O];
+  cause?(code: ErrorCode, results: readonly number[]): string | undefined;
+  /** The response to an applied command; it may refuse, too. @param before the outcome of an earlier attempt, if that was applied instead */
+  response(results: readonly number[], before: StoredResult | null): T;
 }
 
 /** Proposes the command, unless an earlier attempt of the request was applied. Then logs the outcome and answers. */
-export function proposeChange<O extends AnsweredOp>(
-  context: BrokerContext,
-  commands: PendingCommands,
-  asking: Asking,
-  change: Reply<O> & { readonly command: PlainCommand },
-): void {
-  const done = logAndAnswer(context, asking, change);
-  if (!commands.repeated(asking.key, done)) commands.propose(change.command, done, [], { key: asking.key });
-}
-
-/** The end of proposeChange(), for a service that examines the state between `repeated()` and `propose()`. */
-export function logAndAnswer<O extends AnsweredOp>(context: BrokerContext, { session, requestId }: Asking, reply: Reply<O>): CommandDone {
-  return (error, results, _index, before) => {
-    if (reply.logged !== null) reportChange(context, session, requestId, ...reply.logged, error);
-    if (error === null) session.respond(reply.op, requestId, reply.response(results, before));
-    else session.refuse(requestId, error, reply.cause?.(error) ?? causeFor(context, session, error, reply.subject ?? ANY_REQUEST));
+export function change<T>({
+  command,
+  confirmsRefusal,
+  note = [],
+  logged,
+  subject = ANY_REQUEST,
+  cause,
+  response,
+}: Change<NoInfer<T>>): Reply<T> {
+  return (request) => {
+    const { context, commands, session, requestId, key } = request;
+    const done: CommandDone = (error, results, _index, before) => {
+      if (logged !== null) reportChange(context, request, ...logged, error);
+      if (error === null) answer(request, () => response(results, before));
+      else session.refuse(requestId, error, cause?.(error, results) ?? causeFor(context, session, error, subject));
+    };
+    if (commands.repeated(key, done)) return;
+    answer(request, (): Reply<T> => {
+      const decided = typeof command === 'function' ? command() : command;
+      if (typeof decided !== 'string') return () => commands.propose(decided, done, [], { key, note });
+      const refuse = (): void => done(decided, [], 0, null);
+      return confirmsRefusal === true ? () => readCurrent(context, session, requestId, refuse) : refuse;
+    });
   };
 }

@@ -1,11 +1,10 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import type { Quota } from '../../protocol/operations/quotas.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import type { Answer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
-import { proposeChange } from '../proposals/changes.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { Session } from '../session.ts';
+import { change } from '../proposals/changes.ts';
 import { quotaFault } from './state.ts';
 
 const TOO_MANY_QUOTAS = `the cluster has ${StateLimits.maxQuotas} quotas, the maximum: remove some (\`ledgermq quota remove\`), or let one cover many clients with a prefix and --each`;
@@ -13,49 +12,28 @@ const TOO_MANY_QUOTAS = `the cluster has ${StateLimits.maxQuotas} quotas, the ma
 /** Handles operators' requests about quotas. Changes are commands in the log; the use of quotas is only this leader's memory. */
 export class QuotaService {
   readonly #context: BrokerContext;
-  readonly #commands: PendingCommands;
 
-  constructor(context: BrokerContext, commands: PendingCommands) {
+  constructor(context: BrokerContext) {
     this.#context = context;
-    this.#commands = commands;
   }
 
-  set(session: Session, requestId: number, quota: Quota, key: RequestKey | null): void {
+  set(quota: Quota): Answer<'quotaSet'> {
     const fault = quotaFault(quota);
-    if (fault !== null) {
-      session.refuse(requestId, 'BAD_REQUEST', fault);
-      return;
-    }
+    if (fault !== null) throw new LedgerError('BAD_REQUEST', fault);
     const { kind, name, each, ...limits } = quota;
-    proposeChange(
-      this.#context,
-      this.#commands,
-      { session, requestId, key },
-      {
-        op: Op.quotaSet,
-        command: { type: 'quotaSet', ...quota },
-        logged: ['quota set', { kind, quota: name, each: String(each), ...limits }],
-        cause: (code) => (code === 'TOO_MANY' ? TOO_MANY_QUOTAS : undefined),
-        response: () => ({}),
-      },
-    );
+    return change({
+      command: { type: 'quotaSet', ...quota },
+      logged: ['quota set', { kind, quota: name, each: String(each), ...limits }],
+      cause: (code) => (code === 'TOO_MANY' ? TOO_MANY_QUOTAS : undefined),
+      response: () => ({}),
+    });
   }
 
-  remove(session: Session, requestId: number, { kind, name }: RequestBody<'quotaRemove'>, key: RequestKey | null): void {
-    proposeChange(
-      this.#context,
-      this.#commands,
-      { session, requestId, key },
-      {
-        op: Op.quotaRemove,
-        command: { type: 'quotaRemove', kind, name },
-        logged: ['quota remove', { kind, quota: name }],
-        response: () => ({}),
-      },
-    );
+  remove({ kind, name }: RequestBody<'quotaRemove'>): Answer<'quotaRemove'> {
+    return change({ command: { type: 'quotaRemove', kind, name }, logged: ['quota remove', { kind, quota: name }], response: () => ({}) });
   }
 
-  list(session: Session, requestId: number): void {
-    session.respond(Op.quotaList, requestId, { quotas: this.#context.quotas.use() });
+  list(): Answer<'quotaList'> {
+    return { quotas: this.#context.quotas.use() };
   }
 }

@@ -1,21 +1,21 @@
-import type { ErrorCode } from '../../protocol/errors.ts';
-import { ERRORS, LedgerError } from '../../protocol/errors.ts';
+import type { EventName } from '../../metrics/events.ts';
+import { ERRORS, type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { causesOf } from '../../protocol/item-errors.ts';
 import { checkUserGroupName, dlqTopicOf, retryTopicOf } from '../../protocol/names.ts';
 import { retryDelayOf } from '../../protocol/operations/group-controls.ts';
 import type { SendBackRequest, SentBackMessage } from '../../protocol/operations/retries.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
-import { refuse, refuseWith } from '../answers.ts';
+import { type Answer, refuse, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { ownership } from '../groups/state.ts';
-import { proposeChange } from '../proposals/changes.ts';
+import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { LogRanges } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import { MessageReferences } from '../references/message-references.ts';
-import { causeOf } from '../refusals/causes.ts';
+import { causeOf, refusalError } from '../refusals/causes.ts';
 import { SENT_BACK_CAUSE } from '../refusals/group-limits.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
@@ -217,63 +217,30 @@ export class RetryService {
   }
 
   /** Marks dead letters as replayed, so that an operator who replays them again can see it. */
-  mark(session: Session, requestId: number, { group, offsets }: RequestBody<'deadLetterMark'>, key: RequestKey | null): void {
-    const name = nameRefusal(() => checkUserGroupName(group));
-    if (name !== null) {
-      session.refuse(requestId, name.code, name.detail);
-      return;
-    }
-    proposeChange(
-      this.#context,
-      this.#commands,
-      { session, requestId, key },
-      {
-        op: Op.deadLetterMark,
-        command: { type: 'deadLetterMark', group, offsets },
-        logged: ['dead letter replay', { group, count: offsets.length, firstOffset: offsets[0] ?? -1 }],
-        subject: { group },
-        response: (errors) => ({ errors }),
-      },
-    );
+  mark({ group, offsets }: RequestBody<'deadLetterMark'>): Answer<'deadLetterMark'> {
+    checkUserGroupName(group);
+    return changeLetters({ type: 'deadLetterMark', group, offsets }, 'dead letter replay');
   }
 
   /** Safe to repeat: a letter that was removed before counts as removed. */
-  remove(session: Session, requestId: number, { group, offsets }: RequestBody<'deadLetterRemove'>): void {
-    proposeChange(
-      this.#context,
-      this.#commands,
-      { session, requestId, key: null },
-      {
-        op: Op.deadLetterRemove,
-        command: { type: 'deadLetterRemove', group, offsets },
-        logged: ['dead letter remove', { group, count: offsets.length, firstOffset: offsets[0] ?? -1 }],
-        subject: { group },
-        response: (errors) => ({ errors }),
-      },
-    );
+  remove({ group, offsets }: RequestBody<'deadLetterRemove'>): Answer<'deadLetterRemove'> {
+    return changeLetters({ type: 'deadLetterRemove', group, offsets }, 'dead letter remove');
   }
 
-  marks(session: Session, requestId: number, { group, from, to }: RequestBody<'deadLetterMarks'>): void {
+  async marks({ group, from, to }: RequestBody<'deadLetterMarks'>): Promise<ResponseBody<'deadLetterMarks'>> {
     const { limits, state } = this.#context;
-    if (this.#underWay >= limits.maxPendingCommands) {
-      refuse(this.#context, session, requestId, 'BUSY', { group });
-      return;
-    }
+    if (this.#underWay >= limits.maxPendingCommands) throw refusalError(this.#context, 'BUSY', { group });
     this.#underWay++;
-    this.#reasons
-      .between(group, from, Math.min(to, from + MAX_REASONS))
-      .then((found) => {
-        const reasons = Array.from(found, ([offset, why]) => ({ offset, ...why })).sort((a, b) => a.offset - b.offset);
-        session.respond(Op.deadLetterMarks, requestId, {
-          marks: state.retries.marks(group, from, to),
-          ...(reasons.length > 0 && { reasons }),
-        });
-      })
-      .catch((error: unknown) => refuseWith(session, requestId, error))
-      .finally(() => {
-        this.#underWay--;
-      });
+    const found = await this.#reasons.between(group, from, Math.min(to, from + MAX_REASONS)).finally(() => this.#underWay--);
+    const reasons = Array.from(found, ([offset, why]) => ({ offset, ...why })).sort((a, b) => a.offset - b.offset);
+    return { marks: state.retries.marks(group, from, to), ...(reasons.length > 0 && { reasons }) };
   }
+}
+
+function changeLetters(command: CommandOf<'deadLetterMark' | 'deadLetterRemove'>, event: EventName): Answer<'deadLetterMark'> {
+  const { group, offsets } = command;
+  const fields = { group, count: offsets.length, firstOffset: offsets[0] ?? -1 };
+  return change({ command, logged: [event, fields], subject: { group }, response: (errors) => ({ errors }) });
 }
 
 /** @returns the index after the messages from `from` on that have consecutive offsets, and the same attempts and delay */

@@ -5,13 +5,13 @@ import { checkTemplate } from '../../protocol/message-template.ts';
 import { checkNewTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import { checkScheduleName } from '../../protocol/occurrence.ts';
 import type { ListedSchedule, MessageTemplate, ScheduleTiming } from '../../protocol/operations/schedules.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
-import { readCurrent, refuse, refuseUnlessReady, refuseWith } from '../answers.ts';
+import { type Answer, checkReady, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
-import { type Asking, logAndAnswer } from '../proposals/changes.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { change } from '../proposals/changes.ts';
+import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
@@ -46,18 +46,16 @@ export interface ScheduleSummary {
 /** Handles requests about schedules. ScheduleRunner stores their messages. */
 export class ScheduleService {
   readonly #context: BrokerContext;
-  readonly #commands: PendingCommands;
   readonly #outlook: Outlook;
 
-  constructor(context: BrokerContext, commands: PendingCommands, outlook: Outlook) {
+  constructor(context: BrokerContext, outlook: Outlook) {
     this.#context = context;
-    this.#commands = commands;
     this.#outlook = outlook;
   }
 
-  set(asking: Asking, request: RequestBody<'scheduleSet'>): void {
+  set(request: RequestBody<'scheduleSet'>): Answer<'scheduleSet'> {
     const { name, moved } = request;
-    this.#change('scheduleSet', asking, request, (topic, row) => {
+    return this.#change('scheduleSet', request, (topic, row) => {
       checkNewTopicName(topic.name);
       checkScheduleName(name);
       checkTemplate(request.message);
@@ -90,29 +88,29 @@ export class ScheduleService {
     throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
   }
 
-  resume(asking: Asking, request: Named): void {
-    this.#change('scheduleResume', asking, request, ({ id: topicId }, row) => {
+  resume(request: Named): Answer<'scheduleResume'> {
+    return this.#change('scheduleResume', request, ({ id: topicId }, row) => {
       // Without a row, apply refuses the command, or has it sent again if the schedule was just created and paused.
       const nextDueMs = row === undefined ? NEVER : this.#nextFromNow(this.#calendarOf(row.timing), row);
       return { type: 'scheduleResume', topicId, name: request.name, revision: row?.revision ?? 0, nextDueMs };
     });
   }
 
-  run(asking: Asking, request: Named): void {
-    this.#change('scheduleRun', asking, request, (topic) => {
+  run(request: Named): Answer<'scheduleRun'> {
+    return this.#change('scheduleRun', request, (topic) => {
       const obstacle = this.#outlook.obstacle(topic);
       if (obstacle !== null) throw new LedgerError('BAD_REQUEST', `schedule ${request.name} cannot run now: ${obstacle}`);
       return { type: 'scheduleRun', topicId: topic.id, name: request.name };
     });
   }
 
-  halt(type: 'schedulePause' | 'scheduleStop', asking: Asking, request: Named): void {
-    this.#change(type, asking, request, ({ id }) => ({ type, topicId: id, name: request.name }));
+  halt(type: 'schedulePause' | 'scheduleStop', request: Named): Answer<typeof type> {
+    return this.#change(type, request, ({ id }) => ({ type, topicId: id, name: request.name }));
   }
 
-  remove(asking: Asking, request: RequestBody<'scheduleRemove'>): void {
+  remove(request: RequestBody<'scheduleRemove'>): Answer<'scheduleRemove'> {
     const { name, isMoved } = request;
-    this.#change('scheduleRemove', asking, request, ({ id }) => ({ type: 'scheduleRemove', topicId: id, name, isMoved }));
+    return this.#change('scheduleRemove', request, ({ id }) => ({ type: 'scheduleRemove', topicId: id, name, isMoved }));
   }
 
   /** @throws LedgerError BAD_REQUEST */
@@ -129,35 +127,22 @@ export class ScheduleService {
   /** @param commandOf throws a LedgerError to refuse the request */
   #change(
     operation: ChangeName,
-    asking: Asking,
     request: Named,
     commandOf: (topic: TopicState, row: ScheduleRow | undefined) => ScheduleCommand,
-  ): void {
-    const context = this.#context;
-    const { session, requestId, key } = asking;
+  ): Answer<ChangeName> {
+    checkReady(this.#context);
     const subject = { topic: request.topic, schedule: request.name };
-    const done = logAndAnswer(context, asking, {
-      op: Op[operation],
+    return change({
+      command: () => {
+        const topic = this.#context.state.topics.named(request.topic);
+        return topic === undefined ? 'TOPIC_NOT_FOUND' : commandOf(topic, this.#find(request));
+      },
+      confirmsRefusal: true,
       logged: ['schedule change', { operation, ...subject }],
       subject,
       cause: (code) => (code === 'TOO_MANY' ? tooManyText(operation, request.name) : undefined),
       response: () => ({}),
     });
-    if (refuseUnlessReady(context, session, requestId) || this.#commands.repeated(key, done)) return;
-    const topic = context.state.topics.named(request.topic);
-    if (topic === undefined) {
-      readCurrent(context, session, requestId, () => done('TOPIC_NOT_FOUND', [], 0, null));
-      return;
-    }
-    let command: ScheduleCommand;
-    try {
-      command = commandOf(topic, this.#find(request));
-    } catch (error) {
-      if (!(error instanceof LedgerError)) throw error;
-      refuseWith(session, requestId, error);
-      return;
-    }
-    this.#commands.propose(command, done, [], { key });
   }
 
   #find({ topic, name }: Named): ScheduleRow | undefined {
@@ -166,18 +151,16 @@ export class ScheduleService {
     return found && schedules.get(found.id, name);
   }
 
-  list(session: Session, requestId: number, request: RequestBody<'scheduleList'>): void {
+  list(request: RequestBody<'scheduleList'>, session: Session): Answer<'scheduleList'> {
     const { access, leadership, scheduler } = this.#context;
-    if (request.topic === '' || request.name === '') {
-      scheduler.run(this.#part(session, request), { priority: 'request', key: this, signal: leadership.signal }).then(
-        (part) => session.respondInSteps(Op.scheduleList, requestId, part),
-        () => refuse(this.#context, session, requestId, 'NOT_LEADER', request),
+    if (request.topic === '' || request.name === '')
+      return scheduler.run(this.#part(session, request), { priority: 'request', key: this, signal: leadership.signal }).then(
+        (part) => inSteps<ResponseBody<'scheduleList'>>(part),
+        () => Promise.reject(refusalError(this.#context, 'NOT_LEADER', request)),
       );
-      return;
-    }
     const row = access.seesTopic(session, request.topic) ? this.#find(request) : undefined;
     const schedules = row === undefined ? [] : [this.#describe(row, UPCOMING_TIMES, access.maySend(session, request.topic))];
-    session.respond(Op.scheduleList, requestId, { schedules, hasMore: false });
+    return { schedules, hasMore: false };
   }
 
   *#part(session: Session, wanted: RequestBody<'scheduleList'>): Task<{ schedules: ListedSchedule[]; hasMore: boolean }> {

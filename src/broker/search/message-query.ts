@@ -2,12 +2,13 @@ import { readU32, readU53 } from '../../base/bytes.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { messagesWithKey } from '../../protocol/batch-keys.ts';
+import { LedgerError } from '../../protocol/errors.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC, topicNotFound } from '../../protocol/names.ts';
 import type { QueriedBatch, QueryCursor } from '../../protocol/operations/messages.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
 import { checkKey } from '../../protocol/properties.ts';
 import { keyHash } from '../../protocol/record-batch-encoder.ts';
-import { refuseWith } from '../answers.ts';
+import { type Answer, type ReadyAnswer, withBytes } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { DelayService } from '../delay/service.ts';
 import type { MessageIdIndex } from '../ports.ts';
@@ -56,33 +57,26 @@ export class MessageQuery {
    * Call it behind a read barrier. Rejects with TOPIC_NOT_FOUND, BAD_NAME (key), TOO_MANY, REPAIRING (damage), INTERNAL (the index is
    * damaged).
    */
-  query(session: Session, requestId: number, request: RequestBody<'messageQuery'>): void {
-    this.#run(session, requestId, async () => {
+  query(request: RequestBody<'messageQuery'>): Answer<'messageQuery'> {
+    return this.#run(async (): Promise<ReadyAnswer<'messageQuery'>> => {
       const { found, batches, sizeBytes, next } = await this.#entries.steadily(
         () => this.#page(request),
         () => false,
       );
-      session.respond(Op.messageQuery, requestId, { found, next }, joined(batches, sizeBytes));
+      return withBytes({ found, next }, joined(batches, sizeBytes));
     });
   }
 
   /** The first step of a search without a topic. Call it behind a read barrier. Rejects with BAD_NAME (key), TOO_MANY, INTERNAL. */
-  topics(session: Session, requestId: number, request: RequestBody<'keyTopics'>): void {
-    this.#run(session, requestId, async () => {
-      const viewer = this.#context.access.pinned(session);
-      session.respond(Op.keyTopics, requestId, await topicsWithKey(this.#context, this.#ids, viewer, request));
-    });
+  topics(request: RequestBody<'keyTopics'>, session: Session): Answer<'keyTopics'> {
+    return this.#run(() => topicsWithKey(this.#context, this.#ids, this.#context.access.pinned(session), request));
   }
 
-  #run(session: Session, requestId: number, search: () => Promise<void>): void {
-    if (this.#running >= this.#context.limits.maxQueries) {
-      session.refuse(requestId, 'TOO_MANY', `${this.#context.limits.maxQueries} searches are running, the maximum; try again`);
-      return;
-    }
+  #run<T>(search: () => Promise<T>): Promise<T> {
+    const { maxQueries } = this.#context.limits;
+    if (this.#running >= maxQueries) throw new LedgerError('TOO_MANY', `${maxQueries} searches are running, the maximum; try again`);
     this.#running++;
-    search()
-      .catch((error: unknown) => refuseWith(session, requestId, error))
-      .finally(() => this.#running--);
+    return search().finally(() => this.#running--);
   }
 
   async #page(request: RequestBody<'messageQuery'>): Promise<Page> {

@@ -1,9 +1,13 @@
 import type { EventFields } from '../../metrics/events.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import { type Answer, checkReady, refuse } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { ANY_REQUEST } from '../refusals/causes.ts';
+import { requester, type Session } from '../session.ts';
 
 /**
  * Wait between two checks. A replica announces its level when it connects, but nothing announces that the last replica of an older
@@ -18,9 +22,6 @@ export interface FeatureLevelPorts {
   /** Raise the level automatically; otherwise only raise() does. */
   readonly autoRaise: boolean;
 }
-
-/** `level`: feature level of the group afterwards. */
-export type RaiseDone = (error: ErrorCode | null, level: number) => void;
 
 /** Raises the feature level of the group once all its replicas support a higher one (leader only). The level is never lowered. */
 export class FeatureLevelRaiser implements Deadline, Lifecycle {
@@ -66,22 +67,30 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
     if (level > state.featureLevel) this.#raise(level, { by: 'all members announce it' }, () => undefined);
   }
 
-  /** @param level 0: the highest that all replicas support @param by the requester, for the event log */
-  raise(level: number, by: EventFields, done: RaiseDone): void {
-    const { state, leadership } = this.#context;
+  /** Level 0 asks for the highest that all replicas support. */
+  raise({ level }: RequestBody<'featureLevelRaise'>, session: Session): Answer<'featureLevelRaise'> {
+    const { state } = this.#context;
     const announced = this.#ports.announcedLevel();
     const wanted = level === 0 ? Math.max(announced, state.featureLevel) : level;
-    const refusal = leadership.refusal();
-    if (refusal !== null) done(refusal, state.featureLevel);
-    else if (wanted <= state.featureLevel) done(null, state.featureLevel);
-    else if (wanted > announced) done('FEATURE_LEVEL', state.featureLevel);
-    else this.#raise(wanted, by, done);
+    checkReady(this.#context);
+    if (wanted <= state.featureLevel) return { featureLevel: state.featureLevel };
+    if (wanted > announced)
+      throw new LedgerError(
+        'FEATURE_LEVEL',
+        `broker group ${state.brokerName} stays at feature level ${state.featureLevel}, because a replica is down or runs a release without the requested level; \`ledgermq raft status\` shows the replicas`,
+      );
+    return ({ respond, requestId }) =>
+      this.#raise(wanted, { by: `${session.clientId} (${session.address})`, ...requester(session) }, (error) => {
+        if (error === null) respond({ featureLevel: state.featureLevel });
+        else refuse(this.#context, session, requestId, error, ANY_REQUEST);
+      });
   }
 
-  #raise(level: number, by: EventFields, done: RaiseDone): void {
+  /** @param by the requester, for the event log */
+  #raise(level: number, by: EventFields, done: (error: ErrorCode | null) => void): void {
     const { state, metrics } = this.#context;
     if (this.#proposed) {
-      done('BUSY', state.featureLevel);
+      done('BUSY');
       return;
     }
     this.#proposed = true;
@@ -89,7 +98,7 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
     this.#commands.propose({ type: 'featureLevelRaise', level }, (error) => {
       this.#proposed = false;
       metrics.event('feature level raised', { from, to: level, ...by, error: error ?? '' });
-      done(error, state.featureLevel);
+      done(error);
     });
   }
 }

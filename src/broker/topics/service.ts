@@ -1,27 +1,26 @@
 import type { Budget, Task } from '../../base/task.ts';
 import { onTopic } from '../../protocol/access/actions.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { GROUP_MARKS } from '../../protocol/group-mark.ts';
 import { checkNewTopicName } from '../../protocol/names.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { ReplicationMode } from '../../protocol/operations/send.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
-import { Op, type RequestBody } from '../../protocol/operations.ts';
+import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import { isPerm } from '../../protocol/perm.ts';
 import { prioritiesField } from '../../protocol/priorities.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
 import type { TopicRecord } from '../../routing/records.ts';
 import { needsOfRecord } from '../access/topic-needs.ts';
-import { refuse, refuseUnlessReady, refuseWith, reportChange } from '../answers.ts';
+import { type Answer, type Asking, checkReady, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { dedupUseOf } from '../dedup/service.ts';
 import { topicDescription, topicRoute } from '../groups/describe.ts';
 import { StateLimits } from '../limits.ts';
 import { beginOffset } from '../offsets/group-starts.ts';
 import type { OwnRoutes } from '../ports.ts';
-import { proposeChange } from '../proposals/changes.ts';
-import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
+import { change } from '../proposals/changes.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { causeFor } from '../refusals/causes.ts';
 import { recordCause, type TopicChange, topicCause } from '../refusals/topic-cause.ts';
 import type { Session } from '../session.ts';
 import type { StoredResult } from '../state/stored-result.ts';
@@ -38,6 +37,7 @@ export interface TopicServiceOptions {
 }
 
 const isReplication = (mode: number): boolean => Number.isInteger(mode) && mode >= ReplicationMode.leader && mode <= ReplicationMode.all;
+const isQueueCount = (queues: number): boolean => Number.isInteger(queues) && queues >= 1 && queues <= StateLimits.maxQueuesPerTopic;
 
 const YOUNG = { from: 'young', timeMs: 0 } as const;
 
@@ -58,42 +58,46 @@ export class TopicService {
     this.#options = options;
   }
 
-  create(session: Session, requestId: number, request: RequestBody<'topicCreate'>, key: RequestKey | null): void {
+  create(request: RequestBody<'topicCreate'>, session: Session): Answer<'topicCreate'> {
     const { topic, queues, perm, messageType } = request;
     const { clock, metrics } = this.#context;
     const arrivedMs = clock.monotonicMs();
-    const replication =
-      request.replication === ReplicationMode.topicMinimum
-        ? (this.#options.defaultReplication ?? ReplicationMode.quorum)
-        : request.replication;
-    const done: CommandDone = (error, _results, _index, before) => {
-      if (error === null && before === null) metrics.topicCreatedMs(clock.monotonicMs() - arrivedMs);
-      reportChange(this.#context, session, requestId, 'topic create', { topic, queues, perm, messageType, replication }, error);
-      this.#answerRoute(session, requestId, Op.topicCreate, { ...request, replication }, error, before);
-    };
-    if (this.#commands.repeated(key, done)) return;
-    const name = nameRefusal(() => checkNewTopicName(topic));
-    const fits = Number.isInteger(queues) && queues >= 1 && queues <= StateLimits.maxQueuesPerTopic;
+    const wanted = this.#withReplication(request);
+    const { replication } = wanted;
+    return change({
+      command: () => {
+        this.#checkCreation(wanted, session);
+        return { type: 'topicCreate', name: topic, queues, perm, messageType, replication };
+      },
+      logged: ['topic create', { topic, queues, perm, messageType, replication }],
+      cause: (code) => topicCause(this.#context, code, wanted),
+      response: (_results, before) => {
+        if (before === null) metrics.topicCreatedMs(clock.monotonicMs() - arrivedMs);
+        return this.#routeAfter(wanted, before);
+      },
+    });
+  }
+
+  #withReplication<T extends { readonly replication: number }>(topic: T): T {
+    if (topic.replication !== ReplicationMode.topicMinimum) return topic;
+    return { ...topic, replication: this.#options.defaultReplication ?? ReplicationMode.quorum };
+  }
+
+  #checkCreation(request: RequestBody<'topicCreate'>, session: Session): void {
+    const { topic, queues, perm, messageType, replication } = request;
+    checkNewTopicName(topic);
     const known = messageType === 'normal' || messageType === 'fifo';
-    if (name !== null || !fits || !isPerm(perm) || !isReplication(replication) || !known) {
-      session.refuse(
-        requestId,
-        name?.code ?? 'BAD_REQUEST',
-        name?.detail ?? topicCause(this.#context, 'BAD_REQUEST', { ...request, replication }),
-      );
-      return;
-    }
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
-    const isNew = this.#context.state.topics.named(topic) === undefined;
+    if (!isQueueCount(queues) || !isPerm(perm) || !isReplication(replication) || !known) throw this.#refusal('BAD_REQUEST', request);
+    checkReady(this.#context);
+    if (this.#context.state.topics.named(topic) !== undefined) return;
     // The new topic has a low incarnation, so clients would leave a topic of this name in other groups for it.
-    const takesOver = isNew && this.#heard(topic) !== undefined;
-    const refusal = takesOver ? this.#context.access.refusalOf(session, 'topicCreate', [onTopic(topic, 'Delete')]) : null;
-    if (refusal !== null) {
-      session.refuse(requestId, 'NO_PERMISSION', refusal);
-      return;
-    }
-    if (isNew && !(this.#takesTopics(session, requestId) && this.#isWithinQuota(session, requestId, topic))) return;
-    this.#commands.propose({ type: 'topicCreate', name: topic, queues, perm, messageType, replication }, done, [], { key });
+    if (this.#heard(topic) !== undefined) this.#context.access.check(session, 'topicCreate', [onTopic(topic, 'Delete')]);
+    this.#checkOpen();
+    this.#checkQuota(topic);
+  }
+
+  #refusal(code: ErrorCode, wanted: TopicChange): LedgerError {
+    return new LedgerError(code, topicCause(this.#context, code, wanted));
   }
 
   /** The topic by gossip. */
@@ -109,130 +113,96 @@ export class TopicService {
     return route?.topicId === record.incarnation ? { ...record, ...prioritiesField(route.priorities) } : record;
   }
 
-  /** Rejects a new topic with queues here while this group is drained or removed. @returns whether the topic may be created */
-  #takesTopics(session: Session, requestId: number): boolean {
+  /** Refuses a new topic with queues here while this group is drained or removed. */
+  #checkOpen(): void {
+    const { brokerName } = this.#options;
     const mark = GROUP_MARKS[this.#context.state.setting('groupMark')];
-    if (mark === 'open') return true;
-    session.refuse(
-      requestId,
-      'QUEUES_CLOSED',
-      `broker group ${this.#options.brokerName} is ${mark}; to use it again, run 'ledgermq cluster drain ${this.#options.brokerName} --undo'`,
-    );
-    return false;
+    if (mark === 'open') return;
+    const remedy = `to use it again, run 'ledgermq cluster drain ${brokerName} --undo'`;
+    throw new LedgerError('QUEUES_CLOSED', `broker group ${brokerName} is ${mark}; ${remedy}`);
   }
 
-  #isWithinQuota(session: Session, requestId: number, topic: string): boolean {
-    const fits = this.#context.quotas.hasCapacityFor(topic);
-    if (!fits) session.refuse(requestId, 'QUOTA_EXCEEDED', this.#context.quotas.topicsCause(topic));
-    return fits;
+  #checkQuota(topic: string): void {
+    const { quotas } = this.#context;
+    if (!quotas.hasCapacityFor(topic)) throw new LedgerError('QUOTA_EXCEEDED', quotas.topicsCause(topic));
   }
 
-  update(session: Session, requestId: number, request: RequestBody<'topicUpdate'>, key: RequestKey | null): void {
+  update(request: RequestBody<'topicUpdate'>): Answer<'topicUpdate'> {
     const { topic, queues, perm, replication } = request;
-    const fits = queues === -1 || (Number.isInteger(queues) && queues >= 1 && queues <= StateLimits.maxQueuesPerTopic);
-    if (!fits || !(perm === -1 || isPerm(perm)) || !(replication === -1 || isReplication(replication))) {
-      session.refuse(requestId, 'BAD_REQUEST', topicCause(this.#context, 'BAD_REQUEST', request));
-      return;
-    }
-    const done: CommandDone = (error, _results, _index, before) => {
-      reportChange(this.#context, session, requestId, 'topic update', { topic, queues, perm, replication }, error);
-      this.#answerRoute(session, requestId, Op.topicUpdate, request, error, before);
-    };
-    const command = { type: 'topicUpdate', name: topic, queues, perm, replication } as const;
-    if (!this.#commands.repeated(key, done)) this.#commands.propose(command, done, [], { key });
+    if (!(queues === -1 || isQueueCount(queues)) || !(perm === -1 || isPerm(perm)) || !(replication === -1 || isReplication(replication)))
+      throw this.#refusal('BAD_REQUEST', request);
+    return change({
+      command: { type: 'topicUpdate', name: topic, queues, perm, replication },
+      logged: ['topic update', { topic, queues, perm, replication }],
+      cause: (code) => topicCause(this.#context, code, request),
+      response: (_results, before) => this.#routeAfter(request, before),
+    });
   }
 
-  #answerRoute(
-    session: Session,
-    requestId: number,
-    op: typeof Op.topicCreate | typeof Op.topicUpdate,
-    change: TopicChange,
-    error: ErrorCode | null,
-    before: StoredResult | null,
-  ): void {
-    const topic = this.#context.state.topics.named(change.topic);
-    const code = error ?? 'TOPIC_NOT_FOUND';
+  #routeAfter(wanted: TopicChange, before: StoredResult | null): TopicRoute {
     // A retry gets the original answer: the topic may have been changed or deleted since.
-    if (before !== null && before.topic !== null) session.respond(op, requestId, routeOfRecord(before.topic));
-    else if (error !== null || topic === undefined) session.refuse(requestId, code, topicCause(this.#context, code, change));
-    else session.respond(op, requestId, topicRoute(topic));
+    if (before !== null && before.topic !== null) return routeOfRecord(before.topic);
+    const topic = this.#context.state.topics.named(wanted.topic);
+    if (topic === undefined) throw this.#refusal('TOPIC_NOT_FOUND', wanted);
+    return topicRoute(topic);
   }
 
-  delete(session: Session, requestId: number, topic: string, key: RequestKey | null): void {
-    proposeChange(
-      this.#context,
-      this.#commands,
-      { session, requestId, key },
-      {
-        op: Op.topicDelete,
-        command: { type: 'topicDelete', name: topic },
-        logged: ['topic delete', { topic }],
-        cause: (code) => topicCause(this.#context, code, { topic }),
-        response: () => ({}),
-      },
-    );
+  delete({ topic }: RequestBody<'topicDelete'>): Answer<'topicDelete'> {
+    return change({
+      command: { type: 'topicDelete', name: topic },
+      logged: ['topic delete', { topic }],
+      cause: (code) => topicCause(this.#context, code, { topic }),
+      response: () => ({}),
+    });
   }
 
   /** Applies the cluster-wide record of a topic. The client sends it to all groups, and each applies its own part. Safe to repeat. */
-  put(session: Session, requestId: number, request: RequestBody<'topicPut'>, key: RequestKey | null): void {
-    const repeat: CommandDone = (_error, _results, _index, before) =>
-      session.respond(Op.topicPut, requestId, { replication: before?.note[0] ?? request.replication });
-    if (this.#commands.repeated(key, repeat)) return;
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
-    const named = this.#withPriorities(recordOfRequest(request));
-    const record =
-      named.replication === ReplicationMode.topicMinimum
-        ? { ...named, replication: this.#options.defaultReplication ?? ReplicationMode.quorum }
-        : named;
+  put(request: RequestBody<'topicPut'>, { session, key }: Asking): Answer<'topicPut'> {
+    const earlier = this.#commands.answerOf(key);
+    if (earlier !== null) return { replication: earlier.note[0] ?? request.replication };
+    checkReady(this.#context);
+    const { clock, metrics, state } = this.#context;
+    const record = this.#withReplication(this.#withPriorities(recordOfRequest(request)));
+    const { name: topic, incarnation, version, replication } = record;
+    const isNew = !record.deleted && state.topics.named(topic) === undefined;
+    this.#checkPermission(record, request.known === true, session);
+    this.#checkRecord(record, isNew);
+    const arrivedMs = clock.monotonicMs();
+    const placement = record.placement.map(({ brokerName, queues }) => `${brokerName}:${queues}`).join(',');
+    return change({
+      command: request.known === true ? changeOfRecord(record) : putOfRecord(record),
+      note: [replication],
+      logged: [record.deleted ? 'topic delete' : 'topic put', { topic, incarnation, version, placement }],
+      cause: (code) => recordCause(this.#context, code, record),
+      response: (_results, before) => {
+        if (isNew && before === null) metrics.topicCreatedMs(clock.monotonicMs() - arrivedMs);
+        return { replication: before?.note[0] ?? replication };
+      },
+    });
+  }
+
+  #checkPermission(record: TopicRecord, isKnown: boolean, session: Session): void {
     const { topics } = this.#context.state;
-    const verdict = topics.verdict(record, request.known === true);
+    const verdict = topics.verdict(record, isKnown);
     const route = this.#heard(record.name);
     const needs = needsOfRecord(record, verdict, this.#options.brokerName, topics.record(record.name), route);
     const refusal = this.#context.access.refusalOf(session, 'topicPut', needs);
-    if (refusal !== null) {
-      // Gossip may still describe a topic that was just deleted. Clients repeat a creation after this error.
-      const isEarly = verdict === 'make' && record.version === 1 && route !== undefined;
-      session.refuse(requestId, isEarly ? 'TOPIC_CONFLICT' : 'NO_PERMISSION', refusal);
-      return;
-    }
-    const isNew = !record.deleted && topics.named(record.name) === undefined;
-    const name = isNew ? nameRefusal(() => checkNewTopicName(record.name)) : null;
-    const fault = name?.code ?? recordFault(record) ?? putFault(record);
-    if (fault !== null) {
-      session.refuse(requestId, fault, name?.detail ?? recordCause(this.#context, fault, record));
-      return;
-    }
-    const down = isNew && record.version === 1 ? this.#downWith(record) : [];
-    if (down.length > 0) {
-      session.refuse(
-        requestId,
-        'TOPIC_CONFLICT',
-        `${record.name} exists on ${down.join(', ')}, which has no leader at the moment; try again when it has one`,
-      );
-      return;
-    }
-    const here = record.placement.some(({ brokerName }) => brokerName === this.#options.brokerName);
-    if (isNew && here && !this.#takesTopics(session, requestId)) return;
-    if (isNew && !this.#isWithinQuota(session, requestId, record.name)) return;
-    const { clock, metrics } = this.#context;
-    const arrivedMs = clock.monotonicMs();
-    const done: CommandDone = (error, _results, _index, before) => {
-      if (error === null && isNew && before === null) metrics.topicCreatedMs(clock.monotonicMs() - arrivedMs);
-      const { name: topic, incarnation, version } = record;
-      const placement = record.placement.map(({ brokerName, queues }) => `${brokerName}:${queues}`).join(',');
-      reportChange(
-        this.#context,
-        session,
-        requestId,
-        record.deleted ? 'topic delete' : 'topic put',
-        { topic, incarnation, version, placement },
-        error,
-      );
-      if (error !== null) session.refuse(requestId, error, recordCause(this.#context, error, record));
-      else session.respond(Op.topicPut, requestId, { replication: before?.note[0] ?? record.replication });
-    };
-    const command = request.known === true ? changeOfRecord(record) : putOfRecord(record);
-    this.#commands.propose(command, done, [], { key, note: [record.replication] });
+    // Gossip may still describe a topic that was just deleted. Clients repeat a creation after TOPIC_CONFLICT.
+    const isEarly = verdict === 'make' && record.version === 1 && route !== undefined;
+    if (refusal !== null) throw new LedgerError(isEarly ? 'TOPIC_CONFLICT' : 'NO_PERMISSION', refusal);
+  }
+
+  #checkRecord(record: TopicRecord, isNew: boolean): void {
+    const { name, placement, version } = record;
+    if (isNew) checkNewTopicName(name);
+    const fault = recordFault(record) ?? putFault(record);
+    if (fault !== null) throw new LedgerError(fault, recordCause(this.#context, fault, record));
+    if (!isNew) return;
+    const down = version === 1 ? this.#downWith(record).join(', ') : '';
+    if (down !== '')
+      throw new LedgerError('TOPIC_CONFLICT', `${name} exists on ${down}, which has no leader at the moment; try again when it has one`);
+    if (placement.some(({ brokerName }) => brokerName === this.#options.brokerName)) this.#checkOpen();
+    this.#checkQuota(name);
   }
 
   /**
@@ -246,7 +216,7 @@ export class TopicService {
     return places.map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== this.#options.brokerName && !leads(brokerName));
   }
 
-  list(session: Session, requestId: number, request: RequestBody<'topicList'>): void {
+  list(request: RequestBody<'topicList'>, session: Session): Answer<'topicList'> {
     const { state, access, replica } = this.#context;
     const { topics } = state;
     const { from, topics: names, number, numbered, confinedTo } = request;
@@ -258,7 +228,7 @@ export class TopicService {
     const { warnings } = this;
     const viewer = access.pinned(session);
     const confinedIn = (brokerName: string, budget: Budget): Task<TopicRecord[]> => this.#confinedIn(brokerName, budget);
-    session.respondInSteps(Op.topicList, requestId, function* (budget) {
+    return inSteps(function* (budget) {
       const described: TopicDescription[] = [];
       let queues = 0;
       for (const topic of wanted) {
@@ -290,20 +260,18 @@ export class TopicService {
     return found;
   }
 
-  queueRange(session: Session, requestId: number, request: RequestBody<'queueRange'>): void {
+  queueRange(request: RequestBody<'queueRange'>, session: Session): Answer<'queueRange'> {
     const topic = this.#context.state.topics.named(request.topic);
     const queue = topic?.queues[request.queueId];
-    if (queue === undefined) {
-      refuse(this.#context, session, requestId, topic === undefined ? 'TOPIC_NOT_FOUND' : 'QUEUE_NOT_FOUND', request);
-      return;
-    }
-    const answer = ([timeOffset, youngOffset]: readonly [number, number | undefined]): void => {
+    const missing = topic === undefined ? 'TOPIC_NOT_FOUND' : 'QUEUE_NOT_FOUND';
+    if (queue === undefined) throw new LedgerError(missing, causeFor(this.#context, session, missing, request));
+    const rangeOf = ([timeOffset, youngOffset]: readonly [number, number | undefined]): ResponseBody<'queueRange'> => {
       const range = { minOffset: queue.minOffset, maxOffset: queue.nextOffset, timeOffset };
-      session.respond(Op.queueRange, requestId, youngOffset === undefined ? range : { ...range, youngOffset });
+      return youngOffset === undefined ? range : { ...range, youngOffset };
     };
     const timeOffset = queue.offsetAtTime(request.timeMs);
     const youngOffset = request.young ? beginOffset(queue, YOUNG, this.#context.state.endPosition) : undefined;
-    if (typeof timeOffset === 'number' && !(youngOffset instanceof Promise)) answer([timeOffset, youngOffset]);
-    else Promise.all([timeOffset, youngOffset]).then(answer, (error: unknown) => refuseWith(session, requestId, error));
+    if (typeof timeOffset === 'number' && !(youngOffset instanceof Promise)) return rangeOf([timeOffset, youngOffset]);
+    return Promise.all([timeOffset, youngOffset]).then(rangeOf);
   }
 }

@@ -1,8 +1,6 @@
 import { topicNotFound } from '../../protocol/names.ts';
-import { Op } from '../../protocol/operations.ts';
-import { refuseUnlessReady, refuseWith } from '../answers.ts';
+import { type Answer, checkReady } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
-import type { Session } from '../session.ts';
 import type { TopicState } from './state.ts';
 
 const SHOWN_MS = 24 * 3_600_000;
@@ -19,14 +17,11 @@ export class TopicWarnings {
     this.#context = context;
   }
 
-  report(session: Session, requestId: number, name: string): void {
-    if (refuseUnlessReady(this.#context, session, requestId)) return;
+  report(name: string): Answer<'topicUnordered'> {
+    checkReady(this.#context);
     const { state, clock, metrics } = this.#context;
     const topic = state.topics.named(name);
-    if (topic === undefined) {
-      refuseWith(session, requestId, topicNotFound(name));
-      return;
-    }
+    if (topic === undefined) throw topicNotFound(name);
     // The gateway's route may be older than a change of the type.
     if (this.#ignoresKeys(topic) && !topic.internal) {
       this.#reportedMs.set(topic, clock.monotonicMs());
@@ -36,7 +31,7 @@ export class TopicWarnings {
         remedy: `run 'ledgermq topic update ${name} --message-type fifo', then restart the push consumers`,
       });
     }
-    session.respond(Op.topicUnordered, requestId, {});
+    return {};
   }
 
   isUnordered(topic: TopicState): boolean {

@@ -1,18 +1,17 @@
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
 import { onTopic } from '../../protocol/access/actions.ts';
-import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
+import { ERRORS, type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { checkGroupName } from '../../protocol/names.ts';
 import type { HalfDescription, TransactionRef } from '../../protocol/operations/transactions.ts';
 import { Op, type OperationName, type RequestBody } from '../../protocol/operations.ts';
-import { refuse, refuseWith } from '../answers.ts';
+import { type Answer, checkReady, refuse, withBytes } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
-import { ANY_REQUEST, causeOf } from '../refusals/causes.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
+import { refusalError } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
 import { FEATURE_LEVELS } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
@@ -50,7 +49,11 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     }
     const half = this.#context.state.transactions.halfMessages.get(transaction);
     // A refusal names the topic, which a client must not learn by guessing numbers. With another message id the request ends nothing.
-    if (half?.messageId === messageId && this.#refused(session, requestId, 'transactionEnd', half)) return;
+    const denial = half?.messageId === messageId ? this.#refusal(session, 'transactionEnd', half) : null;
+    if (denial !== null) {
+      session.refuse(requestId, 'NO_PERMISSION', denial);
+      return;
+    }
     if (outcome === 'unknown') {
       session.respond(Op.transactionEnd, requestId, { offset: -1 });
       return;
@@ -131,25 +134,24 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     this.#context.metrics.event('transaction ended by hand', fields);
   }
 
-  heartbeat(session: Session, requestId: number, { group, leave = false, waitForOutcome }: RequestBody<'producerHeartbeat'>): void {
-    const name = nameRefusal(() => checkGroupName(group));
-    const refusal = this.#context.leadership.refusal() ?? name?.code ?? null;
-    if (refusal !== null)
-      session.refuse(requestId, refusal, refusal === name?.code ? name.detail : causeOf(this.#context, refusal, ANY_REQUEST));
-    else if (leave) {
+  heartbeat({ group, leave = false, waitForOutcome }: RequestBody<'producerHeartbeat'>, session: Session): Answer<'producerHeartbeat'> {
+    checkReady(this.#context);
+    checkGroupName(group);
+    if (leave) {
       this.#sessions.left(group, session);
       this.#checks.left(group, session);
-      session.respond(Op.producerHeartbeat, requestId, {});
-    } else if (!this.#sessions.heard(group, session, waitForOutcome))
-      session.refuse(
-        requestId,
+      return {};
+    }
+    if (!this.#sessions.heard(group, session, waitForOutcome))
+      throw new LedgerError(
         'TOO_MANY',
         `the leader has ${this.#context.limits.maxProducerSessions} pairs of producer group and connection, the maximum: use fewer producer groups, or close unused transaction producers`,
       );
-    else {
-      session.respond(Op.producerHeartbeat, requestId, this.#acceptsLists ? { acceptsLists: true } : {});
+    // The answer goes out before the checks that have waited for a producer.
+    return ({ respond }) => {
+      respond(this.#acceptsLists ? { acceptsLists: true } : {});
       this.#checks.heard(group);
-    }
+    };
   }
 
   /** Whether a member of the producer group can be asked about transactions of the topic. */
@@ -157,20 +159,17 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     return this.#sessions.has(group, (member) => this.#context.access.maySend(member, topic));
   }
 
-  get(session: Session, requestId: number, { transaction, messageId }: TransactionRef): void {
+  get({ transaction, messageId }: TransactionRef, session: Session): Answer<'transactionGet'> {
     const half = this.#context.state.transactions.halfMessages.get(transaction);
-    if (half === undefined || half.messageId !== messageId) {
-      refuse(this.#context, session, requestId, 'TRANSACTION_NOT_FOUND', { messageId });
-      return;
-    }
-    if (this.#refused(session, requestId, 'transactionGet', half)) return;
-    this.#reader.entry(half.position, half.sizeBytes).then(
-      (entry) => session.respond(Op.transactionGet, requestId, this.#describe(half), entry.subarray(ENTRY_HEADER_BYTES)),
-      (error: unknown) => refuseWith(session, requestId, error),
-    );
+    if (half === undefined || half.messageId !== messageId) throw refusalError(this.#context, 'TRANSACTION_NOT_FOUND', { messageId });
+    const denial = this.#refusal(session, 'transactionGet', half);
+    if (denial !== null) throw new LedgerError('NO_PERMISSION', denial);
+    return this.#reader
+      .entry(half.position, half.sizeBytes)
+      .then((entry) => withBytes(this.#describe(half), entry.subarray(ENTRY_HEADER_BYTES)));
   }
 
-  list(session: Session, requestId: number, { producerGroup, after, limit }: RequestBody<'transactionList'>): void {
+  list({ producerGroup, after, limit }: RequestBody<'transactionList'>, session: Session): Answer<'transactionList'> {
     const { halfMessages } = this.#context.state.transactions;
     const listed: HalfDescription[] = [];
     for (const half of halfMessages.all()) {
@@ -178,23 +177,12 @@ export class TransactionService implements TransactionsListener, Lifecycle {
       if (!this.#context.access.seesTopic(session, this.#topicName(half.topicId))) continue;
       if (listed.push(this.#describe(half)) === limit) break;
     }
-    session.respond(Op.transactionList, requestId, {
-      halves: listed,
-      total: halfMessages.size,
-      logTimeMs: this.#context.replica.logTimeMs(),
-    });
+    return { halves: listed, total: halfMessages.size, logTimeMs: this.#context.replica.logTimeMs() };
   }
 
   /** Requests about a transaction need Pub on the topic of its message. @returns why the client may not; null if it may */
   #refusal(session: Session, operation: OperationName, half: HalfMessage): string | null {
     return this.#context.access.refusalOf(session, operation, [onTopic(this.#topicName(half.topicId), 'Pub')]);
-  }
-
-  /** @returns whether the request was refused */
-  #refused(session: Session, requestId: number, operation: OperationName, half: HalfMessage): boolean {
-    const refusal = this.#refusal(session, operation, half);
-    if (refusal !== null) session.refuse(requestId, 'NO_PERMISSION', refusal);
-    return refusal !== null;
   }
 
   #describe(half: HalfMessage): HalfDescription {

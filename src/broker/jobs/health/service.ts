@@ -1,7 +1,7 @@
 import type { Task } from '../../../base/task.ts';
 import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
-import { Op, type RequestBody, type ResponseBody } from '../../../protocol/operations.ts';
-import { refuseWith } from '../../answers.ts';
+import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
+import { type Answer, inSteps, type ReadyAnswer } from '../../answers.ts';
 import type { DelayedCount, DelayedCounts } from '../../diagnosis/delayed-counts.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
@@ -27,11 +27,9 @@ export class HealthService {
     this.watch = new HealthWatch(sources, commands);
   }
 
-  list(session: Session, requestId: number, request: Request): void {
-    const respond = (delayed: DelayedCount | null): void =>
-      session.respondInSteps(Op.jobQueueHealth, requestId, () => this.#part(session, request, delayed));
-    if (request.countsDelayed) this.#delayed.all().then(respond, (error: unknown) => refuseWith(session, requestId, error));
-    else respond(null);
+  list(request: Request, session: Session): Answer<'jobQueueHealth'> {
+    const partWith = (delayed: DelayedCount | null): ReadyAnswer<'jobQueueHealth'> => inSteps(() => this.#part(session, request, delayed));
+    return request.countsDelayed ? this.#delayed.all().then(partWith) : partWith(null);
   }
 
   *#part(session: Session, { from, group: only }: Request, delayed: DelayedCount | null): Task<ResponseBody<'jobQueueHealth'>> {

@@ -1,11 +1,11 @@
 import type { Task } from '../../../base/task.ts';
 import { type ListedKey, MAX_LISTED_KEYS } from '../../../protocol/operations/group-controls.ts';
-import { Op, type RequestBody, type ResponseBody } from '../../../protocol/operations.ts';
+import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import { Property } from '../../../protocol/properties.ts';
-import { refuse, refuseWith } from '../../answers.ts';
 import type { BrokerContext } from '../../context.ts';
 import { lagCostOf, lagOf } from '../../groups/describe.ts';
 import type { Reader } from '../../pull/reader.ts';
+import { refusalError } from '../../refusals/causes.ts';
 import type { Session } from '../../session.ts';
 import type { QueueState, TopicState } from '../../topics/state.ts';
 import { messagesOf, textOf } from '../read-messages.ts';
@@ -38,17 +38,10 @@ export class BusiestKeys {
     this.#reader = reader;
   }
 
-  list(session: Session, requestId: number, request: RequestBody<'groupKeys'>): void {
+  async list(request: RequestBody<'groupKeys'>, session: Session): Promise<ResponseBody<'groupKeys'>> {
+    const { group } = request;
     const topic = this.#context.state.topics.named(request.topic);
-    if (topic === undefined) refuse(this.#context, session, requestId, 'TOPIC_NOT_FOUND', request);
-    else
-      this.#describe(request.group, topic, session).then(
-        (answer) => session.respond(Op.groupKeys, requestId, answer),
-        (error: unknown) => refuseWith(session, requestId, error),
-      );
-  }
-
-  async #describe(group: string, topic: TopicState, session: Session): Promise<ResponseBody<'groupKeys'>> {
+    if (topic === undefined) throw refusalError(this.#context, 'TOPIC_NOT_FOUND', request);
     const { rows, keyCount, unread } = await this.#context.scheduler.run(this.#count(group, topic), { priority: 'request', key: session });
     const keys: ListedKey[] = [];
     for (const row of rows) if (!session.closed) keys.push(await this.#named(row));

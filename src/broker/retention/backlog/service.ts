@@ -1,13 +1,14 @@
 import { dropText } from '../../../protocol/backlog-texts.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
 import { checkGroupName, checkNewTopicName, isDlqTopic, isRetryTopic } from '../../../protocol/names.ts';
 import { ALL_TOPICS, type DroppedMessages } from '../../../protocol/operations/backlogs.ts';
-import { Op, PushKind, type RequestBody } from '../../../protocol/operations.ts';
+import { PushKind, type RequestBody } from '../../../protocol/operations.ts';
+import { type Answer, inSteps } from '../../answers.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { PresentWorkers } from '../../jobs/present-workers.ts';
 import { StateLimits } from '../../limits.ts';
-import { type Asking, logAndAnswer, proposeChange } from '../../proposals/changes.ts';
+import { change } from '../../proposals/changes.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import { nameRefusal } from '../../refusals/name-refusal.ts';
 import type { Session } from '../../session.ts';
 import type { DropRecord } from './drops.ts';
 
@@ -56,23 +57,25 @@ export class BacklogService {
     this.#commands.propose({ type: 'dropsReported', group, topic, messages: record.messages }, () => undefined);
   }
 
-  listDrops(session: Session, requestId: number): void {
-    session.respondInSteps(Op.dropList, requestId, { drops: dropsSeenBy(this.#context, session) });
+  listDrops(session: Session): Answer<'dropList'> {
+    return inSteps({ drops: dropsSeenBy(this.#context, session) });
   }
 
-  listPolicies(session: Session, requestId: number): void {
+  listPolicies(): Answer<'backlogPolicyList'> {
     const { state } = this.#context;
     const { general } = state.backlogPolicies;
-    const body = { ...(general !== null && { general }), policies: state.backlogPolicies.all(), retentionMs: state.setting('retentionMs') };
-    session.respondInSteps(Op.backlogPolicyList, requestId, body);
+    return inSteps({
+      ...(general !== null && { general }),
+      policies: state.backlogPolicies.all(),
+      retentionMs: state.setting('retentionMs'),
+    });
   }
 
-  setPolicy(asking: Asking, subject: RequestBody<'backlogPolicySet'>): void {
+  setPolicy(subject: RequestBody<'backlogPolicySet'>): Answer<'backlogPolicySet'> {
     const { topic, policy } = subject;
-    if (topic !== ALL_TOPICS && refusesName(asking, () => checkNewTopicName(topic))) return;
+    if (topic !== ALL_TOPICS) checkNewTopicName(topic);
     const full = `${StateLimits.maxBacklogPolicies} topics have their own backlog policy, the maximum: choose the usual one for all topics, and remove theirs with \`ledgermq retention backlog default --topic NAME\``;
-    proposeChange(this.#context, this.#commands, asking, {
-      op: Op.backlogPolicySet,
+    return change({
       command: { type: 'backlogPolicySet', topic, policy },
       logged: ['backlog policy set', subject],
       subject,
@@ -81,57 +84,35 @@ export class BacklogService {
     });
   }
 
-  clearDrops(asking: Asking, { group }: RequestBody<'dropsClear'>): void {
-    if (refusesName(asking, () => checkGroupName(group))) return;
-    proposeChange(this.#context, this.#commands, asking, {
-      op: Op.dropsClear,
-      command: { type: 'dropsClear', group },
-      logged: ['drops clear', { group }],
-      subject: { group },
-      response: () => ({}),
-    });
+  clearDrops({ group }: RequestBody<'dropsClear'>): Answer<'dropsClear'> {
+    checkGroupName(group);
+    return change({ command: { type: 'dropsClear', group }, logged: ['drops clear', { group }], subject: { group }, response: () => ({}) });
   }
 
-  forget(asking: Asking, { group, topic }: RequestBody<'groupForget'>): void {
-    if (refusesName(asking, () => checkGroupName(group))) return;
+  forget({ group, topic }: RequestBody<'groupForget'>): Answer<'groupForget'> {
+    checkGroupName(group);
     // Without its offset, the group would get all its retained retries again.
-    if (isRetryTopic(topic)) {
-      asking.session.refuse(
-        asking.requestId,
-        'BAD_REQUEST',
-        'a group cannot forget its retries: skip them with `ledgermq group reset-offset`',
-      );
-      return;
-    }
+    if (isRetryTopic(topic))
+      throw new LedgerError('BAD_REQUEST', 'a group cannot forget its retries: skip them with `ledgermq group reset-offset`');
     const inUse = `consumer group ${group} still consumes ${topic}: stop these consumers, or remove the topic from their subscriptions`;
-    const done = logAndAnswer(this.#context, asking, {
-      op: Op.groupForget,
+    const topicId = this.#context.state.topics.named(topic)?.id ?? NO_TOPIC;
+    return change({
+      // Only the leader knows the workers, so apply cannot check this.
+      command: () => (this.#workers(group, topic).length > 0 ? 'GROUP_IN_USE' : { type: 'groupForget', group, topicId }),
       logged: ['group forget', { group, topic }],
       subject: { group, topic },
       cause: (code) => (code === 'GROUP_IN_USE' ? inUse : undefined),
       response: ([offsets = 0, messages = 0]) => ({ offsets, messages }),
     });
-    if (this.#commands.repeated(asking.key, done)) return;
-    const topicId = this.#context.state.topics.named(topic)?.id ?? NO_TOPIC;
-    // Only the leader knows the workers, so apply cannot check this.
-    if (this.#workers(group, topic).length > 0) done('GROUP_IN_USE', [], 0, null);
-    else this.#commands.propose({ type: 'groupForget', group, topicId }, done, [], { key: asking.key });
   }
 
-  purge(asking: Asking, { group }: RequestBody<'deadLettersPurge'>): void {
-    if (refusesName(asking, () => checkGroupName(group))) return;
-    proposeChange(this.#context, this.#commands, asking, {
-      op: Op.deadLettersPurge,
+  purge({ group }: RequestBody<'deadLettersPurge'>): Answer<'deadLettersPurge'> {
+    checkGroupName(group);
+    return change({
       command: { type: 'deadLettersPurge', group },
       logged: ['dead letters purge', { group }],
       subject: { group },
       response: ([messages = 0]) => ({ messages }),
     });
   }
-}
-
-function refusesName({ session, requestId }: Asking, check: () => void): boolean {
-  const refusal = nameRefusal(check);
-  if (refusal !== null) session.refuse(requestId, refusal.code, refusal.detail);
-  return refusal !== null;
 }

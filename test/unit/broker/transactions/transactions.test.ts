@@ -446,7 +446,7 @@ describe('what the others see of it', () => {
     const broker = new TransactionBroker();
     const { transaction, messageId, producerGroup } = broker.half({}, 'U', 1);
     const id = broker.harness.request(broker.session, Op.transactionGet, { transaction, messageId });
-    await Promise.resolve();
+    await new Promise(setImmediate);
     const storedMs = broker.harness.replica.logTimeMs();
     const half = { transaction, messageId, producerGroup, topic: 'U', queueId: 1, storedMs, nextCheckMs: storedMs + 6_000, checks: 0 };
     expect(broker.session.answers.get(id)).toEqual(half);
