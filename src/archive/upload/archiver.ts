@@ -1,5 +1,5 @@
 import type { ArchivePort } from '../../broker/archive/service.ts';
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { Io } from '../../io/io.ts';
@@ -115,7 +115,7 @@ export class Archiver implements ArchivePort {
   async finish(ledTerm: number): Promise<void> {
     const { clock, config, replica, state, onEvent } = this.#ports;
     const lacksSuccessor = this.#led.term > 0 && replica.role().leader === 0;
-    if (state.featureLevel < FEATURE_LEVELS.v8 || (ledTerm === 0 && !lacksSuccessor)) return;
+    if (state.featureLevel < LevelOf.archive || (ledTerm === 0 && !lacksSuccessor)) return;
     this.#isStopping = true;
     this.#wake();
     const ended = Promise.withResolvers<void>();
@@ -205,11 +205,11 @@ export class Archiver implements ArchivePort {
   /** Ends when the history or the term changes, or with an error. */
   async #lead(): Promise<void> {
     const { log, state } = this.#ports;
-    if (state.featureLevel < FEATURE_LEVELS.v8) {
+    if (state.featureLevel < LevelOf.archive) {
       // The first leader of a group raises the level at once.
       await this.#pause(IDLE_POLL_MS);
-      if (state.featureLevel >= FEATURE_LEVELS.v8) return;
-      throw new Error(`the archive needs feature level ${FEATURE_LEVELS.v8}; upgrade all replicas, and run \`ledgermq cluster upgrade\``);
+      if (state.featureLevel >= LevelOf.archive) return;
+      throw new Error(`the archive needs feature level ${LevelOf.archive}; upgrade all replicas, and run \`ledgermq cluster upgrade\``);
     }
     if (this.#led.historyId === 0) return await this.#beginHistory('archive history begun');
     const history = await this.#openHistory();
@@ -370,7 +370,7 @@ export class Archiver implements ArchivePort {
     const completeUntilMs = this.#idle.lastIndex === lastIndex ? this.#idle.untilMs : 0;
     const freshUntilMs = Math.round(clock.wallMs() + 2 * STATUS_INTERVALS * config.archiveIntervalMs);
     const status = { lastIndex, endPosition, completeUntilMs, freshUntilMs, term, groups: groups(), ...(standbyOf && { standbyOf }) };
-    await (state.featureLevel >= FEATURE_LEVELS.v9 ? history.addStatus(status, nowMs) : history.putStatus(status));
+    await (state.featureLevel >= LevelOf.immutableArchive ? history.addStatus(status, nowMs) : history.putStatus(status));
     if (this.#uploadError !== '') onEvent('archive works again', {});
     this.#uploadError = '';
     return Math.max(logTimeMs, completeUntilMs);

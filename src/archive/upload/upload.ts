@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { BLOCK_BYTES } from '../../log/layout.ts';
 import { snapshotName } from '../../log/metadata/snapshot-format.ts';
 import type { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
@@ -85,7 +85,8 @@ export class Upload {
         this.check();
         const gapFrom = cursor.endPosition;
         cursor = await this.#beginAtStart();
-        if (goal.featureLevel >= FEATURE_LEVELS.v9) await this.history.putGap({ fromPosition: gapFrom, toPosition: cursor.endPosition });
+        if (goal.featureLevel >= LevelOf.immutableArchive)
+          await this.history.putGap({ fromPosition: gapFrom, toPosition: cursor.endPosition });
         this.#ports.skipped(gapFrom, cursor.endPosition);
         // The former goal needs a part of the log that is lost.
         goal = goalNow();

@@ -1,10 +1,10 @@
 import type { PackedUser } from '../../protocol/access/user.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag } from '../state/command.ts';
 
 export const USER_COMMANDS = {
   /** Replaces the whole record of a user. */
-  userPut: command(112, FEATURE_LEVELS.v7, {
+  userPut: command(112, LevelOf.users, {
     user: field<PackedUser>(),
     /** True: another broker group has this record, and the winner of the two stays. False: an administrator's change, which must be newer. */
     repairs: flag,

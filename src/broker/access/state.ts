@@ -4,7 +4,7 @@ import { type Credentials, type PackedUser, recordOf, type UserRecord, unpackUse
 import { isSameUser, winsOver } from '../../protocol/access/user-versions.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { PackedReader } from '../state/packed-reader.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
@@ -21,7 +21,7 @@ const MAX_DECODED = 8;
  */
 export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMANDS> {
   readonly name = 'users';
-  readonly level = FEATURE_LEVELS.v7;
+  readonly level = LevelOf.users;
   readonly #records = new Map<string, StoredUser>();
   readonly #decoded = new RecentValues<StoredUser, UserRecord>(MAX_DECODED);
   #version = 0;

@@ -1,6 +1,6 @@
 import type { AppliedEntry } from '../../replica/types.ts';
 import type { Groups } from '../groups/state.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../state/state-table.ts';
 import type { ARCHIVE_COMMANDS } from './commands.ts';
@@ -8,7 +8,7 @@ import type { ARCHIVE_COMMANDS } from './commands.ts';
 /** What the replicas of a group must agree on about its archive, a restore from one, and a handover to a standby. */
 export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_COMMANDS> {
   readonly name = 'archive';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.archive;
   readonly #groups: Groups;
   readonly #groupChanged: (group: string) => void;
   /** Names this line of the log in the archive; 0: it has no name yet. */

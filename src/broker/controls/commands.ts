@@ -1,5 +1,5 @@
 import type { GroupOrder } from '../../protocol/operations/group-controls.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 /** A group, and the fields of a TopicLimit. */
@@ -10,28 +10,28 @@ export const UNCHANGED = -1;
 
 export const CONTROL_COMMANDS = {
   /** Replaces all settings of the group. 0, an empty list and '' stand for settings that are not set. */
-  groupSettingsSet: command(180, FEATURE_LEVELS.v8, {
+  groupSettingsSet: command(180, LevelOf.groupControls, {
     group: text,
     maxAttempts: number,
     retryDelaysMs: field<readonly number[]>(),
     order: field<GroupOrder | ''>(),
   }),
   /** `forMs` 0: until the group is resumed. A back-off replaces only a pause that would end sooner. */
-  groupPause: command(181, FEATURE_LEVELS.v8, {
+  groupPause: command(181, LevelOf.groupControls, {
     group: text,
     forMs: number,
     isBackOff: flag,
   }),
   /** `ifDue`: ends only a pause whose time is over. The leader proposes that, and the pause may have been extended meanwhile. */
-  groupResume: command(182, FEATURE_LEVELS.v8, {
+  groupResume: command(182, LevelOf.groupControls, {
     group: text,
     ifDue: flag,
   }),
-  groupLimit: command(183, FEATURE_LEVELS.v8, LIMIT_FIELDS),
+  groupLimit: command(183, LevelOf.groupControls, LIMIT_FIELDS),
   /** The same, and the group is fair on the topic. The added fields are those of a KeyLimit. */
-  groupFairLimit: command(185, FEATURE_LEVELS.v10, { ...LIMIT_FIELDS, keyConcurrency: number, keyMessages: number, keyPerMs: number }),
+  groupFairLimit: command(185, LevelOf.fairKeys, { ...LIMIT_FIELDS, keyConcurrency: number, keyMessages: number, keyPerMs: number }),
   /** Switches fairness on or off, and keeps the rest of the limit. `groupLimit` does not end such fairness. */
-  groupFair: command(186, FEATURE_LEVELS.v11, {
+  groupFair: command(186, LevelOf.fairSwitch, {
     group: text,
     topic: text,
     parts: number,
@@ -46,7 +46,7 @@ export const CONTROL_COMMANDS = {
    */
   groupRateCharge: command(
     184,
-    FEATURE_LEVELS.v8,
+    LevelOf.groupControls,
     {
       group: text,
       topic: text,

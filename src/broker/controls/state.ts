@@ -2,7 +2,7 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import type { ControlsNotice, GroupOrder, GroupSettings, KeyLimit, TopicLimit } from '../../protocol/operations/group-controls.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandIn, CommandsIn } from '../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
@@ -65,7 +65,7 @@ type PackedControls = readonly [
  */
 export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_COMMANDS> {
   readonly name = 'groupControls';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.groupControls;
   /** Called during apply, for each change except the charge of a delivery. */
   onChange: ((group: string) => void) | null = null;
   readonly #ports: ControlPorts;
@@ -145,7 +145,8 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
     if (this.#ports.hasMembers(group)) return 'GROUP_MODE_CONFLICT';
     const before = old.limits.get(topic);
     if (before === undefined && this.#limitCount >= StateLimits.maxGroupLimits) return 'TOO_MANY';
-    const share = before?.changedTo(limit, logTimeMs, this.#ports.featureLevel() >= FEATURE_LEVELS.v9) ?? new LimitShare(limit);
+    const share =
+      before?.changedTo(limit, logTimeMs, this.#ports.featureLevel() >= LevelOf.rateChangeWithoutBurst) ?? new LimitShare(limit);
     return this.#put(group, { ...old, limits: new Map(old.limits).set(topic, share) });
   }
 

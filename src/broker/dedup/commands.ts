@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field } from '../state/command.ts';
 
 /** A key, as the four words of its digest, and the message that has taken it. */
@@ -6,10 +6,10 @@ export type HeldKey = readonly [topicId: number, digest: readonly number[], msgI
 
 export const DEDUP_COMMANDS = {
   /** Frees keys before their windows end. A key that another message has taken since the proposal stays. */
-  dedupRelease: command(164, FEATURE_LEVELS.v9, { keys: field<readonly HeldKey[]>() }),
+  dedupRelease: command(164, LevelOf.dedupUntilFinishedBy, { keys: field<readonly HeldKey[]>() }),
 };
 
 export const JOB_KEY_COMMANDS = {
   /** Removes some keys of ended jobs. The result is their number. */
-  jobKeysSweep: command(204, FEATURE_LEVELS.v10, {}),
+  jobKeysSweep: command(204, LevelOf.jobKeys, {}),
 };

@@ -30,7 +30,7 @@ import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
 import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
@@ -72,7 +72,7 @@ const isTaken = (progress: Progress, until: DedupUntil): boolean =>
 /** The table of these keys, and the guard of their batches. As with other keys (state.ts), a batch takes all its keys or none. */
 export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof JOB_KEY_COMMANDS> {
   readonly name = 'jobKeys';
-  readonly level = FEATURE_LEVELS.v10;
+  readonly level = LevelOf.jobKeys;
   readonly property = Property.dedupUntil;
   readonly maxMessages = MAX_DEDUP_BATCH_MESSAGES;
   readonly #state: Sources;

@@ -21,7 +21,7 @@ import { StateLimits } from '../limits.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { sendCause } from '../refusals/send-cause.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 
 /** The sends whose batches are guarded. They are operations of their own so that a broker refuses those that it does not know. */
@@ -31,10 +31,10 @@ const isIn = (batch: Uint8Array, i: number, property: string): boolean => findMe
 
 /** Checks a part of a guarded send before it is proposed. @param batch has passed checkBatch() */
 export function guardedRefusal({ access, state }: BrokerContext, session: Session, batch: Uint8Array): ErrorCode | LedgerError | null {
-  if (state.featureLevel < FEATURE_LEVELS.v8) return 'FEATURE_LEVEL';
+  if (state.featureLevel < LevelOf.dedupKeys) return 'FEATURE_LEVEL';
   const isRetry = isIn(batch, 0, Property.retriedLetter);
-  if (state.featureLevel < FEATURE_LEVELS.v10 && (isRetry || isIn(batch, 0, Property.dedupUntil))) {
-    const need = `${isRetry ? 'retrying a dead letter' : 'dedupUntil'} needs feature level ${FEATURE_LEVELS.v10}`;
+  if (state.featureLevel < LevelOf.jobKeys && (isRetry || isIn(batch, 0, Property.dedupUntil))) {
+    const need = `${isRetry ? 'retrying a dead letter' : 'dedupUntil'} needs feature level ${LevelOf.jobKeys}`;
     const remedy = 'upgrade all its replicas; `ledgermq cluster status` shows their levels';
     return new LedgerError('FEATURE_LEVEL', `${need}, and broker group ${state.brokerName} is at level ${state.featureLevel}: ${remedy}`);
   }

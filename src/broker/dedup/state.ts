@@ -7,7 +7,7 @@ import { batchCount } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
 import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import type { CommandHandler, CommandResult, LargeStateTable } from '../state/state-table.ts';
@@ -43,7 +43,7 @@ const holderOf = (table: KeyTable, row: number): string => idText(table.messageI
  */
 export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof DEDUP_COMMANDS> {
   readonly name = 'dedupKeys';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.dedupKeys;
   readonly property = Property.dedupKey;
   readonly maxMessages = MAX_DEDUP_BATCH_MESSAGES;
   /** By topic id. Expired rows are removed in this order, so a snapshot keeps it. */

@@ -11,7 +11,7 @@ import type { ProduceService } from '../produce/service.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ANY_REQUEST } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { TopicState } from '../topics/state.ts';
 import type { HeldKey } from './commands.ts';
 import type { GuardedOp } from './service.ts';
@@ -115,7 +115,7 @@ export class UniqueSends {
   #claimsOf(session: Session, { kind, request, raw }: Send): Claim[] | ErrorCode {
     const { access, leadership, limits, replica, state } = this.#context;
     if (!mayClaim(kind) || leadership.refusal() !== null || request.parts.length > limits.maxPartsPerSend) return [];
-    if (state.featureLevel < FEATURE_LEVELS.v9) return 'FEATURE_LEVEL';
+    if (state.featureLevel < LevelOf.dedupUntilFinishedBy) return 'FEATURE_LEVEL';
     const claims: Claim[] = [];
     let at = 0;
     for (const { topic: name, sizeBytes } of request.parts) {

@@ -1,7 +1,7 @@
 import { halfDelayOf } from '../../protocol/half-delay.ts';
 import { BatchFlag, batchDelay, batchFlags } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 
 /*
  * Timers run on log time, which never goes back. After the replicas' clocks were set back, log time is ahead of them, perhaps by hours.
@@ -25,7 +25,7 @@ const LONGEST_CHECK_MS = 600_000;
 export const logTimeAheadMs = ({ replica }: BrokerContext): number => Math.max(0, Math.floor(replica.clocks.aheadMs()));
 
 /** Whether the group can postpone timers. */
-export const canPostpone = ({ state }: BrokerContext): boolean => state.featureLevel >= FEATURE_LEVELS.v8;
+export const canPostpone = ({ state }: BrokerContext): boolean => state.featureLevel >= LevelOf.postponedTimers;
 
 /** @param batch at least its header @returns the time of day for which it was sent, ms since 1970; 0 if it has none */
 export function deliverAtOf(batch: Uint8Array): number {

@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, number } from '../state/command.ts';
 
 const timersDueFields = {
@@ -19,7 +19,7 @@ const cancelInFields = { ...cancelFields, topicId: number, timerPosition: number
 
 export const DELAY_COMMANDS = {
   /** The delay of each level, level 1 first, ms. */
-  delayLevelsSet: command(20, FEATURE_LEVELS.v3, {
+  delayLevelsSet: command(20, LevelOf.delays, {
     delaysMs: field<readonly number[]>(),
   }),
   /**
@@ -28,7 +28,7 @@ export const DELAY_COMMANDS = {
    */
   delayLevelDue: command(
     21,
-    FEATURE_LEVELS.v3,
+    LevelOf.delays,
     {
       level: number,
       from: number,
@@ -45,11 +45,11 @@ export const DELAY_COMMANDS = {
    * Delivers all timers after the first place in the order of delivery, up to the second one. `asOf` and `asOfLogTimeMs`: the leader's
    * applied index and log time when it gathered the references. `passed`: pairs [bucket, units].
    */
-  timersDue: command(22, FEATURE_LEVELS.v3, timersDueFields, { work: 'due' }),
+  timersDue: command(22, LevelOf.delays, timersDueFields, { work: 'due' }),
   /** The same, but a reference whose number in `waitsMs` is above 0 is not placed: it becomes a timer for so much more log time. */
   timersPostpone: command(
     24,
-    FEATURE_LEVELS.v8,
+    LevelOf.postponedTimers,
     {
       ...timersDueFields,
       waitsMs: field<readonly number[]>(),
@@ -57,27 +57,27 @@ export const DELAY_COMMANDS = {
     { work: 'due' },
   ),
   /** If the next entry is a batch for a time of day, it gets a timer even if log time has reached that time. */
-  timerHold: command(25, FEATURE_LEVELS.v8, {}),
+  timerHold: command(25, LevelOf.postponedTimers, {}),
   /** Cancels a message of the batch that waits at `position`. `level` 0: it waits for a time of its own, `dueMs`. */
-  delayCancel: command(23, FEATURE_LEVELS.v3, cancelFields),
+  delayCancel: command(23, LevelOf.delays, cancelFields),
   /** The same with the message's topic, which has a share of a higher limit. It is refused if the unit at `timerPosition` has moved. */
-  delayCancelIn: command(202, FEATURE_LEVELS.v10, cancelInFields),
+  delayCancelIn: command(202, LevelOf.cancellationShares, cancelInFields),
   /** Delivers a message before its time: it cancels the timer in the same way, and its one reference places the message. */
-  delayRun: command(107, FEATURE_LEVELS.v10, cancelInFields, { work: 'due' }),
+  delayRun: command(107, LevelOf.earlyRuns, cancelInFields, { work: 'due' }),
   /**
    * Moves the messages [from, to) of a level to the log's head, where they wait as references. `units` has for each reference: position of
    * the unit that waited, position of its batch, log time at which it is due.
    */
-  delayLevelCarry: command(72, FEATURE_LEVELS.v4, {
+  delayLevelCarry: command(72, LevelOf.relocation, {
     level: number,
     from: number,
     to: number,
     units: field<readonly number[]>(),
   }),
   /** Moves timers to the log's head, where they wait as references; `units` as above. */
-  timersCarry: command(73, FEATURE_LEVELS.v4, {
+  timersCarry: command(73, LevelOf.relocation, {
     units: field<readonly number[]>(),
   }),
   /** The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no rows. */
-  timersMove: command(141, FEATURE_LEVELS.v10, { units: field<readonly number[]>() }),
+  timersMove: command(141, LevelOf.movedTimers, { units: field<readonly number[]>() }),
 };

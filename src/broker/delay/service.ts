@@ -26,7 +26,7 @@ import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { baseOffsetOf, type StoredEntries, unitAt } from '../search/stored-entries.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandOf, PlainCommand } from '../state/commands.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { DELAY_FLAGS, dueOf } from './state.ts';
@@ -193,7 +193,7 @@ export class DelayService {
   #tooMany({ name }: TopicState): LedgerError {
     const { featureLevel, timers } = this.#context.state;
     const cause =
-      featureLevel < FEATURE_LEVELS.v10
+      featureLevel < LevelOf.cancellationShares
         ? `the broker group keeps ${StateLimits.maxCancelledMessages} cancelled messages, the maximum`
         : `topic ${name} has used up its share of cancelled messages, which includes those that were run early. The broker group keeps ${timers.cancelled.messages} of at most ${StateLimits.maxCancelledMessagesSinceV10}`;
     return new LedgerError('TOO_MANY', `${cause}, ${WHEN_DUE}`);
@@ -202,7 +202,7 @@ export class DelayService {
   #cancelAt(waiting: Waiting, topic: TopicState, asked: Asked): Promise<ErrorCode | null> {
     return new Promise((resolve) => {
       const fields = fieldsOf(waiting);
-      const hasShares = this.#context.state.featureLevel >= FEATURE_LEVELS.v10;
+      const hasShares = this.#context.state.featureLevel >= LevelOf.cancellationShares;
       const command: PlainCommand = hasShares
         ? { type: 'delayCancelIn', ...fields, topicId: topic.id, timerPosition: waiting.timerPosition }
         : { type: 'delayCancel', ...fields };

@@ -10,7 +10,7 @@ import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../referen
 import { placesSeries } from '../references/reference-series.ts';
 import { SegmentReferences } from '../retention/relocation/segment-references.ts';
 import type { RelocatedBatches } from '../retention/relocation/state.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
@@ -152,7 +152,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   trimmed(position: number, lost: readonly number[] | null): void {
     const { featureLevel, relocated } = this.#ports;
     // Lost timers cannot be read, so nothing releases their references.
-    if (featureLevel() >= FEATURE_LEVELS.v11) this.referenceCounts.forget((base) => base < position && !relocated.hasNamesIn(base));
+    if (featureLevel() >= LevelOf.lostStart) this.referenceCounts.forget((base) => base < position && !relocated.hasNamesIn(base));
     if (lost === null) return;
     if (this.wheel.canPass(lost)) this.wheel.drop(lost);
     if (this.wheel.pending === 0) this.wheel.joinedRetries = 0;
@@ -263,7 +263,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     switch (command.type) {
       case 'delayLevelsSet':
         if (!areDelayLevels(command.delaysMs)) return refused('BAD_REQUEST');
-        this.levels.change(command.delaysMs, this.#ports.featureLevel() >= FEATURE_LEVELS.v7);
+        this.levels.change(command.delaysMs, this.#ports.featureLevel() >= LevelOf.lastingDelays);
         this.#listener?.onLevelsChanged();
         return done;
       case 'delayLevelDue':
@@ -404,7 +404,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.#ports.relocated.waitsAgain();
     placed.references.forEach((reference, i) => {
       const [, batch, dueMs] = units.slice(RELOCATED_FIELDS * i, RELOCATED_FIELDS * (i + 1)) as [number, number, number];
-      if (this.#ports.featureLevel() >= FEATURE_LEVELS.v10 && this.#ports.topics.withId(reference.topicId) === undefined) {
+      if (this.#ports.featureLevel() >= LevelOf.movedTimers && this.#ports.topics.withId(reference.topicId) === undefined) {
         this.#drop(reference, batch, entry);
         return;
       }

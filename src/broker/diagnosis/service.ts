@@ -22,6 +22,7 @@ import { dropsSeenBy } from '../retention/backlog/service.ts';
 import { NEAR_LIMIT, type RetentionService } from '../retention/service.ts';
 import { waitText } from '../retention/wait-texts.ts';
 import type { Session } from '../session.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { TransactionService } from '../transactions/service.ts';
 
 /** A local transaction may outlast its first check. It counts as unanswered this long after that check. */
@@ -98,7 +99,7 @@ export class DiagnosisService {
         .map((each) => ({ ...each, isExpiring: each.isExpiring || each.ageMs >= (expiring?.ageMs ?? Number.POSITIVE_INFINITY) })),
       ...(expiring !== null && { expiring }),
       ...this.#retentionWait(session),
-      ...(state.featureLevel >= state.drops.level && { backlog: this.#backlog(session) }),
+      ...(state.featureLevel >= LevelOf.keptBacklogs && { backlog: this.#backlog(session) }),
       extended: extended.filter(sees).slice(0, MAX_DIAGNOSED),
     };
   }

@@ -1,5 +1,5 @@
 import type { AllocateStrategy } from '../../protocol/allocate-strategies.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 import type { ConfiguredQueue } from './assignment/types.ts';
 
@@ -12,7 +12,7 @@ export type GatheredCommit = readonly [group: string, member: string, offsets: r
 export const OFFSET_COMMANDS = {
   offsetCommit: command(
     4,
-    FEATURE_LEVELS.v1,
+    LevelOf.base,
     {
       commits: field<readonly GatheredCommit[]>(),
     },
@@ -25,7 +25,7 @@ export const OFFSET_COMMANDS = {
   /** A commit that may also move offsets back. */
   offsetRewind: command(
     152,
-    FEATURE_LEVELS.v9,
+    LevelOf.offsetRewinds,
     {
       group: text,
       member: text,
@@ -33,7 +33,7 @@ export const OFFSET_COMMANDS = {
     },
     { work: 'running', readsFrom: 'anywhere' },
   ),
-  groupRelease: command(8, FEATURE_LEVELS.v1, {
+  groupRelease: command(8, LevelOf.base, {
     group: text,
     member: text,
     queues: field<readonly QueueOffset[]>(),
@@ -50,7 +50,7 @@ const expiryFields = {
 export const GROUP_COMMANDS = {
   groupJoin: command(
     5,
-    FEATURE_LEVELS.v1,
+    LevelOf.base,
     {
       group: text,
       member: text,
@@ -65,7 +65,7 @@ export const GROUP_COMMANDS = {
   /** A join with more fields than `sticky` needs. Lists are sorted and without duplicates. */
   groupJoinBy: command(
     16,
-    FEATURE_LEVELS.v3,
+    LevelOf.assignmentStrategies,
     {
       group: text,
       member: text,
@@ -90,7 +90,7 @@ export const GROUP_COMMANDS = {
   /** The join of a gateway's client. Such members own no queues, may differ in their topics, and may name only topics that are elsewhere. */
   groupJoinClient: command(
     235,
-    FEATURE_LEVELS.v8,
+    LevelOf.selfAssignedMembers,
     {
       group: text,
       member: text,
@@ -103,19 +103,19 @@ export const GROUP_COMMANDS = {
     },
     { work: 'running' },
   ),
-  groupLeave: command(6, FEATURE_LEVELS.v1, {
+  groupLeave: command(6, LevelOf.base, {
     group: text,
     member: text,
   }),
   /** From feature level 8 on, the member counts as dead (death-counts.ts). */
-  groupExpire: command(7, FEATURE_LEVELS.v1, expiryFields),
+  groupExpire: command(7, LevelOf.base, expiryFields),
   /**
    * Like groupExpire, for a member whose connection was open all the time. Its process hangs, perhaps because of the messages that it was
    * handling.
    */
-  groupSilence: command(150, FEATURE_LEVELS.v7, expiryFields),
+  groupSilence: command(150, LevelOf.hangCounts, expiryFields),
   /** The owner runs nothing but the message at the committed offset. If it dies there, that message is the cause. */
-  groupIsolate: command(151, FEATURE_LEVELS.v8, {
+  groupIsolate: command(151, LevelOf.deathCounts, {
     group: text,
     member: text,
     topicId: number,
@@ -124,7 +124,7 @@ export const GROUP_COMMANDS = {
     offset: number,
   }),
   /** The owner did not release the queue in time. The epoch identifies the ownership. */
-  groupRevokeTimeout: command(9, FEATURE_LEVELS.v1, {
+  groupRevokeTimeout: command(9, LevelOf.base, {
     group: text,
     topicId: number,
     queueId: number,
@@ -132,7 +132,7 @@ export const GROUP_COMMANDS = {
   }),
   groupResetOffset: command(
     10,
-    FEATURE_LEVELS.v1,
+    LevelOf.base,
     {
       group: text,
       topicId: number,
@@ -142,14 +142,14 @@ export const GROUP_COMMANDS = {
     { readsFrom: (offset) => [offset] },
   ),
   /** Refused while the group has members. `deadLetters`: deletes its dead letters, too. */
-  groupDelete: command(120, FEATURE_LEVELS.v7, {
+  groupDelete: command(120, LevelOf.groupRemoval, {
     group: text,
     deadLetters: flag,
   }),
   /** Removes the group's offsets in a topic that it no longer consumes. The results are their number, and that of unfinished messages. */
-  groupForget: command(136, FEATURE_LEVELS.v9, { group: text, topicId: number }),
+  groupForget: command(136, LevelOf.keptBacklogs, { group: text, topicId: number }),
   /** Deletes those of the groups that were not used for `groupIdleMs` and have nothing left to consume. */
-  groupsExpire: command(121, FEATURE_LEVELS.v7, {
+  groupsExpire: command(121, LevelOf.groupRemoval, {
     groups: field<readonly string[]>(),
   }),
 };
@@ -158,9 +158,9 @@ const lockFields = { group: text, member: text, queues: field<readonly (readonly
 
 export const LOCK_COMMANDS = {
   /** Takes or renews locks. The results are the index of the entry, then an error number for each queue. */
-  queuesLock: command(236, FEATURE_LEVELS.v8, lockFields, { work: 'running' }),
+  queuesLock: command(236, LevelOf.queueLocks, lockFields, { work: 'running' }),
   /** Ends the member's locks, unless they were taken or renewed after the entry `upToIndex`. */
-  queuesUnlock: command(237, FEATURE_LEVELS.v8, { ...lockFields, upToIndex: number }),
+  queuesUnlock: command(237, LevelOf.queueLocks, { ...lockFields, upToIndex: number }),
   /** Ends the locks that were not renewed after this entry. */
-  queueLocksExpire: command(238, FEATURE_LEVELS.v8, { upToIndex: number }),
+  queueLocksExpire: command(238, LevelOf.queueLocks, { upToIndex: number }),
 };

@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { StateTable } from '../state/state-table.ts';
 
 export interface DeathCount {
@@ -25,7 +25,7 @@ const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false, isSuspe
  */
 export class DeathCounts implements StateTable {
   readonly name = 'deaths';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.deathCounts;
   /** Oldest first: the order is part of the state. */
   readonly #rows = new Map<string, Row>();
 

@@ -10,7 +10,7 @@ import type { PopTable } from '../pop/state.ts';
 import { type Backlogs, BROADCAST_PREFIX } from '../retention/backlog/backlogs.ts';
 import type { Drops } from '../retention/backlog/drops.ts';
 import { isSendBack, type Retries } from '../retries/state.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { SettingName } from '../settings/state.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf, PlainCommand } from '../state/commands.ts';
@@ -75,7 +75,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         return changed(command.group, groups.leave(command.group, command.member, index));
       case 'groupExpire': {
         const { group, member, joinIndex } = command;
-        const isCounted = featureLevel() >= groups.deathCounts.level;
+        const isCounted = featureLevel() >= LevelOf.deathCounts;
         return changed(
           group,
           isCounted ? groups.expire(group, member, joinIndex, index, false) : groups.remove(group, member, joinIndex, index),
@@ -93,7 +93,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         const error = groups.resetOffset(group, topicId, queueId, offset, index);
         if (error === null) {
           pop.reset(group, topicId, queueId, offset);
-          if (featureLevel() >= beginnings.level) beginnings.reset(group, [topicId, queueId, offset], previous < 0);
+          if (featureLevel() >= LevelOf.groupBeginnings) beginnings.reset(group, [topicId, queueId, offset], previous < 0);
           groupChanged(group);
         }
         return resultOf(error, [previous]);
@@ -134,7 +134,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   /** Called after every command: marks its groups as used. Below feature level 7, the state has no times of use. */
   used(command: PlainCommand, logTimeMs: number): void {
     const { groups, featureLevel } = this.#ports;
-    if (featureLevel() < FEATURE_LEVELS.v7) return;
+    if (featureLevel() < LevelOf.groupRemoval) return;
     if (command.type === 'offsetCommit') for (const [group] of command.commits) groups.used(group, logTimeMs);
     else if (command.type === 'featureLevelRaise') for (const { name } of groups.all()) groups.used(name, logTimeMs);
     else if (isSendBack(command)) groups.used(command.group, logTimeMs + this.#longestDelayMs(command.messages));

@@ -4,7 +4,7 @@ import type { GroupJoinRequest } from '../../protocol/operations/groups.ts';
 import { MAX_MEMBER_NAME_CHARACTERS, StateLimits } from '../limits.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { ConfiguredQueue } from './assignment/types.ts';
 import { type Join, NO_FILTER_HASH } from './state.ts';
 
@@ -52,7 +52,7 @@ export function joinCommand(request: GroupJoinRequest, session: Session, session
   const common = { group, member, address: session.address, topics: sortedSet(request.topics), sessionTimeoutMs };
   if (strategy === 'byClients' || (strategy === 'broadcasting' && isOfClient(request)))
     return { type: 'groupJoinClient', ...common, address: request.address ?? session.address, strategy, retries };
-  if (strategy === 'sticky' && !(retries && featureLevel >= FEATURE_LEVELS.v3)) return { type: 'groupJoin', ...common, strategy };
+  if (strategy === 'sticky' && !(retries && featureLevel >= LevelOf.retries)) return { type: 'groupJoin', ...common, strategy };
   return {
     type: 'groupJoinBy',
     ...common,

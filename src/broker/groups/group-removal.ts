@@ -9,7 +9,7 @@ import type { PresentWorkers } from '../jobs/present-workers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 
 /** Maximum number of groups that one entry expires. Removing one from the sorted list of 50,000 takes up to 0.4 ms. */
 const MAX_EXPIRED = 16;
@@ -78,7 +78,7 @@ export class GroupRemoval implements Deadline, Lifecycle {
     const { deadlines, leadership, limits, scheduler, state } = this.#context;
     if (!leadership.ready) return;
     deadlines.set(this, limits.groupExpiryCheckMs);
-    if (state.featureLevel < FEATURE_LEVELS.v7) return;
+    if (state.featureLevel < LevelOf.groupRemoval) return;
     if (this.#found.length > 0) this.#expireNext();
     else scheduler.spawn(this.#search(scheduler), { priority: 'background', signal: leadership.signal });
   }

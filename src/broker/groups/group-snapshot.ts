@@ -1,7 +1,7 @@
 import { placeIn, sortedInSteps, sortedNumbers } from '../../base/sorted.ts';
 import type { Task } from '../../base/task.ts';
 import type { GroupStrategy } from '../../protocol/allocate-strategies.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PackedWriter } from '../state/packed-writer.ts';
 import type { AssignmentPlan, ConfiguredQueue } from './assignment/types.ts';
 import { GroupState, type MemberState, NO_FILTER_HASH } from './state.ts';
@@ -59,8 +59,8 @@ function ownedColumns(owned: GroupState['owned']): (number | string)[] {
 
 /** Below level 3, members have no zone, queues, retries or filter hash, and groups have no zones or machine rooms: these are omitted. */
 export function* packGroup(out: PackedWriter, group: GroupCopy, level: number): Task {
-  const more = level >= FEATURE_LEVELS.v3;
-  const hasUse = level >= FEATURE_LEVELS.v7;
+  const more = level >= LevelOf.assignmentStrategies;
+  const hasUse = level >= LevelOf.groupRemoval;
   const { plan, members, owned } = group;
   out.list(6 + (more ? 2 : 0) + (hasUse ? 2 : 0));
   for (const value of [group.name, group.epoch, plan.strategy]) out.value(value);

@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { StateTable } from '../state/state-table.ts';
 
 interface HangCount {
@@ -21,7 +21,7 @@ const MAX_COUNTS = 10_000;
  */
 export class HangCounts implements StateTable {
   readonly name = 'silences';
-  readonly level = FEATURE_LEVELS.v7;
+  readonly level = LevelOf.hangCounts;
   /** Oldest first: the order is part of the state. */
   readonly #counts = new Map<string, HangCount>();
 

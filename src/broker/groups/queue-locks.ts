@@ -1,7 +1,7 @@
 import { ERRORS } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../state/state-table.ts';
@@ -20,7 +20,7 @@ type PackedLocks = readonly [group: string, locks: readonly (readonly [key: numb
  */
 export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMANDS> {
   readonly name = 'queueLocks';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.queueLocks;
   readonly #groups: Groups;
   readonly #topics: Topics;
   readonly #isPopping: (group: string) => boolean;

@@ -14,7 +14,7 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeFor, refusalError } from '../refusals/causes.ts';
 import { joinCause } from '../refusals/join-cause.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { QueueOffset } from './commands.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
 import { GroupRevocations, RETRY_MS } from './group-revocations.ts';
@@ -207,7 +207,7 @@ export class GroupService implements Lifecycle {
     // The member joined before the feature level allowed retries. UNKNOWN_MEMBER makes it join again, and it keeps its queues.
     // Self-assigned members own no queues, so their state never has the flag.
     const lacksRetries = request.retries === true && member?.retries === false && group?.plan.strategy !== 'byClients';
-    const outgrown = lacksRetries && featureLevel >= FEATURE_LEVELS.v3;
+    const outgrown = lacksRetries && featureLevel >= LevelOf.retries;
     if (refusal !== null || group === undefined || member === undefined || outgrown) {
       refuse(this.#context, session, requestId, refusal ?? 'UNKNOWN_MEMBER', request);
       return;
@@ -402,7 +402,7 @@ export class GroupService implements Lifecycle {
   #expired(membership: Membership): void {
     const { group, member, joinIndex } = membership;
     this.#context.metrics.event('group member expired', { group, member });
-    const hangs = membership.session?.closed === false && this.#context.state.featureLevel >= FEATURE_LEVELS.v7;
+    const hangs = membership.session?.closed === false && this.#context.state.featureLevel >= LevelOf.hangCounts;
     this.#commands.propose({ type: hangs ? 'groupSilence' : 'groupExpire', group, member, joinIndex }, (error) => {
       const same = this.#memberships.get(group)?.get(member) === membership;
       if (error !== null && same && membership.slot < 0) this.#context.deadlines.set(membership, RETRY_MS);

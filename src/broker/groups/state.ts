@@ -5,7 +5,7 @@ import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import { retryTopicOf } from '../../protocol/names.ts';
 import { StateLimits } from '../limits.ts';
 import { applyDrop, type OffsetDrop, offsetDrops } from '../offsets/offset-drops.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
 import type { Tokens } from '../state/tokens.ts';
 import { queueKey, type TopicState, type Topics, topicIdOf } from '../topics/state.ts';
@@ -172,7 +172,7 @@ export class Groups {
   }
 
   get maxGroups(): number {
-    return this.#featureLevel() < FEATURE_LEVELS.v7 ? StateLimits.maxGroups : StateLimits.maxGroupsSinceV7;
+    return this.#featureLevel() < LevelOf.manyGroups ? StateLimits.maxGroups : StateLimits.maxGroupsSinceV7;
   }
 
   /** Error text for clients if the maximum number of groups prevents creating this one; undefined if it exists or can be created. */
@@ -441,7 +441,7 @@ export class Groups {
     if (group === null) return 'TOO_MANY';
     if (!group.offsets.has(key)) {
       this.#countOffset(group, topicId);
-      if (this.#featureLevel() >= FEATURE_LEVELS.v7) group.preset.add(key);
+      if (this.#featureLevel() >= LevelOf.presetOffsets) group.preset.add(key);
     }
     if (offset < (group.offsets.get(key) ?? 0)) this.rewinds++;
     group.offsets.set(key, offset);

@@ -1,6 +1,6 @@
 import type { Groups } from '../groups/state.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../state/state-table.ts';
 import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../topics/state.ts';
@@ -20,7 +20,7 @@ interface Tables {
  */
 export class GroupBeginnings implements StateTable, CommandHandler<typeof BEGINNING_COMMANDS> {
   readonly name = 'groupBeginnings';
-  readonly level = FEATURE_LEVELS.v10;
+  readonly level = LevelOf.groupBeginnings;
   readonly #tables: Tables;
   /** By group, then by queueKey(). */
   readonly #byGroup = new Map<string, Map<number, number>>();

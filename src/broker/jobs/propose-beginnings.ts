@@ -1,6 +1,7 @@
 import type { BrokerContext } from '../context.ts';
 import type { QueueOffset } from '../groups/commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { Beginning } from './commands.ts';
 
 /** Call it directly after proposing the start offsets of a group, so that no commit of a consumer comes between the two entries. */
@@ -10,7 +11,7 @@ export function proposeBeginnings(
   group: string,
   starts: readonly QueueOffset[],
 ): void {
-  if (state.featureLevel < state.beginnings.level) return;
+  if (state.featureLevel < LevelOf.groupBeginnings) return;
   const beginnings = starts
     .map(([topicId, queueId, offset]): Beginning => [topicId, queueId, offset])
     .filter((each) => state.beginnings.skips(each));

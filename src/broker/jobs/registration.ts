@@ -9,6 +9,7 @@ import { isClaimed } from '../groups/state.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { type TopicState, topicIdOf } from '../topics/state.ts';
 import { readsTopic } from './worker-groups.ts';
 
@@ -86,7 +87,7 @@ export class WorkerRegistration {
   /** For a group that began in an earlier release, or as a stream. A new one is noted with its start offsets. */
   #seen(group: string): void {
     const { leadership, state } = this.#context;
-    if (state.workerGroups.has(group) || state.featureLevel < state.workerGroups.level || !leadership.ready) return;
+    if (state.workerGroups.has(group) || state.featureLevel < LevelOf.workerGroups || !leadership.ready) return;
     if (state.groups.named(group)?.members.size !== 0 || this.#proposed.has(group)) return;
     this.#proposed.add(group);
     this.#commands.propose({ type: 'workersSeen', group }, () => this.#proposed.delete(group));

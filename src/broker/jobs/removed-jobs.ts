@@ -3,7 +3,7 @@ import type { Budget, Task } from '../../base/task.ts';
 import { StateLimits } from '../limits.ts';
 import type { ReadonlyRuns } from '../pop/by-key/offset-runs.ts';
 import type { Place } from '../pop/pop-queue.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import type { LargeStateTable } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
@@ -24,7 +24,7 @@ const keyOf = ({ group, topicId, queueId }: Place): string => `${topicId} ${queu
  */
 export class RemovedJobs implements LargeStateTable {
   readonly name = 'removedJobs';
-  readonly level = FEATURE_LEVELS.v9;
+  readonly level = LevelOf.jobRemoval;
   readonly #rows = new Map<string, Row>();
   readonly #cursorOf: (place: Place) => number;
   readonly #featureLevel: () => number;
@@ -38,7 +38,7 @@ export class RemovedJobs implements LargeStateTable {
 
   /** Whether the limit and the saved form are in runs instead of offsets. */
   get countsRuns(): boolean {
-    return this.#featureLevel() >= FEATURE_LEVELS.v11;
+    return this.#featureLevel() >= LevelOf.bulkRemoval;
   }
 
   of(place: Place): ReadonlyRuns | undefined {

@@ -2,7 +2,7 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import { type GroupState, type Groups, isClaimed } from '../groups/state.ts';
 import { StateLimits } from '../limits.ts';
 import type { PopTable } from '../pop/state.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../state/state-table.ts';
@@ -28,7 +28,7 @@ export const readsTopic = (group: GroupState | undefined, { id, queues }: TopicS
  */
 export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_COMMANDS> {
   readonly name = 'workerGroups';
-  readonly level = FEATURE_LEVELS.v10;
+  readonly level = LevelOf.workerGroups;
   readonly #tables: Tables;
   readonly #names = new Set<string>();
 

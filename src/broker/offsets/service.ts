@@ -15,7 +15,7 @@ import type { CommandDone, PendingCommands } from '../proposals/pending-commands
 import { ANY_REQUEST, causeFor } from '../refusals/causes.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { queueKey } from '../topics/state.ts';
 
 interface WaitingCommit {
@@ -121,7 +121,7 @@ export class OffsetService implements Deadline, Lifecycle {
       if (!(Number.isSafeInteger(offset) && offset >= 0)) return -ERRORS.BAD_REQUEST.number;
       const key = queueKey(topic.id, queueId);
       if (Math.max(offset, queue.minOffset) < (rewindable?.get(key) ?? 0)) {
-        if (state.featureLevel < FEATURE_LEVELS.v9) return -ERRORS.FEATURE_LEVEL.number;
+        if (state.featureLevel < LevelOf.offsetRewinds) return -ERRORS.FEATURE_LEVEL.number;
         // Pops do not follow the offset. Only a reset moves them.
         if (state.pop.queuesOf(request.group)?.get(key)?.isPopping() === true) return -ERRORS.GROUP_MODE_CONFLICT.number;
         isRewind = true;

@@ -9,7 +9,7 @@ import { noteFinished } from '../jobs/health/events.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import type { Checkpoint } from './checkpoints.ts';
@@ -149,7 +149,7 @@ export class PopAcks {
   #free(held: readonly Held[]): () => void {
     const { context, gate } = this.#parts;
     // Below this level, apply cannot check that the acknowledgement has succeeded before it delivers the key's next message.
-    const freesKeys = context.state.featureLevel >= FEATURE_LEVELS.v10;
+    const freesKeys = context.state.featureLevel >= LevelOf.keyHandover;
     const ends = held.flatMap(({ queue, checkpoint, from, to }) => {
       const index = freesKeys ? KeyIndex.of(queue) : null;
       return [gate.finishing(checkpoint, from, to), ...(index === null ? [] : [index.ending(checkpoint, from, to, 'finishing')])];

@@ -3,7 +3,7 @@ import type { PopDelivery } from '../../protocol/operations/pops.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
 import type { ReadResult } from '../pull/pull-result.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { inOrder } from './by-key/pop-order.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { OpenPop } from './open-pop.ts';
@@ -33,7 +33,7 @@ export function sendMessages(
   const isolate =
     asked.consumer?.kind === 'handler' && given !== undefined && isIsolated(given.attempts, given.delivery.deaths, maxAttempts);
   const byKey = inOrder(asked, notice?.controls.order, state.featureLevel).byKey !== undefined;
-  const hasRanges = asked.maxQueues !== undefined && state.featureLevel >= FEATURE_LEVELS.v10;
+  const hasRanges = asked.maxQueues !== undefined && state.featureLevel >= LevelOf.ackRanges;
   const body = {
     ...(first as PopDelivery),
     ...(more.length > 0 && { more }),

@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, number, text } from '../state/command.ts';
 import type { PhaseNumber } from './checkpoints.ts';
 
@@ -21,7 +21,7 @@ export const POP_COMMANDS = {
   /** Makes messages from the cursor on invisible. `from` is the cursor from which the leader read: if it has changed, nothing is taken. */
   popTake: command(
     50,
-    FEATURE_LEVELS.v3,
+    LevelOf.pops,
     {
       group: text,
       topicId: number,
@@ -38,7 +38,7 @@ export const POP_COMMANDS = {
    */
   popRevive: command(
     51,
-    FEATURE_LEVELS.v3,
+    LevelOf.pops,
     {
       group: text,
       topicId: number,
@@ -52,7 +52,7 @@ export const POP_COMMANDS = {
   /** Like popRevive, for messages with which a consumer has died. The leader decides on the state of the next delivery. */
   popRescue: command(
     59,
-    FEATURE_LEVELS.v8,
+    LevelOf.deathCounts,
     {
       group: text,
       topicId: number,
@@ -72,7 +72,7 @@ export const POP_COMMANDS = {
    */
   popRescueSome: command(
     104,
-    FEATURE_LEVELS.v10,
+    LevelOf.fairKeys,
     {
       group: text,
       topicId: number,
@@ -93,7 +93,7 @@ export const POP_COMMANDS = {
    */
   popLook: command(
     65,
-    FEATURE_LEVELS.v8,
+    LevelOf.popsByKey,
     {
       group: text,
       topicId: number,
@@ -106,7 +106,7 @@ export const POP_COMMANDS = {
   /** Delivers the waiting messages at these ascending distances from `from`. If one of them does not wait, nothing is delivered. */
   popPick: command(
     66,
-    FEATURE_LEVELS.v8,
+    LevelOf.popsByKey,
     {
       group: text,
       topicId: number,
@@ -120,7 +120,7 @@ export const POP_COMMANDS = {
   /** A popTake or popPick in each of several queues. Each succeeds or fails alone. The command fails if all do, with the first error. */
   popTakeMany: command(
     101,
-    FEATURE_LEVELS.v10,
+    LevelOf.multiQueuePops,
     {
       group: text,
       topicId: number,
@@ -131,18 +131,18 @@ export const POP_COMMANDS = {
     { work: 'new', readsFrom: ({ group, topicId, takes }) => takes.map(([queueId, offset]) => ({ group, topicId, queueId, offset })) },
   ),
   /** The results are the positions of the messages whose receipts have expired, counted through all ranges. */
-  popAckRanges: command(102, FEATURE_LEVELS.v10, {
+  popAckRanges: command(102, LevelOf.ackRanges, {
     group: text,
     topicId: number,
     ranges: field<readonly PopRange[]>(),
   }),
-  popAck: command(52, FEATURE_LEVELS.v3, {
+  popAck: command(52, LevelOf.pops, {
     receipts: field<readonly PopReceipt[]>(),
   }),
   /** Keeps one message invisible until `invisibleMs` after this entry, under a checkpoint of its own. Its consumer still has it. */
   popChange: command(
     53,
-    FEATURE_LEVELS.v3,
+    LevelOf.pops,
     {
       receipt: field<PopReceipt>(),
       invisibleMs: number,
@@ -150,13 +150,13 @@ export const POP_COMMANDS = {
     { work: 'running' },
   ),
   /** The same, for a message that has failed or that its consumer begins to run in isolation. */
-  popChangePhase: command(58, FEATURE_LEVELS.v8, {
+  popChangePhase: command(58, LevelOf.popPhases, {
     receipt: field<PopReceipt>(),
     invisibleMs: number,
     phase: field<PhaseNumber>(),
   }),
   /** The same for a failure, with its error and the client that reported it. Only the log keeps these (jobs/failures.ts). */
-  popFail: command(106, FEATURE_LEVELS.v10, {
+  popFail: command(106, LevelOf.failureReasons, {
     receipt: field<PopReceipt>(),
     invisibleMs: number,
     member: text,
@@ -165,7 +165,7 @@ export const POP_COMMANDS = {
   /** Keeps a checkpoint invisible until at least `invisibleMs` after this entry. Its receipts stay valid. */
   popRenew: command(
     57,
-    FEATURE_LEVELS.v8,
+    LevelOf.popRenewal,
     {
       group: text,
       topicId: number,
@@ -179,36 +179,36 @@ export const POP_COMMANDS = {
    * Returns the messages of [from, to) that are not acknowledged, as if they had not been delivered: no consumer has begun to handle them.
    * They are visible `invisibleMs` after this entry, under a checkpoint of their own, for which there are no receipts.
    */
-  popReturn: command(55, FEATURE_LEVELS.v6, RETURN_FIELDS),
+  popReturn: command(55, LevelOf.popReturns, RETURN_FIELDS),
   /** The same, with the phase `resting`. */
-  popBackOff: command(103, FEATURE_LEVELS.v10, RETURN_FIELDS),
+  popBackOff: command(103, LevelOf.popBackOff, RETURN_FIELDS),
   /**
    * Forgets what the group popped from a queue, unless some of it is still invisible. The next pop begins at the group's offset at that
    * time. An offset in the command would undo acknowledgements, or an operator's reset, that were applied shortly before it.
    */
-  popForget: command(56, FEATURE_LEVELS.v6, {
+  popForget: command(56, LevelOf.popForgetting, {
     group: text,
     topicId: number,
     queueId: number,
   }),
   /** Finishes a message without a delivery, unless a consumer has it. One that the cursor has not passed is skipped then. */
-  popRemove: command(163, FEATURE_LEVELS.v9, {
+  popRemove: command(163, LevelOf.jobRemoval, {
     group: text,
     topicId: number,
     queueId: number,
     offset: number,
   }),
   /** The same, even if a consumer has it. */
-  popRevoke: command(252, FEATURE_LEVELS.v11, { group: text, topicId: number, queueId: number, offset: number }),
+  popRevoke: command(252, LevelOf.forcedRemoval, { group: text, topicId: number, queueId: number, offset: number }),
   /** Ends a checkpoint that has had all its attempts. The references place its messages in the group's dead letters. */
-  popBury: command(54, FEATURE_LEVELS.v3, {
+  popBury: command(54, LevelOf.pops, {
     group: text,
     topicId: number,
     queueId: number,
     checkpoint: number,
   }),
   /** The same below feature level 11, with the reason of the last attempt and the client that reported it. */
-  popBuryFor: command(161, FEATURE_LEVELS.v7, {
+  popBuryFor: command(161, LevelOf.deadLetterReasons, {
     group: text,
     topicId: number,
     queueId: number,
@@ -217,7 +217,7 @@ export const POP_COMMANDS = {
     reason: text,
   }),
   /** Ends a message that its consumer has given up. The reference places it in the group's dead letters, unless retention has deleted it. */
-  popGiveUp: command(105, FEATURE_LEVELS.v11, {
+  popGiveUp: command(105, LevelOf.reasonsInReferences, {
     receipt: field<PopReceipt>(),
   }),
 };

@@ -1,6 +1,6 @@
 import { MAX_POP_MESSAGES, type PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import type { PopPick, PopTake } from './commands.ts';
@@ -33,7 +33,7 @@ export class Room {
     const { maxMessages, maxQueues = 1, ordered, queueId } = request;
     this.messages = maxMessages;
     this.bytes = maxBytesOf(context, request);
-    this.queues = ordered || queueId >= 0 || context.state.featureLevel < FEATURE_LEVELS.v10 ? 1 : maxQueues;
+    this.queues = ordered || queueId >= 0 || context.state.featureLevel < LevelOf.multiQueuePops ? 1 : maxQueues;
   }
 
   get isFull(): boolean {

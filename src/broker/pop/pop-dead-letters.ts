@@ -6,7 +6,7 @@ import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import { MessageReferences } from '../references/message-references.ts';
 import { refusalError } from '../refusals/causes.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import type { Checkpoint } from './checkpoints.ts';
@@ -41,7 +41,7 @@ export class PopDeadLetters {
     const references = await deadLetterReferences(queue, checkpoint, checkpoint.offsetsLeft(), this.#reader, report);
     const place = { group, topicId: queue.topic.id, queueId: queue.queueId, checkpoint: checkpoint.id };
     const { featureLevel } = this.#context.state;
-    const isInCommand = reason !== undefined && featureLevel >= FEATURE_LEVELS.v7 && featureLevel < FEATURE_LEVELS.v11;
+    const isInCommand = reason !== undefined && featureLevel >= LevelOf.deadLetterReasons && featureLevel < LevelOf.reasonsInReferences;
     await this.#commit(
       isInCommand ? { type: 'popBuryFor', ...place, member, reason } : { type: 'popBury', ...place },
       references,
@@ -67,7 +67,7 @@ export class PopDeadLetters {
   ): Promise<void> {
     if (this.#commands.mayBeTrimmed(references))
       throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
-    const isStored = reason !== undefined && this.#context.state.featureLevel >= FEATURE_LEVELS.v11;
+    const isStored = reason !== undefined && this.#context.state.featureLevel >= LevelOf.reasonsInReferences;
     await this.#commands.commit(command, isStored ? references.map((each) => ({ ...each, why: { member, reason } })) : references, asked);
   }
 

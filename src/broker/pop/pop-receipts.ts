@@ -12,7 +12,7 @@ import type { CommandDone, PendingCommands } from '../proposals/pending-commands
 import { refusalError } from '../refusals/causes.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import type { EndState } from './by-key/key.ts';
@@ -137,8 +137,8 @@ export class PopReceipts {
     const [group, topicId, queueId, id] = receipt;
     const untilMs = state.pop.queue(group, topicId, queueId)?.checkpoints.get(id)?.invisibleUntilMs ?? 0;
     const meant = said ?? (invisibleMs === 0 || replica.logTimeMs() + invisibleMs < untilMs ? 'failed' : 'working');
-    if (meant === 'working' || state.featureLevel < FEATURE_LEVELS.v8) return { type: 'popChange', receipt, invisibleMs };
-    if (meant === 'failed' && reason !== undefined && state.featureLevel >= FEATURE_LEVELS.v10)
+    if (meant === 'working' || state.featureLevel < LevelOf.popPhases) return { type: 'popChange', receipt, invisibleMs };
+    if (meant === 'failed' && reason !== undefined && state.featureLevel >= LevelOf.failureReasons)
       return { type: 'popFail', receipt, invisibleMs, member, reason };
     return { type: 'popChangePhase', receipt, invisibleMs, phase: Phase[meant] };
   }
@@ -234,7 +234,7 @@ export class PopReceipts {
     if (queue === undefined || checkpoint?.contains(offset) !== true) throw refusalError(context, 'RECEIPT_EXPIRED', request);
     this.#noteFailure(receipt);
     try {
-      if (context.state.featureLevel >= FEATURE_LEVELS.v11) await deadLetters.giveUp(receipt, queue, checkpoint, { key }, request);
+      if (context.state.featureLevel >= LevelOf.reasonsInReferences) await deadLetters.giveUp(receipt, queue, checkpoint, { key }, request);
       else await this.#deadLetterInTwoEntries(receipt, queue, request, key);
     } finally {
       // Wakes pops that wait for the next message in order, or for this one if it could not be moved.
@@ -315,6 +315,6 @@ const tooLongText = (invisibleMs: number): string => `invisibleMs can be ${MAX_I
 export function popRefusal({ leadership, state }: BrokerContext, group: string): ErrorCode | null {
   const refusal = leadership.refusal();
   if (refusal !== null) return refusal;
-  if (state.featureLevel < FEATURE_LEVELS.v3) return 'FEATURE_LEVEL';
+  if (state.featureLevel < LevelOf.pops) return 'FEATURE_LEVEL';
   return nameRefusal(() => checkUserGroupName(group))?.code ?? null;
 }

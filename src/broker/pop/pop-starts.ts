@@ -7,7 +7,7 @@ import type { GroupState } from '../groups/state.ts';
 import { proposeBeginnings } from '../jobs/propose-beginnings.ts';
 import { beginOffset, KEEP_PRESET } from '../offsets/group-starts.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { queueKey } from '../topics/state.ts';
 
@@ -57,7 +57,7 @@ export class PopStarts {
    * not wait for that. After a failure, the next pop tries again.
    */
   commitFirst(topic: TopicState, request: PopRequest): void {
-    if (this.#context.state.featureLevel < FEATURE_LEVELS.v9 || this.areKnown(topic, request.group)) return;
+    if (this.#context.state.featureLevel < LevelOf.keptBacklogs || this.areKnown(topic, request.group)) return;
     if (!this.#waiting.has(`${topic.id} ${request.group}`)) this.commit(topic, request, () => undefined);
   }
 
@@ -127,7 +127,7 @@ export class PopStarts {
   /** Offsets alone do not show that a group pops, and its workers may stay idle. */
   #proposeWorkers(group: string): void {
     const { featureLevel, workerGroups } = this.#context.state;
-    if (featureLevel >= workerGroups.level && !workerGroups.has(group))
+    if (featureLevel >= LevelOf.workerGroups && !workerGroups.has(group))
       this.#commands.propose({ type: 'workersSeen', group }, () => undefined);
   }
 

@@ -9,7 +9,7 @@ import { RemovedJobs } from '../jobs/removed-jobs.ts';
 import { StateLimits } from '../limits.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import type { DeadLetterReasons } from '../retries/dead-letter-reasons.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
@@ -240,7 +240,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   get #countsRetriesApart(): boolean {
-    return this.#state.featureLevel() >= FEATURE_LEVELS.v9;
+    return this.#state.featureLevel() >= LevelOf.separateRetryLimit;
   }
 
   /** Whether a part of a delivery may get a checkpoint of its own. */
@@ -376,7 +376,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
     // A message whose consumer could report a failure does not kill its consumers.
     const inPhase = phase === old.phase ? old : this.#delivery(phase, old.sinceMs, phase === Phase.failed ? 0 : old.deaths);
-    if (isFailure && this.#state.featureLevel() >= FEATURE_LEVELS.v11)
+    if (isFailure && this.#state.featureLevel() >= LevelOf.failureHistory)
       this.#state.indexKey(topicId, failureHash(group, queueId, offset), entry);
     const delivery = isFailure ? { ...inPhase, failurePosition: entry.position } : inPhase;
     this.#put(
@@ -540,7 +540,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       const queues = this.#byGroup.get(group) as Map<number, PopQueue>;
       for (const key of yield* sortedInSteps(queues.keys(), budget)) {
         const queue = queues.get(key) as PopQueue;
-        captured.push(queue.capture(this.#state.featureLevel() >= FEATURE_LEVELS.v10));
+        captured.push(queue.capture(this.#state.featureLevel() >= LevelOf.fairKeys));
         if (budget.shouldYield()) yield;
       }
     }
@@ -575,7 +575,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   #delivery(phase: PhaseNumber, sinceMs: number, deaths: number): Delivery {
-    return this.#state.featureLevel() >= FEATURE_LEVELS.v8 ? { phase, sinceMs, deaths } : plainDelivery();
+    return this.#state.featureLevel() >= LevelOf.popPhases ? { phase, sinceMs, deaths } : plainDelivery();
   }
 
   #put(queue: PopQueue, checkpoint: Checkpoint): void {

@@ -2,7 +2,7 @@ import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { batchChecksum, batchCount } from '../../protocol/record-batch.ts';
 import { type AppliedEntry, EntryType, type ProposeRefusal, type ReplicaApi } from '../../replica/types.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 
 /*
  * A guarded batch is an ordinary batch in an entry of the type `guarded` (feature level 8). A property of each message states a condition,
@@ -68,7 +68,7 @@ export class BatchGuards {
    * none, or of several: so a client that may use one guard cannot reach another one. Also null if the batch has too many messages.
    */
   of(batch: Uint8Array): { readonly guard: BatchGuard; readonly value: Uint8Array } | null {
-    if (this.#featureLevel() >= FEATURE_LEVELS.v10)
+    if (this.#featureLevel() >= LevelOf.jobKeys)
       for (const guard of this.#overriding) {
         const value = findMessageProperty(batch, 0, guard.property);
         if (value !== null) return batchCount(batch, 0) > (guard.maxMessages ?? 1) ? null : { guard, value };

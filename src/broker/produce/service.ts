@@ -32,7 +32,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import { ANY_REQUEST, causeOf } from '../refusals/causes.ts';
 import { sendCause } from '../refusals/send-cause.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { encodeCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import { halfRefusal } from '../transactions/half-batch.ts';
@@ -51,7 +51,7 @@ type BatchListener = (queue: QueueState, index: number, batch: Uint8Array, isGua
  * read newer codecs.
  */
 export function maxCodec(featureLevel: number): number {
-  return featureLevel >= FEATURE_LEVELS.v3 ? NEWEST_CODEC : Codec.none;
+  return featureLevel >= LevelOf.compressedBatches ? NEWEST_CODEC : Codec.none;
 }
 
 /**
@@ -234,7 +234,7 @@ export class ProduceService implements Lifecycle {
     const flag = batchFlags(batch, 0) & DEFERRED_FLAGS;
     if (flag === 0) return null;
     const { state, replica } = this.#context;
-    if (state.featureLevel < FEATURE_LEVELS.v3) return 'FEATURE_LEVEL';
+    if (state.featureLevel < LevelOf.references) return 'FEATURE_LEVEL';
     if (flag === BatchFlag.half) return halfRefusal(batch, state.featureLevel, replica.logTimeMs());
     return delayIsAllowed(flag, batchDelay(batch, 0), replica.logTimeMs()) ? null : 'BAD_DELAY';
   }

@@ -1,6 +1,6 @@
 import type { BrokerContext } from '../context.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { Asked, CommandDone, PendingCommands, Proposed } from './pending-commands.ts';
 
@@ -42,7 +42,7 @@ export class GatheredCommands {
   propose(command: PlainCommand, done: CommandDone, references: readonly DeliveryReference[], asked: Asked): void {
     const request = { command, done, references, asked };
     // Replicas of older releases could not read the shared entry.
-    if (this.#context.state.featureLevel < FEATURE_LEVELS.v7) this.#commands.propose(command, done, references, asked);
+    if (this.#context.state.featureLevel < LevelOf.sharedEntries) this.#commands.propose(command, done, references, asked);
     else if (this.#inFlight < MAX_IN_FLIGHT) this.#propose([request]);
     else if (this.#hasCapacity(sizeOf(command))) {
       this.#waiting.push(request);

@@ -9,7 +9,7 @@ import { refusalCode } from '../context.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { type DeliveryReference, encodeDelivery } from '../references/delivery.ts';
 import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { type Command, encodeCommand, levelOf, type Once, type PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 
@@ -147,7 +147,7 @@ export class PendingCommands implements Lifecycle {
   }
 
   /**
-   * Proposes the commands of several requests in one entry; with more than one, the group must have feature level `v7`. They are
+   * Proposes the commands of several requests in one entry; with more than one, the group must have `LevelOf.sharedEntries`. They are
    * applied in order, each as if it had an entry of its own. Each `done` is called exactly once.
    */
   proposeTogether(requests: readonly Proposed[]): void {
@@ -170,7 +170,7 @@ export class PendingCommands implements Lifecycle {
 
   /** Adds the key by which a repeated attempt of the request is recognised. */
   #named(command: PlainCommand, { key, note = [], redo = false }: Asked): Once | PlainCommand {
-    const isRemembered = key !== null && this.#context.state.featureLevel >= FEATURE_LEVELS.v7;
+    const isRemembered = key !== null && this.#context.state.featureLevel >= LevelOf.rememberedAnswers;
     return isRemembered ? { type: 'once', ...key, redo, note, command } : command;
   }
 

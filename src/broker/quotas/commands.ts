@@ -1,10 +1,10 @@
 import type { Quota } from '../../protocol/operations/quotas.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 export const QUOTA_COMMANDS = {
   /** Replaces a quota of the same kind and name. */
-  quotaSet: command(60, FEATURE_LEVELS.v3, {
+  quotaSet: command(60, LevelOf.quotas, {
     kind: field<Quota['kind']>(),
     name: text,
     each: flag,
@@ -14,7 +14,7 @@ export const QUOTA_COMMANDS = {
     topics: number,
   }),
   /** Safe to repeat. */
-  quotaRemove: command(61, FEATURE_LEVELS.v3, {
+  quotaRemove: command(61, LevelOf.quotas, {
     kind: field<Quota['kind']>(),
     name: text,
   }),

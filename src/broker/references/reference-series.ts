@@ -2,7 +2,7 @@ import { type DeliveryReference, WHOLE_BATCH } from './delivery.ts';
 
 /**
  * Whether the reference places a series: `count` neighbouring messages of one batch, whose indexes and origin offsets rise by one. Only
- * retry queues have such references, from feature level `v7` on.
+ * retry queues have such references, from `LevelOf.retrySeries` on.
  */
 export function placesSeries({ messageIndex, count }: DeliveryReference): boolean {
   return count > 1 && messageIndex !== WHOLE_BATCH;

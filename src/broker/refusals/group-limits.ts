@@ -1,6 +1,6 @@
 import { dlqTopicOf, retryTopicOf } from '../../protocol/names.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 
 const UNUSED_GROUPS = 'delete unused consumer groups (`ledgermq group delete NAME`), or lower groupIdleHours';
@@ -43,7 +43,7 @@ export function groupLimitCause(state: BrokerStateMachine, group: string, topic:
       `${StateLimits.maxPopRetries} messages of ${topic} wait for a retry in consumer group ${group}, the maximum, so it gets no new ones: ${FEWER_RETRIES}`,
     );
   const retries =
-    state.featureLevel < FEATURE_LEVELS.v9
+    state.featureLevel < LevelOf.separateRetryLimit
       ? `. Below feature level 9, this limit includes messages that wait for a retry: ${FEWER_RETRIES}`
       : '';
   const perQueue = `consumer group ${group} can have ${StateLimits.maxPopCheckpointsPerQueue} unacknowledged deliveries in a queue: acknowledge messages, or pop more at a time${retries}`;

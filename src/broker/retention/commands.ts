@@ -1,5 +1,5 @@
 import type { BacklogPolicy, DropCause } from '../../protocol/operations/backlogs.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 /** Why the log is trimmed. */
@@ -16,7 +16,7 @@ export const LOST: TrimReason = { cause: 'disk', isForced: true };
 
 export const TRIM_COMMANDS = {
   /** Removes the log before `position`, the base of a segment. */
-  cut: command(11, FEATURE_LEVELS.v1, {
+  cut: command(11, LevelOf.base, {
     position: number,
   }),
   /**
@@ -24,18 +24,18 @@ export const TRIM_COMMANDS = {
    * to index `asOf` refer to. Queues do not retain messages before `expired` any more, though their bytes may stay. `expired` is the base
    * of that segment or of a later one.
    */
-  cutCarried: command(70, FEATURE_LEVELS.v4, {
+  cutCarried: command(70, LevelOf.relocation, {
     position: number,
     expired: number,
     asOf: number,
   }),
   /** Like `cutCarried`. Unless it is forced, it is refused with FENCED if it would delete a kept backlog. */
-  trim: command(131, FEATURE_LEVELS.v9, { position: number, expired: number, asOf: number, ...reasonFields }),
+  trim: command(131, LevelOf.keptBacklogs, { position: number, expired: number, asOf: number, ...reasonFields }),
   /**
    * The log before `position` is gone, and nothing was copied (`lost-start.ts`). A forced trim that also gives up the delayed messages and
    * transactions there. `timers`: pairs [bucket of the wheel, its lost units].
    */
-  trimLost: command(142, FEATURE_LEVELS.v11, { position: number, timers: field<readonly number[]>() }),
+  trimLost: command(142, LevelOf.lostStart, { position: number, timers: field<readonly number[]>() }),
 };
 
 export const RELOCATE_COMMANDS = {
@@ -43,7 +43,7 @@ export const RELOCATE_COMMANDS = {
    * Batches that references in queues point at were copied to the log's head. [position where it was stored first, position of its copy,
    * log time at which it was stored, …]
    */
-  carry: command(71, FEATURE_LEVELS.v4, {
+  carry: command(71, LevelOf.relocation, {
     batches: field<readonly number[]>(),
   }),
 };
@@ -55,15 +55,15 @@ export const RETAIN_COMMANDS = {
    * Retains messages of a queue over a trim. The references point at their copies at the log's head, and are in the order of the
    * queue, from offset `from` on. `logTimesMs`: when each was stored first.
    */
-  keep: command(77, FEATURE_LEVELS.v5, retainFields),
+  keep: command(77, LevelOf.extendedRetention, retainFields),
   /** The same for any topic, with the reason of the trim. If it leaves a gap, it deletes the earlier copies as that trim would. */
-  retain: command(132, FEATURE_LEVELS.v9, { ...retainFields, ...reasonFields }),
+  retain: command(132, LevelOf.keptBacklogs, { ...retainFields, ...reasonFields }),
   /** Deletes the dead letters of a group. The result is their number. */
-  deadLettersPurge: command(137, FEATURE_LEVELS.v9, { group: text }),
+  deadLettersPurge: command(137, LevelOf.keptBacklogs, { group: text }),
 };
 
 export const POLICY_COMMANDS = {
-  backlogPolicySet: command(133, FEATURE_LEVELS.v9, { topic: text, policy: field<BacklogPolicy | 'default'>() }),
+  backlogPolicySet: command(133, LevelOf.keptBacklogs, { topic: text, policy: field<BacklogPolicy | 'default'>() }),
 };
 
 export const EXPIRY_COMMANDS = {
@@ -71,25 +71,25 @@ export const EXPIRY_COMMANDS = {
    * The messages [from, to) of a queue have expired. Moves a stopped group whose backlog begins among them to `to`. The result is the
    * number of its unfinished messages there.
    */
-  backlogExpire: command(140, FEATURE_LEVELS.v10, { group: text, topicId: number, queueId: number, from: number, to: number }),
+  backlogExpire: command(140, LevelOf.backlogExpiry, { group: text, topicId: number, queueId: number, from: number, to: number }),
 };
 
 export const DROP_COMMANDS = {
   /** Consumers of the group were notified of this many dropped messages in all. */
-  dropsReported: command(134, FEATURE_LEVELS.v9, { group: text, topic: text, messages: number }),
+  dropsReported: command(134, LevelOf.keptBacklogs, { group: text, topic: text, messages: number }),
   /** Removes the records of a group. */
-  dropsClear: command(135, FEATURE_LEVELS.v9, { group: text }),
+  dropsClear: command(135, LevelOf.keptBacklogs, { group: text }),
 };
 
 export const RETENTION_COMMANDS = {
   /** Replaces an extended retention of the same name. */
-  retentionSet: command(75, FEATURE_LEVELS.v5, {
+  retentionSet: command(75, LevelOf.extendedRetention, {
     name: text,
     retentionMs: number,
     maxBytes: number,
   }),
   /** Safe to repeat. */
-  retentionRemove: command(76, FEATURE_LEVELS.v5, {
+  retentionRemove: command(76, LevelOf.extendedRetention, {
     name: text,
   }),
 };

@@ -1,5 +1,6 @@
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../base/task.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import { type CommandHandler, type CommandResult, refused } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
@@ -117,14 +118,14 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
   /** It changes no state. */
   *#effectOf(command: TrimCommand, logTimeMs: number, budget: Budget): Task<Effect> {
-    const { backlogs, drops, featureLevel, segments, waitIn } = this.#ports;
+    const { backlogs, featureLevel, segments, waitIn } = this.#ports;
     const { position } = command;
     const moment = { logTimeMs, upTo: expiredOf(command) };
     const logMinOffsetOf = segments.afterTrimRelocated(position, expiredOf(command), waitIn);
     const kept = yield* backlogs.keptOffsets(moment, budget);
     const retained = yield* this.#ports.retained.after({ position, logTimeMs, logMinOffsetOf, kept }, budget);
     const losses = new Losses();
-    if (featureLevel() < drops.level) return { retained, losses };
+    if (featureLevel() < LevelOf.keptBacklogs) return { retained, losses };
     yield* backlogs.each(moment, budget, (backlog) => {
       const { queue } = backlog;
       const copies = retained.rests.has(queue) ? retained.rests.get(queue) : queue.retained;

@@ -21,7 +21,7 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import { type KeptOffsets, NOTHING_KEPT } from './backlog/backlogs.ts';
 import type { CopyCosts } from './backlog/copy-costs.ts';
@@ -184,7 +184,7 @@ export class RetentionService implements Deadline, Lifecycle {
       const timers = await lostTimers(this.#context, position);
       const lost = lostCounts(state, position, timers);
       if (pass !== this.#pass) return;
-      const error = await (state.featureLevel >= FEATURE_LEVELS.v11
+      const error = await (state.featureLevel >= LevelOf.lostStart
         ? new Promise((resolve) => this.#parts.commands.propose({ type: 'trimLost', position, timers }, resolve))
         : this.#propose({ position, queuesFrom: position, ...LOST }, state.appliedIndex));
       if (error === null) metrics.event('start of the log given up', { position, ...lost });
@@ -233,7 +233,7 @@ export class RetentionService implements Deadline, Lifecycle {
       timeMs: replica.logTimeMs(),
       places: [...state.segments.starts],
       archivedPosition: this.#parts.archive?.neededFrom() ?? Number.POSITIVE_INFINITY,
-      canRelocate: state.featureLevel >= FEATURE_LEVELS.v4,
+      canRelocate: state.featureLevel >= LevelOf.relocation,
       diskBytesBefore: (position) => replica.diskBytes(startPosition, position),
       isUnreferred: (position) => {
         // Asked once, because it can pass over all queues.
@@ -362,8 +362,8 @@ export class RetentionService implements Deadline, Lifecycle {
     let command: PlainCommand = { type: 'trim', position, expired, asOf, cause, isForced };
     // At apply, `cut` gives queues the minimum offsets that were recorded for the segment, even if they are lower than the current ones.
     // `cutCarried` never lowers one. Otherwise both do the same if nothing has to be copied.
-    if (featureLevel < FEATURE_LEVELS.v4) command = { type: 'cut', position };
-    else if (featureLevel < FEATURE_LEVELS.v9) command = { type: 'cutCarried', position, expired, asOf };
+    if (featureLevel < LevelOf.relocation) command = { type: 'cut', position };
+    else if (featureLevel < LevelOf.keptBacklogs) command = { type: 'cutCarried', position, expired, asOf };
     return new Promise((resolve) => this.#parts.commands.propose(command, resolve));
   }
 

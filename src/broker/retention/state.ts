@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts';
 import { greatestUpTo } from '../../base/sorted.ts';
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../base/task.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { plainPackr } from '../state/commands.ts';
 import { packedList } from '../state/packed-list.ts';
 import type { PackedReader } from '../state/packed-reader.ts';
@@ -51,7 +51,7 @@ export class Segments {
   /** The part of the state that feature level 10 added: [entry bytes since the last place, those of each place, bases]. */
   readonly spans: StateTable = {
     name: 'spans',
-    level: FEATURE_LEVELS.v10,
+    level: LevelOf.boundedPlaces,
     clear: (): void => this.clear(),
     pack: (): unknown => [this.#entryBytes, this.#starts.map(({ entryBytes }) => entryBytes), this.#bases],
     unpack: (packed: unknown): void => {
@@ -107,7 +107,7 @@ export class Segments {
 
   /** Counts an entry that is being applied. */
   grow(entryBytes: number): void {
-    if (this.#featureLevel() >= FEATURE_LEVELS.v10) this.#entryBytes += entryBytes;
+    if (this.#featureLevel() >= LevelOf.boundedPlaces) this.#entryBytes += entryBytes;
   }
 
   /** Notes the start of a segment. Safe to repeat. @returns whether an earlier place has vanished for it */
@@ -126,7 +126,7 @@ export class Segments {
     this.#starts.push(startOf([position, logTimeMs, offsets], this.#entryBytes));
     this.#bases.push(position);
     this.#entryBytes = 0;
-    const surplus = this.#featureLevel() < FEATURE_LEVELS.v10 ? 0 : this.#starts.length - StateLimits.maxTrimPlaces;
+    const surplus = this.#featureLevel() < LevelOf.boundedPlaces ? 0 : this.#starts.length - StateLimits.maxTrimPlaces;
     for (let left = Math.min(surplus, MAX_MERGES_PER_SEGMENT); left > 0; left--) this.#merge();
     return surplus > 0;
   }

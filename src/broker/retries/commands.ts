@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 /** [offset in the queue, delay level, delay ms]. Level −1 makes a dead letter; a delay above 0 counts in place of the level. */
@@ -15,16 +15,16 @@ const sendBackFields = {
 
 export const RETRY_COMMANDS = {
   /** Creates the group's %RETRY% topic; if `dead`, its %DLQ% topic. */
-  retryTopicMake: command(40, FEATURE_LEVELS.v3, {
+  retryTopicMake: command(40, LevelOf.retries, {
     group: text,
     dead: flag,
   }),
   /** A delivery entry: reference i says where message i is delivered next. */
-  sendBack: command(41, FEATURE_LEVELS.v3, sendBackFields, { work: 'new' }),
+  sendBack: command(41, LevelOf.retries, sendBackFields, { work: 'new' }),
   /** The same, with the reason of the failed attempts, for entries that make some of the messages dead letters. */
   sendBackFor: command(
     160,
-    FEATURE_LEVELS.v7,
+    LevelOf.deadLetterReasons,
     {
       ...sendBackFields,
       reason: text,
@@ -35,16 +35,16 @@ export const RETRY_COMMANDS = {
    * Like `sendBack`, but without dead letters, and reference i may stand for a series: its `count` offsets from that of message i on.
    * Applied completely or refused with NOT_READY, so it has no results.
    */
-  sendBackSeries: command(162, FEATURE_LEVELS.v7, sendBackFields, { work: 'new' }),
+  sendBackSeries: command(162, LevelOf.retrySeries, sendBackFields, { work: 'new' }),
   /** Like `sendBack`, but also takes messages below the committed offset. */
-  sendBackLate: command(240, FEATURE_LEVELS.v10, sendBackFields, { work: 'new' }),
+  sendBackLate: command(240, LevelOf.lateSendBacks, sendBackFields, { work: 'new' }),
   /** Marks dead letters of the group that were sent to their topic again. */
-  deadLetterMark: command(42, FEATURE_LEVELS.v3, {
+  deadLetterMark: command(42, LevelOf.retries, {
     group: text,
     offsets: field<readonly number[]>(),
   }),
   /** Marks dead letters as removed, unless they were sent again. */
-  deadLetterRemove: command(203, FEATURE_LEVELS.v10, {
+  deadLetterRemove: command(203, LevelOf.deadLetterRemoval, {
     group: text,
     offsets: field<readonly number[]>(),
   }),

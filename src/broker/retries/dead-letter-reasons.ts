@@ -2,7 +2,7 @@ import { type Budget, mapInSteps, type Task } from '../../base/task.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import { MAX_LIST } from '../../protocol/schema.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
 import type { LargeStateTable } from '../state/state-table.ts';
 import type { Topics } from '../topics/state.ts';
@@ -15,7 +15,7 @@ type PackedReason = readonly [group: string, offset: number, member: string, rea
  */
 export class DeadLetterReasons implements LargeStateTable {
   readonly name = 'deadLetterReasons';
-  readonly level = FEATURE_LEVELS.v7;
+  readonly level = LevelOf.deadLetterReasons;
   readonly #reasons = new Map<string, PackedReason>();
 
   note(group: string, offset: number, member: string, reason: string): void {

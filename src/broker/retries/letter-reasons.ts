@@ -5,7 +5,7 @@ import type { BrokerContext } from '../context.ts';
 import type { LogRanges, Range } from '../pull/log-ranges.ts';
 import { type DeliveryReference, decodeReference, REFERENCE_BYTES } from '../references/delivery.ts';
 import { decodeReason, type Reason } from '../references/stored-reason.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { QueueState } from '../topics/state.ts';
 
 /** Letters whose reasons are read in one turn. */
@@ -29,7 +29,7 @@ export class LetterReasons {
     const { scheduler, state } = this.#context;
     const reasons = new Map<number, Reason>(state.deadLetterReasons.of(group, from, to).map(({ offset, ...why }) => [offset, why]));
     const queue = state.topics.named(dlqTopicOf(group))?.queues[0];
-    if (queue === undefined || state.featureLevel < FEATURE_LEVELS.v11) return reasons;
+    if (queue === undefined || state.featureLevel < LevelOf.reasonsInReferences) return reasons;
     for (let offset = Math.max(from, queue.minOffset); offset < Math.min(to, queue.nextOffset); ) {
       if (scheduler.shouldYield()) await scheduler.pause('request');
       if (state.topics.withId(queue.topic.id) === undefined) break;
@@ -47,7 +47,7 @@ export class LetterReasons {
 
   /** Gives their reasons to the references with which retention copies a queue's messages from an offset on. @throws as between() */
   async addTo({ topic }: QueueState, from: number, references: readonly DeliveryReference[]): Promise<readonly DeliveryReference[]> {
-    if (!isDlqTopic(topic.name) || this.#context.state.featureLevel < FEATURE_LEVELS.v11) return references;
+    if (!isDlqTopic(topic.name) || this.#context.state.featureLevel < LevelOf.reasonsInReferences) return references;
     const to = references.reduce((end, { count }) => end + count, from);
     const reasons = await this.between(topic.name.slice(DLQ_TOPIC_PREFIX.length), from, to);
     let end = from;

@@ -19,7 +19,7 @@ import { causeOf, refusalError } from '../refusals/causes.ts';
 import { SENT_BACK_CAUSE } from '../refusals/group-limits.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
@@ -64,7 +64,7 @@ export class RetryService {
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
-    const joins = this.#context.state.featureLevel >= FEATURE_LEVELS.v7 && request.mayBeLate !== true;
+    const joins = this.#context.state.featureLevel >= LevelOf.retrySeries && request.mayBeLate !== true;
     this.#begin(session, requestId, request, key, joins);
   }
 
@@ -97,7 +97,7 @@ export class RetryService {
     const { leadership, state, limits } = this.#context;
     const refusal = leadership.refusal() ?? nameRefusal(() => checkUserGroupName(name))?.code ?? null;
     if (refusal !== null) return refusal;
-    if (state.featureLevel < FEATURE_LEVELS.v3) return 'FEATURE_LEVEL';
+    if (state.featureLevel < LevelOf.retries) return 'FEATURE_LEVEL';
     if (messages.length === 0) return 'BAD_REQUEST';
     if (this.#underWay >= limits.maxPendingCommands) return 'BUSY';
     const topic = state.topics.named(topicName);
@@ -107,7 +107,7 @@ export class RetryService {
     if (group === undefined) return 'UNKNOWN_MEMBER';
     const committed = group.offsets.get(queueKey(topic.id, queueId)) ?? 0;
     // Apply would confirm these messages and drop them.
-    if (mayBeLate === true && state.featureLevel < FEATURE_LEVELS.v10 && messages.some(({ offset }) => offset < committed))
+    if (mayBeLate === true && state.featureLevel < LevelOf.lateSendBacks && messages.some(({ offset }) => offset < committed))
       return 'FEATURE_LEVEL';
     return ownership(group, member, topic.id, queueId, epoch);
   }
@@ -154,14 +154,14 @@ export class RetryService {
   /** Only dead letters have a reason. From feature level 7 to 10 it is in the command, and later in their references. */
   #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, { reason, mayBeLate }: SendBackRequest): SendBackCommand {
     const { featureLevel } = this.#context.state;
-    if (mayBeLate === true && featureLevel >= FEATURE_LEVELS.v10) return { type: 'sendBackLate', ...what };
-    const isKept = reason !== undefined && featureLevel >= FEATURE_LEVELS.v7 && featureLevel < FEATURE_LEVELS.v11;
+    if (mayBeLate === true && featureLevel >= LevelOf.lateSendBacks) return { type: 'sendBackLate', ...what };
+    const isKept = reason !== undefined && featureLevel >= LevelOf.deadLetterReasons && featureLevel < LevelOf.reasonsInReferences;
     if (isKept && what.messages.some(([, level]) => level === DEAD)) return { type: 'sendBackFor', ...what, reason };
     return { type: 'sendBack', ...what };
   }
 
   #withReason(references: DeliveryReference[], messages: readonly SentBack[], { member, reason }: SendBackRequest): DeliveryReference[] {
-    if (reason === undefined || this.#context.state.featureLevel < FEATURE_LEVELS.v11) return references;
+    if (reason === undefined || this.#context.state.featureLevel < LevelOf.reasonsInReferences) return references;
     return references.map((reference, i) => (messages[i]?.[1] === DEAD ? { ...reference, why: { member, reason } } : reference));
   }
 

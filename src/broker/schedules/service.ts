@@ -13,7 +13,7 @@ import { StateLimits } from '../limits.ts';
 import { change } from '../proposals/changes.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { TopicState } from '../topics/state.ts';
 import { type Calendar, NEVER } from './calendar.ts';
@@ -83,8 +83,8 @@ export class ScheduleService {
     if (group === undefined) return;
     checkUserGroupName(group);
     const { brokerName, featureLevel } = this.#context.state;
-    if (featureLevel >= FEATURE_LEVELS.v11) return;
-    const cause = `skipping occurrences needs feature level ${FEATURE_LEVELS.v11}, and broker group ${brokerName} has ${featureLevel}`;
+    if (featureLevel >= LevelOf.skippedOccurrences) return;
+    const cause = `skipping occurrences needs feature level ${LevelOf.skippedOccurrences}, and broker group ${brokerName} has ${featureLevel}`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
   }
 

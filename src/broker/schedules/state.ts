@@ -3,7 +3,7 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import type { Occurrence } from '../../protocol/occurrence.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
@@ -49,7 +49,7 @@ export const hasRunToStore = (row: ScheduleRow): boolean => !row.isMoving && row
 /** The schedules of a broker group, in the order of their creation. */
 export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDULE_COMMANDS> {
   readonly name = 'schedules';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.schedules;
   /** Counts the applied commands, so that the leader notices them. Not part of the state. */
   changes = 0;
   readonly #hasTopic: (topicId: number) => boolean;

@@ -3,7 +3,7 @@ import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Command } from '../state/commands.ts';
-import { FEATURE_LEVELS } from './feature-level.ts';
+import { LevelOf } from './feature-level.ts';
 import { type SettingName, settingLevel } from './state.ts';
 
 type SettingCommand = Extract<Command, { type: 'setSetting' | 'delayLevelsSet' }>;
@@ -51,7 +51,7 @@ export class ConfiguredSettings implements Deadline, Lifecycle {
     for (const [name, value] of Object.entries(this.#settings) as [SettingName, number][])
       if (isNew(settingLevel(name)) && state.setting(name) !== value) this.#propose({ type: 'setSetting', name, value });
     const delaysMs = this.#delaysMs;
-    if (delaysMs !== null && isNew(FEATURE_LEVELS.v3) && String(delaysMs) !== String(state.timers.levels.delaysMs))
+    if (delaysMs !== null && isNew(LevelOf.delays) && String(delaysMs) !== String(state.timers.levels.delaysMs))
       this.#propose({ type: 'delayLevelsSet', delaysMs });
   }
 

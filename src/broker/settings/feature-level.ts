@@ -13,66 +13,110 @@ import { assert } from '../../base/assert.ts';
  * 5, to which an operator can raise a group by number. But no release had one of them as its newest, so features need no fallbacks for
  * them: they answer FEATURE_LEVEL.
  */
-export const FEATURE_LEVELS = {
-  /** Formats of the first release: one broker group with fixed replicas. */
-  v1: 1,
-  /** Membership entries, cluster-wide topic records. */
-  v2: 2,
-  /**
-   * Entries that deliver by reference, and internal topics. Features that need them: delay, transactions, retries, dead letters, pop.
-   * Assignment strategies of consumer groups.
-   */
-  v3: 3,
-  /** Batches that are still needed are appended to the log again before a trim removes the originals. */
-  v4: 4,
-  /** Extended retention of single topics and of dead letters. Deleted and moved topics are remembered. */
-  v5: 5,
-  /** Popped messages can be returned without counting an attempt. The pop state of a group can be removed without setting an offset. */
-  v6: 6,
-  /**
-   * Answers are remembered by request id, so that retries are idempotent. Consumer groups can be deleted and expire. Dead letters
-   * have a reason. Members that hang are distinguished from members that died. Offsets that an operator sets before a group
-   * begins are distinguished from those that it committed. Users and their permissions. Gossip between brokers of this level is
-   * encrypted. Commands of several requests can share an entry, and outcomes of transactions a command. The files of deleted
-   * segments are written again. One reference can retry a series of messages.
-   */
-  v7: 7,
-  /**
-   * Tokens continue above the lost ones after a recovery. Timers for a time of day can be
-   * postponed until the clocks have reached it. A renewal keeps the receipt of a pop. The type of a topic can change.
-   * Popped messages that are with a consumer are distinguished from those that wait for a retry. Deaths of consumers are counted.
-   * The log can be archived, and a restored group is held.
-   * Half messages can have a delay.
-   * Topics can have priorities.
-   * Consumer groups have settings, pauses and limits. Popped messages can wait for their ordering key.
-   * Guarded batches. Deduplication keys.
-   */
-  v8: 8,
-  /**
-   * Sealed segments can be compressed. Backlogs can be kept, and drops are counted. A commit can move an offset back. Waiting retries
-   * have a limit of their own, and a changed rate grants no burst. Jobs can be removed, and their deduplication keys released. The
-   * archive overwrites no object.
-   */
-  v9: 9,
-  /**
-   * A pop takes from several queues, and acknowledgements are ranges. Groups of workers are
-   * registered, and their beginnings noted. Keys can follow their job, and dead letters can be retried or removed. Each topic has a
-   * share of the cancellations. A message can be sent back after its commit. The log has a bounded number of places for trims. Timers
-   * are relocated without rows, and expired messages leave a backlog before a trim. Small writes go into the ring. Ordering keys take
-   * turns, and have limits. A failed job has its reason, and a delayed one can run early.
-   */
-  v10: 10,
-  /**
-   * Not released yet: new formats go here. Jobs have results and progress, and can be removed in runs or while they are in progress. The
-   * reason of a dead letter lies with it. A kept backlog is copied in runs. A group can stop for a standby.
-   */
-  v11: 11,
+export const FEATURE_LEVELS = { v1: 1, v2: 2, v3: 3, v4: 4, v5: 5, v6: 6, v7: 7, v8: 8, v9: 9, v10: 10, v11: 11 } as const;
+const { v1, v2, v3, v4, v5, v6, v7, v8, v9, v10, v11 } = FEATURE_LEVELS;
+
+/** The level that introduced each capability. Other code asks for one by its name: `featureLevel >= LevelOf.ackRanges`. */
+export const LevelOf = {
+  base: v1, // topics and consumer groups in one broker group with fixed replicas
+
+  membershipChanges: v2,
+  topicRecords: v2, // cluster-wide records of topics
+
+  references: v3, // entries that deliver by reference, internal topics, and the added tables of a snapshot
+  delays: v3,
+  transactions: v3,
+  retries: v3, // also dead letters
+  pops: v3,
+  assignmentStrategies: v3,
+  topicChanges: v3,
+  compressedBatches: v3,
+  quotas: v3,
+
+  relocation: v4, // batches that are still needed are appended again before a trim removes the originals
+
+  extendedRetention: v5,
+  pastTopics: v5, // deleted and moved topics are remembered
+
+  popReturns: v6, // popped messages can be returned without counting an attempt
+  popForgetting: v6, // the pop state of a group can be removed without setting an offset
+
+  rememberedAnswers: v7, // a repeated request gets its first answer
+  groupRemoval: v7, // consumer groups can be deleted, and expire
+  manyGroups: v7,
+  deadLetterReasons: v7,
+  hangCounts: v7, // members that hang are distinguished from members that died
+  presetOffsets: v7, // offsets that an operator sets before a group begins are distinguished from those that it committed
+  users: v7,
+  encryptedGossip: v7,
+  sharedEntries: v7, // commands of several requests share an entry
+  outcomeLists: v7, // outcomes of transactions share a command
+  segmentReuse: v7, // the files of deleted segments are written again
+  retrySeries: v7, // one reference retries a series of messages
+  lastingDelays: v7, // waiting messages keep their delay when the delay levels change
+  diskThresholds: v7,
+
+  lastingTokens: v8, // fencing tokens continue above the lost ones after a recovery
+  postponedTimers: v8, // timers for a time of day wait until the clocks have reached it
+  popRenewal: v8, // a renewal keeps the receipt of a pop
+  popPhases: v8, // popped messages that are with a consumer are distinguished from those that wait for a retry
+  popsByKey: v8, // popped messages can wait for their ordering key
+  deathCounts: v8, // deaths of consumers are counted, and a message that causes them is isolated
+  topicTypeChanges: v8,
+  archive: v8, // also the suspension of a restored group
+  delayedHalfMessages: v8,
+  priorities: v8,
+  groupControls: v8, // settings, pauses and limits of consumer groups
+  dedupKeys: v8, // also guarded batches
+  schedules: v8,
+  selfAssignedMembers: v8,
+  queueLocks: v8,
+
+  compressedSegments: v9,
+  keptBacklogs: v9, // backlogs and dead letters can be kept, and drops are counted
+  offsetRewinds: v9, // a commit can move an offset back
+  separateRetryLimit: v9, // popped messages that wait for a retry have a limit of their own
+  rateChangeWithoutBurst: v9,
+  jobRemoval: v9,
+  dedupUntilFinishedBy: v9, // a deduplication key is released when its job has finished
+  immutableArchive: v9, // the archive overwrites no object, records its gaps, and is checked for lost objects
+
+  multiQueuePops: v10,
+  ackRanges: v10,
+  keyHandover: v10, // a key's next message can be delivered in the write group of its predecessor's acknowledgement
+  workerGroups: v10, // groups of workers are registered
+  groupBeginnings: v10,
+  jobKeys: v10, // a deduplication key follows its job, and a dead letter is retried once
+  deadLetterRemoval: v10,
+  cancellationShares: v10, // each topic has a share of the cancellations
+  lateSendBacks: v10, // a message can be sent back after its commit
+  boundedPlaces: v10, // the log has a bounded number of places for trims
+  movedTimers: v10, // timers are relocated without rows
+  backlogExpiry: v10, // expired messages leave a backlog before a trim
+  ring: v10, // small writes go into the ring
+  fairKeys: v10, // ordering keys are served in rotation, and have limits
+  popBackOff: v10,
+  failureReasons: v10, // a failed job has its reason
+  earlyRuns: v10, // a delayed job can run early
+
+  // Not released yet: new formats go here.
+  jobNotes: v11, // results and progress
+  bulkRemoval: v11, // jobs are removed in runs
+  forcedRemoval: v11, // a job in progress can be removed
+  failureHistory: v11, // the key index finds the failures of a job
+  reasonsInReferences: v11, // the reason of a dead letter lies with it
+  queueTroubles: v11,
+  fairSwitch: v11, // fairness is switched apart from the limits of a group
+  skippedOccurrences: v11, // a schedule skips an occurrence while the last one is unfinished
+  backlogRuns: v11, // a kept backlog is copied in runs
+  lostStart: v11, // a trim passes a lost start of the log, and drops its timers
+  standby: v11, // a group can stop for another site
 } as const;
 
 /** The highest level that this release supports. The first leader of a new group raises the group to it. */
-export const NEWEST_FEATURE_LEVEL: number = FEATURE_LEVELS.v11;
+export const NEWEST_FEATURE_LEVEL: number = v11;
 /** Level of a group before its first log entry, and of peers that announce none. */
-export const FIRST_FEATURE_LEVEL: number = FEATURE_LEVELS.v1;
+export const FIRST_FEATURE_LEVEL: number = v1;
 
 /** @throws AssertionError if a newer release wrote it: applying only a part would make the replicas diverge */
 export function assertLevelKnown(level: number, newest: number, what: string): void {

@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from './feature-level.ts';
+import { LevelOf } from './feature-level.ts';
 
 interface Setting {
   readonly initial: number;
@@ -26,18 +26,18 @@ export const SETTINGS = {
   /** Index in GROUP_MARKS (protocol/group-mark.ts). */
   groupMark: { initial: 0, min: 0, max: 2 },
   /** A consumer group is deleted when it was unused for this long and has nothing left to consume; ms of log time. 0 = never. */
-  groupIdleMs: { initial: 30 * 24 * 3_600_000, min: 0, max: Number.MAX_SAFE_INTEGER, level: FEATURE_LEVELS.v7 },
+  groupIdleMs: { initial: 30 * 24 * 3_600_000, min: 0, max: Number.MAX_SAFE_INTEGER, level: LevelOf.groupRemoval },
   /**
    * 1: the group was created with DISK_THRESHOLDS (retention/disk-thresholds.ts). Groups created by earlier releases keep their own
    * limits.
    */
-  diskThresholds: { initial: 0, min: 0, max: 1, level: FEATURE_LEVELS.v7 },
+  diskThresholds: { initial: 0, min: 0, max: 1, level: LevelOf.diskThresholds },
   /** Index in POLICY_SETTINGS (retention/backlog/policies.ts). */
-  backlogPolicy: { initial: 0, min: 0, max: 2, level: FEATURE_LEVELS.v9 },
+  backlogPolicy: { initial: 0, min: 0, max: 2, level: LevelOf.keptBacklogs },
   /** Dead letters are kept like a backlog for this long, ms of log time. */
-  deadLetterMs: { initial: 30 * 24 * 3_600_000, min: 1, max: Number.MAX_SAFE_INTEGER, level: FEATURE_LEVELS.v9 },
+  deadLetterMs: { initial: 30 * 24 * 3_600_000, min: 1, max: Number.MAX_SAFE_INTEGER, level: LevelOf.keptBacklogs },
   /** 1: an operator has set `groupIdleMs`, so it also deletes groups of topics whose backlog is kept. */
-  groupIdleIsSet: { initial: 0, min: 0, max: 1, level: FEATURE_LEVELS.v9 },
+  groupIdleIsSet: { initial: 0, min: 0, max: 1, level: LevelOf.keptBacklogs },
 } as const satisfies Record<string, Setting>;
 export type SettingName = keyof typeof SETTINGS;
 
@@ -47,5 +47,5 @@ export function isSetting(name: string): name is SettingName {
 
 /** The feature level that the group must have reached before the setting may be changed. */
 export function settingLevel(name: SettingName): number {
-  return (SETTINGS[name] as Setting).level ?? FEATURE_LEVELS.v1;
+  return (SETTINGS[name] as Setting).level ?? LevelOf.base;
 }

@@ -26,7 +26,7 @@ import {
 import { RETRY_COMMANDS } from '../retries/commands.ts';
 import { SCHEDULE_COMMANDS } from '../schedules/commands.ts';
 import { SETTING_COMMANDS } from '../settings/commands.ts';
-import { assertLevelKnown, FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
+import { assertLevelKnown, LevelOf, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
 import { TOPIC_COMMANDS } from '../topics/commands.ts';
 import { TRANSACTION_COMMANDS } from '../transactions/commands.ts';
 import type { CommandDefinition, CommandIn, CommandTraits } from './command.ts';
@@ -103,9 +103,9 @@ const layoutOf = ({ number, level, fields }: CommandDefinition): Layout => ({ nu
 const LAYOUT = {
   ...Object.fromEntries(Object.entries(COMMANDS).map(([type, definition]) => [type, layoutOf(definition)])),
   // The field `command` is the inner command, packed as a nested array.
-  once: { number: 110, fields: ['client', 'number', 'open', 'redo', 'note', 'command'], level: FEATURE_LEVELS.v7 },
+  once: { number: 110, fields: ['client', 'number', 'open', 'redo', 'note', 'command'], level: LevelOf.rememberedAnswers },
   // The field `commands` is a list of nested arrays.
-  together: { number: 130, fields: ['referenceCounts', 'commands'], level: FEATURE_LEVELS.v7 },
+  together: { number: 130, fields: ['referenceCounts', 'commands'], level: LevelOf.sharedEntries },
 } as unknown as Readonly<Record<Command['type'], Layout>>;
 
 const TYPE_OF = new Map((Object.keys(LAYOUT) as Command['type'][]).map((type) => [LAYOUT[type].number, type]));

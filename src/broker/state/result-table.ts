@@ -1,7 +1,7 @@
 import { type Budget, mapInSteps, type Task } from '../../base/task.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { Topics } from '../topics/state.ts';
 import { putOfRecord, recordOfPut } from '../topics/topic-records.ts';
 import type { CommandOf, Once } from './commands.ts';
@@ -38,7 +38,7 @@ type PackedClient = readonly [client: number, open: number, forgotten: number, u
  */
 export class ResultTable implements LargeStateTable {
   readonly name = 'answers';
-  readonly level = FEATURE_LEVELS.v7;
+  readonly level = LevelOf.rememberedAnswers;
   /** In the order of their last requests. */
   #clients = new Map<number, ClientAnswers>();
   #size = 0;

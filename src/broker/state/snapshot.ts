@@ -5,7 +5,7 @@ import type { Groups } from '../groups/state.ts';
 import { StateLimits } from '../limits.ts';
 import type { ProducerState, Producers } from '../produce/state.ts';
 import type { Segments } from '../retention/state.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { TopicState, Topics } from '../topics/state.ts';
 import { placesOf, putOfRecord } from '../topics/topic-records.ts';
 import { type CommandOf, plainPackr } from './commands.ts';
@@ -60,10 +60,10 @@ export function* copyState(head: StateHead, tables: StateTables, budget: Budget)
     rest: [
       segments.pack(),
       pack([...settings].sort(([a], [b]) => (a < b ? -1 : 1))),
-      ...(level < FEATURE_LEVELS.v2 ? [] : [pack(topics.allGone().map(packGone)), pack(packMembership(head.membership))]),
+      ...(level < LevelOf.topicRecords ? [] : [pack(topics.allGone().map(packGone)), pack(packMembership(head.membership))]),
     ],
     added:
-      level < FEATURE_LEVELS.v3
+      level < LevelOf.references
         ? null
         : yield* captureAdded(
             added.filter((table) => (table.level ?? 0) <= level),
@@ -182,8 +182,8 @@ function packTopic(topic: TopicState, level: number): PackedTopic {
     offsets[3 * queueId + 2] = notedOffset;
   }
   const packed: PackedTopic = [id, name, version, perm, messageType, replication, offsets];
-  if (level >= FEATURE_LEVELS.v2) packed.push(topic.incarnation, placesOf(topic.placement));
-  if (level >= FEATURE_LEVELS.v3) packed.push(topic.internal);
+  if (level >= LevelOf.topicRecords) packed.push(topic.incarnation, placesOf(topic.placement));
+  if (level >= LevelOf.references) packed.push(topic.internal);
   if (topic.priorities > 0) packed.push(topic.priorities);
   return packed;
 }

@@ -66,7 +66,7 @@ import { Retries } from '../retries/state.ts';
 import { SCHEDULE_COMMANDS } from '../schedules/commands.ts';
 import { OccurrenceGuard } from '../schedules/guard.ts';
 import { Schedules } from '../schedules/state.ts';
-import { FEATURE_LEVELS, FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL, LevelOf, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
 import { isSetting, SETTINGS, type SettingName } from '../settings/state.ts';
 import { TOPIC_COMMANDS } from '../topics/commands.ts';
 import { PastTopics } from '../topics/past-topics.ts';
@@ -100,7 +100,7 @@ const NO_REFERENCES: PlacedReferences = { references: [], referencePosition: () 
  * data of an earlier release is at a later level, or has many entries.
  */
 const isNewGroup = (level: number, next: number, index: number): boolean =>
-  level === FIRST_FEATURE_LEVEL && next >= FEATURE_LEVELS.v7 && index < 10_000;
+  level === FIRST_FEATURE_LEVEL && next >= LevelOf.diskThresholds && index < 10_000;
 
 export interface StateMachineOptions {
   readonly brokerName: string;
@@ -328,7 +328,7 @@ export class BrokerStateMachine implements StateMachine {
       topics: this.topics,
       drop: (topic, index) => this.#dropTopic(topic, index),
       forgotten: (record) => {
-        if (this.#featureLevel >= this.pastTopics.level) this.pastTopics.remember(record);
+        if (this.#featureLevel >= LevelOf.pastTopics) this.pastTopics.remember(record);
       },
       changed: (record, topicId, index) => this.#topicChanged(record, topicId, index),
       prepare: (name, after, index, budget) => this.#prepareTopic(name, after, index, budget),
@@ -537,7 +537,7 @@ export class BrokerStateMachine implements StateMachine {
     const handler = this.#handlers.get(command.type);
     if (handler !== undefined) {
       const { error, results } = handler.handle(command as never, entry, placed);
-      if (command.type in TRIM_COMMANDS && this.#featureLevel >= FEATURE_LEVELS.v11) this.deadLetterReasons.trimmed(this.topics);
+      if (command.type in TRIM_COMMANDS && this.#featureLevel >= LevelOf.reasonsInReferences) this.deadLetterReasons.trimmed(this.topics);
       this.#commandDone(index, error, results);
     } else this.#applyPlain(command, entry);
     this.groupCommands.used(command, entry.logTimeMs);
@@ -553,7 +553,7 @@ export class BrokerStateMachine implements StateMachine {
         // The level never goes down: entries written since the raise need it. Repeating a raise changes nothing.
         if (isNewGroup(this.#featureLevel, command.level, index)) {
           this.#settings.set('diskThresholds', 1);
-          if (command.level >= FEATURE_LEVELS.v9) this.#settings.set('backlogPolicy', POLICY_SETTINGS.indexOf('keep'));
+          if (command.level >= LevelOf.keptBacklogs) this.#settings.set('backlogPolicy', POLICY_SETTINGS.indexOf('keep'));
         }
         this.#featureLevel = Math.max(this.#featureLevel, command.level);
         this.#enterTerm(entry);
@@ -566,7 +566,7 @@ export class BrokerStateMachine implements StateMachine {
 
   /** After a recovery, owners of queues and the records of topics get tokens above those that were lost with the log's end. */
   #enterTerm(entry: AppliedEntry): void {
-    if (this.#featureLevel < this.tokens.level || !this.tokens.enter(entry)) return;
+    if (this.#featureLevel < LevelOf.lastingTokens || !this.tokens.enter(entry)) return;
     this.#digest.mix(this.tokens.floor);
     this.archive.endHistory();
     for (const group of this.groups.renewEpochs(entry.index)) this.#listener?.onGroupChanged(group);

@@ -1,5 +1,5 @@
 import type { AppliedEntry } from '../../replica/types.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { StateTable } from './state-table.ts';
 
 /**
@@ -24,7 +24,7 @@ const MAX_FLOOR = 2 ** 52;
  */
 export class Tokens implements StateTable {
   readonly name = 'tokens';
-  readonly level = FEATURE_LEVELS.v8;
+  readonly level = LevelOf.lastingTokens;
   #term = 0;
   /** Index of the first entry with the current base. */
   #fromIndex = 0;

@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 /** The whole cluster-wide record of a topic. */
@@ -15,7 +15,7 @@ const recordFields = {
 };
 
 export const TOPIC_COMMANDS = {
-  topicCreate: command(1, FEATURE_LEVELS.v1, {
+  topicCreate: command(1, LevelOf.base, {
     name: text,
     queues: number,
     perm: number,
@@ -23,27 +23,27 @@ export const TOPIC_COMMANDS = {
     replication: number,
   }),
   /** −1 leaves a field as it is. */
-  topicUpdate: command(2, FEATURE_LEVELS.v1, {
+  topicUpdate: command(2, LevelOf.base, {
     name: text,
     queues: number,
     perm: number,
     replication: number,
   }),
-  topicDelete: command(3, FEATURE_LEVELS.v1, {
+  topicDelete: command(3, LevelOf.base, {
     name: text,
   }),
-  topicPut: command(14, FEATURE_LEVELS.v2, recordFields),
+  topicPut: command(14, LevelOf.topicRecords, recordFields),
   /**
    * Changes a record that the sender has read from this broker group: refused if the topic was deleted or changed meanwhile. topicPut,
    * which only passes a record on, is never refused for that.
    */
-  topicChange: command(17, FEATURE_LEVELS.v3, recordFields),
+  topicChange: command(17, LevelOf.topicChanges, recordFields),
   /** topicPut, or with `isKnown` topicChange, for a topic with priorities. */
-  priorityTopicPut: command(220, FEATURE_LEVELS.v8, { ...recordFields, priorities: number, isKnown: flag }),
+  priorityTopicPut: command(220, LevelOf.priorities, { ...recordFields, priorities: number, isKnown: flag }),
   /**
    * Removes the record of a deleted topic: all broker groups of its placement have applied the tombstone of that incarnation and version.
    */
-  topicForget: command(15, FEATURE_LEVELS.v2, {
+  topicForget: command(15, LevelOf.topicRecords, {
     name: text,
     incarnation: number,
     version: number,

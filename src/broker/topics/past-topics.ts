@@ -1,6 +1,6 @@
 import type { TopicRecord } from '../../routing/records.ts';
 import { StateLimits } from '../limits.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { StateTable } from '../state/state-table.ts';
 
 type PackedPast = [name: string, incarnation: number, version: number];
@@ -15,7 +15,7 @@ const EVERY_VERSION = Number.MAX_SAFE_INTEGER;
  */
 export class PastTopics implements StateTable {
   readonly name = 'pastTopics';
-  readonly level = FEATURE_LEVELS.v5;
+  readonly level = LevelOf.pastTopics;
   /** The last past version of each incarnation; the oldest incarnation first. */
   readonly #versions = new Map<string, PackedPast>();
 

@@ -12,7 +12,7 @@ import type { QueueStore } from '../ports.ts';
 import { NO_PRODUCERS } from '../produce/state.ts';
 import type { RetainedQueue } from '../retention/extended/retained-queue.ts';
 import type { RetainedUnit } from '../retention/extended/retained-unit.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
 
@@ -199,7 +199,7 @@ export class Topics {
 
   /** Whether a record can change the type of a topic. Replicas of earlier releases refuse that when they apply it. */
   get changesType(): boolean {
-    return this.#featureLevel() >= FEATURE_LEVELS.v8;
+    return this.#featureLevel() >= LevelOf.topicTypeChanges;
   }
 
   /** The record of a topic that this group no longer has; null when none is retained. */

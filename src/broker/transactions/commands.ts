@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 /**
@@ -10,7 +10,7 @@ export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 
 export const TRANSACTION_COMMANDS = {
   /** Ends a transaction: its first outcome counts. A commit is a delivery, with a reference that places the message in its queue. */
-  transactionEnd: command(30, FEATURE_LEVELS.v3, {
+  transactionEnd: command(30, LevelOf.transactions, {
     /** Position of the half message's entry when it was stored. */
     transaction: number,
     messageId: text,
@@ -18,7 +18,7 @@ export const TRANSACTION_COMMANDS = {
     commit: flag,
   }),
   /** Acts like a `transactionEnd` for each transaction, in order. The three lists have the same length. */
-  transactionOutcomes: command(33, FEATURE_LEVELS.v7, {
+  transactionOutcomes: command(33, LevelOf.outcomeLists, {
     producerGroup: text,
     transactions: field<readonly number[]>(),
     messageIds: field<readonly string[]>(),
@@ -27,18 +27,18 @@ export const TRANSACTION_COMMANDS = {
   /** Transactions whose producer groups are asked for the outcome, each with the number of earlier checks. */
   transactionChecks: command(
     31,
-    FEATURE_LEVELS.v3,
+    LevelOf.transactions,
     {
       checks: field<readonly (readonly [transaction: number, before: number])[]>(),
     },
     { work: 'new' },
   ),
   /** Rolls back transactions that have had all their checks. The references place them in TRANS_CHECK_MAX_TIME_TOPIC. */
-  transactionsExpire: command(32, FEATURE_LEVELS.v3, {
+  transactionsExpire: command(32, LevelOf.transactions, {
     transactions: field<readonly number[]>(),
   }),
   /** Half messages that were copied to the log's head: [transaction, position before, position of the copy, …]. */
-  halvesCarry: command(74, FEATURE_LEVELS.v4, {
+  halvesCarry: command(74, LevelOf.relocation, {
     halves: field<readonly number[]>(),
   }),
 };

@@ -7,7 +7,7 @@ import { arePropertiesValid, findPropertyRange, Property } from '../../protocol/
 import { batchCount, batchHasSequence, batchIdHigh, batchIdLow, batchPropertiesBytes, Unit, unitAt } from '../../protocol/record-batch.ts';
 import { delayIsAllowed } from '../delay/state.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 
 /** Properties of a half batch that its transaction needs. */
 export interface HalfHeader {
@@ -62,7 +62,7 @@ export function halfRefusal(body: Uint8Array, featureLevel: number, logTimeMs: n
   const half = readHalf(body);
   if (typeof half === 'string') return half;
   if (half.delay !== null) {
-    if (featureLevel < FEATURE_LEVELS.v8) return 'FEATURE_LEVEL';
+    if (featureLevel < LevelOf.delayedHalfMessages) return 'FEATURE_LEVEL';
     if (!delayIsAllowed(half.delay.flag, half.delay.delay, logTimeMs)) return 'BAD_DELAY';
   }
   if (half.producerGroup === lastValidName) return null;

@@ -13,7 +13,7 @@ import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
-import { FEATURE_LEVELS } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { Outcome } from './commands.ts';
 import { Ended } from './ended-transactions.ts';
@@ -122,7 +122,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
   }
 
   get #acceptsLists(): boolean {
-    return this.#context.state.featureLevel >= FEATURE_LEVELS.v7;
+    return this.#context.state.featureLevel >= LevelOf.outcomeLists;
   }
 
   #noteByHand(

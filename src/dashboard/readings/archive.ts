@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { BrokerGroupSummary } from '../api/overview.ts';
@@ -15,7 +15,7 @@ export function leadersOf(views: readonly ReplicaView[]): Map<string, RaftStatus
 
 /** Whether a leader's first check for lost objects has not ended. Releases of feature level 8 make none. */
 export const isChecking = (leader: RaftStatus | undefined): boolean =>
-  leader?.archive?.error === '' && leader.archive.checkAgeMs === undefined && (leader.newestFeatureLevel ?? 0) >= FEATURE_LEVELS.v9;
+  leader?.archive?.error === '' && leader.archive.checkAgeMs === undefined && (leader.newestFeatureLevel ?? 0) >= LevelOf.immutableArchive;
 
 export function withArchiveLag(groups: readonly BrokerGroupSummary[], views: readonly ReplicaView[]): BrokerGroupSummary[] {
   const leaders = leadersOf(views);

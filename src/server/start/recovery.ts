@@ -1,5 +1,5 @@
 /** The first phase of a server's start: opens the files, and recovers the log and the state. */
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { GroupMembership } from '../../replica/membership/membership.ts';
 import { type Recovered, type RecoverOptions, recoverReplica } from '../../replica/recovery/recover.ts';
@@ -57,7 +57,7 @@ export function recoverLog(
     distrusted: directory.meta.distrusted,
     mayCompress: () => mayCompress(levelGuard),
     ring: {
-      isAllowed: () => levelGuard.level >= FEATURE_LEVELS.v10,
+      isAllowed: () => levelGuard.level >= LevelOf.ring,
       hasPeers: () => (host.parts().peers?.otherVoters().length ?? 0) > 0,
     },
     reuse: segmentReuseOf(config, levelGuard),
@@ -104,5 +104,5 @@ export function reportRecovery(host: Host, { log, applied }: Recovered, startedM
 }
 
 export function mayCompress({ level }: LevelGuard): boolean {
-  return level >= FEATURE_LEVELS.v9;
+  return level >= LevelOf.compressedSegments;
 }

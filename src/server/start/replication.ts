@@ -1,5 +1,5 @@
 /** The third phase of a server's start: the replica, and the background work on its log. */
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { isOutOfSpace } from '../../io/disk.ts';
 import { sleep } from '../../io/waits.ts';
 import type { Raft } from '../../raft/raft.ts';
@@ -62,7 +62,7 @@ export function makeReplica(
     forced,
     onForced: () => removeRecoverNote(disk, config.dataDir),
     ...majorityLossOf(config, disk, host.failed),
-    mayChangeMembership: () => stateMachine.featureLevel >= FEATURE_LEVELS.v2,
+    mayChangeMembership: () => stateMachine.featureLevel >= LevelOf.membershipChanges,
     mayCompress: () => mayCompress(levelGuard),
     onApplied: () => levelGuard.applied(),
     onMembership: async () => {

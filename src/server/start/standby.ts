@@ -1,5 +1,5 @@
 /** The parts of a server with `standbyOf`: the standby replica that takes the place of all others, or the watch of a member. */
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { ConfigError } from '../../config.ts';
 import type { ObjectStore } from '../../io/object-store.ts';
 import { removeRecoverNote } from '../../replica/membership/forced-recovery.ts';
@@ -53,7 +53,7 @@ async function openFiles(host: Host): Promise<OpenFiles> {
       forced: true,
       mayCompress: () => true,
       ring: { isAllowed: () => true, hasPeers: () => false },
-      reuse: segmentReuseOf(host.config, { level: FEATURE_LEVELS.v11 }),
+      reuse: segmentReuseOf(host.config, { level: LevelOf.standby }),
       stateMachine,
       derived,
       logHandlers: { onDurable: () => undefined, onPoisoned: host.failed },

@@ -1,5 +1,5 @@
 import { DISK_THRESHOLDS } from '../../broker/retention/disk-thresholds.ts';
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { SegmentReuse } from '../../log/segments/spare-segments.ts';
 
@@ -13,7 +13,7 @@ export function segmentReuseOf(
 ): SegmentReuse {
   const deletingPercent = retentionDiskPercent > 0 ? retentionDiskPercent : DISK_THRESHOLDS.cleaning;
   return {
-    isAllowed: () => guard.level >= FEATURE_LEVELS.v7,
+    isAllowed: () => guard.level >= LevelOf.segmentReuse,
     maxUsedPercent: Math.min(deletingPercent, DISK_THRESHOLDS.cleaning) - MARGIN_PERCENT,
   };
 }

@@ -1,6 +1,6 @@
 import type { ArchivedGroup, LogEnd } from '../../archive/read-log.ts';
 import { LogWriter } from '../../archive/restore/log-writer.ts';
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { encodeCommand } from '../../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { BrokerConfig } from '../../config.ts';
@@ -126,7 +126,7 @@ export class FollowedLog {
     const ids = (vote: boolean): number[] =>
       members.filter(({ incarnation }) => vote === (incarnation !== '')).map(({ replicaId }) => replicaId);
     const entries = [
-      [EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v11 })],
+      [EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: LevelOf.standby })],
       [EntryType.command, encodeCommand({ type: 'promoted', generation, isSuspended })],
       [EntryType.membership, encodeMembership({ voters: ids(true), learners: [], outgoing: null, members, replacing: ids(false), epoch })],
     ] as const;

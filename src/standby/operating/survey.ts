@@ -1,5 +1,5 @@
 import type { History, HistoryStatus } from '../../archive/history.ts';
-import { FEATURE_LEVELS } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/feature-level.ts';
 import type { Clock } from '../../io/clock.ts';
 import { type ObjectStore, unlessUnreadable } from '../../io/object-store.ts';
 import { type GroupRecord, recordOf } from '../handover.ts';
@@ -102,7 +102,7 @@ export function doubtOf({ clusterId, standbyOf }: Site, { brokerName, reports, h
   if (history?.place.name !== first.history) return `${group} has begun another history; \`ledgermq standby rejoin\` loads it`;
   if (status?.standbyOf !== clusterId)
     return `${group} would not notice a promotion; upgrade it, and give all its replicas the setting standbyOf=${clusterId}`;
-  if (first.featureLevel < FEATURE_LEVELS.v11)
+  if (first.featureLevel < LevelOf.standby)
     return `${group} cannot stop at feature level ${first.featureLevel}; run \`ledgermq cluster upgrade\` there`;
   const lagMs = Math.min(...copies.map((copy) => copy.lagMs));
   return lagMs > BEHIND_MS ? `the newest moment of ${group} that this site has is ${Math.round(lagMs / 1_000)} s old` : null;

@@ -1,6 +1,6 @@
 import { createDecipheriv, hkdfSync } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../src/broker/settings/feature-level.ts';
+import { LevelOf } from '../../../src/broker/settings/feature-level.ts';
 import type { PeerSecrets } from '../../../src/config/peer-secrets.ts';
 import { MAX_DATAGRAM_BYTES } from '../../../src/io/net.ts';
 import type { Item } from '../../../src/routing/anti-entropy.ts';
@@ -233,7 +233,7 @@ describe('a cluster of brokers', () => {
   });
 
   test('the level from which datagrams are encrypted is that of the first release that can read them', () => {
-    expect(ENCRYPTION_LEVEL).toBe(FEATURE_LEVELS.v7);
+    expect(ENCRYPTION_LEVEL).toBe(LevelOf.encryptedGossip);
   });
 
   test('of commit 33f687c and of today: all find each other, and only today’s brokers encrypt among themselves', () => {

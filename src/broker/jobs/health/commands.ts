@@ -1,5 +1,5 @@
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import { command, field } from '../../state/command.ts';
 
 /** Since when a job queue is in trouble, and since when a pause or a limit lets it fall behind. These are log times; 0: it is not. */
@@ -7,5 +7,5 @@ export type TroubleRow = readonly [topicId: number, group: string, kind: Trouble
 
 export const TROUBLE_COMMANDS = {
   /** Replaces the rows of these queues. A row without a time is deleted. */
-  troublesNote: command(230, FEATURE_LEVELS.v11, { rows: field<readonly TroubleRow[]>() }, { work: 'new' }),
+  troublesNote: command(230, LevelOf.queueTroubles, { rows: field<readonly TroubleRow[]>() }, { work: 'new' }),
 };

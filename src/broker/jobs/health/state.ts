@@ -1,5 +1,5 @@
 import { MAX_WATCHED } from '../../../protocol/operations/job-health.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { TROUBLE_COMMANDS, TroubleRow } from './commands.ts';
@@ -12,7 +12,7 @@ export const queueKeyOf = (topicId: number, group: string): string => `${topicId
  */
 export class TroubleTable implements StateTable, CommandHandler<typeof TROUBLE_COMMANDS> {
   readonly name = 'queueTroubles';
-  readonly level = FEATURE_LEVELS.v11;
+  readonly level = LevelOf.queueTroubles;
   readonly #rows = new Map<string, TroubleRow>();
 
   /** By queueKeyOf(). */

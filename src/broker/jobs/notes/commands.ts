@@ -1,5 +1,5 @@
 import type { NoteKind } from '../../../protocol/operations/notes.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import { command, field, number, text } from '../../state/command.ts';
 
 /** The receipt of a job, its id, and the content of the note. */
@@ -12,10 +12,10 @@ export const NOTE_COMMANDS = {
    */
   popNotes: command(
     250,
-    FEATURE_LEVELS.v11,
+    LevelOf.jobNotes,
     { group: text, topicId: number, kind: field<NoteKind>(), notes: field<readonly StoredNote[]>() },
     { work: 'running' },
   ),
   /** Marks a job queue as one whose workers must know notes. */
-  queueMark: command(251, FEATURE_LEVELS.v11, { group: text, topicId: number }),
+  queueMark: command(251, LevelOf.jobNotes, { group: text, topicId: number }),
 };

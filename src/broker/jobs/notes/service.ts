@@ -17,6 +17,7 @@ import type { MessageIdIndex } from '../../ports.ts';
 import type { CommandDone, PendingCommands } from '../../proposals/pending-commands.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state.ts';
 import type { StoredNote } from './commands.ts';
@@ -104,8 +105,8 @@ export class NoteService implements Lifecycle {
 
   /** The notes that belong to a state. @throws LedgerError REPAIRING */
   async of(topic: TopicState, id: string, job: JobState): Promise<Pick<NotedState, 'notes'>> {
-    const { featureLevel, notes: table } = this.#context.state;
-    if (featureLevel < table.level) return {};
+    const { featureLevel } = this.#context.state;
+    if (featureLevel < LevelOf.jobNotes) return {};
     const kinds: NoteKind[] = ['progress'];
     if (job.state === 'finished') kinds.push('result');
     if (job.state === 'waiting') kinds.push('wait');
@@ -130,11 +131,11 @@ export class NoteService implements Lifecycle {
   }
 
   #topicNamed(name: string): TopicState {
-    const { brokerName, featureLevel, notes, topics } = this.#context.state;
+    const { brokerName, featureLevel, topics } = this.#context.state;
     const topic = topics.named(name);
     if (topic === undefined) throw topicNotFound(name);
-    if (featureLevel >= notes.level) return topic;
-    const cause = `results and progress of jobs need feature level ${notes.level}, and broker group ${brokerName} has ${featureLevel}`;
+    if (featureLevel >= LevelOf.jobNotes) return topic;
+    const cause = `results and progress of jobs need feature level ${LevelOf.jobNotes}, and broker group ${brokerName} has ${featureLevel}`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
   }
 

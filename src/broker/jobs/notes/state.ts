@@ -4,7 +4,7 @@ import { StateLimits } from '../../limits.ts';
 import type { PopRange } from '../../pop/commands.ts';
 import type { PopTable } from '../../pop/state.ts';
 import type { MessageIdIndex } from '../../ports.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { type CommandHandler, type CommandResult, type PlacedReferences, resultOf, type StateTable } from '../../state/state-table.ts';
@@ -25,7 +25,7 @@ type PackedRow = readonly [topicId: number, groups: readonly string[]];
  */
 export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMANDS> {
   readonly name = 'markedQueues';
-  readonly level = FEATURE_LEVELS.v11;
+  readonly level = LevelOf.jobNotes;
   readonly #tables: Tables;
   readonly #ids: () => MessageIdIndex;
   /** The groups, by the id of their topic. */

@@ -15,7 +15,7 @@ import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { JobStates } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows, type Wanted } from '../lists/rows.ts';
@@ -72,7 +72,7 @@ export class BulkRemoval {
   async step(session: Session, scope: Scope, request: Request, endMs: number): Promise<ResponseBody<'jobRemoveAll'>> {
     const { commands, entries, pops } = this.#parts;
     const { context, group, topic } = scope;
-    if (context.state.featureLevel < FEATURE_LEVELS.v11) throw refusalError(context, 'FEATURE_LEVEL', request);
+    if (context.state.featureLevel < LevelOf.bulkRemoval) throw refusalError(context, 'FEATURE_LEVEL', request);
     if (isNarrowed(request) && !context.access.mayRead(session, topic.name))
       throw new LedgerError('NO_PERMISSION', `a filter reads the jobs, so it needs the permission Sub on topic ${topic.name}`);
     const states = statesOf(request);

@@ -1,6 +1,6 @@
 import type { GroupOrder, KeyLimit } from '../../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../../protocol/operations/pops.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 
 /** A pop as the leader serves it. With `perKey`, its group is fair on the topic. */
 export interface ServedRequest extends PopRequest {
@@ -23,7 +23,7 @@ export function inOrder(asked: PopRequest, order: GroupOrder | undefined, featur
   if (order === undefined && asked.byKey === undefined) return asked;
   const { byKey, ...plain } = asked;
   // Unless a consumer handles the messages of a delivery one after the other, order by queue needs a delivery for each.
-  if (order === 'queue' || featureLevel < FEATURE_LEVELS.v8)
+  if (order === 'queue' || featureLevel < LevelOf.popsByKey)
     return asked.ordered && byKey === undefined ? asked : { ...plain, ordered: true, maxMessages: 1 };
   // If it does, a failing message would hold up the other keys of its delivery.
   const maxMessages = byKey?.maxMessages ?? (asked.ordered ? 1 : asked.maxMessages);

@@ -1,5 +1,5 @@
 import { StateLimits } from '../../limits.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { PopQueue } from '../pop-queue.ts';
 
 /** The room that apply has below feature level 10, in total and for one group and queue. */
@@ -50,7 +50,7 @@ export class WaitingRoom {
   }
 
   get #isLarge(): boolean {
-    return this.#featureLevel() >= FEATURE_LEVELS.v10;
+    return this.#featureLevel() >= LevelOf.fairKeys;
   }
 
   /** Number of further messages that may wait in a queue. */

@@ -1,6 +1,6 @@
 import type { DropCause } from '../../../protocol/operations/backlogs.ts';
 import { StateLimits } from '../../limits.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../../state/state-table.ts';
 import type { TopicState } from '../../topics/state.ts';
@@ -44,7 +44,7 @@ export class Losses {
 /** Counts the messages that retention deleted before a consumer group had finished them. */
 export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly name = 'drops';
-  readonly level = FEATURE_LEVELS.v9;
+  readonly level = LevelOf.keptBacklogs;
   /** Called during apply. Not part of the state. */
   onDropped: ((losses: Losses, cause: DropCause) => void) | null = null;
   /** Oldest first. The order is part of the state: a full table removes its first record. */

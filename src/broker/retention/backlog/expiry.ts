@@ -3,7 +3,7 @@ import { messagesOf } from '../../pop/read-messages.ts';
 import { expiryOf } from '../../pop/runnable.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Reader } from '../../pull/reader.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { KeptOffsets } from './backlogs.ts';
 
@@ -40,7 +40,7 @@ export class BacklogExpiry {
    */
   async skipBefore(position: number, kept: KeptOffsets): Promise<boolean> {
     const { leadership, replica, scheduler, state } = this.#context;
-    if (state.featureLevel < FEATURE_LEVELS.v10) return false;
+    if (state.featureLevel < LevelOf.backlogExpiry) return false;
     const { signal } = leadership;
     const ends = await scheduler.run(state.segments.offsetsAt(position, scheduler), { priority: 'background' });
     let hasSkipped = false;

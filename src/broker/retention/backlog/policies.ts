@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { ALL_TOPICS, type BacklogPolicy } from '../../../protocol/operations/backlogs.ts';
 import { StateLimits } from '../../limits.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { TopicState } from '../../topics/state.ts';
@@ -13,7 +13,7 @@ export const POLICY_SETTINGS = [null, 'keep', 'drop'] as const;
 /** Says whether retention may delete the backlog of a topic. The topic's own policy counts first, then that of ALL_TOPICS, then the setting. */
 export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY_COMMANDS> {
   readonly name = 'backlogPolicies';
-  readonly level = FEATURE_LEVELS.v9;
+  readonly level = LevelOf.keptBacklogs;
   readonly #setting: () => number;
   readonly #byTopic = new Map<string, BacklogPolicy>();
 

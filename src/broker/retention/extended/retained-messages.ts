@@ -7,7 +7,7 @@ import type { LongerRetention } from '../../../protocol/operations/retentions.ts
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { StateLimits } from '../../limits.ts';
 import type { DeliveryReference } from '../../references/delivery.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
@@ -45,7 +45,7 @@ const COPYING_FACTOR = 2;
  */
 export class RetainedMessages implements LargeStateTable, CommandHandler<typeof RETAIN_COMMANDS> {
   readonly name = 'kept';
-  readonly level = FEATURE_LEVELS.v5;
+  readonly level = LevelOf.extendedRetention;
   readonly runs = new RunReader();
   readonly #ports: RetainedMessagesPorts;
   /** Queues with retained messages, by queueKey. */

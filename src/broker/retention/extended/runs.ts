@@ -8,7 +8,7 @@ import { assert } from '../../../base/assert.ts';
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { isDlqTopic } from '../../../protocol/names.ts';
 import { Delivery } from '../../references/delivery.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import { decodeCommand } from '../../state/commands.ts';
 import type { RetainedUnit, RunEntry } from './retained-unit.ts';
 
@@ -21,7 +21,7 @@ const MAX_CACHED_ENTRIES = 128;
 
 /** The batches of a run were stored less than this time apart; 0: each has a unit. The quota of an extended retention needs each size. */
 export function runSpanMs(topic: string, isExtended: boolean, featureLevel: number): number {
-  if (featureLevel < FEATURE_LEVELS.v11 || isExtended) return 0;
+  if (featureLevel < LevelOf.backlogRuns || isExtended) return 0;
   return isDlqTopic(topic) ? DEAD_LETTER_SPAN_MS : Number.POSITIVE_INFINITY;
 }
 

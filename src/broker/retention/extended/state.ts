@@ -2,7 +2,7 @@ import type { ErrorCode } from '../../../protocol/errors.ts';
 import { DLQ_TOPIC_PREFIX, isDlqTopic, MAX_INTERNAL_TOPIC_CHARACTERS } from '../../../protocol/names.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import { StateLimits } from '../../limits.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { TopicState } from '../../topics/state.ts';
@@ -28,7 +28,7 @@ export function retentionFault({ name, retentionMs, maxBytes }: LongerRetention)
  */
 export class ExtendedRetentions implements StateTable, CommandHandler<typeof RETENTION_COMMANDS> {
   readonly name = 'retentions';
-  readonly level = FEATURE_LEVELS.v5;
+  readonly level = LevelOf.extendedRetention;
   readonly #byName = new Map<string, LongerRetention>();
   /** Counts commands applied since this process started: it tells the leader whether its plan is still valid. */
   changes = 0;

@@ -4,7 +4,7 @@ import { BUCKET_MS } from '../../delay/timer-wheel.ts';
 import type { WaitingReferences, WaitingUnit } from '../../delay/waiting-references.ts';
 import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/delivery.ts';
 import { firstOffsetFrom } from '../../search/stored-entries.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { HalfMessage } from '../../transactions/half-messages.ts';
 import type { Cost } from '../plan.ts';
@@ -69,7 +69,7 @@ export class RelocationScan {
     this.#references = references;
     this.#before = before;
     this.#retainedFrom = retainedFrom;
-    this.#movesTimers = context.state.featureLevel >= FEATURE_LEVELS.v10;
+    this.#movesTimers = context.state.featureLevel >= LevelOf.movedTimers;
   }
 
   /** The copies that are needed, without those of backlogs and extended retentions. */

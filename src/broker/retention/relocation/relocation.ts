@@ -4,7 +4,7 @@ import type { WaitingReferences } from '../../delay/waiting-references.ts';
 import { StateLimits } from '../../limits.ts';
 import type { DeliveryReference } from '../../references/delivery.ts';
 import { LetterReasons } from '../../retries/letter-reasons.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { HalfMessage } from '../../transactions/half-messages.ts';
 import type { KeptOffsets } from '../backlog/backlogs.ts';
 import { type RetentionPlan, RetentionPlanner, type RetentionRound } from '../extended/retention-planner.ts';
@@ -115,7 +115,7 @@ export class Relocation {
   async #retainTogether(rounds: readonly RetentionRound[]): Promise<void> {
     const { cause, isForced } = this.#order.trim;
     const copies = await this.#copier.copy(rounds.flatMap(({ references }) => references));
-    const isChecked = this.#context.state.featureLevel >= FEATURE_LEVELS.v9;
+    const isChecked = this.#context.state.featureLevel >= LevelOf.keptBacklogs;
     const commit = ({ queue, from, references, logTimesMs }: RetentionRound): Promise<void> => {
       const place = { topicId: queue.topic.id, queueId: queue.queueId };
       const copied = references.map((reference) => ({

@@ -3,7 +3,7 @@ import { SortedRows } from '../../../base/sorted-rows.ts';
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../base/task.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { StateLimits } from '../../limits.ts';
-import { FEATURE_LEVELS } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
@@ -48,7 +48,7 @@ const FIELDS = 3;
  */
 export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof RELOCATE_COMMANDS> {
   readonly name = 'carried';
-  readonly level = FEATURE_LEVELS.v4;
+  readonly level = LevelOf.relocation;
   readonly #ports: RelocatedBatchesPorts;
   #places = new SortedRows(COLUMNS);
   /** Rows [place, name]. */
@@ -87,7 +87,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   get #sharesRows(): boolean {
-    return this.#ports.featureLevel() < FEATURE_LEVELS.v10;
+    return this.#ports.featureLevel() < LevelOf.movedTimers;
   }
 
   clear(): void {
@@ -131,7 +131,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
 
   /** Whether the batch was removed without a copy (`../lost-start.ts`). Always false below feature level 11. */
   isLost(name: number): boolean {
-    return this.placeOf(name) < this.#ports.segments.startPosition && this.#ports.featureLevel() >= FEATURE_LEVELS.v11;
+    return this.placeOf(name) < this.#ports.segments.startPosition && this.#ports.featureLevel() >= LevelOf.lostStart;
   }
 
   /** Whether the table has a batch from this removed segment. */
@@ -147,7 +147,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
 
   /** Records that a reference, which is being applied, points at a batch. What the leader gathered before is not complete any more. */
   refer(name: number, sizeBytes: number): void {
-    if (this.#ports.featureLevel() < this.level) return;
+    if (this.#ports.featureLevel() < LevelOf.relocation) return;
     const place = this.placeOf(name);
     this.#referred.set(this.#ports.segments.baseOf(place), this.#ports.appliedIndex());
     this.onRefer?.(name, place, sizeBytes);
@@ -202,7 +202,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
 
   /** The log is being trimmed: drops the batches whose bytes were before `position`, since nothing refers to them any more. */
   trim(position: number): void {
-    if (this.#ports.featureLevel() < this.level) return;
+    if (this.#ports.featureLevel() < LevelOf.relocation) return;
     for (const base of [...this.#referred.keys()]) if (base < position) this.#referred.delete(base);
     const prepared = this.#prepared;
     const isPrepared = prepared?.position === position && prepared.index === this.#ports.appliedIndex();
