@@ -10,7 +10,7 @@ import { grouped } from '../src/cli/output/output.ts';
 import { type Latency, latencyPicture, latencyTable } from './latency-curve.ts';
 import { markdownTable, median, type Range, rangeOf, rangeText } from './ranges.ts';
 
-interface Line {
+interface ResultLine {
   readonly peer: string;
   readonly mode: string;
   readonly msg_bytes: number;
@@ -26,31 +26,31 @@ const PACED = 'e2e-rate-';
 /** The worker of an earlier commit is compared with our worker, and all others with our stream. */
 const counterpartOf = (peer: string): string => (peer === 'before-worker' ? 'ledgermq-worker' : 'ledgermq');
 
-function ratioOf(ours: readonly Line[], theirs: readonly Line[]): string {
+function ratioOf(ours: readonly ResultLine[], theirs: readonly ResultLine[]): string {
   const isPaced = ours[0]?.mode.startsWith(PACED) === true;
-  const figure = (lines: readonly Line[]): number => median(lines.map((line) => (isPaced ? (line.p50_ms ?? 0) : line.msgs_per_s)));
+  const figure = (lines: readonly ResultLine[]): number => median(lines.map((line) => (isPaced ? (line.p50_ms ?? 0) : line.msgs_per_s)));
   return figure(theirs) === 0 ? '' : `${(figure(ours) / figure(theirs)).toFixed(2)}${isPaced ? ' (p50, lower is better)' : ''}`;
 }
 
 /** @returns null if no line has that latency. A run in which no message arrived has 0 */
-function latencyIn(lines: readonly Line[], field: 'p50_ms' | 'p99_ms'): Range | null {
+function latencyIn(lines: readonly ResultLine[], field: 'p50_ms' | 'p99_ms'): Range | null {
   const values = lines.flatMap((line) => line[field] || []);
   return values.length === 0 ? null : rangeOf(values);
 }
 
 /** By mode, peer and size. */
-function groupsIn(text: string): Map<string, Line[]> {
-  const lines = text.split('\n').flatMap((raw) => (raw.startsWith('{') ? (JSON.parse(raw) as Partial<Line>) : []));
+function groupsIn(text: string): Map<string, ResultLine[]> {
+  const lines = text.split('\n').flatMap((raw) => (raw.startsWith('{') ? (JSON.parse(raw) as Partial<ResultLine>) : []));
   // Skips lines without a rate, such as those on memory and set-up.
   const rated = lines.filter(
-    (line): line is Line => line.peer !== undefined && line.mode !== undefined && typeof line.msgs_per_s === 'number',
+    (line): line is ResultLine => line.peer !== undefined && line.mode !== undefined && typeof line.msgs_per_s === 'number',
   );
   return Map.groupBy(rated, ({ mode, peer, msg_bytes }) => `${mode}\t${peer}\t${msg_bytes}`);
 }
 
 export function latenciesIn(text: string): Latency[] {
   return [...groupsIn(text).values()].flatMap((lines) => {
-    const { peer, mode } = lines[0] as Line;
+    const { peer, mode } = lines[0] as ResultLine;
     const [p50Ms, p99Ms] = [latencyIn(lines, 'p50_ms'), latencyIn(lines, 'p99_ms')];
     return mode.startsWith(PACED) && p50Ms !== null && p99Ms !== null ? { peer, rate: Number(mode.slice(PACED.length)), p50Ms, p99Ms } : [];
   });
@@ -59,7 +59,7 @@ export function latenciesIn(text: string): Latency[] {
 export function mediansTable(text: string): string {
   const groups = groupsIn(text);
   const rows = [...groups.keys()].toSorted(new Intl.Collator('en', { numeric: true }).compare).map((key) => {
-    const lines = groups.get(key) as Line[];
+    const lines = groups.get(key) as ResultLine[];
     const [mode, peer, bytes] = key.split('\t') as [string, string, string];
     const ours = groups.get(`${mode}\t${counterpartOf(peer)}\t${bytes}`);
     const ratio = ours === lines || ours === undefined ? '' : ratioOf(ours, lines);

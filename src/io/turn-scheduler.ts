@@ -21,13 +21,13 @@ interface Waiting {
 }
 
 /** The tasks of one key. The first one has begun, or is the next to begin. */
-interface Line {
+interface TaskQueue {
   first: Waiting;
   last: Waiting;
 }
 
-/** A Map keeps the order of insertion, so a line that is deleted and set again goes to the back. */
-type Lines = Map<object | number, Line>;
+/** A Map keeps the order of insertion, so a queue that is deleted and set again goes to the back. */
+type TaskQueues = Map<object | number, TaskQueue>;
 
 /**
  * A turn begins when someone first asks for budget, and ends with two deferred calls: one runs the waiting tasks, the other closes the
@@ -36,7 +36,7 @@ type Lines = Map<object | number, Line>;
 export class TurnScheduler implements Scheduler {
   readonly #clock: Pick<Clock, 'defer'>;
   readonly #stopwatch: Stopwatch;
-  readonly #lines: Readonly<Record<Priority, Lines>> = { apply: new Map(), request: new Map(), background: new Map() };
+  readonly #queues: Readonly<Record<Priority, TaskQueues>> = { apply: new Map(), request: new Map(), background: new Map() };
   readonly #paused: Readonly<Record<Priority, Set<() => void>>> = { apply: new Set(), request: new Set(), background: new Set() };
   #atEnd: (() => void)[] = [];
   #isOpen = false;
@@ -54,16 +54,16 @@ export class TurnScheduler implements Scheduler {
   }
 
   spawn(task: Task, { priority, key = task, signal }: TaskOptions): void {
-    const lines = this.#lines[priority];
+    const queues = this.#queues[priority];
     const waiting: Waiting = { task, signal, next: null };
-    const line = lines.get(key);
-    if (line === undefined) {
+    const queue = queues.get(key);
+    if (queue === undefined) {
       const own = { first: waiting, last: waiting };
-      lines.set(key, own);
-      if (!this.shouldYield()) this.#step(lines, key, own);
+      queues.set(key, own);
+      if (!this.shouldYield()) this.#step(queues, key, own);
     } else {
-      line.last.next = waiting;
-      line.last = waiting;
+      queue.last.next = waiting;
+      queue.last = waiting;
     }
   }
 
@@ -121,7 +121,7 @@ export class TurnScheduler implements Scheduler {
   }
 
   #hasWaitingWork(): boolean {
-    for (const priority of PRIORITIES) if (this.#lines[priority].size > 0 || this.#paused[priority].size > 0) return true;
+    for (const priority of PRIORITIES) if (this.#queues[priority].size > 0 || this.#paused[priority].size > 0) return true;
     return false;
   }
 
@@ -130,12 +130,12 @@ export class TurnScheduler implements Scheduler {
   }
 
   #runTasks(priority: Priority): void {
-    const lines = this.#lines[priority];
-    if (lines.size === 0) return;
+    const queues = this.#queues[priority];
+    if (queues.size === 0) return;
     this.#grantSlice(priority);
-    // The loop also visits the lines that it has put back.
-    for (const [key, line] of lines) {
-      this.#step(lines, key, line);
+    // The loop also visits the queues that it has put back.
+    for (const [key, queue] of queues) {
+      this.#step(queues, key, queue);
       if (this.shouldYield()) return;
     }
   }
@@ -151,19 +151,19 @@ export class TurnScheduler implements Scheduler {
     }
   }
 
-  /** The line stays in the map during the step, so that a task that is spawned for its key queues behind it. */
-  #step(lines: Lines, key: object | number, line: Line): void {
-    const current = line.first;
+  /** The queue stays in the map during the step, so that a task that is spawned for its key queues behind it. */
+  #step(queues: TaskQueues, key: object | number, queue: TaskQueue): void {
+    const current = queue.first;
     let isDone = true;
     try {
       if (current.signal?.aborted === true) current.task.return(undefined);
       else isDone = current.task.next().done === true;
     } finally {
       const first = isDone ? current.next : current;
-      lines.delete(key);
+      queues.delete(key);
       if (first !== null) {
-        line.first = first;
-        lines.set(key, line);
+        queue.first = first;
+        queues.set(key, queue);
       }
     }
   }

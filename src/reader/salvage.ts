@@ -1,5 +1,5 @@
 import { dueOf, RELOCATED_FIELDS } from '../broker/delay/state.ts';
-import { Delivery } from '../broker/references/delivery.ts';
+import { DeliveryEntry } from '../broker/references/delivery.ts';
 import { decodeCommand } from '../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import type { TopicState } from '../broker/topics/state.ts';
@@ -111,7 +111,7 @@ export class Salvage {
 
   /** The references of an entry deliver messages, or keep them over a trim: then the log may have no other trace of them. */
   async *#delivered(entry: AppliedEntry, nameOf: (topicId: number) => string, before: BrokerStateMachine): AsyncGenerator<Found> {
-    const delivery = new Delivery(entry.body, entry.position);
+    const delivery = new DeliveryEntry(entry.body, entry.position);
     const command = decodeCommand(delivery.command, before.newestFeatureLevel);
     // Copied half messages have no outcome, and the last state has the units of retained ones.
     if (command.type === 'halvesCarry' || (command.type === 'keep' && entry.index <= this.#last.appliedIndex)) return;

@@ -33,7 +33,7 @@ interface Send {
 }
 
 /** The waiting sends of one connection. */
-interface Line {
+interface QueuedSends {
   readonly sends: Send[];
   sizeBytes: number;
 }
@@ -57,7 +57,7 @@ export class UniqueSends {
   readonly #commands: PendingCommands;
   readonly #produce: ProduceService;
   readonly #jobs: JobService;
-  readonly #lines = new Map<Session, Line>();
+  readonly #bySession = new Map<Session, QueuedSends>();
   #waitingBytes = 0;
 
   constructor(context: BrokerContext, commands: PendingCommands, produce: ProduceService, jobs: JobService) {
@@ -70,7 +70,7 @@ export class UniqueSends {
   /** All sends pass here. One-way sends have no order, so they never wait. */
   send(kind: Kind, session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
     const send = { kind, requestId, request, raw };
-    if (request.oneWay || (!mayClaim(kind) && !this.#lines.has(session))) this.#propose(session, send);
+    if (request.oneWay || (!mayClaim(kind) && !this.#bySession.has(session))) this.#propose(session, send);
     else this.#enqueue(session, send);
   }
 
@@ -80,35 +80,35 @@ export class UniqueSends {
   }
 
   #enqueue(session: Session, send: Send): void {
-    const line = this.#lines.get(session) ?? { sends: [], sizeBytes: 0 };
+    const queued = this.#bySession.get(session) ?? { sends: [], sizeBytes: 0 };
     const sizeBytes = SEND_BYTES + send.raw.length;
-    if (!isWithinShare(line.sizeBytes, sizeBytes, this.#waitingBytes, MAX_WAITING_BYTES)) {
+    if (!isWithinShare(queued.sizeBytes, sizeBytes, this.#waitingBytes, MAX_WAITING_BYTES)) {
       session.refuse(send.requestId, 'BUSY', 'too many sends wait for the lookup of jobs (dedupUntilFinishedBy); try again');
       return;
     }
-    line.sizeBytes += sizeBytes;
+    queued.sizeBytes += sizeBytes;
     this.#waitingBytes += sizeBytes;
-    this.#lines.set(session, line);
+    this.#bySession.set(session, queued);
     // The memory of a frame is valid only during the call.
-    if (line.sends.push({ ...send, raw: new Uint8Array(send.raw) }) === 1) void this.#work(session, line);
+    if (queued.sends.push({ ...send, raw: new Uint8Array(send.raw) }) === 1) void this.#work(session, queued);
   }
 
   /** It awaits nothing while all keys are free, so such a send is proposed in the step of its arrival. */
-  async #work(session: Session, line: Line): Promise<void> {
+  async #work(session: Session, queued: QueuedSends): Promise<void> {
     const { scheduler } = this.#context;
-    for (let send = line.sends[0]; send !== undefined; send = line.sends[0]) {
+    for (let send = queued.sends[0]; send !== undefined; send = queued.sends[0]) {
       const claims = this.#claimsOf(session, send);
       if (typeof claims === 'string') refuse(this.#context, session, send.requestId, claims, ANY_REQUEST);
       else if (claims.length === 0) this.#propose(session, send);
       else await this.#releaseAndPropose(session, send, claims);
-      if (line.sends.length > 1 && scheduler.shouldYield()) await scheduler.pause('request');
+      if (queued.sends.length > 1 && scheduler.shouldYield()) await scheduler.pause('request');
       // The client of a closed connection sends its unanswered batches again.
-      for (const { raw } of line.sends.splice(0, session.closed ? line.sends.length : 1)) {
-        line.sizeBytes -= SEND_BYTES + raw.length;
+      for (const { raw } of queued.sends.splice(0, session.closed ? queued.sends.length : 1)) {
+        queued.sizeBytes -= SEND_BYTES + raw.length;
         this.#waitingBytes -= SEND_BYTES + raw.length;
       }
     }
-    this.#lines.delete(session);
+    this.#bySession.delete(session);
   }
 
   /** Leaves out the parts that the produce service is going to refuse. */

@@ -18,7 +18,7 @@ export const Phase = {
 export type PhaseNumber = (typeof Phase)[keyof typeof Phase];
 
 /** The state of one delivery. The checkpoints that a renewal or a split makes share the object, so it identifies the delivery. */
-export interface Delivery {
+export interface DeliveryState {
   readonly phase: PhaseNumber;
   /** Log time of the delivery; 0: it was made below feature level 8. */
   readonly sinceMs: number;
@@ -29,7 +29,7 @@ export interface Delivery {
 }
 
 /** A delivery below feature level 8, where snapshots have no room for its state. */
-export const plainDelivery = (): Delivery => ({ phase: Phase.held, sinceMs: 0, deaths: 0 });
+export const plainDelivery = (): DeliveryState => ({ phase: Phase.held, sinceMs: 0, deaths: 0 });
 
 /** Messages [baseOffset, baseOffset + count) of one queue that one delivery made invisible, except those that were acknowledged. */
 export class Checkpoint {
@@ -41,7 +41,7 @@ export class Checkpoint {
   readonly invisibleUntilMs: number;
   /** Deliveries before this one; −1: the first delivery was returned before a consumer began to handle it. */
   readonly attempts: number;
-  readonly delivery: Delivery;
+  readonly delivery: DeliveryState;
   /** Acknowledged messages, one bit each. */
   readonly #acked: Uint32Array;
   /** Number of messages that are not acknowledged. */
@@ -55,7 +55,7 @@ export class Checkpoint {
     count: number,
     invisibleUntilMs: number,
     attempts: number,
-    delivery: Delivery = plainDelivery(),
+    delivery: DeliveryState = plainDelivery(),
     acked?: readonly number[],
   ) {
     this.id = id;
@@ -148,12 +148,12 @@ export class Checkpoint {
   }
 
   /** The same messages up to an offset, as the next delivery. */
-  again(id: number, upTo: number, invisibleUntilMs: number, attempts: number, delivery: Delivery): Checkpoint {
+  again(id: number, upTo: number, invisibleUntilMs: number, attempts: number, delivery: DeliveryState): Checkpoint {
     return this.#part(id, this.baseOffset, upTo, invisibleUntilMs, attempts, delivery);
   }
 
   /** Messages [from, to), as if they had not been delivered. */
-  returned(id: number, from: number, to: number, invisibleUntilMs: number, delivery: Delivery): Checkpoint {
+  returned(id: number, from: number, to: number, invisibleUntilMs: number, delivery: DeliveryState): Checkpoint {
     return this.#part(id, from, to, invisibleUntilMs, this.attempts - 1, delivery);
   }
 
@@ -167,7 +167,7 @@ export class Checkpoint {
     return this.#part(this.id, offset, this.endOffset, this.invisibleUntilMs, this.attempts, this.delivery);
   }
 
-  #part(id: number, from: number, to: number, invisibleUntilMs: number, attempts: number, delivery: Delivery): Checkpoint {
+  #part(id: number, from: number, to: number, invisibleUntilMs: number, attempts: number, delivery: DeliveryState): Checkpoint {
     const part = new Checkpoint(id, from, to - from, invisibleUntilMs, attempts, delivery);
     for (let offset = from; offset < to; offset++) if (this.isAcked(offset)) part.ack(offset);
     return part;

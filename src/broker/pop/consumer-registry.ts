@@ -2,7 +2,7 @@ import type { Clock } from '../../io/clock.ts';
 import { MAX_LISTED_TOPICS, POP_CONSUMER_SILENCE_MS, type PopConsumerKind, type PopRequest } from '../../protocol/operations/pops.ts';
 import { Streak } from '../jobs/health/attempts.ts';
 import type { Session } from '../session.ts';
-import type { Checkpoint, Delivery } from './checkpoints.ts';
+import type { Checkpoint, DeliveryState } from './checkpoints.ts';
 import type { PopQueue } from './pop-queue.ts';
 import { isSuspect } from './redelivery.ts';
 
@@ -69,7 +69,7 @@ export class ConsumerRegistry {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   /** By group, then by connection, or by the id that a gateway has given. */
   readonly #byGroup = new Map<string, Map<Session | string, KnownConsumer>>();
-  #holders = new WeakMap<Delivery, KnownConsumer>();
+  #holders = new WeakMap<DeliveryState, KnownConsumer>();
   #size = 0;
   #sweepMs = 0;
 

@@ -7,7 +7,7 @@ import { isKeyed } from './by-key/pop-order.ts';
 import type { OpenPop } from './open-pop.ts';
 
 /** The parked pops of one group on one topic, oldest first. */
-interface Line {
+interface ParkingLot {
   readonly topicId: number;
   readonly group: string;
   /** Each with the end of its wait. */
@@ -40,15 +40,15 @@ class Alarm implements Deadline {
 export class ParkedPops {
   readonly #context: BrokerContext;
   readonly #resume: Resume;
-  readonly #byTopic = new Map<number, Map<string, Line>>();
-  readonly #ofGroup = new Map<string, Set<Line>>();
+  readonly #byTopic = new Map<number, Map<string, ParkingLot>>();
+  readonly #ofGroup = new Map<string, Set<ParkingLot>>();
   /** When messages become visible again, by topic id and group. With an alarm for each pop, thousands would search at that time. */
   readonly #visible = new Map<string, Alarm>();
   readonly #grown = new Set<number>();
   readonly #changedGroups = new Set<string>();
   #size = 0;
   /** Groups, and whole topics, whose pops are still to be woken. */
-  readonly #dueGroups = new Map<Line, Wanted>();
+  readonly #dueGroups = new Map<ParkingLot, Wanted>();
   readonly #dueTopics = new Set<number>();
   #waking = false;
 
@@ -70,7 +70,7 @@ export class ParkedPops {
     const end = new Alarm(() => this.release(pop) && this.#resume(pop, false));
     pop.become('parked');
     pop.topicId = topic.id;
-    this.#lineOf(topic.id, group).pops.set(pop, end);
+    this.#lotOf(topic.id, group).pops.set(pop, end);
     this.#size++;
     deadlines.set(end, Math.max(1, leftMs));
     // The time also counts for equal pops, which are not tried and may wait longer than this one.
@@ -78,15 +78,15 @@ export class ParkedPops {
     return true;
   }
 
-  #lineOf(topicId: number, group: string): Line {
-    const ofTopic = this.#byTopic.get(topicId) ?? new Map<string, Line>();
-    let line = ofTopic.get(group);
-    if (line === undefined) {
-      line = { topicId, group, pops: new Map() };
-      this.#byTopic.set(topicId, ofTopic.set(group, line));
-      this.#ofGroup.set(group, (this.#ofGroup.get(group) ?? new Set<Line>()).add(line));
+  #lotOf(topicId: number, group: string): ParkingLot {
+    const ofTopic = this.#byTopic.get(topicId) ?? new Map<string, ParkingLot>();
+    let lot = ofTopic.get(group);
+    if (lot === undefined) {
+      lot = { topicId, group, pops: new Map() };
+      this.#byTopic.set(topicId, ofTopic.set(group, lot));
+      this.#ofGroup.set(group, (this.#ofGroup.get(group) ?? new Set<ParkingLot>()).add(lot));
     }
-    return line;
+    return lot;
   }
 
   hasAny(topicId: number): boolean {
@@ -94,9 +94,9 @@ export class ParkedPops {
   }
 
   /** The parked pops of each group on a topic, oldest first; none if there are more groups than `maxGroups`. */
-  linesOf(topicId: number, maxGroups: number): Iterable<OpenPop>[] {
-    const lines = this.#byTopic.get(topicId);
-    return lines === undefined || lines.size > maxGroups ? [] : Array.from(lines.values(), ({ pops }) => pops.keys());
+  lotsOf(topicId: number, maxGroups: number): Iterable<OpenPop>[] {
+    const lots = this.#byTopic.get(topicId);
+    return lots === undefined || lots.size > maxGroups ? [] : Array.from(lots.values(), ({ pops }) => pops.keys());
   }
 
   grew(topicId: number): void {
@@ -114,7 +114,7 @@ export class ParkedPops {
 
   wakeGrown(): void {
     if (this.#changedGroups.size + this.#grown.size === 0) return;
-    for (const group of this.#changedGroups) for (const line of this.#ofGroup.get(group) ?? []) this.#dueGroups.set(line, ALL);
+    for (const group of this.#changedGroups) for (const lot of this.#ofGroup.get(group) ?? []) this.#dueGroups.set(lot, ALL);
     for (const topicId of this.#grown) this.#dueTopics.add(topicId);
     this.#changedGroups.clear();
     this.#grown.clear();
@@ -163,9 +163,9 @@ export class ParkedPops {
   }
 
   #wake(topicId: number, group: string, wanted: Wanted): void {
-    const line = this.#byTopic.get(topicId)?.get(group);
-    if (line === undefined) return;
-    this.#dueGroups.set(line, this.#dueGroups.has(line) ? ALL : wanted);
+    const lot = this.#byTopic.get(topicId)?.get(group);
+    if (lot === undefined) return;
+    this.#dueGroups.set(lot, this.#dueGroups.has(lot) ? ALL : wanted);
     this.#beginWaking();
   }
 
@@ -184,14 +184,14 @@ export class ParkedPops {
   *#wakeDue(): Task {
     try {
       while (this.#dueGroups.size + this.#dueTopics.size > 0) {
-        for (const line of [...this.#dueGroups.keys()]) {
-          const wanted = this.#dueGroups.get(line) as Wanted;
-          this.#dueGroups.delete(line);
-          yield* this.#wakeParked(line, wanted);
+        for (const lot of [...this.#dueGroups.keys()]) {
+          const wanted = this.#dueGroups.get(lot) as Wanted;
+          this.#dueGroups.delete(lot);
+          yield* this.#wakeParked(lot, wanted);
         }
         for (const topicId of [...this.#dueTopics]) {
           this.#dueTopics.delete(topicId);
-          for (const line of [...(this.#byTopic.get(topicId)?.values() ?? [])]) yield* this.#wakeParked(line, ALL);
+          for (const lot of [...(this.#byTopic.get(topicId)?.values() ?? [])]) yield* this.#wakeParked(lot, ALL);
         }
       }
     } finally {
@@ -199,7 +199,7 @@ export class ParkedPops {
     }
   }
 
-  *#wakeParked({ topicId, group }: Line, wanted: Wanted): Task {
+  *#wakeParked({ topicId, group }: ParkingLot, wanted: Wanted): Task {
     const served = new Set<number>();
     // The entry is replaced when its last pop is woken and parked again.
     for (const pop of [...(this.#byTopic.get(topicId)?.get(group)?.pops.keys() ?? [])]) {
@@ -219,7 +219,7 @@ export class ParkedPops {
     this.#context.scheduler.spawn(this.#release([...this.#byTopic.values()], resume), { priority: 'apply' });
   }
 
-  *#release(ofTopics: readonly ReadonlyMap<string, Line>[], released: (pop: OpenPop) => void): Task {
+  *#release(ofTopics: readonly ReadonlyMap<string, ParkingLot>[], released: (pop: OpenPop) => void): Task {
     for (const ofTopic of ofTopics) {
       for (const pop of [...ofTopic.values()].flatMap(({ pops }) => [...pops.keys()])) {
         // Answered between two steps, or as a consequence of an earlier pop in this loop.
@@ -233,21 +233,21 @@ export class ParkedPops {
   /** Makes a parked pop ready. @returns false if it was not parked */
   release(pop: OpenPop): boolean {
     if (pop.state !== 'parked') return false;
-    const line = this.#byTopic.get(pop.topicId as number)?.get(pop.request.group);
-    const end = line?.pops.get(pop);
-    assert(line !== undefined && end !== undefined, 'a parked pop is in the line of its group and topic');
+    const lot = this.#byTopic.get(pop.topicId as number)?.get(pop.request.group);
+    const end = lot?.pops.get(pop);
+    assert(lot !== undefined && end !== undefined, 'a parked pop is in the lot of its group and topic');
     pop.become('ready');
     this.#context.deadlines.remove(end);
-    line.pops.delete(pop);
+    lot.pops.delete(pop);
     this.#size--;
-    if (line.pops.size === 0) this.#removeLine(line);
+    if (lot.pops.size === 0) this.#removeLot(lot);
     return true;
   }
 
-  #removeLine(line: Line): void {
-    const ofTopic = this.#byTopic.get(line.topicId);
-    if (ofTopic?.delete(line.group) === true && ofTopic.size === 0) this.#byTopic.delete(line.topicId);
-    const ofGroup = this.#ofGroup.get(line.group);
-    if (ofGroup?.delete(line) === true && ofGroup.size === 0) this.#ofGroup.delete(line.group);
+  #removeLot(lot: ParkingLot): void {
+    const ofTopic = this.#byTopic.get(lot.topicId);
+    if (ofTopic?.delete(lot.group) === true && ofTopic.size === 0) this.#byTopic.delete(lot.topicId);
+    const ofGroup = this.#ofGroup.get(lot.group);
+    if (ofGroup?.delete(lot) === true && ofGroup.size === 0) this.#ofGroup.delete(lot.group);
   }
 }

@@ -454,8 +454,8 @@ export class PopService implements Lifecycle {
     this.#growing.clear();
     let left = MAX_AHEAD.pops;
     for (const topic of topics) {
-      for (const line of this.#parked.linesOf(topic.id, MAX_AHEAD.groups)) {
-        for (const pop of line) {
+      for (const lot of this.#parked.lotsOf(topic.id, MAX_AHEAD.groups)) {
+        for (const pop of lot) {
           const source = this.#sourceAhead(pop, topic);
           if (source === null || !this.#parked.release(pop)) break;
           this.#attempt(pop, source);

@@ -21,7 +21,7 @@ import { queueKey } from '../topics/state.ts';
 import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../topics/topic-keys.ts';
 import { WaitingRoom } from './by-key/waiting-room.ts';
 import { CheckpointIndex, type InProgress } from './checkpoint-index.ts';
-import { ackedExcept, Checkpoint, type Delivery, Phase, type PhaseNumber, plainDelivery } from './checkpoints.ts';
+import { ackedExcept, Checkpoint, type DeliveryState, Phase, type PhaseNumber, plainDelivery } from './checkpoints.ts';
 import type { POP_COMMANDS, PopReceipt } from './commands.ts';
 import { type PackedPopQueue, PopQueue } from './pop-queue.ts';
 
@@ -574,7 +574,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return queue;
   }
 
-  #delivery(phase: PhaseNumber, sinceMs: number, deaths: number): Delivery {
+  #delivery(phase: PhaseNumber, sinceMs: number, deaths: number): DeliveryState {
     return this.#state.featureLevel() >= LevelOf.popPhases ? { phase, sinceMs, deaths } : plainDelivery();
   }
 

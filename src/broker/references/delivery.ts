@@ -6,7 +6,7 @@ import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
 import { encodeReason, REASON_MAGIC, type Reason } from './stored-reason.ts';
 
 /**
- * Delivery by reference: a message is stored once, and a reference of a later `delivery` entry places it in a queue.
+ * DeliveryEntry by reference: a message is stored once, and a reference of a later `delivery` entry places it in a queue.
  *
  * The body of a `delivery` entry is [CRC-32 u32][size of the command u32][command, encoded by commands.ts][references, 64 bytes each]. The
  * ConsumeQueue unit of a message that a reference placed has the position of the reference. So units stay in log order, and a ConsumeQueue
@@ -153,7 +153,7 @@ export function encodeDelivery(command: Uint8Array, references: readonly Deliver
 }
 
 /** The decoded body of a `delivery` entry. */
-export class Delivery {
+export class DeliveryEntry {
   readonly command: Uint8Array;
   readonly references: readonly DeliveryReference[];
   /** Position of the first reference in the log. */

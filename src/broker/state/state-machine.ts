@@ -39,7 +39,7 @@ import { BatchGuards } from '../produce/guards.ts';
 import { Producers } from '../produce/state.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import { Quotas } from '../quotas/state.ts';
-import { Delivery } from '../references/delivery.ts';
+import { DeliveryEntry } from '../references/delivery.ts';
 import { Backlogs } from '../retention/backlog/backlogs.ts';
 import { Drops } from '../retention/backlog/drops.ts';
 import { BacklogPolicies, POLICY_SETTINGS } from '../retention/backlog/policies.ts';
@@ -476,7 +476,7 @@ export class BrokerStateMachine implements StateMachine {
         this.groups.discardPrepared();
         return;
       case EntryType.delivery: {
-        const delivery = new Delivery(entry.body, entry.position);
+        const delivery = new DeliveryEntry(entry.body, entry.position);
         this.#applyCommand(decodeCommand(delivery.command, this.newestFeatureLevel), entry, delivery);
         return;
       }

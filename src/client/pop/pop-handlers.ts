@@ -26,8 +26,8 @@ const MAX_CALLS_PER_TURN = 256;
 const MAX_TURN_MS = 50;
 const SUCCESS: CallResult = { failed: false, error: null };
 
-/** The messages of one pop. */
-interface Delivery {
+/** The messages that one pop got from one queue. */
+interface Haul {
   readonly topic: string;
   readonly brokerName: string;
   /** Token of the log entry that made the delivery: a later one has a higher token. */
@@ -52,13 +52,13 @@ interface Delivery {
 
 /** One call of the handler. */
 interface Call extends HandlerCall, WatchedCall {
-  readonly delivery: Delivery;
+  readonly haul: Haul;
   readonly popped: PoppedMessage;
   readonly context: WorkerContext;
 }
 
 /**
- * Gives popped messages to the handler: `concurrency` at a time, in the order in which they arrived; with `ordered`, those of one delivery
+ * Gives popped messages to the handler: `concurrency` at a time, in the order in which they arrived; with `ordered`, those of one haul
  * one after the other. Keeps the messages of running handlers invisible to other consumers, and returns those that wait for too long.
  */
 export class PopHandlers {
@@ -78,15 +78,15 @@ export class PopHandlers {
   /** null: no rate limit. */
   readonly #rate: RateLimit | null;
   #concurrency: number;
-  /** Deliveries with messages that are ready for a handler. */
-  readonly #ready: Delivery[] = [];
-  /** Deliveries with an armed timer. */
-  readonly #open = new Set<Delivery>();
-  /** Open deliveries that must run alone. No messages are popped meanwhile. */
+  /** Hauls with messages that are ready for a handler. */
+  readonly #ready: Haul[] = [];
+  /** Hauls with an armed timer. */
+  readonly #open = new Set<Haul>();
+  /** Open hauls that must run alone. No messages are popped meanwhile. */
   #isolations = 0;
   #runsAlone = false;
   #waiting = 0;
-  /** Size of the deliveries of which some messages wait. */
+  /** Size of the hauls of which some messages wait. */
   #waitingBytes = 0;
   #running = 0;
   /** Handler calls in this turn of the event loop; −1: none yet. */
@@ -133,7 +133,7 @@ export class PopHandlers {
   /** Number of messages that handlers could start now, in addition to those that wait. */
   get free(): number {
     const free = this.freeHandlers;
-    // The messages of an ordered delivery use one handler, and keep all later ones of their queue from other consumers anyway.
+    // The messages of an ordered haul use one handler, and keep all later ones of their queue from other consumers anyway.
     return this.#settings.ordered && free > 0 ? Number.POSITIVE_INFINITY : free;
   }
 
@@ -149,7 +149,7 @@ export class PopHandlers {
   }
 
   /** Number of messages that wait or run: all, or those of one topic in one broker group. */
-  held(from?: Pick<Delivery, 'topic' | 'brokerName'>): number {
+  held(from?: Pick<Haul, 'topic' | 'brokerName'>): number {
     if (from === undefined) return this.#waiting + this.#running;
     let held = 0;
     for (const { topic, brokerName, waiting, running } of this.#open)
@@ -180,7 +180,7 @@ export class PopHandlers {
    * Handles the messages of a pop that may have waited at the broker. Other pops may have occupied the handlers meanwhile. If these are
    * slow, the surplus is returned at once: otherwise a message would wait at one busy consumer after the other.
    *
-   * Under a rate, a second delivery would have to wait for new allowance, and could find the handlers busy again. So the messages wait here
+   * Under a rate, a second haul would have to wait for new allowance, and could find the handlers busy again. So the messages wait here
    * for that time.
    * @returns whether the handlers were ready for all of them
    */
@@ -204,7 +204,7 @@ export class PopHandlers {
     this.#ahead.controls = first.delivery.controls;
     const { invisibleMs, renewEveryMs } = this.#settings;
     const nowMs = this.#clock.monotonicMs();
-    const delivery: Delivery = {
+    const haul: Haul = {
       topic: first.queue.topic,
       brokerName: first.queue.brokerName,
       fencingToken: first.receipt.checkpoint,
@@ -219,18 +219,18 @@ export class PopHandlers {
       returnMs: nowMs + Math.max(Math.min(holdMs, invisibleMs * HOLD_OF_INVISIBLE), first.delivery.rateCostMs),
       timer: null,
     };
-    this.#open.add(delivery);
-    if (delivery.isolation !== 'none') this.#isolations++;
-    this.#ready.push(delivery);
+    this.#open.add(haul);
+    if (haul.isolation !== 'none') this.#isolations++;
+    this.#ready.push(haul);
     this.#waiting += messages.length;
-    this.#waitingBytes += delivery.sizeBytes;
-    this.#check(delivery, nowMs);
+    this.#waitingBytes += haul.sizeBytes;
+    this.#check(haul, nowMs);
     this.#start();
   }
 
   /** Returns the messages of some topics that no handler has started. */
   giveBackWaiting(isReturned: (topic: string) => boolean): void {
-    for (const delivery of this.#open) if (isReturned(delivery.topic)) this.#giveBackRest(delivery);
+    for (const haul of this.#open) if (isReturned(haul.topic)) this.#giveBackRest(haul);
     // Messages of other topics may have waited behind an isolation.
     this.#start();
   }
@@ -255,11 +255,11 @@ export class PopHandlers {
   abandon(): void {
     this.#timings.close();
     for (const timeouts of this.#timeouts.values()) timeouts.close();
-    for (const delivery of this.#open) {
-      for (const { popped } of delivery.running) this.#outcomes.interrupt(popped);
-      for (const { context } of delivery.running) context.abandon();
-      delivery.running.clear();
-      this.#end(delivery);
+    for (const haul of this.#open) {
+      for (const { popped } of haul.running) this.#outcomes.interrupt(popped);
+      for (const { context } of haul.running) context.abandon();
+      haul.running.clear();
+      this.#end(haul);
     }
     this.#signals.abort();
     this.#running = 0;
@@ -272,31 +272,31 @@ export class PopHandlers {
     this.#isStarting = true;
     // The rate limit is asked even if no message waits: its timer also wakes the pops.
     while (this.#running < this.#concurrency && this.#rate?.allows() !== false) {
-      const delivery = this.#ready[0];
-      if (delivery === undefined || this.#waitsForIsolation(delivery) || !this.#fitsInTurn()) break;
-      const popped = this.#take(delivery);
-      if (this.#skipIfExpired(delivery, popped)) continue;
-      this.#runsAlone = delivery.isolation !== 'none';
-      // An ordered delivery is ready again when its handler has ended.
-      if (this.#settings.ordered || delivery.waiting.length === 0) this.#ready.shift();
+      const haul = this.#ready[0];
+      if (haul === undefined || this.#waitsForIsolation(haul) || !this.#fitsInTurn()) break;
+      const popped = this.#take(haul);
+      if (this.#skipIfExpired(haul, popped)) continue;
+      this.#runsAlone = haul.isolation !== 'none';
+      // An ordered haul is ready again when its handler has ended.
+      if (this.#settings.ordered || haul.waiting.length === 0) this.#ready.shift();
       this.#rate?.take(1);
-      this.#handle(delivery, popped);
+      this.#handle(haul, popped);
     }
     this.#isStarting = false;
     this.onRoom();
   }
 
   /** If the process dies after the report, the broker blames this message. So no other handler may run from then on. */
-  #waitsForIsolation(delivery: Delivery): boolean {
-    if (delivery.isolation === 'draining' && this.#running === 0) {
-      delivery.isolation = 'reporting';
-      void this.#outcomes.isolate(delivery.waiting[0] as PoppedMessage).then((isConfirmed) => {
-        delivery.isolation = 'confirmed';
-        if (!isConfirmed) this.#giveBackRest(delivery);
+  #waitsForIsolation(haul: Haul): boolean {
+    if (haul.isolation === 'draining' && this.#running === 0) {
+      haul.isolation = 'reporting';
+      void this.#outcomes.isolate(haul.waiting[0] as PoppedMessage).then((isConfirmed) => {
+        haul.isolation = 'confirmed';
+        if (!isConfirmed) this.#giveBackRest(haul);
         this.#start();
       });
     }
-    return this.#runsAlone || delivery.isolation === 'draining' || delivery.isolation === 'reporting';
+    return this.#runsAlone || haul.isolation === 'draining' || haul.isolation === 'reporting';
   }
 
   /** Counts a handler call. @returns false if it must wait for the next turn of the event loop */
@@ -312,32 +312,32 @@ export class PopHandlers {
     return this.#calls++ < MAX_CALLS_PER_TURN && this.#clock.monotonicMs() - this.#turnBeganMs < MAX_TURN_MS;
   }
 
-  #take(delivery: Delivery): PoppedMessage {
-    const popped = delivery.waiting.pop() as PoppedMessage;
-    delivery.isBegun = true;
+  #take(haul: Haul): PoppedMessage {
+    const popped = haul.waiting.pop() as PoppedMessage;
+    haul.isBegun = true;
     this.#waiting--;
-    if (delivery.waiting.length === 0) this.#waitingBytes -= delivery.sizeBytes;
+    if (haul.waiting.length === 0) this.#waitingBytes -= haul.sizeBytes;
     return popped;
   }
 
   /** For a message that has expired while it waited here. */
-  #skipIfExpired(delivery: Delivery, popped: PoppedMessage): boolean {
+  #skipIfExpired(haul: Haul, popped: PoppedMessage): boolean {
     if (!this.#expiry.skips(popped)) return false;
     this.#outcomes.skip(popped);
-    if (delivery.waiting.length > 0) return true;
-    // onExpired may have paused or closed the consumer, which takes the delivery out of the list.
-    if (this.#ready[0] === delivery) this.#ready.shift();
-    if (delivery.running.size === 0) this.#end(delivery);
+    if (haul.waiting.length > 0) return true;
+    // onExpired may have paused or closed the consumer, which takes the haul out of the list.
+    if (this.#ready[0] === haul) this.#ready.shift();
+    if (haul.running.size === 0) this.#end(haul);
     return true;
   }
 
-  #handle(delivery: Delivery, popped: PoppedMessage): void {
+  #handle(haul: Haul, popped: PoppedMessage): void {
     const context = new WorkerContext(this.#settings.group, popped.queue, this.#signals, this.#closings);
-    context.begin(popped.attempts, delivery.fencingToken);
+    context.begin(popped.attempts, haul.fencingToken);
     popped.delivery.extendsFromMs = this.#settings.invisibleMs;
-    const call: Call = { delivery, popped, context, queue: popped, messages: [popped], startedMs: 0, notified: false, watchedMs: 0 };
+    const call: Call = { haul, popped, context, queue: popped, messages: [popped], startedMs: 0, notified: false, watchedMs: 0 };
     this.#running++;
-    delivery.running.add(call);
+    haul.running.add(call);
     this.#timings.begin(call);
     let outcome: unknown;
     try {
@@ -359,7 +359,7 @@ export class PopHandlers {
   }
 
   #ended(call: Call, result: CallResult): void {
-    const counts = call.delivery.running.has(call);
+    const counts = call.haul.running.has(call);
     this.#timings.end(call, result.failed || !counts);
     this.#timeoutsOf(call)?.forget(call);
     call.context.end();
@@ -371,11 +371,11 @@ export class PopHandlers {
 
   /** The time limit begins behind the look at earlier jobs. Otherwise an outage of their broker group would use up this job's attempts. */
   #limitTime(call: Call): void {
-    const { delivery, popped } = call;
+    const { haul, popped } = call;
     if (popped.look === null) this.#timeoutsOf(call)?.watch(call);
     else
       popped.look.then(
-        (mayRun) => mayRun && delivery.running.has(call) && this.#timeoutsOf(call)?.watch(call),
+        (mayRun) => mayRun && haul.running.has(call) && this.#timeoutsOf(call)?.watch(call),
         // The call fails with that error.
         () => undefined,
       );
@@ -393,70 +393,69 @@ export class PopHandlers {
   }
 
   #settle(call: Call, result: CallResult): void {
-    const { delivery } = call;
+    const { haul } = call;
     const delayMs = this.#outcomes.settle(call.popped, call.context, result, this.#closed);
-    if (this.#settings.ordered && delivery.waiting.length > 0) {
-      if (delayMs === null) this.#ready.unshift(delivery);
+    if (this.#settings.ordered && haul.waiting.length > 0) {
+      if (delayMs === null) this.#ready.unshift(haul);
       // The messages behind one that comes again must not overtake it.
-      else this.#giveBackRest(delivery, delayMs);
+      else this.#giveBackRest(haul, delayMs);
     }
     this.#running--;
     this.#runsAlone = false;
-    delivery.running.delete(call);
-    if (delivery.running.size === 0 && delivery.waiting.length === 0) this.#end(delivery);
+    haul.running.delete(call);
+    if (haul.running.size === 0 && haul.waiting.length === 0) this.#end(haul);
     this.#start();
     this.#notifyIdle();
   }
 
-  #end(delivery: Delivery): void {
-    if (!this.#open.delete(delivery)) return;
-    if (delivery.isolation !== 'none') this.#isolations--;
-    if (delivery.timer !== null) this.#clock.clearTimer(delivery.timer);
-    delivery.timer = null;
+  #end(haul: Haul): void {
+    if (!this.#open.delete(haul)) return;
+    if (haul.isolation !== 'none') this.#isolations--;
+    if (haul.timer !== null) this.#clock.clearTimer(haul.timer);
+    haul.timer = null;
   }
 
-  #check(delivery: Delivery, fromMs: number): void {
-    const { renewMs, returnMs } = delivery;
+  #check(haul: Haul, fromMs: number): void {
+    const { renewMs, returnMs } = haul;
     const dueMs = fromMs < returnMs ? Math.min(renewMs, returnMs) : renewMs;
-    delivery.timer = this.#clock.setTimer(Math.max(0, dueMs - fromMs), () => {
-      delivery.timer = null;
+    haul.timer = this.#clock.setTimer(Math.max(0, dueMs - fromMs), () => {
+      haul.timer = null;
       const nowMs = Math.max(dueMs, this.#clock.monotonicMs());
-      // If the first of an ordered delivery was handled, the others stay here: no consumer may overtake this one.
-      if (nowMs >= returnMs && delivery.isolation === 'none' && (!this.#settings.ordered || !delivery.isBegun))
-        this.#giveBackRest(delivery);
-      if (nowMs >= delivery.renewMs) this.#renew(delivery, nowMs);
+      // If the first of an ordered haul was handled, the others stay here: no consumer may overtake this one.
+      if (nowMs >= returnMs && haul.isolation === 'none' && (!this.#settings.ordered || !haul.isBegun)) this.#giveBackRest(haul);
+      if (nowMs >= haul.renewMs) this.#renew(haul, nowMs);
       // The other messages of the pop are done: do not keep them in memory for those that take long.
-      for (const { popped } of delivery.running) popped.detach();
-      if (delivery.running.size === 0 && delivery.waiting.length === 0) this.#end(delivery);
-      else this.#check(delivery, nowMs);
+      for (const { popped } of haul.running) popped.detach();
+      if (haul.running.size === 0 && haul.waiting.length === 0) this.#end(haul);
+      else this.#check(haul, nowMs);
       this.onRoom();
     });
   }
 
-  #renew(delivery: Delivery, nowMs: number): void {
-    delivery.renewMs = nowMs + this.#settings.renewEveryMs;
-    delivery.renewal ??= new Renewal(this.#clock, this.#settings.reservedMs, delivery.arrivedMs, {
+  #renew(haul: Haul, nowMs: number): void {
+    haul.renewMs = nowMs + this.#settings.renewEveryMs;
+    haul.renewal ??= new Renewal(this.#clock, this.#settings.reservedMs, haul.arrivedMs, {
       // If another consumer got the messages that wait behind an ordered one, they would overtake it.
-      held: () => [...Array.from(delivery.running, ({ popped }) => popped), ...delivery.waiting],
+      held: () => [...Array.from(haul.running, ({ popped }) => popped), ...haul.waiting],
       worker: () => (this.#closed ? 'closing' : 'open'),
       onLost: (popped, error) => {
-        for (const call of delivery.running) if (call.popped === popped) call.context.abort(error);
+        for (const call of haul.running) if (call.popped === popped) call.context.abort(error);
       },
       onError: this.#settings.onError,
     });
-    this.#outcomes.track(delivery.renewal.renew());
+    this.#outcomes.track(haul.renewal.renew());
   }
 
-  /** Returns the messages of a delivery that no handler has started. */
-  #giveBackRest(delivery: Delivery, invisibleMs = 0): void {
-    const rest = delivery.waiting.reverse();
+  /** Returns the messages of a haul that no handler has started. */
+  #giveBackRest(haul: Haul, invisibleMs = 0): void {
+    const rest = haul.waiting.reverse();
     if (rest.length === 0) return;
-    delivery.waiting = [];
+    haul.waiting = [];
     this.#waiting -= rest.length;
-    this.#waitingBytes -= delivery.sizeBytes;
-    const at = this.#ready.indexOf(delivery);
+    this.#waitingBytes -= haul.sizeBytes;
+    const at = this.#ready.indexOf(haul);
     if (at >= 0) this.#ready.splice(at, 1);
-    if (delivery.running.size === 0) this.#end(delivery);
+    if (haul.running.size === 0) this.#end(haul);
     this.#outcomes.giveBack(rest, invisibleMs);
   }
 

@@ -4,7 +4,7 @@ import { CommitStreak } from '../commit-streak.ts';
 
 const HOLD_MS = 10;
 
-interface Line {
+interface PeerNotices {
   readonly streak: CommitStreak;
   held: Message | null;
   /** Monotonic time at which `held` is sent. */
@@ -21,7 +21,7 @@ interface Line {
 export class CommitNotices {
   readonly #clock: Clock;
   readonly #send: (message: Message) => void;
-  readonly #lines = new Map<ReplicaId, Line>();
+  readonly #byPeer = new Map<ReplicaId, PeerNotices>();
   /** Outlives a notice that is dropped: setting and clearing a timer for each write group would cost more. */
   #timer: Timer | null = null;
 
@@ -32,41 +32,41 @@ export class CommitNotices {
 
   /** Sends any message, unless it is a notice that has to wait. Messages to one follower keep their order. */
   deliver(message: Message): void {
-    const line = this.#lineOf(message.to);
-    if (message.type !== 'appendRequest') this.#release(line);
+    const notices = this.#noticesOf(message.to);
+    if (message.type !== 'appendRequest') this.#release(notices);
     else {
-      line.held = null;
-      if (message.lastIndex < message.firstIndex && this.#holds(line, message)) return;
+      notices.held = null;
+      if (message.lastIndex < message.firstIndex && this.#holds(notices, message)) return;
     }
     this.#send(message);
   }
 
   /** Drops the notice for a follower whose link has closed. */
   lost(peer: ReplicaId): void {
-    this.#lines.delete(peer);
+    this.#byPeer.delete(peer);
   }
 
   /** Sends what is held back. */
   stop(): void {
-    for (const line of this.#lines.values()) this.#release(line);
+    for (const notices of this.#byPeer.values()) this.#release(notices);
     if (this.#timer !== null) this.#clock.clearTimer(this.#timer);
     this.#timer = null;
   }
 
-  #lineOf(peer: ReplicaId): Line {
-    let line = this.#lines.get(peer);
-    if (line === undefined) {
-      line = { streak: new CommitStreak(), held: null, dueMs: 0 };
-      this.#lines.set(peer, line);
+  #noticesOf(peer: ReplicaId): PeerNotices {
+    let notices = this.#byPeer.get(peer);
+    if (notices === undefined) {
+      notices = { streak: new CommitStreak(), held: null, dueMs: 0 };
+      this.#byPeer.set(peer, notices);
     }
-    return line;
+    return notices;
   }
 
-  #holds(line: Line, notice: Message): boolean {
+  #holds(notices: PeerNotices, notice: Message): boolean {
     const nowMs = this.#clock.monotonicMs();
-    if (!line.streak.extend(nowMs)) return false;
-    line.held = notice;
-    line.dueMs = nowMs + HOLD_MS;
+    if (!notices.streak.extend(nowMs)) return false;
+    notices.held = notice;
+    notices.dueMs = nowMs + HOLD_MS;
     this.#timer ??= this.#clock.setTimer(HOLD_MS, this.#releaseDue);
     return true;
   }
@@ -74,16 +74,16 @@ export class CommitNotices {
   readonly #releaseDue = (): void => {
     const nowMs = this.#clock.monotonicMs();
     let nextMs = Number.POSITIVE_INFINITY;
-    for (const line of this.#lines.values()) {
-      if (line.dueMs <= nowMs) this.#release(line);
-      else if (line.held !== null) nextMs = Math.min(nextMs, line.dueMs);
+    for (const notices of this.#byPeer.values()) {
+      if (notices.dueMs <= nowMs) this.#release(notices);
+      else if (notices.held !== null) nextMs = Math.min(nextMs, notices.dueMs);
     }
     this.#timer = Number.isFinite(nextMs) ? this.#clock.setTimer(Math.ceil(nextMs - nowMs), this.#releaseDue) : null;
   };
 
-  #release(line: Line): void {
-    const { held } = line;
-    line.held = null;
+  #release(notices: PeerNotices): void {
+    const { held } = notices;
+    notices.held = null;
     if (held !== null) this.#send(held);
   }
 }

@@ -89,7 +89,7 @@ interface Answer<S> {
   readonly sent?: readonly S[];
 }
 
-type Line<S, R> =
+type DriverOutput<S, R> =
   | ({ readonly id: number } & Answer<S>)
   | { readonly client: string; readonly message: R }
   | { readonly client: string; readonly checked: string };
@@ -161,7 +161,7 @@ export class Driver<C extends { readonly do: string; readonly client: string } =
   }
 
   #read(text: string): void {
-    const line = JSON.parse(text) as Line<S, R>;
+    const line = JSON.parse(text) as DriverOutput<S, R>;
     if ('id' in line) this.#answers.get(line.id)?.(line);
     else if ('checked' in line) this.checked.push(line.checked);
     else this.#receivedBy(line.client).push(line.message);

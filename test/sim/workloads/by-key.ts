@@ -16,7 +16,7 @@ const HOUR_MS = 3_600_000;
 
 type Place = Parameters<Retained>[0];
 
-interface Delivery {
+interface SeenDelivery {
   /** Orders the deliveries of a broker group, even if their answers arrive in another order. */
   readonly token: number;
   /** Its handler has succeeded, so it may have been acknowledged. */
@@ -26,7 +26,7 @@ interface Delivery {
 interface Known {
   readonly key: string;
   readonly place: Place;
-  readonly deliveries: Delivery[];
+  readonly deliveries: SeenDelivery[];
 }
 
 const nameOf = ({ key, place }: Known): string => `the message of key ${key} at ${place.brokerName}/${place.queueId}@${place.offset}`;
@@ -52,7 +52,7 @@ class KeyReferee {
   }
 
   /** Call it when a handler begins. */
-  given({ orderingKey = '', queue, offset }: PoppedMessage, token: number, retained: Retained): Delivery {
+  given({ orderingKey = '', queue, offset }: PoppedMessage, token: number, retained: Retained): SeenDelivery {
     const ofKey = this.stored(orderingKey, { ...queue, offset });
     const given = ofKey.get(offset) as Known;
     let earlier: Known | undefined;

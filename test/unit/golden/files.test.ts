@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
-import { Delivery, encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/delivery.ts';
+import { DeliveryEntry, encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/delivery.ts';
 import { UnitBatch } from '../../../src/log/indexes/consume-queue-types.ts';
 import { ConsumeQueues } from '../../../src/log/indexes/consume-queues.ts';
 import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
@@ -79,7 +79,7 @@ describe('golden files', () => {
       { ...row, messageIndex: WHOLE_BATCH, count: 32, attempts: 0, originTopicId: 0, originQueueId: 0, originOffset: 0, tagBloom: 0 },
     ];
     const pinned = golden('delivery-5', only(encodeDelivery(Uint8Array.of(1, 2, 3), rows))).get('bytes') as Uint8Array;
-    const read = new Delivery(pinned, 4096);
+    const read = new DeliveryEntry(pinned, 4096);
     expect([[...read.command], read.references]).toEqual([[1, 2, 3], rows]);
   });
 

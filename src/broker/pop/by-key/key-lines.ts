@@ -6,7 +6,7 @@ const END = Number.POSITIVE_INFINITY;
 const [HASH, PREVIOUS, NEXT] = [1, 2, 3];
 
 /** The waiting messages of one key, in the order of their offsets. */
-export class Line {
+export class KeyLine {
   readonly hash: number;
   /** Infinity if the line is empty. */
   head: number = END;
@@ -37,7 +37,7 @@ export class KeyLines {
   }
 
   /** Quick at the tail, where new messages join, and near the head, where chosen ones come back. */
-  add(line: Line, offset: number): void {
+  add(line: KeyLine, offset: number): void {
     let [previous, next] = offset > line.tail ? [line.tail, END] : [END, line.head];
     while (next < offset) [previous, next] = [next, this.#rows.get(next, NEXT) as number];
     this.#rows.set([offset, line.hash, previous, next]);
@@ -46,7 +46,7 @@ export class KeyLines {
   }
 
   /** @param offset one that is in the line */
-  delete(line: Line, offset: number): void {
+  delete(line: KeyLine, offset: number): void {
     const previous = this.#rows.get(offset, PREVIOUS) as number;
     const next = this.#rows.get(offset, NEXT) as number;
     this.#rows.delete(offset);
@@ -55,7 +55,7 @@ export class KeyLines {
   }
 
   /** Sets what follows `previous`, and what precedes `next`. */
-  #link(line: Line, previous: number, follower: number, next: number, predecessor: number): void {
+  #link(line: KeyLine, previous: number, follower: number, next: number, predecessor: number): void {
     if (previous === END) line.head = follower;
     else this.#rows.update(previous, NEXT, follower);
     if (next === END) line.tail = predecessor;

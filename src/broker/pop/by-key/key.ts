@@ -3,7 +3,7 @@ import type { KeyLimit, ListedKey } from '../../../protocol/operations/group-con
 import type { LimitShare } from '../../controls/limit-share.ts';
 import { StateLimits } from '../../limits.ts';
 import type { Checkpoint } from '../checkpoints.ts';
-import { Line } from './key-lines.ts';
+import { KeyLine } from './key-lines.ts';
 import { SortedOffsets } from './sorted-offsets.ts';
 
 /** The hash of the messages without an ordering key. They share a line, but no order and no limits. */
@@ -39,7 +39,7 @@ export type Hold = NonNullable<ListedKey['heldBy']>;
 
 /** The unfinished messages of one ordering key, and the rules for starting the next one. */
 export class Key {
-  readonly line: Line;
+  readonly line: KeyLine;
   /** The offsets of its jobs, and of those that are due. */
   readonly started: SortedOffsets = new SortedOffsets();
   readonly due: SortedOffsets = new SortedOffsets();
@@ -58,7 +58,7 @@ export class Key {
   heldCount = 0;
 
   constructor(hash: number, turn: number) {
-    this.line = new Line(hash);
+    this.line = new KeyLine(hash);
     this.turn = turn;
   }
 

@@ -7,7 +7,7 @@
 import { assert } from '../../../base/assert.ts';
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { isDlqTopic } from '../../../protocol/names.ts';
-import { Delivery } from '../../references/delivery.ts';
+import { DeliveryEntry } from '../../references/delivery.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
 import { decodeCommand } from '../../state/commands.ts';
 import type { RetainedUnit, RunEntry } from './retained-unit.ts';
@@ -29,7 +29,7 @@ export function runSpanMs(topic: string, isExtended: boolean, featureLevel: numb
 export function unitsOf(
   from: number,
   logTimesMs: readonly number[],
-  placed: Pick<Delivery, 'references' | 'referencePosition'>,
+  placed: Pick<DeliveryEntry, 'references' | 'referencePosition'>,
 ): RetainedUnit[] {
   let end = from;
   return placed.references.map(({ count, position, sizeBytes, tagBloom }, i) => {
@@ -76,7 +76,7 @@ export function partOfRun(unit: RetainedUnit, from: number, to: number): Retaine
 
 /** A unit for each batch that the entry of a run has copied. @param entry verified, with its header */
 export function batchesIn(entry: Uint8Array, { position }: RunEntry): RetainedUnit[] {
-  const delivery = new Delivery(entry.subarray(ENTRY_HEADER_BYTES), position);
+  const delivery = new DeliveryEntry(entry.subarray(ENTRY_HEADER_BYTES), position);
   const command = decodeCommand(delivery.command);
   assert(command.type === 'retain', 'a run is made by a `retain` entry');
   return unitsOf(command.from, command.logTimesMs, delivery);

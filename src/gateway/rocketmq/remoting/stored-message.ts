@@ -9,7 +9,7 @@ import { CARRIED_PROPERTIES, FLAG_PROPERTY, formatProperties, PRIORITY_PROPERTY 
 export const SysFlag = { compressed: 0x1, prepared: 0x4, committed: 0x8, rolledBack: 0xc } as const;
 
 /** What the gateway adds to a message. */
-export interface Delivery {
+export interface GatewayFields {
   readonly commitLogOffset: bigint;
   /** From BrokerAddresses. */
   readonly storeHost: Buffer;
@@ -32,7 +32,7 @@ const INT32 = /^-?\d{1,10}$/;
  * Encodes a message as RocketMQ stores it and sends it to clients, whichever client it came from. A response has such records back to back.
  * @throws LedgerError CORRUPT_BATCH unless the message is `decodable`
  */
-export function encodeMessage(message: ReceivedMessage, { commitLogOffset, storeHost, properties = [] }: Delivery): Buffer {
+export function encodeMessage(message: ReceivedMessage, { commitLogOffset, storeHost, properties = [] }: GatewayFields): Buffer {
   const { body, queue } = message;
   const { [FLAG_PROPERTY]: flagText = '0', ...own } = userPropertiesOf(message);
   const isFlag = INT32.test(flagText) && (Number(flagText) | 0) === Number(flagText);

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { crc32 } from '../../../../src/base/crc.ts';
 import {
-  Delivery,
+  DeliveryEntry,
   type DeliveryReference,
   decodeReference,
   encodeDelivery,
@@ -41,7 +41,7 @@ describe('delivery entries', () => {
       fc.property(fc.array(anyReference, { maxLength: 20 }), u32, (references, position) => {
         const body = encodeDelivery(COMMAND, references);
         expect(readU32(body, 0)).toBe(crc32(body.subarray(4)));
-        const delivery = new Delivery(body, position);
+        const delivery = new DeliveryEntry(body, position);
         expect(decodeCommand(delivery.command)).toEqual({ type: 'cut', position: 4096 });
         expect(delivery.references).toEqual(references);
         references.forEach((reference, i) => {
@@ -59,7 +59,7 @@ describe('delivery entries', () => {
       fc.property(fc.array(fc.tuple(anyReference, why), { maxLength: 8 }), (letters) => {
         const references = [...letters, ...letters].map(([reference, why]) => (why === undefined ? reference : { ...reference, why }));
         const body = encodeDelivery(COMMAND, references);
-        const delivery = new Delivery(body, -ENTRY_HEADER_BYTES);
+        const delivery = new DeliveryEntry(body, -ENTRY_HEADER_BYTES);
         expect(delivery.references).toHaveLength(references.length);
         const stored = delivery.references.map(({ storedReason: place }, i) => {
           const at = delivery.referencePosition(i) + (place?.distance ?? 0);
