@@ -26,7 +26,7 @@ export function* mapInSteps<T, R>(budget: Budget, items: Iterable<T>, make: (ite
   return made;
 }
 
-/** A task that only waits for its turn, and then does not pause. */
+/** A task that only waits for budget, and then does not pause. */
 // biome-ignore lint/correctness/useYield: a task of one step has no pause
 export function* oneStep(work: () => void): Task {
   work();

@@ -124,7 +124,7 @@ export const StateLimits = {
   /** Those of one group and topic that wait for a retry. From feature level 9 on, they count here and not for their queue. */
   maxPopRetries: 150_000,
   /**
-   * Messages that wait for the turn of their ordering key, 32 bytes each at the leader, and their keys, about 450 bytes each. One group and
+   * Messages that wait in the line of their ordering key, 32 bytes each at the leader, and their keys, about 450 bytes each. One group and
    * queue gets half at most; beyond, later messages of the queue wait too.
    */
   maxPopWaiting: 4_000_000,

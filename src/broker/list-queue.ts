@@ -30,7 +30,7 @@ export class ListQueue implements Lifecycle {
 
   /**
    * Call it during an answer that is large and reads the disk. These are built one at a time, but take no capacity meanwhile: a slow disk
-   * would delay the assignments of all groups. The session's further lists wait, so sessions take turns.
+   * would delay the assignments of all groups. The session's further lists wait, so sessions rotate.
    * @param answer must not reject
    */
   readSingly(session: Session, answer: () => Promise<void>): void {

@@ -223,8 +223,8 @@ export class LedgerClient {
     await Promise.all([...this.#consumers].map((consumer) => consumer.close()));
     this.#state = 'closed';
     // Jobs that wait in a bulk or for their registration count as sends that have begun.
-    const { turns } = this.#jobPorts.order;
-    if (turns.length > 0) await Promise.all(turns);
+    const { sendings } = this.#jobPorts.order;
+    if (sendings.length > 0) await Promise.all(sendings);
     const held = [...this.#registrations.values()].flatMap(({ releasing }) => releasing ?? []);
     if (held.length > 0) await Promise.all(held);
     this.#requests.close();

@@ -9,7 +9,7 @@ export type Priority = (typeof PRIORITIES)[number];
 
 export interface TaskOptions {
   readonly priority: Priority;
-  /** Tasks with one priority and key run one after the other. Keys take turns. A task without a key waits for no other. */
+  /** Tasks with one priority and key run one after the other. Keys are served in rotation. A task without a key waits for no other. */
   readonly key?: object | number;
   /** An aborted task is not resumed; its finally blocks run. */
   readonly signal?: AbortSignal | undefined;

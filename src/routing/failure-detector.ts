@@ -63,7 +63,7 @@ interface Watch {
 }
 
 /**
- * SWIM's failure detector (section 4.1): it probes members in turn, asks other members to ping those that don't answer, and suspects a
+ * SWIM's failure detector (section 4.1): it probes members in rotation, asks other members to ping those that don't answer, and suspects a
  * member before it declares it dead.
  */
 export class FailureDetector {
@@ -74,7 +74,7 @@ export class FailureDetector {
   readonly #probes = new Map<number, Probe>();
   readonly #watches = new Map<MemberRow, Watch>();
   /** Members to probe, taken from the end. Refilled in random order when it is empty. */
-  #turns: MemberRow[] = [];
+  #toProbe: MemberRow[] = [];
   #nextProbe: number;
   #period: Timer | null = null;
   #periodDueMs = 0;
@@ -125,8 +125,8 @@ export class FailureDetector {
     this.#endWatch(row);
     if (row.state === 'dead') {
       for (const probe of this.#probes.values()) if (probe.row === row) this.#end(probe);
-    } else if (!this.#turns.includes(row)) {
-      this.#turns.splice(Math.floor(this.#random.unit() * (this.#turns.length + 1)), 0, row);
+    } else if (!this.#toProbe.includes(row)) {
+      this.#toProbe.splice(Math.floor(this.#random.unit() * (this.#toProbe.length + 1)), 0, row);
     }
   }
 
@@ -134,8 +134,8 @@ export class FailureDetector {
   forget(row: MemberRow): void {
     this.#endWatch(row);
     for (const probe of this.#probes.values()) if (probe.row === row) this.#end(probe);
-    const at = this.#turns.indexOf(row);
-    if (at !== -1) this.#turns.splice(at, 1);
+    const at = this.#toProbe.indexOf(row);
+    if (at !== -1) this.#toProbe.splice(at, 1);
   }
 
   look(row: MemberRow, evidence: Evidence): void {
@@ -164,11 +164,11 @@ export class FailureDetector {
 
   #nextTurn(): MemberRow | null {
     for (let tries = 0; tries < 2; tries++) {
-      for (let row = this.#turns.pop(); row !== undefined; row = this.#turns.pop()) {
+      for (let row = this.#toProbe.pop(); row !== undefined; row = this.#toProbe.pop()) {
         if (row.state !== 'dead') return row;
       }
-      this.#turns = [...this.#members.values()].filter(({ state }) => state !== 'dead');
-      shuffle(this.#turns, this.#random);
+      this.#toProbe = [...this.#members.values()].filter(({ state }) => state !== 'dead');
+      shuffle(this.#toProbe, this.#random);
     }
     return null;
   }

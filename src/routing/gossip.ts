@@ -122,7 +122,7 @@ export class Gossip {
       answered: (probe, sender) => this.contacts.answered(probe) || this.#identityConflicts.answered(probe, sender),
     });
     this.contacts = new Contacts(clock, random, this.members, this.own, options.contacts, (to, probe) =>
-      // The release at this address is unknown, so greetings are signed and encrypted in turn. Some brokers read only one of the two.
+      // The release at this address is unknown, so greetings are alternately signed and encrypted. Some brokers read only one of the two.
       this.#probing.greet({ ...to, readsEncrypted: probe % 2 === 1 }, probe),
     );
     this.#retirement = new Retirement(clock, this.members, this.table, this.own, {

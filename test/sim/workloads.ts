@@ -86,7 +86,7 @@ const LOGINS_SHARE = 0.25;
 const DRAW_SALT = 0x64726177;
 const WORKLOAD_SALT = 0x776f726b;
 
-/** Consecutive seeds take the workloads in turn, so a short series runs them all. A second one is random. */
+/** Consecutive seeds take the workloads in rotation, so a short series runs them all. A second one is random. */
 export function drawWorkloads(seed: number): WorkloadName[] {
   const prng = new Prng(seed ^ DRAW_SALT);
   const names = [FEATURES[seed % FEATURES.length] as WorkloadName];

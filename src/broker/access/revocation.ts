@@ -23,7 +23,7 @@ export class Revocation implements Lifecycle {
   readonly #accounts: Accounts;
   readonly #parked: readonly ParkedRequests[];
   readonly #byUser = new Map<string, Set<Session>>();
-  /** Sessions that wait for their turn, with the reason for their end; null: only their parked requests are checked. */
+  /** Sessions that wait for their check, with the reason for their end; null: only their parked requests are checked. */
   readonly #due = new Map<Session, string | null>();
   #isWorking = false;
 
@@ -70,7 +70,7 @@ export class Revocation implements Lifecycle {
     scheduler.spawn(this.#work(), { priority: 'apply', signal });
   }
 
-  /** A session whose user changes again after its turn has begun gets another one. */
+  /** A session whose user changes again after its check has begun gets another one. */
   *#work(): Task {
     const { access, scheduler } = this.#context;
     for (const [session, reason] of this.#due) {

@@ -80,7 +80,7 @@ export class PopGate {
     return share === undefined ? null : this.#limit(pop, topic, share, logTimeMs);
   }
 
-  /** Order by queue leaves no choice among the keys, so the pop is served without turns and without their limits. */
+  /** Order by queue leaves no choice among the keys, so the pop is served without fairness and without their limits. */
   #noteUnfair({ group, topic }: PopRequest): void {
     const { metrics, observations } = this.#context;
     if (observations.unfair.add(`${group} ${topic}`, { group, topic }) > 1) return;

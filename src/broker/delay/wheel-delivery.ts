@@ -29,7 +29,7 @@ const REFERENCE_COUNT_AT = 24;
 
 /**
  * Delivers the timers of the wheel, at the leader. The first timers after the replicated cursor are in memory, and also their references if
- * the headers of their entries were read. The other timers stay in their buckets on disk until it is their turn.
+ * the headers of their entries were read. The other timers stay in their buckets on disk until they are next.
  */
 export class WheelDelivery implements ProposalSource {
   readonly name = 'timers';

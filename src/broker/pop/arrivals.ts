@@ -50,7 +50,7 @@ export class Arrivals {
     this.#batches.push(batch);
   }
 
-  /** Notes a batch that is left out. Until it is applied, a take could overtake it with a lower priority, or out of turn. */
+  /** Notes a batch that is left out. Until it is applied, a take could overtake it with a lower priority, or against fairness. */
   miss(topic: TopicState, index: number): void {
     this.#missed.set(topic, index);
   }

@@ -8,10 +8,10 @@ import type { CommandOf, PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import { forgetPops } from './abandoned-pops.ts';
 import type { Choice, KeyChoice } from './by-key/choice.ts';
+import type { Bid } from './by-key/fair-choice.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import type { KeyedPops } from './by-key/keyed-pops.ts';
 import { isKeyed, type ServedRequest } from './by-key/pop-order.ts';
-import type { Bid } from './by-key/turns.ts';
 import { type Checkpoint, Phase } from './checkpoints.ts';
 import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
 import type { Chosen, PopDeliveries } from './deliveries.ts';
@@ -75,7 +75,7 @@ export class PopAttempts {
     else if (source.step === 'take') this.#take(attempt);
     else if (source.step === 'takeAhead') this.#takeAhead(attempt, source.takes);
     else if (source.step === 'pick') this.#pick(attempt);
-    else if (source.step === 'takeTurns') this.#takeTurns(attempt, source.bids);
+    else if (source.step === 'chooseFairly') this.#chooseFairly(attempt, source.bids);
     else if (source.step === 'prepare') this.#prepare(attempt);
     else if (source.step === 'forget') this.#forget(attempt);
     else unreachable(source.step);
@@ -258,11 +258,11 @@ export class PopAttempts {
     });
   }
 
-  /** Delivers the jobs of a fair group whose turn it is (by-key/turns.ts). */
-  #takeTurns(attempt: Attempt, bids: readonly Bid[]): void {
+  /** Delivers the jobs that fairness chooses (by-key/fair-choice.ts). */
+  #chooseFairly(attempt: Attempt, bids: readonly Bid[]): void {
     const { pop, reservation } = attempt;
     const { group, maxMessages } = pop.request;
-    const choices = this.#parts.keyed.takeTurns(group, bids, maxMessages, this.#queuesFor(attempt, bids));
+    const choices = this.#parts.keyed.chooseFairly(group, bids, maxMessages, this.#queuesFor(attempt, bids));
     const first = choices[0] as KeyChoice;
     for (const choice of choices) reservation.onRelease(() => choice.release());
     if (first.checkpoint !== null) this.#redeliver(attempt, first.checkpoint, first);
@@ -304,7 +304,7 @@ export class PopAttempts {
     this.#parts.keyed.prepare(source, pop.request).then(() => {
       const hasReady = KeyIndex.of(this.#popped(source))?.hasReady === true;
       if (hasReady) search.stayAt(source);
-      // Due retries get a turn after a preparation that has found nothing.
+      // Due retries get a chance after a preparation that has found nothing.
       else search.count(source, 1);
       const goesOn = hasReady || ++pop.preparations < MAX_LATE_PREPARATIONS || context.clock.monotonicMs() < pop.endMs;
       done(goesOn ? RETRY : { kind: 'park', topic: source.queue.topic, forMs: 0 });

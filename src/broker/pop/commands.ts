@@ -67,7 +67,7 @@ export const POP_COMMANDS = {
     { work: 'new' },
   ),
   /**
-   * Like popRescue, for the messages at these ascending distances from `from`. In a fair group, the keys of a checkpoint get their turns
+   * Like popRescue, for the messages at these ascending distances from `from`. In a fair group, the keys of a checkpoint are served
    * one by one. Messages that retention has deleted end instead.
    */
   popRescueSome: command(

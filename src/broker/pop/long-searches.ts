@@ -13,8 +13,8 @@ export const isLongSearch = ({ queues }: TopicState, { queueId, from }: PopReque
   (queueId < 0 || from === 'last') && queues.length >= MIN_QUEUES;
 
 /**
- * Pops that search many queues, and so wait for budget. Topics take turns. The limits of connections do not bound these searches: those of
- * a closed connection stay until their turn.
+ * Pops that search many queues, and so wait for budget. Topics rotate. The limits of connections do not bound these searches: those of
+ * a closed connection stay until they are next.
  */
 export class LongSearches {
   readonly #context: BrokerContext;

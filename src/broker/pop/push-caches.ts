@@ -17,7 +17,7 @@ interface Given {
 
 /**
  * The unfinished messages of RocketMQ's push consumers in fair groups. Such a client fetches until its cache has 1,024 messages, and handles
- * them in order of arrival. A key whose turn it is would wait behind them all. Only the leader can count them, because the client may
+ * them in order of arrival. The key that is next would wait behind them all. Only the leader can count them, because the client may
  * acknowledge through any gateway.
  */
 export class PushCaches {

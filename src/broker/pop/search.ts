@@ -2,10 +2,10 @@ import type { Clock } from '../../io/clock.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { queueKey } from '../topics/state.ts';
+import { type Bid, byBid } from './by-key/fair-choice.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import { hasTrimmed, type KeyedStep, needsPreparing } from './by-key/keyed-pops.ts';
 import { isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
-import { type Bid, byTurn } from './by-key/turns.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { Take } from './plans.ts';
 import type { PopQueue, Skipped } from './pop-queue.ts';
@@ -16,17 +16,17 @@ import { type Reservations, WHOLE_QUEUE } from './reservations.ts';
 export type PopSource = { readonly group: string; readonly queue: QueueState; readonly from: number } & (
   | { readonly step: 'take' | 'forget' | KeyedStep; readonly checkpoint: null }
   | { readonly step: 'takeAhead'; readonly checkpoint: null; readonly takes: readonly Take[] }
-  | { readonly step: 'takeTurns'; readonly checkpoint: null; readonly bids: readonly Bid[] }
+  | { readonly step: 'chooseFairly'; readonly checkpoint: null; readonly bids: readonly Bid[] }
   | { readonly step: 'redeliver'; readonly checkpoint: Checkpoint }
 );
 
-/** Whose turn it is among the messages of one group and topic. */
-interface Turn {
+/** What comes next among the messages of one group and topic. */
+interface Rotation {
   /** The queues that are tried first, for new messages and for those that are visible again. */
   nextNew: number;
   nextDue: number;
   /**
-   * Messages that may be delivered again before new ones have their turn: as many as the last take had. Turns by pops would not do, since a
+   * Messages that may be delivered again before new ones are served: as many as the last take had. Counting pops would not do, since a
    * pop gets many new messages but only one retry.
    */
   credit: number;
@@ -55,7 +55,7 @@ export const REST_MS = 1_000;
 const CROWDED = 0.75;
 
 /**
- * Chooses the queues that serve a pop: find() the first, and further() those that fill its answer. Queues take turns, and reserved messages
+ * Chooses the queues that serve a pop: find() the first, and further() those that fill its answer. Queues rotate, and reserved messages
  * are left out.
  */
 export class PopSearch {
@@ -67,7 +67,7 @@ export class PopSearch {
   /** Monotonic ms from which the expired entries of #resting are removed again. */
   #sweepMs = 0;
   /** By group and topic. An entry ends with its group or its topic. */
-  readonly #turns = new Map<string, WeakMap<TopicState, Turn>>();
+  readonly #rotations = new Map<string, WeakMap<TopicState, Rotation>>();
 
   constructor(state: BrokerStateMachine, clock: Pick<Clock, 'monotonicMs'>, reservations: Reservations) {
     this.#state = state;
@@ -76,8 +76,8 @@ export class PopSearch {
   }
 
   /**
-   * Messages that are visible again and new ones take turns, so that neither kind starves the other. With priorities, they do so
-   * only within the highest priority that has any. In a fair group, keys take turns instead.
+   * Messages that are visible again and new ones alternate, so that neither kind starves the other. With priorities, they do so
+   * only within the highest priority that has any. In a fair group, the tickets of the keys decide instead.
    * @param withoutSuspects the consumer has a suspect already (redelivery.ts)
    * @returns without a source, the log time at which messages become visible again in the requested queues, except those that are being
    * delivered again already, or at which a rest is over; Infinity: none are invisible, and no queue rests
@@ -85,13 +85,13 @@ export class PopSearch {
   find(topic: TopicState, request: ServedRequest, logTimeMs: number, withoutSuspects = false): PopSource | number {
     const { group } = request;
     const search = this.#begin(topic, request, logTimeMs, withoutSuspects);
-    const turn = this.#turns.get(group)?.get(topic) ?? { nextNew: 0, nextDue: 0, credit: 1 };
+    const rotation = this.#rotations.get(group)?.get(topic) ?? { nextNew: 0, nextDue: 0, credit: 1 };
     let found: PopSource | null;
-    if (request.perKey !== undefined) found = this.#findBids(search) ?? this.#findNew(search, turn.nextNew);
-    else found = topic.priorities === 0 ? this.#findInTurn(search, turn) : this.#findHighest(search, turn);
+    if (request.perKey !== undefined) found = this.#findBids(search) ?? this.#findNew(search, rotation.nextNew);
+    else found = topic.priorities === 0 ? this.#findInRotation(search, rotation) : this.#findHighest(search, rotation);
     if (found === null) return Math.min(search.visibleMs, logTimeMs + Math.ceil(search.restEndMs - search.nowMs));
-    turn[found.checkpoint === null ? 'nextNew' : 'nextDue'] = found.queue.queueId + 1;
-    this.#turns.set(group, (this.#turns.get(group) ?? new WeakMap()).set(topic, turn));
+    rotation[found.checkpoint === null ? 'nextNew' : 'nextDue'] = found.queue.queueId + 1;
+    this.#rotations.set(group, (this.#rotations.get(group) ?? new WeakMap()).set(topic, rotation));
     return found;
   }
 
@@ -102,7 +102,7 @@ export class PopSearch {
   *further({ group, queue: first }: PopSource, request: ServedRequest, logTimeMs: number): Iterable<PopSource> {
     const { topic } = first;
     const search = this.#begin(topic, request, logTimeMs, false);
-    const turn = this.#turns.get(group)?.get(topic);
+    const rotation = this.#rotations.get(group)?.get(topic);
     const hasPriorities = topic.priorities > 0;
     const { length } = topic.queues;
     for (let i = 1; i <= length; i++) {
@@ -111,7 +111,7 @@ export class PopSearch {
       if (source !== null) {
         if (source.step !== 'take' && (source.step !== 'pick' || request.byKey === undefined)) return;
         yield source;
-        if (turn !== undefined) turn.nextNew = queue.queueId + 1;
+        if (rotation !== undefined) rotation.nextNew = queue.queueId + 1;
       }
       if (hasPriorities && this.#holdsUpLower(search, queue)) return;
     }
@@ -182,15 +182,15 @@ export class PopSearch {
     return this.#newIn(search, queue) !== null || this.#findDue(search, 0) !== null || this.#isAboutToFree(search.request.group, queue);
   }
 
-  #findInTurn(search: Search, turn: Turn): PopSource | null {
-    const due = this.#findDue(search, turn.nextDue);
-    return due !== null && (turn.credit > 0 || this.#isCrowded(due)) ? due : (this.#findNew(search, turn.nextNew) ?? due);
+  #findInRotation(search: Search, rotation: Rotation): PopSource | null {
+    const due = this.#findDue(search, rotation.nextDue);
+    return due !== null && (rotation.credit > 0 || this.#isCrowded(due)) ? due : (this.#findNew(search, rotation.nextNew) ?? due);
   }
 
-  #findHighest(search: Search, turn: Turn): PopSource | null {
+  #findHighest(search: Search, rotation: Rotation): PopSource | null {
     for (const queue of search.queues.toReversed()) {
       search.queues = [queue];
-      const found = this.#findInTurn(search, turn);
+      const found = this.#findInRotation(search, rotation);
       if (found !== null || this.#isAboutToFree(search.request.group, queue)) return found;
     }
     return null;
@@ -224,8 +224,8 @@ export class PopSearch {
       const offer = index.offer(filter);
       if (offer !== null) bids.push({ queue, index, filter, offer });
     }
-    const [best] = bids.sort(byTurn);
-    return best === undefined ? null : { group, queue: best.queue, from: 0, step: 'takeTurns', checkpoint: null, bids };
+    const [best] = bids.sort(byBid);
+    return best === undefined ? null : { group, queue: best.queue, from: 0, step: 'chooseFairly', checkpoint: null, bids };
   }
 
   #indexOf(popped: PopQueue, { request, logTimeMs }: Pick<Search, 'request' | 'logTimeMs'>): KeyIndex {
@@ -298,16 +298,16 @@ export class PopSearch {
     return this.#state.pop.fullness(group, queue.topic.id, queue.queueId) >= CROWDED;
   }
 
-  /** Counts the messages of a delivery towards the turn of their kind. */
+  /** Counts the messages of a delivery towards the share of their kind. */
   count({ group, queue, checkpoint }: PopSource, messages: number): void {
-    const turn = this.#turns.get(group)?.get(queue.topic);
-    if (turn !== undefined) turn.credit = checkpoint === null ? messages : Math.max(0, turn.credit - messages);
+    const rotation = this.#rotations.get(group)?.get(queue.topic);
+    if (rotation !== undefined) rotation.credit = checkpoint === null ? messages : Math.max(0, rotation.credit - messages);
   }
 
   /** The next search for new messages begins at this queue again. */
   stayAt({ group, queue }: PopSource): void {
-    const turn = this.#turns.get(group)?.get(queue.topic);
-    if (turn !== undefined) turn.nextNew = queue.queueId;
+    const rotation = this.#rotations.get(group)?.get(queue.topic);
+    if (rotation !== undefined) rotation.nextNew = queue.queueId;
   }
 
   /** Skips a queue for REST_MS after it could not be read: damage is being repaired, or there are too many reads at once. */
@@ -362,12 +362,12 @@ export class PopSearch {
 
   /** Call it when a group may have been deleted, or its first take has failed. Short-lived groups would otherwise fill the leader's memory. */
   forgetIfMissing(group: string): void {
-    if (this.#state.groups.named(group) === undefined) this.#turns.delete(group);
+    if (this.#state.groups.named(group) === undefined) this.#rotations.delete(group);
   }
 
   clear(): void {
     this.#resting.clear();
-    this.#turns.clear();
+    this.#rotations.clear();
   }
 }
 

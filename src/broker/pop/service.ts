@@ -478,7 +478,7 @@ export class PopService implements Lifecycle {
     return { group, queue: first.queue, from: first.from, step: 'takeAhead', checkpoint: null, takes };
   }
 
-  /** Keys need no turns if one pop gets all jobs that could start. */
+  /** Keys need no tickets if one pop gets all jobs that could start. */
   #isFairAhead(pop: OpenPop, topic: TopicState, takes: readonly Take[], logTimeMs: number): boolean {
     if (pop.isSated() || isLongSearch(topic, { ...pop.request, queueId: -1 }) || !this.#arrivals.isComplete(topic)) return false;
     return topic.queues.every((queue) => {

@@ -1,12 +1,12 @@
 import { hasFairCapacity } from '../../base/fair-share.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 
-/** Limits how many pulls read segment files at once. The others wait, and clients take turns, so that one backlog does not delay all. */
+/** Limits how many pulls read segment files at once. The others wait, and clients rotate, so that one backlog does not delay all. */
 export class ColdSlots {
   readonly #slots: number;
   readonly #maxWaiting: number;
   #taken = 0;
-  /** Waiting pulls by client. The client whose turn is next comes first. */
+  /** Waiting pulls by client. The client that is next comes first. */
   readonly #waiting = new Map<object, (() => void)[]>();
   #waitingCount = 0;
 
@@ -15,7 +15,7 @@ export class ColdSlots {
     this.#maxWaiting = maxWaiting;
   }
 
-  /** Resolves when it is this client's turn; call leave() afterwards. @throws LedgerError TOO_MANY if too many pulls are waiting */
+  /** Resolves when this client has a slot; call leave() afterwards. @throws LedgerError TOO_MANY if too many pulls are waiting */
   async enter(client: object): Promise<void> {
     if (this.#taken < this.#slots) {
       this.#taken++;

@@ -33,11 +33,11 @@ const endOf = ({ position, sizeBytes }: Chosen): number => position + sizeBytes;
 /** Whether a read that begins with this batch is worth sharing. */
 export const isWorthSharing = ({ sizeBytes }: Chosen): boolean => sizeBytes <= MAX_ENTRY_BYTES;
 
-/** Bytes that one read may have of its queue. With more, the entries of the other queues would leave the cache before their turn. */
+/** Bytes that one read may have of its queue. With more, the entries of the other queues would leave the cache before they are read. */
 export const shareBytesOf = ({ queues }: TopicState): number => Math.max(MIN_SHARE_BYTES, CACHE_BYTES / 2 / queues.length);
 
 /**
- * Reads a backlog of small batches from the files once for all queues of its topic. The queues take turns in the log, so the read for one
+ * Reads a backlog of small batches from the files once for all queues of its topic. The queues alternate in the log, so the read for one
  * of them passes over the next batches of all others. Those are verified and cached.
  */
 export class SharedReads {

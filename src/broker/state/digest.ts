@@ -10,8 +10,8 @@ export class Digest {
   /** @param number below 2^53; both 32-bit halves are mixed in */
   mix(number: number): void {
     const low = Math.imul(this.value ^ (number >>> 0), 0x85ebca6b);
-    const turned = (low << 13) | (low >>> 19);
-    const high = Math.imul(turned ^ Math.floor(number / 0x1_0000_0000), 0xc2b2ae35);
+    const rotated = (low << 13) | (low >>> 19);
+    const high = Math.imul(rotated ^ Math.floor(number / 0x1_0000_0000), 0xc2b2ae35);
     this.value = (high ^ (high >>> 16)) >>> 0;
   }
 }

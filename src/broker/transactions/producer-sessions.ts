@@ -123,7 +123,7 @@ export class ProducerSessions {
     return !session.closed && !session.isEnding && heardMs >= this.#clock.monotonicMs() - this.#timeoutMs;
   }
 
-  /** The next live member that may be asked, in turn; null if there is none. */
+  /** The next live member that may be asked, in rotation; null if there is none. */
   pick(group: string, mayAsk: (session: Session) => boolean = () => true): Session | null {
     const members = this.#byGroup.get(group) ?? new Set<Member>();
     let left = members.size;

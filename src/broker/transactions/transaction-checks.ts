@@ -144,7 +144,7 @@ export class TransactionChecks {
     this.#forgetUnheard(producerGroup, transaction);
   }
 
-  /** Like ended() for each, over several turns. A check that is due before its turn finds no transaction, and does nothing. */
+  /** Like ended() for each, over several turns. A check that is due before its step finds no transaction, and does nothing. */
   allEnded(halfMessages: readonly HalfMessage[]): void {
     this.#context.scheduler.spawn(this.#endAll(halfMessages), { priority: 'background' });
   }

@@ -59,17 +59,17 @@ export class QueueChoice {
     return this.#byName.get(`${brokerName}/${queueId}`);
   }
 
-  /** @param turn for a message that may go anywhere */
-  of({ brokerName = '', queueId, shardingKey, body, priority = 0 }: ImportedMessage, turn: number): MessageQueue {
+  /** @param number chooses the queue for a message that may go anywhere */
+  of({ brokerName = '', queueId, shardingKey, body, priority = 0 }: ImportedMessage, number: number): MessageQueue {
     const queues = this.#queues;
     if (this.#priorities > 0) {
-      const any = queues[turn % queues.length] as MessageQueue;
+      const any = queues[number % queues.length] as MessageQueue;
       checkPriority({ topic: any.topic, priority }, this.#priorities, shardingKey !== undefined);
       return this.same(brokerName, priority) ?? (this.same(any.brokerName, priority) as MessageQueue);
     }
     if (queueId !== undefined)
       return this.same(brokerName, queueId) ?? (queues[((tagHash(brokerName) >>> 0) + queueId) % queues.length] as MessageQueue);
-    if (shardingKey === undefined) return queues[turn % queues.length] as MessageQueue;
+    if (shardingKey === undefined) return queues[number % queues.length] as MessageQueue;
     return selectByOrderingKeyHash(queues, { topic: '', body, orderingKey: shardingKey }, undefined) as MessageQueue;
   }
 }

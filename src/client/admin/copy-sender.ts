@@ -44,7 +44,7 @@ export class CopySender {
   }
 
   /** Runs work that calls send() after all earlier work, since sequences must not have gaps. */
-  inTurn<T>(work: () => Promise<T>): Promise<T> {
+  serially<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#last.then(work);
     this.#last = result.catch(() => undefined);
     return result;

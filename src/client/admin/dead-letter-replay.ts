@@ -61,7 +61,7 @@ export class Replayer {
   }
 
   replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly = false): Promise<ReplayedLetter> {
-    return this.#copies.inTurn(() => this.#replay(letter, changes, ownGroupOnly));
+    return this.#copies.serially(() => this.#replay(letter, changes, ownGroupOnly));
   }
 
   async #replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly: boolean): Promise<ReplayedLetter> {

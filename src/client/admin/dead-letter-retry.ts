@@ -41,7 +41,7 @@ export async function retryLetters(
     else if (retry !== null) retries.push(retry);
   }
   const byQueue = Map.groupBy(retries, ({ letter: { origin } }) => `${origin.topic}/${origin.brokerName}/${origin.queueId}`);
-  const ends = await copies.inTurn(() => Promise.allSettled([...byQueue.values()].map((own) => retryInQueue(copies, own, outcomes))));
+  const ends = await copies.serially(() => Promise.allSettled([...byQueue.values()].map((own) => retryInQueue(copies, own, outcomes))));
   for (const end of ends) if (end.status === 'rejected') throw end.reason;
   return outcomes;
 }

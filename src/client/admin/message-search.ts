@@ -114,7 +114,7 @@ export async function searchKey(port: GroupPort, search: KeySearch, timeoutMs: n
   return merged([...byGroup.keys()], settled, max);
 }
 
-/** Searches the topics of one broker group in turn, since all users share its few searches. */
+/** Searches the topics of one broker group one after the other, since all users share its few searches. */
 async function askGroup(
   port: GroupPort,
   sources: readonly Source[],

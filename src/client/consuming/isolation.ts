@@ -120,7 +120,7 @@ export class Isolation {
     return this.#isClosed || this.#core.io.clock.monotonicMs() >= this.#endMs;
   }
 
-  /** The suspects take turns. One that has no more messages is cleared. */
+  /** The suspects rotate. One that has no more messages is cleared. */
   #next(): ProcessQueue | null {
     for (const [queue, offset] of this.#suspects) {
       if (queue.state !== 'active' || (queue.heldMessages === 0 && queue.doneOffset > offset)) this.#suspects.delete(queue);

@@ -9,16 +9,16 @@ interface Topic {
 
 /**
  * The queues that have messages for a handler. The topic with the fewest running handlers goes first; equal topics, and the queues of one
- * topic, take turns. If all queues took turns, a quick topic would get only one message for each round of a slow topic's handlers.
+ * topic, rotate. If all queues rotated, a quick topic would get only one message for each round of a slow topic's handlers.
  */
 export class ReadyQueues {
   readonly #topics = new Map<string, Topic>();
   /** Topics with listed queues, in round-robin order. */
-  readonly #turns: Topic[] = [];
+  readonly #rotation: Topic[] = [];
   readonly #listed = new Set<ProcessQueue>();
 
   get isEmpty(): boolean {
-    return this.#turns.length === 0;
+    return this.#rotation.length === 0;
   }
 
   /** Lists a queue, unless it is listed. */
@@ -26,26 +26,26 @@ export class ReadyQueues {
     if (this.#listed.has(queue)) return;
     this.#listed.add(queue);
     const topic = this.#topicOf(queue);
-    if (topic.queues.push(queue) === 1) this.#turns.push(topic);
+    if (topic.queues.push(queue) === 1) this.#rotation.push(topic);
   }
 
   /** Removes and returns the next queue; null if none is listed. */
   take(): ProcessQueue | null {
-    const turns = this.#turns;
-    let topic = turns[0];
+    const rotation = this.#rotation;
+    let topic = rotation[0];
     if (topic === undefined) return null;
     let at = 0;
-    for (let i = 1; i < turns.length && topic.running > 0; i++) {
-      const other = turns[i] as Topic;
+    for (let i = 1; i < rotation.length && topic.running > 0; i++) {
+      const other = rotation[i] as Topic;
       if (other.running >= topic.running) continue;
       topic = other;
       at = i;
     }
-    if (at === 0) turns.shift();
-    else turns.splice(at, 1);
+    if (at === 0) rotation.shift();
+    else rotation.splice(at, 1);
     const queue = topic.queues.shift() as ProcessQueue;
     this.#listed.delete(queue);
-    if (topic.queues.length > 0) turns.push(topic);
+    if (topic.queues.length > 0) rotation.push(topic);
     return queue;
   }
 

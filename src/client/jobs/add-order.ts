@@ -9,7 +9,7 @@ import { copyOfJob } from './held-calls.ts';
 type Keyed = Pick<Message, 'orderingKey' | 'dedupKey' | 'queue'>;
 
 /** Resolves when a call has no unsent jobs: with null, or with the error of those that it has given up. */
-type Turn = Promise<LedgerError | null>;
+type Sending = Promise<LedgerError | null>;
 
 /** The key that all jobs share when their own keys do not tell which of them are ordered. */
 const ALL = Symbol('all jobs');
@@ -29,21 +29,21 @@ export class AddOrder {
   readonly #core: ClientCore;
   readonly #load: BulkLoad = { weight: 0 };
   /** By topic and key: the last call that has unsent jobs. */
-  readonly #lastTurns = new Map<string, Map<Key, Turn>>();
-  readonly #turns = new Set<Turn>();
+  readonly #lastSendings = new Map<string, Map<Key, Sending>>();
+  readonly #sendings = new Set<Sending>();
 
   constructor(core: ClientCore) {
     this.#core = core;
   }
 
   /** One for each call with unsent jobs. */
-  get turns(): readonly Promise<unknown>[] {
-    return [...this.#turns];
+  get sendings(): readonly Promise<unknown>[] {
+    return [...this.#sendings];
   }
 
   /** Adds one job. */
   one(target: AddTarget<never>, job: AnyMessage): Promise<SendResult> {
-    if (this.#turns.size === 0 || this.#earlier(target, [job]).size === 0) return target.store(job);
+    if (this.#sendings.size === 0 || this.#earlier(target, [job]).size === 0) return target.store(job);
     return this.#oneBehind(target, job);
   }
 
@@ -56,30 +56,30 @@ export class AddOrder {
   /** @returns the result of each job @throws LedgerError BUSY if too many calls wait */
   async many<Job extends Keyed>(target: AddTarget<Job>, jobs: readonly Job[]): Promise<PromiseSettledResult<SendResult>[]> {
     const earlier = this.#earlier(target, jobs);
-    if (earlier.size > 0 && this.#turns.size >= PRODUCER_DEFAULTS.maxWaitingSends)
-      throw new LedgerError('BUSY', `${this.#turns.size} calls wait behind addMany(): wait for earlier calls`);
+    if (earlier.size > 0 && this.#sendings.size >= PRODUCER_DEFAULTS.maxWaitingSends)
+      throw new LedgerError('BUSY', `${this.#sendings.size} calls wait behind addMany(): wait for earlier calls`);
     const bulk = new Bulk(this.#core.io.clock, this.#load, target, jobs);
-    const turn = earlier.size === 0 ? bulk.send() : sendAfter(earlier, bulk);
-    if (bulk.sent < jobs.length) await this.#hold(target, this.#keysOf(target, jobs.slice(bulk.sent)), turn);
+    const sending = earlier.size === 0 ? bulk.send() : sendAfter(earlier, bulk);
+    if (bulk.sent < jobs.length) await this.#hold(target, this.#keysOf(target, jobs.slice(bulk.sent)), sending);
     await bulk.settled;
     return bulk.results;
   }
 
-  #earlier(target: AddTarget<never>, jobs: readonly Keyed[]): ReadonlySet<Turn> {
-    const last = this.#lastTurns.get(target.topic);
+  #earlier(target: AddTarget<never>, jobs: readonly Keyed[]): ReadonlySet<Sending> {
+    const last = this.#lastSendings.get(target.topic);
     if (last === undefined) return new Set();
     return new Set(this.#keysOf(target, jobs).flatMap((key) => last.get(key) ?? []));
   }
 
-  async #hold({ topic }: AddTarget<never>, keys: readonly Key[], turn: Turn): Promise<void> {
-    const last = this.#lastTurns.get(topic) ?? new Map<Key, Turn>();
-    for (const key of keys) last.set(key, turn);
-    if (last.size > 0) this.#lastTurns.set(topic, last);
-    this.#turns.add(turn);
-    await turn;
-    this.#turns.delete(turn);
-    for (const key of keys) if (last.get(key) === turn) last.delete(key);
-    if (this.#lastTurns.get(topic)?.size === 0) this.#lastTurns.delete(topic);
+  async #hold({ topic }: AddTarget<never>, keys: readonly Key[], sending: Sending): Promise<void> {
+    const last = this.#lastSendings.get(topic) ?? new Map<Key, Sending>();
+    for (const key of keys) last.set(key, sending);
+    if (last.size > 0) this.#lastSendings.set(topic, last);
+    this.#sendings.add(sending);
+    await sending;
+    this.#sendings.delete(sending);
+    for (const key of keys) if (last.get(key) === sending) last.delete(key);
+    if (this.#lastSendings.get(topic)?.size === 0) this.#lastSendings.delete(topic);
   }
 
   #keysOf({ topic, hasSelector }: AddTarget<never>, jobs: readonly Keyed[]): Key[] {
@@ -95,7 +95,7 @@ export class AddOrder {
 }
 
 /** To try after an earlier call has given up would take a further timeout for each call in the line. */
-async function sendAfter<Job>(earlier: ReadonlySet<Turn>, bulk: Bulk<Job>): Turn {
+async function sendAfter<Job>(earlier: ReadonlySet<Sending>, bulk: Bulk<Job>): Sending {
   const failure = (await Promise.all(earlier)).find((each) => each !== null);
   return failure === undefined ? bulk.send() : bulk.giveUp(failure);
 }

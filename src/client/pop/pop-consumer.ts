@@ -18,9 +18,9 @@ import { JobBatches } from './job-batches.ts';
 import { Patience } from './patience.ts';
 import { PopFetcher } from './pop-fetcher.ts';
 import { PopHandlers } from './pop-handlers.ts';
+import { PopRotation } from './pop-rotation.ts';
 import { type JobHandler, POP_CONSUMER_OPTIONS, type PopConsumerOptions, type PopSettings, popSettings } from './pop-settings.ts';
 import { PopSource } from './pop-source.ts';
-import { PopTurns } from './pop-turns.ts';
 import type { PoppedMessage } from './popped-message.ts';
 import { byTag } from './tag-handlers.ts';
 import { untilReached } from './waiting-start.ts';
@@ -47,7 +47,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #batches: JobBatches | null;
   readonly #hasHandler: boolean;
   readonly #fetcher: PopFetcher;
-  readonly #turns: PopTurns;
+  readonly #rotation: PopRotation;
   readonly #pauses: Pauses;
   readonly #expiry: Expiry;
   readonly #patience: Patience;
@@ -88,7 +88,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       pop: (source, maxMessages, waitMs) => this.#pop(source, maxMessages, waitMs, 'handler'),
       isPaused: (topic) => this.#pauses.has(topic),
     });
-    this.#turns = new PopTurns(core, {
+    this.#rotation = new PopRotation(core, {
       pop: async (source, maxMessages, waitMs) => {
         const popped = await this.#pop(source, maxMessages, waitMs, 'manual');
         return popped && noted.runnable(settings.typedTopics === null ? popped : await this.#withoutInvalid(popped));
@@ -160,7 +160,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     wait.read(typeof waitMs === 'number' ? Math.ceil(Math.max(0, waitMs)) : waitMs, 'waitMs');
     if (this.#closed) throw new LedgerError('CLOSED');
     const known = await this.#find();
-    return this.#turns.pop(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
+    return this.#rotation.pop(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
   }
 
   /**

@@ -51,7 +51,7 @@ interface NextPop {
  *  - `idle`: one pop waits at the broker, for the free handlers.
  *  - `steady`: messages arrive. Several pops wait and share the free handlers, so that one is still there while the others are being
  *    served (pop-shares.ts). The leader can then take each message in the write group of its send.
- *  - `backlog`: the last pop was full at once, or many were full. Pops do not wait, and sources with a backlog take turns.
+ *  - `backlog`: the last pop was full at once, or many were full. Pops do not wait, and sources with a backlog rotate.
  *
  * Quick handlers also get messages ahead (fetch-ahead.ts). A pop that asks for those waits only briefly: messages that come later may be
  * slow ones, which idle consumers must get.
@@ -147,7 +147,7 @@ export class PopFetcher {
 
   /**
    * A leader shares out handlers only among its own keys. In a fair group, the source with the slowest jobs would collect all handlers
-   * by taking turns, so each backlog gets an equal share. A consumer cannot tell fairness from other limits, to which this does no harm.
+   * in rotation, so each backlog gets an equal share. A consumer cannot tell fairness from other limits, to which this does no harm.
    */
   #restOfShare({ source, asked }: Feed, backlogs: number): number {
     if (backlogs === 1 || source.receipts.acks.frees !== 'place' || this.#settings.ordered) return Number.POSITIVE_INFINITY;
@@ -189,7 +189,7 @@ export class PopFetcher {
   async #popBacklog(feed: Feed, count: number): Promise<void> {
     const { source } = feed;
     let popped: PoppedMessage[] | null;
-    // Expired and filtered messages do not end the turn: each of them would wait for a job of another source.
+    // Expired and filtered messages do not move the rotation on: each of them would wait for a job of another source.
     do popped = await this.#ports.pop(source, count, 0);
     while (popped?.length === 0 && this.#feeds.has(source) && !this.#ports.isPaused(source.topic) && this.#handlers.wanted > 0);
     if (popped === null || (popped.length > 0 && !this.#isFull(popped, count))) {

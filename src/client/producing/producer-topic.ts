@@ -67,7 +67,7 @@ export class ProducerTopic {
     return this.rotations[Math.min(priority ?? 0, this.rotations.length - 1)] as QueueRotation;
   }
 
-  /** @param wanted null: the next queue of the priority in turn @throws LedgerError if there is no such queue */
+  /** @param wanted null: the next queue of the priority's rotation @throws LedgerError if there is no such queue */
   place(wanted: MessageQueue | null, priority: number | undefined): SendQueue {
     const queue = wanted === null ? this.rotation(priority).current() : this.#queues.get(wanted.brokerName)?.[wanted.queueId];
     if (queue) return queue;

@@ -48,7 +48,7 @@ export class QueueRotation {
   }
 
   /** Continues in this broker group, if it has a writable queue. */
-  turnTo(brokerName: string): void {
+  moveTo(brokerName: string): void {
     for (let i = 0; i < this.#queues.length && this.#current?.queue.brokerName !== brokerName; i++) this.#current = this.#advance();
   }
 

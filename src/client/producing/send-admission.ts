@@ -88,7 +88,7 @@ export class SendAdmission {
       let placed: SendQueue;
       try {
         topic.refresh();
-        if (wanted === null) topic.rotation(message.priority).turnTo(group.brokerName);
+        if (wanted === null) topic.rotation(message.priority).moveTo(group.brokerName);
         // A selector may have a state, so it is asked again only if the queues have changed.
         placed = topic.place(
           wanted === null || topic.known === known ? wanted : this.#producer.wanted(topic, message, arg),

@@ -58,7 +58,7 @@ export interface Rows<T> {
   readonly order: 'asc' | 'desc';
 }
 
-/** rising and falling compare with about a minute ago, unless the last seconds show a turn. */
+/** rising and falling compare with about a minute ago, unless the last seconds show a reversal. */
 export type Trend = 'rising' | 'falling' | 'steady';
 
 /** A series for a plot, with one value for each time. null = a gap. */

@@ -32,11 +32,11 @@ const NOT_KNOWN: Cause = {
 };
 
 /** Why jobs may wait although handlers are free. */
-const TURNS = {
+const KEY_HOLDS = {
   order: 'The queue keeps an order, so more handlers help only if the jobs have many ordering keys.',
   limits: 'Some keys have reached their limits or back off, and more handlers do not help those.',
 } as const;
-export type Turns = keyof typeof TURNS;
+export type KeyHold = keyof typeof KEY_HOLDS;
 
 export interface Symptoms {
   readonly group: string;
@@ -58,7 +58,7 @@ export interface Symptoms {
   readonly keys: KeySample | null;
   /** null: the group does not read with pop. */
   readonly pop: PopOverview | null;
-  readonly turns?: Turns | null;
+  readonly keyHold?: KeyHold | null;
   /** With `byClients`, the owner of a queue is known only if it has locked the queue. */
   readonly strategy?: string | null;
 }
@@ -222,14 +222,14 @@ function failedJobs({ lag, queues }: Symptoms, { retrying, postponed = 0 }: PopO
 }
 
 function busyWorkers(symptoms: Symptoms, { inProgress }: PopOverview): Cause | null {
-  const { pace, turns = null } = symptoms;
+  const { pace, keyHold = null } = symptoms;
   const backlog = backlogNow(symptoms);
   if (backlog === 0) return null;
   if (inProgress === 0 && (pace?.finishedPerS ?? 0) === 0) return NOT_KNOWN;
   const takes = pace?.handlingMs == null ? '' : ` A job takes ${formatDuration(pace.handlingMs)}.`;
   const counts = `${counted(inProgress, 'job')} in progress, ${formatCount(backlog)} waiting.${takes}`;
-  const state = `${turns === null ? 'The handlers are busy' : 'Jobs wait for their turn'}: ${counts}`;
-  const remedy = turns === null ? 'Add workers, or raise their concurrency.' : TURNS[turns];
+  const state = `${keyHold === null ? 'The handlers are busy' : 'Jobs wait for their turn'}: ${counts}`;
+  const remedy = keyHold === null ? 'Add workers, or raise their concurrency.' : KEY_HOLDS[keyHold];
   return paceCause(symptoms, [state], remedy) ?? { text: `${state} ${remedy}`, kind: 'guess' };
 }
 
@@ -241,7 +241,7 @@ const COMPARISONS = { rising: 'faster than', steady: 'about as fast as' } as con
 
 /** Compares arrivals and completions. @param state sentences that come first @returns null if neither rates nor a trend are known */
 function paceCause({ pace, trend, recentRetries, pop }: Symptoms, state: readonly string[], remedy: string): Cause | null {
-  // The trend follows a turn of the lag sooner than the rates of a minute do.
+  // The trend follows a reversal of the lag sooner than the rates of a minute do.
   const direction = pace === null || trend === 'falling' ? trend : directionOf(pace);
   if (direction === null || (pace?.finishedPerS === 0 && direction !== 'falling')) return null;
   const failures = recentRetries + (pop?.retrying ?? 0);

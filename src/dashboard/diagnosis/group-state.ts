@@ -21,7 +21,7 @@ import { controlsCause } from '../texts/control-texts.ts';
 import { troubleCause } from '../texts/health-texts.ts';
 import { blockedKeysCause, withKeys } from './blocked-keys.ts';
 import { busyKeyCause, keysOfFairTopics } from './busiest-keys.ts';
-import { blockingQueue, hotQueue, known, likelyCause, type Turns } from './cause.ts';
+import { blockingQueue, hotQueue, type KeyHold, known, likelyCause } from './cause.ts';
 import type { Cause } from './findings.ts';
 import { sampleKeys } from './hot-key.ts';
 import { BLOCKED } from './limits.ts';
@@ -118,7 +118,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
       ofQueue ??
       (heldBack && heldCause(heldBack, queue)) ??
       known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
-      likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), turns: turnsOf(controls, pop, busiestKeys), blocked, keys }) ??
+      likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys }) ??
       known(queue?.trouble ? troubleCause(queue.trouble) : null),
     ...(queue !== undefined && { queue }),
     ...(failed.length > 0 && { isPartial: true }),
@@ -137,7 +137,7 @@ function unanswered([silent]: readonly FailedGroup[], { lag, members, pop }: Pic
   return `Not known: broker group ${silent.brokerName} did not answer in time.`;
 }
 
-function turnsOf(controls: GroupControls | null, pop: PopOverview | null, busiestKeys: readonly TopicKeys[]): Turns | null {
+function keyHoldOf(controls: GroupControls | null, pop: PopOverview | null, busiestKeys: readonly TopicKeys[]): KeyHold | null {
   const holds = new Set(busiestKeys.flatMap(({ keys }) => keys.map(({ heldBy }) => heldBy)));
   if (holds.has('rate') || holds.has('concurrency') || holds.has('backOff')) return 'limits';
   return controls?.settings.order !== undefined || pop?.consumers.some(({ isOrdered }) => isOrdered) === true ? 'order' : null;

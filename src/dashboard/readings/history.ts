@@ -13,7 +13,7 @@ const TREND_MIN_MS = 20_000;
 const TREND_PART = 0.05;
 const TREND_LEAST = 10;
 /** A reversal is detected by comparison with the newest sample of at least this age. */
-const TURN_MS = 10_000;
+const REVERSAL_MS = 10_000;
 
 interface Series {
   readonly timesMs: number[];
@@ -82,7 +82,7 @@ export function trendIn(timesMs: readonly number[], values: readonly (number | n
   const before = values[at] ?? null;
   if (before === null || nowMs - (timesMs[at] as number) < TREND_MIN_MS) return null;
   const overall = directionOf(before, value);
-  const recent = values.findLast((each, index) => each !== null && nowMs - (timesMs[index] as number) >= TURN_MS) ?? before;
+  const recent = values.findLast((each, index) => each !== null && nowMs - (timesMs[index] as number) >= REVERSAL_MS) ?? before;
   const lately = directionOf(recent, value);
   if (lately !== 'steady') return lately;
   // A slow change only shows over the longer time. It counts while it continues.

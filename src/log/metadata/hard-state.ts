@@ -123,7 +123,7 @@ function newestOf(bytes: Uint8Array, path: string): HardStateSlot | null {
     [newest, other] = newest === null || slot.sequence > newest.sequence ? [slot, newest] : [newest, slot];
   }
   if (newest === null) return null;
-  // The slots are written in turn, so the other slot has the previous sequence number. It is empty only beside number 1.
+  // The slots are written alternately, so the other slot has the previous sequence number. It is empty only beside number 1.
   if (newest.sequence - (other?.sequence ?? 0) !== 1) throw new HardStateCorrupt(`${path} is missing its second copy`);
   if (newest.opaqueIsWhole) return newest;
   if (other === null) return { ...newest, state: { ...newest.state, opaque: new Uint8Array(0) } };
@@ -137,7 +137,7 @@ interface Waiter {
 }
 
 /**
- * DIR/hard-state: term, vote and the rest of StoredHardState. Two slots are written in turn, so that a torn write leaves the older one.
+ * DIR/hard-state: term, vote and the rest of StoredHardState. Two slots are written alternately, so that a torn write leaves the older one.
  * One write runs at a time. Saves that arrive meanwhile share the next write, which has the newest state.
  */
 export class HardStateFile {

@@ -18,8 +18,8 @@ interface Slot extends WriteRecord {
 }
 
 /**
- * DIR/raft/last-write has the record of the last write, below feature level 10. Two slots are written in turn, so that a torn write leaves
- * the previous record intact. Only the newest copy counts, so the segment must get each write at the same time.
+ * DIR/raft/last-write has the record of the last write, below feature level 10. Two slots are written alternately, so that a torn write
+ * leaves the previous record intact. Only the newest copy counts, so the segment must get each write at the same time.
  */
 export class LastWriteFile implements RecordFile {
   readonly #file: DiskFile;

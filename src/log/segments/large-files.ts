@@ -45,7 +45,7 @@ export async function freeSpace(file: DiskFile, pace: Pace): Promise<void> {
   }
 }
 
-/** Like unlink() and freeSpace(), without pauses. Other writes get their turn between the steps. */
+/** Like unlink() and freeSpace(), without pauses. Other writes can run between the steps. */
 export async function deleteFile(disk: Disk, path: string, sizeBytes: number): Promise<void> {
   const file = await unlink(disk, path, sizeBytes);
   if (file !== null) await freeSpace(file, async () => true);

@@ -72,11 +72,11 @@ export type PartlyRead = Value<typeof partlyRead>;
 const unlikeFilters = map({ group: name, topic: name, member: name, other: name });
 export type UnlikeFilters = Value<typeof unlikeFilters>;
 
-/** A fair group whose later messages get no turns in some queues, because the leader has no room to read their keys. */
+/** A fair group whose later messages are not served fairly in some queues, because the leader has no room to read their keys. */
 const outOfRoom = map({ group: name, topic: name, queues: u32 });
 export type OutOfRoom = Value<typeof outOfRoom>;
 
-/** A fair group whose consumers ask for order by queue. Their pops ignore the turns and the limits of keys. */
+/** A fair group whose consumers ask for order by queue. Their pops ignore fairness and the limits of keys. */
 const unfair = map({ group: name, topic: name });
 export type Unfair = Value<typeof unfair>;
 

@@ -51,7 +51,7 @@ export const controlsNotice = map({
   ...settingsFields,
   isPaused: bool,
   isLimited: bool,
-  /** Its limits only let keys take turns: none has a rate or a concurrency. */
+  /** Its limits only make it fair: none has a rate or a concurrency. */
   isOnlyFair: optional(bool),
 });
 export type ControlsNotice = Value<typeof controlsNotice>;
@@ -119,7 +119,7 @@ const limitFields = {
 const keyLimit = map({ concurrency: limitFields.concurrency, messages: limitFields.messages, perMs: limitFields.perMs });
 export type KeyLimit = Value<typeof keyLimit>;
 
-/** With `perKey`, the group is fair on the topic: its ordering keys take turns. */
+/** With `perKey`, the group is fair on the topic: its ordering keys are served in rotation. */
 const topicLimitFields = { ...limitFields, perKey: optional(keyLimit) };
 const topicLimit = map(topicLimitFields);
 export type TopicLimit = Value<typeof topicLimit>;

@@ -25,7 +25,7 @@ interface Traits {
   readonly isRemembered: boolean;
   /** It stores messages or advances a consumer group. A restored broker group refuses it until an operator resumes the group. */
   readonly movesMessages: boolean;
-  /** Its answer can pass over a large part of the state, so it waits for its turn (src/broker/list-queue.ts). */
+  /** Its answer can pass over a large part of the state, so it waits behind other lists (src/broker/list-queue.ts). */
   readonly isList: boolean;
   /**
    * The gateway drops it if its connection closes while it waits. A pull or pop would take messages that no client receives. A join or

@@ -10,11 +10,11 @@ import type { RepairPeers } from '../repair/repair-peers.ts';
 const RETRY_MS = 500;
 /**
  * After it has found a peer with the missing groups, this replica waits this long for a leader, then restarts. Each replica
- * adds up to TURNS - 1 turns.
+ * adds up to STAGGERS - 1 times STAGGER_MS.
  */
 const TIMEOUT_MS = 8_000;
-const TURNS = 5;
-const TURN_MS = 3_000;
+const STAGGERS = 5;
+const STAGGER_MS = 3_000;
 
 export interface LogRemainderPorts {
   readonly clock: Clock;
@@ -57,7 +57,7 @@ export class LogRemainder {
   async watch(): Promise<void> {
     const { clock, others } = this.#ports;
     // A peer that has them may soon lead, or may be under repair. Different delays keep two waiting replicas from stopping together.
-    const timeoutMs = TIMEOUT_MS + (others().reduce((sum, id) => sum + id, 0) % TURNS) * TURN_MS;
+    const timeoutMs = TIMEOUT_MS + (others().reduce((sum, id) => sum + id, 0) % STAGGERS) * STAGGER_MS;
     let sinceMs = Number.POSITIVE_INFINITY;
     while (this.isOpen && !this.#stopped) {
       const peer = await this.#look();

@@ -19,7 +19,7 @@ const MAX_HASH_ENTRIES = 1_000_000;
  */
 export class SliceComparer {
   readonly #ports: SliceComparerPorts;
-  #turn = 0;
+  #rotation = 0;
   compared = 0;
   differences = 0;
 
@@ -30,7 +30,7 @@ export class SliceComparer {
   /** @param crc checksum of the whole groups behind `from` up to `lastIndex`, which have `sizeBytes` in total */
   async compare(from: LogCursor, lastIndex: number, crc: number, sizeBytes: number): Promise<void> {
     const { peers, log, onEvent } = this.#ports;
-    const peer = peers.reachable[this.#turn++ % Math.max(1, peers.reachable.length)];
+    const peer = peers.reachable[this.#rotation++ % Math.max(1, peers.reachable.length)];
     if (peer === undefined) return;
     const answer = await peers.ask(peer, RepairKind.hash, from.index + 1, lastIndex);
     // The peer is behind, has trimmed its log further, or is repairing its own copy: a later pass compares again.

@@ -88,7 +88,7 @@ export class Snapshots {
   /** The log's start according to the newest saved state. */
   #savedStart: number;
   #stopped = false;
-  /** exclusive() is waiting for its turn. */
+  /** exclusive() is waiting to begin. */
   #givesWay = false;
   /** The disk is full for derived files. Reported once. */
   #noSpace = false;

@@ -9,7 +9,7 @@ const QUEUES = 4;
 /** The orderly consumers are in a handler for most of the time, so two owners of a queue would soon overlap. */
 const HANDLE_MS = 400;
 
-/** Sends one message after the other to each queue in turn, until it is stopped. */
+/** Sends one message after the other to each queue in rotation, until it is stopped. */
 export class Load {
   readonly acknowledged: string[] = [];
   readonly #sending: Promise<void>;

@@ -18,7 +18,7 @@ const FIELDS = { tag: 'paid', keys: ['k-1', 'k-2'], properties: { region: 'Züri
 
 /**
  * Declares a test with a topic of its own, whose name is also free for a group and a client. It has its own producer too: the client for
- * Java looks up one route at a time, and a send that waits 3 s for its turn fails.
+ * Java looks up one route at a time, and a send that waits 3 s for its lookup fails.
  */
 export function scenario(title: string, name: string, clientOf: () => Client, run: (scene: Scene) => Promise<void>): void {
   test.concurrent(title, async () => {

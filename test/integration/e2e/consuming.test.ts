@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-/** Sends `count` numbered messages to all queues in turn. */
+/** Sends `count` numbered messages to all queues in rotation. */
 async function sendTo(queues: readonly MessageQueue[], count: number): Promise<void> {
   const producer = client.producer();
   const { topic } = queues[0] as MessageQueue;

@@ -127,7 +127,7 @@ describe('filtering', () => {
     await until('the other one is told', () => errors.length > 0);
     expect([errors[0], other.assignment]).toEqual(['GROUP_MODE_CONFLICT', []]);
     await first.close();
-    await until('then it is its turn', () => other.assignment.length === 1);
+    await until('then it gets the queue', () => other.assignment.length === 1);
     await other.close();
   });
 

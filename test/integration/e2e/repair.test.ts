@@ -144,7 +144,7 @@ describe('verify', () => {
 });
 
 describe('repair', () => {
-  test('bits flipped and ranges zeroed in committed segments of each replica by turns, under load: nothing lost, nothing wrong served, repaired', async () => {
+  test('bits flipped and ranges zeroed in committed segments of each replica in rotation, under load: nothing lost, nothing wrong served, repaired', async () => {
     await fill(64);
     await cluster.settled();
     const quiet = load();

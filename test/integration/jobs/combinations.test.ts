@@ -224,7 +224,7 @@ function* brokenLimits(plan: Plan, peers: readonly Job[]): Iterable<string> {
   }
 }
 
-/** While a source has a job and the allowance for it, no handler stays idle, and the other sources do not take all turns. */
+/** While a source has a job and the allowance for it, no handler stays idle, and the other sources do not take all handlers. */
 function* missedMeetings(plan: Plan, peers: readonly Job[], all: readonly Run[]): Iterable<string> {
   const { topic } = peers[0] as Job;
   const runs = runsOf(peers);

@@ -86,7 +86,7 @@ test.each([
   [false, false],
   [true, false],
   [false, true],
-])('slow jobs of a busy topic leave turns to another (limited: %s, ordered: %s)', (isLimited, ordered) =>
+])('slow jobs of a busy topic leave a share to another (limited: %s, ordered: %s)', (isLimited, ordered) =>
   simulate(1, ['a'], async ({ client, sleep }) => {
     const app = client();
     const ran: string[] = [];
@@ -102,7 +102,7 @@ test.each([
   }),
 );
 
-test('expired jobs do not use up the turns of their topic', () =>
+test('expired jobs do not use up the share of their topic', () =>
   simulate(1, ['a'], async ({ client, sleep }) => {
     const app = client();
     const ran: string[] = [];

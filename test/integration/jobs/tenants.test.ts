@@ -157,7 +157,7 @@ describe('a back-off for one key', () => {
   });
 });
 
-test('a limit that cannot be meant is refused with its remedy, and fair: false ends the turns', async () => {
+test('a limit that cannot be meant is refused with its remedy, and fair: false ends the fairness', async () => {
   await simulate(9, ['a'], async (cluster) => {
     const queue = await queueWith(cluster, { any: 1 }, FAIR);
     for (const [limit, text] of [

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { fillDisks, IMPORTS, KINDS, keepWithinRule, peakAtStart, workInReserve } from '../../sim/full-disks.ts';
 import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 
-/** Consecutive seeds take the kinds of runs in turn. */
+/** Consecutive seeds take the kinds of runs in rotation. */
 const SEEDS = Number(process.env['LEDGERMQ_DISK_SEEDS'] ?? KINDS);
 
 test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed), 120_000);

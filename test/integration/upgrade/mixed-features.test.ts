@@ -108,7 +108,7 @@ async function usePriorities(client: LedgerClient, older: LedgerClient, topic: s
   await older.producer().send({ topic, body: 'any' });
 }
 
-/** A worker of an earlier release takes turns between keys, within their limit. */
+/** A worker of an earlier release serves the keys fairly, within their limit. */
 async function useFairness(client: LedgerClient, older: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
   const queue = client.jobs(topic);

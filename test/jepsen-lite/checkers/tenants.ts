@@ -19,7 +19,7 @@ interface Job {
 
 /** A quiet tenant's job does not wait for the flood, and no key has more jobs in progress than its limit. */
 export class TenantsChecker implements Checker {
-  readonly name = 'fair turns';
+  readonly name = 'fairness';
   readonly #findings = new Findings(this.name);
   /** Confirmed quiet jobs that were not popped, with the number of the flood's deliveries before them. */
   readonly #waiting = new Map<string, { readonly index: number; readonly flooded: number }>();

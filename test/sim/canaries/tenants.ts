@@ -7,7 +7,7 @@ import { type Canary, patch, patchGetter } from './canary.ts';
 export const TENANT_CANARIES: readonly Canary[] = [
   {
     name: 'a new leader delivers without the keys of the jobs in progress',
-    breaks: 'the limits and turns of keys hold across changes of leader',
+    breaks: 'the limits and fairness of keys hold across changes of leader',
     caughtBy: ['over key concurrency', 'key not resting', 'key passed over'],
     workloads: ['tenants'],
     faults: ['transfer'],

@@ -170,7 +170,7 @@ async function operate(io: Io, stage: Stage, referee: ControlsReferee): Promise<
     await insist(io, () => admin.limitGroup(LIMITED, TOPIC, LIMIT));
     referee.parts = parts;
   }
-  const turn = async (): Promise<void> => {
+  const round = async (): Promise<void> => {
     await placement();
     referee.pause = 0;
     referee.openResumes++;
@@ -183,7 +183,7 @@ async function operate(io: Io, stage: Stage, referee: ControlsReferee): Promise<
     if (referee.openResumes === 0) referee.pause = ++referee.pauses;
     await sleep(io, prng.exponential(1_500));
   };
-  for (;;) await turn().catch(unlessLedgerError);
+  for (;;) await round().catch(unlessLedgerError);
 }
 
 /** A group to which nothing was ever delivered may not exist. */

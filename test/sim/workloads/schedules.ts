@@ -50,7 +50,7 @@ async function toggle(io: Io, stage: Stage, referee: SchedulesReferee): Promise<
   if (!referee.hasTopic) await insist(io, () => admin.createTopic(TOPIC, { queues: 1 }));
   referee.hasTopic = true;
   const message = newMessage(stage);
-  const turn = async (): Promise<void> => {
+  const round = async (): Promise<void> => {
     referee.openChanges++;
     await admin.setSchedule(TOGGLED, { everyMs: 1_000, message });
     await admin.resumeSchedule(TOPIC, TOGGLED);
@@ -59,7 +59,7 @@ async function toggle(io: Io, stage: Stage, referee: SchedulesReferee): Promise<
     await (prng.chance(0.3) ? admin.removeSchedule(TOPIC, TOGGLED) : pause(io, admin, prng, referee));
   };
   while (stage.open) {
-    await turn().catch(unlessLedgerError);
+    await round().catch(unlessLedgerError);
     await sleep(io, 200);
   }
   await new Promise<void>(() => {});
@@ -76,7 +76,7 @@ async function pause(io: Io, admin: Admin, prng: Prng, referee: SchedulesReferee
 async function read(io: Io, stage: Stage, referee: SchedulesReferee): Promise<void> {
   const client = clientOf(io, stage);
   const { occurrences } = referee;
-  const turn = async (): Promise<void> => {
+  const round = async (): Promise<void> => {
     const isLast = !stage.open;
     const { schedules } = await client.admin().listSchedules(TOPIC);
     const fixed = schedules.filter(({ name }) => name !== TOGGLED);
@@ -94,7 +94,7 @@ async function read(io: Io, stage: Stage, referee: SchedulesReferee): Promise<vo
   };
   for (;;) {
     await sleep(io, 500);
-    if (referee.hasTopic) await turn().catch(unlessLedgerError);
+    if (referee.hasTopic) await round().catch(unlessLedgerError);
   }
 }
 

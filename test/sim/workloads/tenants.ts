@@ -7,15 +7,15 @@ import type { Io } from '../../../src/io/io.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { Stage } from '../actors.ts';
 import { FairLog, type Judge, MAY_EXPIRE } from '../checkers/fair-log.ts';
+import { KeyFairnessChecker } from '../checkers/key-fairness.ts';
 import { KeyLimitsChecker } from '../checkers/key-limits.ts';
-import { KeyTurnsChecker } from '../checkers/key-turns.ts';
 import { Prng } from '../prng.ts';
 import { clientOf, ensureTopic, finishing, insist, type Retained, SHORT_LOG, sleep, unlessLedgerError, type Workload } from './workload.ts';
 
 const TOPIC = 'tenants';
-/** Both are fair. Workers run the jobs of the first, within limits for each key. The second has one consumer, whose turns are checked. */
+/** Both are fair. Workers run the jobs of the first, within limits for each key. The second has one consumer, whose order is checked. */
 const LIMITED = 'limited-keys';
-const TURNS = 'taking-turns';
+const FAIR = 'taking-turns';
 const INVISIBLE_MS = 2_500;
 const FLOOD = 'flood';
 /** Its jobs fail. */
@@ -31,9 +31,9 @@ const LIMITS: readonly KeyLimit[] = [
   { concurrency: 2, messages: 1, perMs: 1_500 },
 ];
 
-/** Checks the limits and turns of keys from the log, and that each job ends in both groups. */
+/** Checks the limits and fairness of keys from the log, and that each job ends in both groups. */
 class TenantsReferee {
-  readonly turns = new Map<string, KeyTurnsChecker>();
+  readonly fairness = new Map<string, KeyFairnessChecker>();
   readonly stored = new Map<string, SendResult>();
   /** Group and id of the jobs that were handled, have expired, or may have been removed. */
   readonly ended = new Set<string>();
@@ -43,12 +43,12 @@ class TenantsReferee {
 
   constructor(brokerNames: readonly string[]) {
     for (const brokerName of brokerNames) {
-      const [limits, turns] = [new KeyLimitsChecker(INVISIBLE_MS), new KeyTurnsChecker()];
+      const [limits, fairness] = [new KeyLimitsChecker(INVISIBLE_MS), new KeyFairnessChecker()];
       const judges = new Map<string, Judge>([
         [LIMITED, (step) => limits.judge(step)],
-        [TURNS, (step) => turns.judge(step)],
+        [FAIR, (step) => fairness.judge(step)],
       ]);
-      this.turns.set(brokerName, turns);
+      this.fairness.set(brokerName, fairness);
       this.#logs.set(brokerName, new FairLog(TOPIC, judges, (error) => (this.#error ??= error)));
     }
   }
@@ -63,7 +63,7 @@ class TenantsReferee {
       const place = { ...result, offset: result.offset ?? 0 };
       const account = this.stage?.groups.find(({ brokerName }) => brokerName === place.brokerName)?.referee.account;
       const isSkipped = (group: string): boolean => account?.expiredAtMs(group, TOPIC, place.queueId, place.offset) !== undefined;
-      const owing = [LIMITED, TURNS].find((group) => !this.ended.has(`${group} ${msgId}`) && !isSkipped(group) && retained(place, group));
+      const owing = [LIMITED, FAIR].find((group) => !this.ended.has(`${group} ${msgId}`) && !isSkipped(group) && retained(place, group));
       if (owing !== undefined) return `${owing} has not ended the job at ${place.brokerName}/${place.queueId}@${place.offset}`;
       this.stored.delete(msgId);
     }
@@ -124,17 +124,17 @@ async function work(io: Io, stage: Stage, referee: TenantsReferee): Promise<void
 }
 
 /** Keeps some jobs while it asks for more, so that the keys differ in their jobs in progress. */
-async function takeTurns(io: Io, stage: Stage, referee: TenantsReferee): Promise<void> {
+async function popAlone(io: Io, stage: Stage, referee: TenantsReferee): Promise<void> {
   const { client, prng } = await ready(io, stage);
-  const end = ({ msgId }: { readonly msgId: string }): void => void referee.ended.add(`${TURNS} ${msgId}`);
+  const end = ({ msgId }: { readonly msgId: string }): void => void referee.ended.add(`${FAIR} ${msgId}`);
   const options = { consumeFromWhere: 'first', invisibleMs: INVISIBLE_MS, maxAttempts: 0xffff, onExpired: end } as const;
-  const consumer = client.popConsumer({ group: TURNS, topic: TOPIC, ...options });
+  const consumer = client.popConsumer({ group: FAIR, topic: TOPIC, ...options });
   let held: PoppedMessage[] = [];
   for (;;) {
-    for (const turns of referee.turns.values()) turns.popBegins();
+    for (const fairness of referee.fairness.values()) fairness.popBegins();
     const popped = (await consumer.pop(stage.open ? prng.pick([1, 1, 4]) : 32, 0).catch(unlessLedgerError)) ?? [];
     // A pop passes over a queue that it cannot read.
-    if (!stage.faults.has('rot')) for (const job of popped) referee.turns.get(job.brokerName)?.answered(job.receipt);
+    if (!stage.faults.has('rot')) for (const job of popped) referee.fairness.get(job.brokerName)?.answered(job.receipt);
     popped.forEach(end);
     const { done = [], kept = [] } = Object.groupBy([...held, ...popped], () => (stage.open && prng.chance(0.8) ? 'kept' : 'done'));
     held = kept;
@@ -150,8 +150,8 @@ async function operate(io: Io, stage: Stage, referee: TenantsReferee, perKey: Ke
   const change = async (): Promise<void> => {
     // Repeated, because the topic may reach a broker group late.
     await admin.limitGroup(LIMITED, TOPIC, { perKey });
-    await admin.limitGroup(TURNS, TOPIC, { fair: true });
-    const group = prng.pick([LIMITED, TURNS]);
+    await admin.limitGroup(FAIR, TOPIC, { fair: true });
+    const group = prng.pick([LIMITED, FAIR]);
     if (prng.chance(resets)) await admin.resetOffsets(group, TOPIC, 'first');
     for (const msgId of [...referee.stored.keys()].slice(-30).filter(() => prng.chance(0.1))) {
       referee.ended.add(`${group} ${msgId}`);
@@ -171,7 +171,7 @@ function unlessTooOld(error: unknown): void {
 export function makeTenants(prng: Prng, brokerNames: readonly string[]): Workload {
   const referee = new TenantsReferee(brokerNames);
   const [perKey, resets] = [prng.pick(LIMITS), prng.pick([0, 0.15])];
-  const actors = [produce, work, work, takeTurns].map((actor) => (io: Io, stage: Stage) => actor(io, stage, referee));
+  const actors = [produce, work, work, popAlone].map((actor) => (io: Io, stage: Stage) => actor(io, stage, referee));
   return {
     actors: [...actors, (io, stage) => operate(io, stage, referee, perKey, resets)],
     config: prng.chance(0.5) ? SHORT_LOG : {},

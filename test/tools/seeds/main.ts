@@ -31,7 +31,7 @@ const SIMULATOR_SHARE = 10;
 const MESSAGE_LINES = 6;
 
 /** Scenarios that share their time. */
-interface Turn {
+interface Rotation {
   readonly scenarios: Scenario[];
   readonly share: number;
   spentMs: number;
@@ -77,7 +77,7 @@ async function run(scenario: Scenario, seeds: readonly number[]): Promise<Failur
 }
 
 /** The many files with properties count as one scenario. Each search begins at another one of them. */
-function turnsOf(scenarios: readonly Scenario[]): Turn[] {
+function rotationsOf(scenarios: readonly Scenario[]): Rotation[] {
   const properties = scenarios.filter(({ kind }) => kind === 'properties');
   properties.push(...properties.splice(0, randomInt(properties.length + 1)));
   const lists = [...scenarios.filter(({ kind }) => kind === 'seeds').map((scenario) => [scenario]), properties];
@@ -89,17 +89,18 @@ function turnsOf(scenarios: readonly Scenario[]): Turn[] {
 async function search(scenarios: readonly Scenario[], list: string, runs: number): Promise<void> {
   // The test processes inherit it.
   if (runs === Number.POSITIVE_INFINITY) setPriority(constants.priority.PRIORITY_LOW);
-  const turns = turnsOf(scenarios);
+  const rotations = rotationsOf(scenarios);
   for (let done = 0; done < runs && !stopping.signal.aborted; done++) {
-    const turn = turns.reduce((best, one) => (one.spentMs / one.share < best.spentMs / best.share ? one : best));
-    const scenario = turn.scenarios.shift() as Scenario;
-    turn.scenarios.push(scenario);
-    const fitting = turn.seedCount === 0 || scenario.kind === 'properties' ? 1 : Math.ceil((RUN_MS * turn.seedCount) / turn.spentMs);
+    const rotation = rotations.reduce((best, one) => (one.spentMs / one.share < best.spentMs / best.share ? one : best));
+    const scenario = rotation.scenarios.shift() as Scenario;
+    rotation.scenarios.push(scenario);
+    const fitting =
+      rotation.seedCount === 0 || scenario.kind === 'properties' ? 1 : Math.ceil((RUN_MS * rotation.seedCount) / rotation.spentMs);
     const seeds = seedsFrom(randomInt(...FRESH_SEEDS), Math.min(fitting, MAX_SEEDS_PER_RUN));
     const beganMs = performance.now();
     for (const { seed } of await run(scenario, seeds)) addFailed(list, { path: scenario.path, seed });
-    turn.spentMs += performance.now() - beganMs;
-    turn.seedCount += seeds.length;
+    rotation.spentMs += performance.now() - beganMs;
+    rotation.seedCount += seeds.length;
   }
 }
 

@@ -31,18 +31,18 @@ test('a client that fills the parked pulls leaves capacity for others', () => {
   expect(broker.sent(other, 'T', 0, makeBatch())).toEqual([0, 0]);
 });
 
-test('clients take turns at reading old messages, and one cannot fill the queue', async () => {
+test('clients alternate at reading old messages, and one cannot fill the queue', async () => {
   const slots = new ColdSlots(1, 20);
   const [busy, other] = [{}, {}];
-  const turns: string[] = [];
+  const served: string[] = [];
   await slots.enter(busy);
-  for (let count = 0; count < 18; count++) void slots.enter(busy).then(() => turns.push('busy'));
+  for (let count = 0; count < 18; count++) void slots.enter(busy).then(() => served.push('busy'));
   await expect(slots.enter(busy)).rejects.toThrow('18 pulls are waiting for the disk, 18 of them from this client');
-  for (let count = 0; count < 2; count++) void slots.enter(other).then(() => turns.push('other'));
+  for (let count = 0; count < 2; count++) void slots.enter(other).then(() => served.push('other'));
   for (let count = 0; count < 5; count++) {
     slots.leave();
     await Promise.resolve();
     await Promise.resolve();
   }
-  expect(turns).toEqual(['busy', 'other', 'busy', 'other', 'busy']);
+  expect(served).toEqual(['busy', 'other', 'busy', 'other', 'busy']);
 });

@@ -22,7 +22,7 @@ test('lists are answered at once while there is budget', () => {
   expect(asked(100).answered()).toEqual([2, 2, 2]);
 });
 
-test('lists that use up the budget get a turn each, and the sessions take turns', () => {
+test('lists that use up the budget get a turn each, and the sessions rotate', () => {
   const { answered, turns } = asked(1);
   expect([answered(), turns(3), turns(3)]).toEqual([
     [0, 0, 0],

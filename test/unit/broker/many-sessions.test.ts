@@ -1,4 +1,4 @@
-/** Work for thousands of sessions pauses, and no session is served wrongly before its turn. */
+/** Work for thousands of sessions pauses, and no session is served wrongly before its step. */
 
 import { expect, test } from 'vitest';
 import { times } from '../../../bench/turns/states.ts';
@@ -53,7 +53,7 @@ test('parked pulls that lose their permission are refused over several turns, al
   expect(harness.broker.gauges.waiters).toBe(0);
 });
 
-test('a withdrawn permission stops the requests and deliveries of a session whose turn has not come', () => {
+test('a withdrawn permission stops the requests and deliveries of a session whose step has not come', () => {
   const { secured, harness, last, send, pop } = start();
   const ids = [harness.pull(last, { waitMs: 10_000 }), pop()];
   secured.put('app', []);

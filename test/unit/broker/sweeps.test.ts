@@ -138,7 +138,7 @@ test('pops that search many queues time out a few in a turn', () => {
   expect(Math.max(...counts.map((count, at) => count - (counts[at - 1] ?? 0)))).toBeLessThan(10);
 });
 
-test('producer sessions are asked in turn after one has left, and each at most once for a check', () => {
+test('producer sessions are asked in rotation after one has left, and each at most once for a check', () => {
   const producers = new ProducerSessions(new FakeClock(), countingScheduler(new FakeClock()), 1_000, 100);
   const sessions = times(3, () => new FakeSession());
   for (const session of sessions) producers.heard('g', session);

@@ -167,7 +167,7 @@ test('a worker whose pops wait long keeps two at the leader, and takes a full an
   const { clock, core } = popGroups(['a']);
   const { askLeader } = core;
   const open = new Set<PopRequest>();
-  // As at a leader with many workers: each pop is filled, when its turn comes.
+  // As at a leader with many workers: each pop is filled, when it is next.
   core.askLeader = (async (...args: Parameters<typeof askLeader>) => {
     const request = args[2] as PopRequest;
     if (args[1] !== Op.pop) return askLeader.apply(core, args);

@@ -109,7 +109,7 @@ test('a large lag that waits for the disk delays no assignment, and no list of a
   expect(operator.read()).toMatchObject([{ queues: { length: leader.machine.topics.queueCount } }]);
 });
 
-test('connections take turns with large lags, and that of a closed connection is not built', async () => {
+test('connections rotate with large lags, and that of a closed connection is not built', async () => {
   const { client, runTurns, reads } = await withSlowLag();
   const [a, gone, b] = [client(), client(), client()];
   for (const { ask } of [a, a, gone, b]) ask(Op.groupLag, LAG);
@@ -199,7 +199,7 @@ test('a join that has waited is refused after a loss of leadership', async () =>
   expect(read()).toMatchObject([{ kind: 'error' }]);
 });
 
-test('waiting answers begin when the current one has ended, the sessions take turns, and no later answer overtakes them', async () => {
+test('waiting answers begin when the current one has ended, the sessions rotate, and no later answer overtakes them', async () => {
   const { client, clock } = await world();
   const [a, b, late, gone, muted] = times(5, () => client()) as [Client, Client, Client, Client, Client];
   const free = occupy(client().session);

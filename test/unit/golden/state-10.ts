@@ -41,7 +41,7 @@ export class Level10Entries extends Level9Entries {
     this.command({ type: 'delayRun', ...timer, messageIndex: 1 }, [this.row(position, { messageIndex: 1 })]);
   }
 
-  /** Of four messages, one has failed, one rests with its key, and two wait for their turn. */
+  /** Of four messages, one has failed, one rests with its key, and two wait in its line. */
   #pop(): void {
     const place = { group: GROUP, topicId: TOPIC_ID, queueId: 0 };
     const from = this.machine.topics.queue(TOPIC_ID, 0)?.minOffset as number;

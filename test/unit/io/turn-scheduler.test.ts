@@ -50,7 +50,7 @@ test('many short tasks share one budget', async () => {
   expect(Math.max(...all.map((text) => text.length))).toBeLessThanOrEqual(ROWS_PER_TURN);
 });
 
-test('tasks of one key run in order, and keys take turns', async () => {
+test('tasks of one key run in order, and keys rotate', async () => {
   const { scheduler, turns, task } = world();
   scheduler.spawn(task('a', 300), { ...request, key: 1 });
   scheduler.spawn(task('b', 1), { ...request, key: 1 });

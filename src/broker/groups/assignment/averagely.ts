@@ -14,7 +14,7 @@ export const averagely: Strategy = (members) => (_topic, queues, budget) => {
 };
 
 /**
- * Round robin: the queues go to the members in turn. So neighbouring queues, such as those of one broker group, go to different members.
+ * Round robin: the queues go to the members one by one. So neighbouring queues, such as those of one broker group, go to different members.
  */
 export const averagelyByCircle: Strategy = (members) => (_topic, queues, budget) =>
   ownersOf(queues.length, budget, (at) => at % members.length);

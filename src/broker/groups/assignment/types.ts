@@ -40,7 +40,7 @@ export const NOBODY = -1;
  */
 export type ShareTopic = (topic: string, queues: readonly AssignableQueue[], budget: Budget) => Task<Int32Array>;
 
-/** Asks for the owner of each queue in turn. */
+/** Asks for the owner of one queue after the other. */
 export function* ownersOf(count: number, budget: Budget, ownerOf: (at: number) => number): Task<Int32Array> {
   const owners = new Int32Array(count);
   for (let at = 0; at < count; at++) {

@@ -46,7 +46,7 @@ export interface Reading {
   /** Jobs behind a failed or slow job of their ordering key. */
   readonly blocked: number;
   readonly heldBy: QueueHealth['heldBy'];
-  /** New jobs can pass a backlog, by the turns of keys or by priority. */
+  /** New jobs can pass a backlog, by fairness between keys or by priority. */
   readonly hasLanes: boolean;
   readonly pause: Pause | null;
 }

@@ -24,8 +24,8 @@ const CURRENT_MS = 120_000;
 const UNKNOWN_TAG_MS = 45_000;
 /** A backlog has stalled when no attempt has ended for this many steps. */
 const RECENT_STEPS = 6;
-/** A backlog has turned when it has lost this part in that time. */
-const TURN = 0.2;
+/** A backlog has reversed when it has lost this part in that time. */
+const REVERSAL = 0.2;
 /** A backlog that is gone within this time is a burst. */
 const CATCH_UP_MS = 300_000;
 /** Longer than a deployment, or than a peak that a limit is meant to flatten. */
@@ -91,5 +91,5 @@ function backlogTrouble({ sample: now, hasLanes }: Reading, earlier: readonly Sa
     return hasLanes || now.arrived === arrived ? shrinksPerMs > 0 : shrinksPerMs * CATCH_UP_MS >= now.ready;
   };
   // Trouble ends soon when more workers start, but a lull between two bursts must not end it.
-  return isWorkedOffSince(first) || (isWorkedOffSince(recent) && recent.ready - now.ready >= now.ready * TURN) ? null : 'behind';
+  return isWorkedOffSince(first) || (isWorkedOffSince(recent) && recent.ready - now.ready >= now.ready * REVERSAL) ? null : 'behind';
 }

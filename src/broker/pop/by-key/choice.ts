@@ -39,8 +39,8 @@ export class KeyChoice implements Choice {
   readonly #index: KeyIndex;
   readonly #rule: Rule;
   readonly #popped: () => PopQueue | undefined;
-  /** In the order of their choice, each with the turn that its key had before. */
-  #jobs: (readonly [job: Job, turn: number])[] = [];
+  /** In the order of their choice, each with the ticket that its key had before. */
+  #jobs: (readonly [job: Job, ticket: number])[] = [];
   #low = Number.POSITIVE_INFINITY;
   #high = Number.NEGATIVE_INFINITY;
 
@@ -79,7 +79,7 @@ export class KeyChoice implements Choice {
   }
 
   add(offer: Offer): void {
-    this.#jobs.push([this.#index.choose(offer), offer.turn]);
+    this.#jobs.push([this.#index.choose(offer), offer.ticket]);
     this.#low = Math.min(this.#low, offer.offset);
     this.#high = Math.max(this.#high, offer.offset);
   }

@@ -25,17 +25,18 @@ export interface JobFilter {
 export interface Offer extends Omit<Job, 'state'> {
   /** The jobs that its tenant has in progress. */
   readonly inProgress: number;
-  readonly tenantTurn: number;
-  /** That of its key. For jobs without one, it lets their queues take turns. */
-  readonly turn: number;
+  readonly tenantTicket: number;
+  /** That of its key. For jobs without one, it lets their queues rotate. */
+  readonly ticket: number;
 }
 
 /** The better offer comes first. */
-export const byOffer = (a: Offer, b: Offer): number => a.inProgress - b.inProgress || a.tenantTurn - b.tenantTurn || a.turn - b.turn;
+export const byOffer = (a: Offer, b: Offer): number =>
+  a.inProgress - b.inProgress || a.tenantTicket - b.tenantTicket || a.ticket - b.ticket;
 
 const byPlace = (a: Key, b: Key): number => a.rank - b.rank || a.order - b.order;
-/** Turns are compared across queues. Only their order has a meaning. */
-let lastTurn = 0;
+/** A key draws a ticket whenever it is served. Tickets are compared across queues. Only their order has a meaning. */
+let lastTicket = 0;
 
 /**
  * The ordering keys of one queue's unfinished messages. This is only the leader's memory, and apply keeps it up to date.
@@ -169,12 +170,12 @@ export class KeyIndex implements QueueWatcher {
     }
   }
 
-  /** For a message that was delivered before its key was read. That was its key's turn. */
+  /** For a message that was delivered before its key was read. Its key counts as served. */
   learnTaken(offset: number, hash: number): void {
     if (!this.#unreadStarted.has(offset)) return;
     const key = this.#keyOf(hash);
-    key.turn = ++lastTurn;
-    if (key.isKeyless && this.#keyless !== null) this.#keyless.turn = key.turn;
+    key.ticket = ++lastTicket;
+    if (key.isKeyless && this.#keyless !== null) this.#keyless.ticket = key.ticket;
     this.learn(offset, hash);
   }
 
@@ -187,7 +188,7 @@ export class KeyIndex implements QueueWatcher {
   #keyOf(hash: number): Key {
     let key = this.#keys.get(hash);
     if (key === undefined) {
-      key = new Key(hash, ++lastTurn);
+      key = new Key(hash, ++lastTicket);
       this.#keys.set(hash, key);
     }
     return key;
@@ -204,7 +205,7 @@ export class KeyIndex implements QueueWatcher {
     return this.#rule.isOrdered || this.#stopped.size > 0;
   }
 
-  /** In a fair group, the next job of the key whose turn it is. Else the oldest waiting message whose key is free. */
+  /** In a fair group, the next job of the key that is next. Else the oldest waiting message whose key is free. */
   offer(filter: JobFilter): Offer | null {
     if (!this.knowsStarted) return null;
     const keys = filter.onlyRetries ? this.#retrying : this.#ready;
@@ -221,8 +222,8 @@ export class KeyIndex implements QueueWatcher {
   #offerOf(key: Key | undefined, filter: JobFilter): Offer | null {
     const offset = key && this.#nextOf(key, filter);
     if (key === undefined || offset === undefined) return null;
-    const { inProgress, turn: tenantTurn } = (key.isKeyless && this.#keyless) || key;
-    return { key, offset, checkpoint: this.#jobs.get(offset)?.checkpoint ?? null, inProgress, tenantTurn, turn: key.turn };
+    const { inProgress, ticket: tenantTicket } = (key.isKeyless && this.#keyless) || key;
+    return { key, offset, checkpoint: this.#jobs.get(offset)?.checkpoint ?? null, inProgress, tenantTicket, ticket: key.ticket };
   }
 
   /** A retry goes before its key's line. Without fairness, the search finds retries as for any pop. */
@@ -239,7 +240,7 @@ export class KeyIndex implements QueueWatcher {
   /** Reserves the job of an offer that was just made. Pass it to release() when its delivery has ended. */
   choose({ key, offset, checkpoint }: Offer): Job {
     if (checkpoint === null) this.#lines.delete(key.line, offset);
-    key.turn = ++lastTurn;
+    key.ticket = ++lastTicket;
     const job = this.#set({ key, offset, checkpoint, state: 'chosen' });
     if (key.isKeyless) this.#keyless?.chosen(job);
     return job;
@@ -250,11 +251,11 @@ export class KeyIndex implements QueueWatcher {
     this.#exempt.add(job);
   }
 
-  /** Unless it was delivered, the job can be chosen again, and its key keeps its place. @param turn that of its offer */
-  release(job: Job, turn: number): void {
+  /** Unless it was delivered, the job can be chosen again, and its key keeps its place. @param ticket that of its offer */
+  release(job: Job, ticket: number): void {
     const { key, offset, checkpoint } = job;
     if (this.#jobs.get(offset) !== job) return;
-    key.turn = Math.min(key.turn, turn);
+    key.ticket = Math.min(key.ticket, ticket);
     if (key.isKeyless) this.#keyless?.released(job);
     if (checkpoint !== null) this.#settle(key, offset, checkpoint);
     else {
@@ -395,11 +396,12 @@ export class KeyIndex implements QueueWatcher {
     if (key.size === 0) {
       // With a new bucket, the key could send its next message early.
       const keptMs = key.bucket?.emptyInMs(nowMs) ?? 0;
-      this.#place(key, keptMs > 0 ? this.#timed : null, nowMs + keptMs, key.turn);
+      this.#place(key, keptMs > 0 ? this.#timed : null, nowMs + keptMs, key.ticket);
       if (keptMs === 0) this.#keys.delete(key.line.hash);
-    } else if (hold === null) this.#place(key, this.#ready, isFair ? key.inProgress : 0, isFair ? key.turn : key.line.head);
+    } else if (hold === null) this.#place(key, this.#ready, isFair ? key.inProgress : 0, isFair ? key.ticket : key.line.head);
     else if (hold !== 'rate') this.#place(key, null, 0, 0);
-    else this.#place(key, this.#timed, nowMs + Math.max(1, this.#rates.bucketOf(key)?.waitMs(key.counts.chosen + 1, nowMs) ?? 0), key.turn);
+    else
+      this.#place(key, this.#timed, nowMs + Math.max(1, this.#rates.bucketOf(key)?.waitMs(key.counts.chosen + 1, nowMs) ?? 0), key.ticket);
   }
 
   #place(key: Key, list: SortedList<Key> | null, rank: number, order: number): void {

@@ -47,7 +47,7 @@ export class Key {
   /** What its deliveries have used of the rate. null: this index has seen none. */
   bucket: LimitShare | null = null;
   /** Rises when it is served. So the key with the lowest number has waited longest. */
-  turn: number;
+  ticket: number;
   /** The list of the index that has it, and the numbers by which it is sorted there. */
   list: SortedList<Key> | null = null;
   rank = 0;
@@ -57,9 +57,9 @@ export class Key {
   /** Its part of KeyIndex.heldCount. */
   heldCount = 0;
 
-  constructor(hash: number, turn: number) {
+  constructor(hash: number, ticket: number) {
     this.line = new KeyLine(hash);
-    this.turn = turn;
+    this.ticket = ticket;
   }
 
   get isKeyless(): boolean {

@@ -2,7 +2,7 @@
  * # Pops that look at ordering keys
  *
  * Two modes share this folder, and a group can have both. *Order by key* delivers only the first unfinished message of each key.
- * *Fairness* lets the keys take turns, and can limit each key's concurrency and rate.
+ * *Fairness* serves the keys in rotation, and can limit each key's concurrency and rate.
  *
  *  1. `popLook` moves the cursor of a queue. The messages that it passes wait: the replicated state has their offsets, and nothing else.
  *  2. The leader reads their keys from the log into an index (key-index.ts), which apply tells about each checkpoint and each finished
@@ -13,7 +13,7 @@
  *
  *                  order by key                            fairness
  *     looks        when no key is ready                    always, up to the queue's end (look-ahead.ts)
- *     chooses      the oldest messages of one queue        by turns, among all queues (turns.ts)
+ *     chooses      the oldest messages of one queue        by tickets, among all queues (fair-choice.ts)
  *     retries      as for any pop                          from the front of their key's line, with `popRescueSome`
  *
  * A fair group without limits for keys skips these steps while it has nothing to choose. A parked pop then takes the jobs in the write group
@@ -39,11 +39,11 @@ import type { Done } from '../outcome.ts';
 import type { Take } from '../plans.ts';
 import { NO_IDS, type PopQueue, placeOf } from '../pop-queue.ts';
 import { type Choice, KeyChoice, plainChoice } from './choice.ts';
+import { type Bid, chooseFairly } from './fair-choice.ts';
 import { NO_KEY } from './key.ts';
 import { keyHashesOf, readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
 import { isKeyed, type ServedRequest } from './pop-order.ts';
-import { type Bid, takeTurns } from './turns.ts';
 import type { WaitingRoom } from './waiting-room.ts';
 
 /** Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room for few keys. */
@@ -153,7 +153,7 @@ export class KeyedPops {
     }
   }
 
-  /** For a pop that takes no turns. Call it in the turn in which the step `pick` was found, or an earlier choice was still valid. */
+  /** For a pop without fairness. Call it in the turn in which the step `pick` was found, or an earlier choice was still valid. */
   choose(source: Source, request: ServedRequest, maxMessages: number): Choice {
     const popped = this.#popped(source) as PopQueue;
     if (!isKeyed(request)) {
@@ -174,8 +174,13 @@ export class KeyedPops {
   }
 
   /** For a fair group. Call it in the turn in which the bids were made. */
-  takeTurns(group: string, bids: readonly Bid[], maxMessages: number, maxQueues: number): KeyChoice[] {
-    return takeTurns(bids, maxMessages, maxQueues, ({ queue, index }) => new KeyChoice(queue, index, () => this.#popped({ group, queue })));
+  chooseFairly(group: string, bids: readonly Bid[], maxMessages: number, maxQueues: number): KeyChoice[] {
+    return chooseFairly(
+      bids,
+      maxMessages,
+      maxQueues,
+      ({ queue, index }) => new KeyChoice(queue, index, () => this.#popped({ group, queue })),
+    );
   }
 
   /**

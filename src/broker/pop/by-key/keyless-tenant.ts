@@ -5,14 +5,14 @@ import type { Job, Key } from './key.ts';
 /** A limit belongs to one group and topic, and is another object after each change. */
 const TENANTS = new WeakMap<KeyLimit, KeylessTenant>();
 
-/** The jobs without a key in all queues of a fair group's topic. They take their turns as one key, or each queue would get a share. */
+/** The jobs without a key in all queues of a fair group's topic. They are served as one key, or each queue would get a share. */
 export class KeylessTenant {
   /** As that of a key. */
-  turn = 0;
+  ticket = 0;
   /** The queues that have such jobs in progress, each with the index that counts them. */
   readonly #busy = new Map<PopQueue, { readonly index: QueueWatcher; readonly key: Key }>();
-  /** The turn before each choice. */
-  readonly #turnsBefore = new WeakMap<Job, number>();
+  /** The ticket before each choice. */
+  readonly #ticketsBefore = new WeakMap<Job, number>();
 
   static of(limit: KeyLimit | undefined): KeylessTenant | null {
     if (limit !== undefined && !TENANTS.has(limit)) TENANTS.set(limit, new KeylessTenant());
@@ -37,12 +37,12 @@ export class KeylessTenant {
   }
 
   chosen(job: Job): void {
-    this.#turnsBefore.set(job, this.turn);
-    this.turn = job.key.turn;
+    this.#ticketsBefore.set(job, this.ticket);
+    this.ticket = job.key.ticket;
   }
 
   /** A chosen job was not delivered, so the tenant keeps its place. */
   released(job: Job): void {
-    this.turn = Math.min(this.turn, this.#turnsBefore.get(job) ?? this.turn);
+    this.ticket = Math.min(this.ticket, this.#ticketsBefore.get(job) ?? this.ticket);
   }
 }

@@ -2,8 +2,9 @@
  * A simple consumer has one receive call open at a time, and names one broker group in it. If only that group were asked, a message in
  * another one would wait until the consumer has polled each of the first group's queues in vain.
  */
+
+import { PopRotation } from '../../../client/pop/pop-rotation.ts';
 import type { PopSource } from '../../../client/pop/pop-source.ts';
-import { PopTurns } from '../../../client/pop/pop-turns.ts';
 import type { PoppedMessage } from '../../../client/pop/popped-message.ts';
 import { isDlqTopic } from '../../../protocol/names.ts';
 import { Perm } from '../../../protocol/perm.ts';
@@ -20,7 +21,7 @@ export async function groupsToReceiveFrom(cluster: GatewayCluster, topic: string
 }
 
 /**
- * Asks the sources in turn until one has messages. The first is drawn at random, so that a backlog in one does not starve the others.
+ * Asks the sources in rotation until one has messages. The first is drawn at random, so that a backlog in one does not starve the others.
  * @param pop waits at one source, and returns no messages if none came in that time @param endMs monotonic
  */
 export function popAnywhere(
@@ -31,7 +32,7 @@ export function popAnywhere(
   pop: (source: PopSource, maxMessages: number, waitMs: number) => Promise<PoppedMessage[]>,
 ): Promise<PoppedMessage[]> {
   const isReachable = ({ brokerName }: PopSource): boolean => core.router.leader(brokerName)?.ready === true;
-  const turns = new PopTurns(core, {
+  const rotation = new PopRotation(core, {
     async pop(source, count, waitMs) {
       // A broker group without a leader would hold up each call for seconds.
       if (!isReachable(source) && sources.some(isReachable)) return null;
@@ -42,5 +43,5 @@ export function popAnywhere(
     onError: () => undefined,
   });
   const first = Math.floor(core.io.random.unit() * sources.length);
-  return turns.pop([...sources.slice(first), ...sources.slice(0, first)], maxMessages, endMs);
+  return rotation.pop([...sources.slice(first), ...sources.slice(0, first)], maxMessages, endMs);
 }

@@ -26,7 +26,7 @@ export class Transactions implements Producers {
   readonly #groups: ProducerGroups;
   /** Clients that use transactions. The others publish to the same topics, but cannot answer. */
   readonly #able = new WeakSet<RocketMqClient>();
-  #turn = 0;
+  #rotation = 0;
 
   /** @param publishersOf the connected clients that publish to the topic, with the login of this connection */
   constructor(groups: ProducerGroups, publishersOf: (topic: string, cluster: GatewayCluster) => RocketMqClient[]) {
@@ -79,9 +79,9 @@ export class Transactions implements Producers {
   /** The client that sent the message may be gone, and not all that publish to its topic can look up outcomes. */
   #asked(clients: readonly RocketMqClient[], check: number): RocketMqClient[] {
     const able = clients.filter((client) => this.#able.has(client));
-    const turn = this.#turn++;
-    if (able.length > 0 && check <= CHECKS_OF_ONE) return able.slice(turn % able.length).slice(0, 1);
-    const first = turn % clients.length;
+    const rotation = this.#rotation++;
+    if (able.length > 0 && check <= CHECKS_OF_ONE) return able.slice(rotation % able.length).slice(0, 1);
+    const first = rotation % clients.length;
     return [...clients.slice(first), ...clients.slice(0, first)].slice(0, MAX_ASKED);
   }
 }

@@ -700,7 +700,7 @@ describe('pop', () => {
     expect(await pop(broker, session, { filter: 'amount >' })).toBe('BAD_FILTER');
   });
 
-  test('a revival gives what can be read at once; what the files hold beside it waits for its own turn, and is not taken for done', async () => {
+  test('a revival gives what can be read at once; what the files hold beside it waits for a later revival, and is not taken for done', async () => {
     const broker = start(1);
     fill(broker, 0, 2);
     fill(broker, 0, 3, 100);

@@ -235,7 +235,7 @@ test.each(['position', 'messageIndex', 'attempts', 'originTopicId', 'originQueue
 
 describe('messages that failed in scattered order, in the files', () => {
   const COLD = Number.POSITIVE_INFINITY;
-  /** The two batches take turns. The first two messages cause the batch indexes. */
+  /** The two batches alternate. The first two messages cause the batch indexes. */
   const SCATTERED = [7, 150, 99, 100, 0, 199, 42, 131];
 
   async function scattered(packs: boolean, hotFrom = COLD) {

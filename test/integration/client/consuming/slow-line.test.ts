@@ -67,7 +67,7 @@ test('a producer that sends more than its line carries goes on at the speed of t
   expect(stored - before).toBeGreaterThan(400);
 });
 
-test('a large message finds its turn beside queues that keep the window full', async () => {
+test('a large message is fetched beside queues that keep the window full', async () => {
   const clock = new ManualClock();
   const producer = producerTo(clock, new Map([['a', new SlowLine(clock, 20_000)]]), { queues: 17 });
   const send = (queueId: number, bytes: number) =>

@@ -65,7 +65,7 @@ test("ordering keys of LedgerMQ's producers cause the warning when a RocketMQ cl
   await expect.poll(warned, SOON).toContain('keyed');
 });
 
-test('message groups take turns in a fair group, within their limit and without a warning', async () => {
+test('message groups rotate in a fair group, within their limit and without a warning', async () => {
   await native.admin().limitGroup('tenants', 'tenants', { perKey: { concurrency: 2 } });
   const producer = await started(new Producer({ ...options(), topics: ['tenants'] }));
   for (const messageGroup of [...Array.from({ length: 20 }, () => 'flood'), 'a', 'b'])

@@ -725,7 +725,7 @@ describe('reading ahead', () => {
     expect(await readsFor(0)).toBeGreaterThan(0);
   });
 
-  test('more queues than windows, which are read in turn, do not displace all windows before their next use', async () => {
+  test('more queues than windows, which are read in rotation, do not displace all windows before their next use', async () => {
     const log = makeLog(2 * MAX_WINDOWS).map((entry, queueId) => ({ ...entry, queueId, baseOffset: 0 }));
     const { queues } = await stored(log);
     let fromWindows = 0;

@@ -113,7 +113,7 @@ describe('repair of the log', () => {
             }
           }
         }
-        // The replicas repair in turns, several times: data repaired on one helps the next.
+        // The replicas repair in rotation, several times: data repaired on one helps the next.
         for (let round = 0; round < 4 && !all.every((one) => same(one, good)); round++) {
           for (const one of all) {
             const { repair } = repairOf(

@@ -173,7 +173,7 @@ test('a queue beyond those that a search reads directly is served while its mess
   expect(await broker.drain()).toEqual([[0], [1]]);
 });
 
-test('messages that the filter rejects take their turn, and are not sent', async () => {
+test('messages that the filter rejects keep their place, and are not sent', async () => {
   const broker = new KeyBroker();
   broker.store('aa', 0, ['no', 'x']);
   const wanted = { ...BY_KEY, tagHashes: ['x'.charCodeAt(0)] };

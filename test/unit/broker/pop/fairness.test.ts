@@ -126,7 +126,7 @@ async function withLimit(
 
 const manyKeys = (count: number): string[] => Array.from({ length: count }, (_, at) => `key ${at}`);
 
-describe('turns', () => {
+describe('tickets', () => {
   test('with one handler, the keys of all queues alternate', async () => {
     const broker = await new FairBroker(2).store('aaaabb').store('cc', 1).fair().readKeys();
     let order = '';
@@ -154,7 +154,7 @@ describe('turns', () => {
     }
   });
 
-  test('a job whose failure is only proposed does not cost its key the next turn', async () => {
+  test('a job whose failure is only proposed does not cost its key its ticket', async () => {
     const broker = new FairBroker().store('sfsf').fair();
     const [, failed] = (await broker.take(2)) as [Job, Job];
     broker.request(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(failed), invisibleMs: 1_000, state: 'failed' });
@@ -209,7 +209,7 @@ describe('turns', () => {
     expect(new Set(taken.map(keysOf))).toEqual(new Set(['abcd', 'wxyz']));
   });
 
-  test('the key whose turn it is gets its job, even if older jobs of others would fill the read', async () => {
+  test('the key that is next gets its job, even if older jobs of others would fill the read', async () => {
     const broker = new FairBroker().store('aaa').fair();
     await broker.take(1);
     for (let i = 0; i < 600; i++) broker.store('a');
@@ -217,7 +217,7 @@ describe('turns', () => {
     expect(keysOf(await broker.take(3))).toBe('b');
   });
 
-  test('messages without a key take one turn together, and have no limits', async () => {
+  test('messages without a key share one ticket, and have no limits', async () => {
     const broker = new FairBroker().store('------aa').fair({ concurrency: 1, messages: 1 });
     expect([keysOf(await broker.take(2)), keysOf(await broker.take())]).toEqual(['-a', '-----']);
   });
@@ -396,7 +396,7 @@ describe('failures', () => {
       expect([retry[0]?.offset, (await broker.takeAll()).map(({ offset }) => offset)]).toEqual([0, [1, 2, 3, 4]]);
     }));
 
-  test("at the group's limit of retries, those that are due go before the turns of other keys", () =>
+  test("at the group's limit of retries, those that are due go before the jobs of other keys", () =>
     withLimit('maxPopRetries', 2, async () => {
       const broker = new FairBroker().store('aa').fair();
       const jobs = await broker.take();
@@ -677,7 +677,7 @@ describe('jobs that arrive while a pop waits', () => {
     expect(keysOf(await broker.take(2))).toBe('cc');
   });
 
-  test.each(['a', '-'])('are a turn of the key %s', async (key) => {
+  test.each(['a', '-'])('use up the ticket of the key %s', async (key) => {
     const { broker, running, park, afterOneCommit } = await working();
     broker.finish(running);
     const jobs: Job[] = [];
@@ -691,7 +691,7 @@ describe('jobs that arrive while a pop waits', () => {
     expect([jobs.length, keysOf(await broker.take(1))]).toEqual([3, 'b']);
   });
 
-  test.each([0, 1])('take turns if the pop cannot have them all (queue %i)', async (queueId) => {
+  test.each([0, 1])('rotate if the pop cannot have them all (queue %i)', async (queueId) => {
     const { broker, park, afterOneCommit } = await working();
     const id = park(1);
     broker.propose('a').propose('b', queueId);
@@ -699,7 +699,7 @@ describe('jobs that arrive while a pop waits', () => {
     expect(keysOf(await broker.jobs(id, 5))).toBe('b');
   });
 
-  test('take turns with those that were proposed before the pop', async () => {
+  test('rotate with those that were proposed before the pop', async () => {
     const { broker, park } = await working();
     broker.propose('aa');
     const id = park(1);

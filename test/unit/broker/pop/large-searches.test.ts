@@ -149,14 +149,14 @@ test('after any commands, a search finds what the checkpoints say', () => {
   fc.assert(property, { numRuns: 50 });
 });
 
-test('the queues of a large topic serve pops in turn', () => {
+test('the queues of a large topic serve pops in rotation', () => {
   const { leader, session, find } = leaderWith(QUEUES);
   for (const queueId of [3, 700, QUEUES - 1]) leader.sent(session, 'T', queueId, makeBatch());
   const found = Array.from({ length: 4 }, () => find(false));
   expect(found).toMatchObject([3, 700, QUEUES - 1, 3].map((queueId) => ({ queue: { queueId } })));
 });
 
-test('the leader forgets whose turn it is when the group is deleted', () => {
+test('the leader forgets its rotation when the group is deleted', () => {
   const { leader, session, search, find } = leaderWith(4);
   const { groups } = leader.machine;
   for (const queueId of [0, 1, 2]) leader.sent(session, 'T', queueId, makeBatch());

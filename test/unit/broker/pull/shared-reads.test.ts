@@ -9,7 +9,7 @@ import { PopBroker } from '../../../tools/support/pop-broker.ts';
 
 const QUEUES = [0, 1, 2, 3];
 
-/** Batches of these sizes, which take turns in four queues and are only in the files. */
+/** Batches of these sizes, which alternate in four queues and are only in the files. */
 function backlog(sizes: readonly number[], { segmentBytes = 1 << 30, queues = QUEUES.length } = {}) {
   const broker = new PopBroker(queues, undefined, segmentBytes);
   const batches = sizes.map((bodyBytes, idLow) => makeBatch({ idLow, bodyBytes }));

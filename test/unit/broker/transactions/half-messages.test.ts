@@ -22,7 +22,7 @@ const half = (transaction: number, producerGroup: string): HalfMessage => ({
   nextCheckMs: 1_700_000_006_000,
 });
 
-/** Adds half messages for each group in turn until none has capacity. @returns the number of half messages of each group */
+/** Adds half messages for each group in rotation until none has capacity. @returns the number of half messages of each group */
 function fill(halfMessages: HalfMessages, groups: readonly string[]): number[] {
   for (let next = 1, stuck = 0; stuck < groups.length; next++) {
     const group = groups[next % groups.length] as string;

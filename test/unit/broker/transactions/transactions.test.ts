@@ -290,7 +290,7 @@ describe('checks', () => {
     expect(asked().at(-1)).toEqual([patient.transaction, 1]);
   });
 
-  test('members of the group are asked in turn; who left, closed or fell silent is not', () => {
+  test('members of the group are asked in rotation; who left, closed or fell silent is not', () => {
     const broker = new TransactionBroker({}, { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_000 });
     const [one, two, stranger] = [broker.harness.session(), broker.harness.session(), broker.harness.session()];
     broker.heartbeat(one);

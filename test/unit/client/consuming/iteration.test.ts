@@ -22,7 +22,7 @@ const textOf = ({ value }: IteratorResult<ReceivedMessage>): string | undefined 
 
 describe('iteration', () => {
   test.each([false, true])(
-    'calls of next() that overlap: each has its message, in turn, and none is acknowledged unseen (ordered: %s)',
+    'calls of next() that overlap: each has its message, in order, and none is acknowledged unseen (ordered: %s)',
     async (ordered) => {
       const { group, consumer, committed } = await setup(10, { ordered });
       const messages = consumer[Symbol.asyncIterator]();

@@ -1,6 +1,6 @@
 /**
- * The requests of mqadmin, RocketMQ's tool for administration. The tool sends a change to each broker group in turn, so a handler acts on
- * the request's broker group alone. The brokers check the permissions, as for the command `ledgermq`.
+ * The requests of mqadmin, RocketMQ's tool for administration. The tool sends a change to one broker group after the other, so a handler
+ * acts on the request's broker group alone. The brokers check the permissions, as for the command `ledgermq`.
  */
 import { type GroupOutcome, type GroupPort, groupsOf } from '../../../../client/admin/every-group.ts';
 import type { MessageQueue } from '../../../../client/message-queue.ts';

@@ -104,7 +104,7 @@ describe('rebalance strategies', () => {
     },
   );
 
-  test('averagely: contiguous ranges, the larger ones first; by circle: in turn', () => {
+  test('averagely: contiguous ranges, the larger ones first; by circle: in rotation', () => {
     const members = named(['x', 'y', 'z']);
     const queues = [...slice('a', 4), ...slice('b', 4)];
     expect(assign(TOPIC, queues, members, plan('averagely')).join('')).toBe('xxxyyyzz');

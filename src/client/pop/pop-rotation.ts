@@ -4,27 +4,27 @@ import { IdlePause } from './idle-pause.ts';
 import type { PopSource } from './pop-source.ts';
 import type { PoppedMessage } from './popped-message.ts';
 
-/** With several sources, a pop() waits at each for this long at most. Messages that arrive at another one must wait for its turn. */
-const TURN_MS = 500;
+/** With several sources, a pop() waits at each for this long at most. Messages that arrive at another one must wait for its visit. */
+const VISIT_MS = 500;
 /** A broker group is asked last for this time after it did not answer, because each try costs the other groups seconds. */
 const UNREACHABLE_MS = 15_000;
 
-export interface TurnPorts {
+export interface RotationPorts {
   /** As PopSource.pop(). */
   pop(source: PopSource, maxMessages: number, waitMs: number): Promise<PoppedMessage[] | null>;
   isClosed(): boolean;
   onError(error: unknown): void;
 }
 
-/** Serves a program that calls pop() itself: asks the sources in turn until one has messages. An empty result means that all have answered. */
-export class PopTurns {
+/** Serves direct calls of pop(): asks the sources in rotation until one has messages. An empty result means that all have answered. */
+export class PopRotation {
   readonly #core: ClientCore;
-  readonly #ports: TurnPorts;
+  readonly #ports: RotationPorts;
   /** Broker group → monotonic ms until which it is asked last. */
   readonly #unreachable = new Map<string, number>();
   #next = 0;
 
-  constructor(core: ClientCore, ports: TurnPorts) {
+  constructor(core: ClientCore, ports: RotationPorts) {
     this.#core = core;
     this.#ports = ports;
   }
@@ -38,7 +38,7 @@ export class PopTurns {
     const isReachable = ({ brokerName }: PopSource): boolean => (this.#unreachable.get(brokerName) ?? nowMs) <= nowMs;
     const failures = new Map<string, LedgerError>();
     for (const some of [sources.filter(isReachable), sources.filter((source) => !isReachable(source))]) {
-      const popped = await this.#popInTurn(some, maxMessages, endMs, failures);
+      const popped = await this.#popInRotation(some, maxMessages, endMs, failures);
       if (popped.length === 0) continue;
       for (const error of failures.values()) this.#ports.onError(error);
       return popped;
@@ -48,7 +48,7 @@ export class PopTurns {
   }
 
   /** @param failures gets the errors of the broker groups that do not answer */
-  async #popInTurn(
+  async #popInRotation(
     sources: readonly PopSource[],
     maxMessages: number,
     endMs: number,
@@ -64,24 +64,24 @@ export class PopTurns {
       const source = sources[(first + asked) % sources.length] as PopSource;
       // Requests can only carry whole milliseconds.
       const leftMs = idle < sources.length - 1 ? 0 : Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
-      const turnMs = sources.length === 1 ? leftMs : Math.min(leftMs, TURN_MS);
+      const visitMs = sources.length === 1 ? leftMs : Math.min(leftMs, VISIT_MS);
       const askedMs = clock.monotonicMs();
       let popped: PoppedMessage[] | null;
       try {
-        popped = await this.#ports.pop(source, maxMessages, turnMs);
+        popped = await this.#ports.pop(source, maxMessages, visitMs);
       } catch (error) {
         if (!(error instanceof LedgerError) || !isTransient(error) || error.code === 'TOO_MANY') throw error;
         failures.set(source.brokerName, error);
         this.#unreachable.set(source.brokerName, clock.monotonicMs() + UNREACHABLE_MS);
         const others = sources.filter(({ brokerName }) => brokerName !== source.brokerName);
-        return this.#popInTurn(others, maxMessages, endMs, failures);
+        return this.#popInRotation(others, maxMessages, endMs, failures);
       }
       this.#unreachable.delete(source.brokerName);
       if (popped !== null && popped.length > 0) return popped;
       idle = popped === null ? idle + 1 : 0;
       if (asked < sources.length) continue;
       if (clock.monotonicMs() >= endMs) break;
-      const pauseMs = idle < sources.length ? 0 : pause.afterEmptyMs(askedMs, turnMs);
+      const pauseMs = idle < sources.length ? 0 : pause.afterEmptyMs(askedMs, visitMs);
       if (pauseMs > 0) await this.#core.sleep(Math.min(pauseMs, endMs - clock.monotonicMs()));
     }
     return [];

@@ -16,7 +16,7 @@ const nameOf = ({ queueId, offset }: Job): string => `${queueId}@${offset}`;
  * one thing at a time. If no other entry of the group lies between a pop's beginning and its delivery, the log shows the state in which the
  * leader chose. A pop that was given up can still reserve jobs unseen, so a suspicion counts only if the consumer has got both deliveries.
  */
-export class KeyTurnsChecker {
+export class KeyFairnessChecker {
   readonly #suspicions = new Map<string, Suspicion>();
   readonly #answered = new Set<number>();
   /** By queue id: the highest offset that was delivered since the last election or reset. The leader has read the keys before it. */
@@ -40,7 +40,7 @@ export class KeyTurnsChecker {
     if (entry.term !== this.#term || limit === undefined || step.isReset) this.#readTo = [];
     this.#term = entry.term;
     // Deleted jobs may still be in progress, and a queue makes no offer until the leader has dropped the waiting ones.
-    if (this.#isPopNext && !step.isTrimmed && !step.isRetry) this.#checkTurn(step);
+    if (this.#isPopNext && !step.isTrimmed && !step.isRetry) this.#checkChoice(step);
     this.#isPopNext = false;
     for (const job of delivered) {
       const earlier = this.#suspicions.get(nameOf(job))?.ids;
@@ -50,7 +50,7 @@ export class KeyTurnsChecker {
     }
   }
 
-  #checkTurn({ entry, jobs, delivered }: Step): void {
+  #checkChoice({ entry, jobs, delivered }: Step): void {
     const id = delivered[0]?.checkpoint?.id;
     if (id === undefined || delivered.some(({ key }) => key === null)) return;
     const isRunning = ({ checkpoint }: Job): boolean => checkpoint?.isHeld === true && checkpoint.invisibleUntilMs > entry.logTimeMs;

@@ -15,7 +15,7 @@ export interface Bid {
   readonly offer: Offer;
 }
 
-export const byTurn = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a, b);
+export const byBid = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a, b);
 
 /**
  * Shares out the places of one pop: each goes to the key that then has the fewest jobs in progress, in whichever queue.
@@ -26,12 +26,12 @@ export const byTurn = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(
  * together, would get the places of all other keys.
  * @param bids made in this turn, at least one @returns a choice for each queue, that of the best bid first
  */
-export function takeTurns(bids: readonly Bid[], places: number, maxQueues: number, newChoice: (bid: Bid) => KeyChoice): KeyChoice[] {
-  const open = new SortedList(byTurn);
+export function chooseFairly(bids: readonly Bid[], places: number, maxQueues: number, newChoice: (bid: Bid) => KeyChoice): KeyChoice[] {
+  const open = new SortedList(byBid);
   for (const bid of bids) open.add(bid);
   const isRetry = open.first?.offer.checkpoint !== null;
   const choices = new Map<QueueState, KeyChoice>();
-  const passed: (readonly [KeyIndex, Job, turn: number])[] = [];
+  const passed: (readonly [KeyIndex, Job, ticket: number])[] = [];
   const passedKeys = new Set<Key>();
   let taken = 0;
   let level = 0;
@@ -55,12 +55,12 @@ export function takeTurns(bids: readonly Bid[], places: number, maxQueues: numbe
       choices.set(queue, choice);
       taken++;
     } else if (isDue) {
-      passed.push([index, index.choose(offer), offer.turn]);
+      passed.push([index, index.choose(offer), offer.ticket]);
       passedKeys.add(offer.key);
     } else continue;
     const next = index.offer(filter);
     if (next !== null) open.add({ ...bid, offer: next });
   }
-  for (const [index, job, turn] of passed.reverse()) index.release(job, turn);
+  for (const [index, job, ticket] of passed.reverse()) index.release(job, ticket);
   return [...choices.values()];
 }
