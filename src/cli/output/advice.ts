@@ -37,7 +37,7 @@ function explainSilence(context: Context, endpoints: readonly string[]): void {
   const admin = first === undefined || first.port === '' ? 'HOST:7462' : `${first.hostname}:${Number(first.port) + ADMIN_PORT_OFFSET}`;
   note(
     context,
-    `if a replica runs there, it is not ready: a new broker group serves clients only when all its replicas have started. http://${admin}/readyz?verbose shows what it waits for`,
+    `if a replica runs there, it belongs to a standby, or it is not ready: a new broker group serves clients only when all its replicas have started. http://${admin}/readyz?verbose shows what it waits for`,
   );
   if (!urls.every(({ hostname }) => isLoopback(hostname.replace(/^\[|\]$/g, '')))) return;
   note(

@@ -35,7 +35,7 @@ import {
 } from '../diagnosis/problems.ts';
 import { recentFailures } from '../diagnosis/recent-failures.ts';
 import { replicaStates, storesNothing } from '../diagnosis/replica-states.ts';
-import { archiveProblems, withArchiveLag } from '../readings/archive.ts';
+import { archiveProblems, withArchiveLag, withoutSuperseded } from '../readings/archive.ts';
 import { SERIES } from '../readings/lists.ts';
 import { replicaKey } from '../readings/rates.ts';
 import { askHistory, plotOf } from '../readings/recent-plot.ts';
@@ -76,7 +76,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
   const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
   const found = [
-    ...replicaProblems(replicas, silent, trendOf),
+    ...replicaProblems(replicas, withoutSuperseded(silent, views.value.views), trendOf),
     ...conflictProblems(views.value.views),
     ...archiveProblems(views.value.views),
     ...placementProblems(views.value.views),

@@ -17,6 +17,12 @@ export function leadersOf(views: readonly ReplicaView[]): Map<string, RaftStatus
 export const isChecking = (leader: RaftStatus | undefined): boolean =>
   leader?.archive?.error === '' && leader.archive.checkAgeMs === undefined && (leader.newestFeatureLevel ?? 0) >= LevelOf.immutableArchive;
 
+/** A broker group that has stopped for the other site refuses most requests, and has a finding of its own. */
+export function withoutSuperseded(brokerNames: readonly string[], views: readonly ReplicaView[]): string[] {
+  const leaders = leadersOf(views);
+  return brokerNames.filter((brokerName) => leaders.get(brokerName)?.isSuperseded !== true);
+}
+
 export function withArchiveLag(groups: readonly BrokerGroupSummary[], views: readonly ReplicaView[]): BrokerGroupSummary[] {
   const leaders = leadersOf(views);
   return groups.map((group) => {

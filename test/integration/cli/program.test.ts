@@ -134,7 +134,7 @@ describe('command line', () => {
     const endpoint = `ws://127.0.0.1:${await freeBasePort('127.0.0.1', 1)}`;
     const ran = await cli(['send', 't', '--body', 'x', '--endpoint', endpoint]);
     expect(ran.stderr).toBe(
-      `trying ${endpoint} for 3 s …\nledgermq: no broker answers at ${endpoint}\nif a replica runs there, it is not ready: a new broker group serves clients only when all its replicas have started. http://127.0.0.1:${Number(new URL(endpoint).port) + 2}/readyz?verbose shows what it waits for\nif none runs, \`ledgermq dev\` starts a local cluster; for another cluster, give its address with --endpoint or LEDGERMQ_ENDPOINT\n`,
+      `trying ${endpoint} for 3 s …\nledgermq: no broker answers at ${endpoint}\nif a replica runs there, it belongs to a standby, or it is not ready: a new broker group serves clients only when all its replicas have started. http://127.0.0.1:${Number(new URL(endpoint).port) + 2}/readyz?verbose shows what it waits for\nif none runs, \`ledgermq dev\` starts a local cluster; for another cluster, give its address with --endpoint or LEDGERMQ_ENDPOINT\n`,
     );
     const filtered = await cli(['consume', 't', '--group', 'g', '--filter', 'a &&& b']);
     expect(filtered.stderr).toContain('character 3 of "a &&& b": "&" has no meaning here');

@@ -11,7 +11,7 @@ import { Op } from '../../../src/protocol/operations.ts';
 import { tagHash } from '../../../src/protocol/tag-hash.ts';
 import { type BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../tools/support/fake-session.ts';
-import { FakeCluster, query } from './fake-cluster.ts';
+import { FakeCluster, query, replica } from './fake-cluster.ts';
 
 let cluster: FakeCluster;
 let broker: BrokerHarness;
@@ -241,6 +241,14 @@ test('brokers of a release without diagnoses give pages without findings', async
     if (op === Op.diagnose) throw new LedgerError('UNKNOWN_OPERATION');
   };
   expect(await page('overview')).toMatchObject({ problems: [], failed: [] });
+});
+
+test('a broker group that the other site has replaced is not reported as slow', async () => {
+  cluster.views = [replica('b', 1, { role: 'leader', isSuperseded: true })];
+  cluster.groups.before = (brokerName) => {
+    if (brokerName === 'b') throw new LedgerError('DEADLINE_EXCEEDED');
+  };
+  expect(await page('overview')).toMatchObject({ problems: [{ kind: 'superseded', object: 'b' }], failed: [{ brokerName: 'b' }] });
 });
 
 test('the overview is not green if a diagnosis is missing', async () => {
