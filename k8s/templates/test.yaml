@@ -18,10 +18,10 @@ spec:
       args:
         - |
           {{- if include "ledgermq.otherSite" . }}
-          # A pod is ready a little before it has caught up.
+          # A pod is ready a little before it has caught up, and before the name servers know its address.
           for attempt in $(seq 20); do
             states=$({{ include "ledgermq.siteState" . }})
-            echo "$states" | grep -q ': behind$' || break
+            echo "$states" | grep -qE ': (behind|unknown)$' || break
             sleep 3
           done
           echo "$states"

@@ -12,12 +12,13 @@ const OWN_ADDRESS = process.env['LEDGERMQ_TEST_OWN_ADDRESS'];
 const install = runbook('kubernetes.md', 'Install the standby');
 const change = runbook('kubernetes.md', 'Promote and fail back');
 const [PROMOTE, REJOIN] = [change(0), change(1)];
+const STATUS = 'kubectl -n ledgermq exec ledgermq-a-0 -- ledgermq standby status';
 const TEST = 'helm test ledgermq -n ledgermq --logs';
 const UPGRADE = 'helm upgrade ledgermq ./k8s -n ledgermq --reset-then-reuse-values --wait --wait-for-jobs --timeout 6m';
 const JOB_LOG = runbook('kubernetes.md', 'Topics and users')(0);
 const VALUES = { groups: ['a', 'b'], security: { enabled: true }, definitions: { topics: [{ name: 'mails' }] } };
 
-const untilFollows = (site: Site): Promise<void> => until('the site to follow', () => site.ledgermq('standby status').then(() => true));
+const untilFollows = (site: Site): Promise<void> => until('the site to follow', () => site.run(STATUS).then(() => true));
 
 /** Two secure sites with two broker groups each. East has one replica of each, so that the cores can carry both. */
 export function twoSites(): void {
@@ -67,6 +68,8 @@ export function twoSites(): void {
       await east.run(`${UPGRADE} --set 'definitions.topics[0].name=texts'`);
       expect(await east.run(JOB_LOG)).toContain(': superseded');
       expect(await east.refusal(TEST)).toContain('neither serves nor follows');
+      // The names of the pods may still lead to their former addresses.
+      await until('both groups to answer', async () => /a +superseded.*b +superseded/s.test(await east.run(`${STATUS} || true`)));
       expect(await east.run(REJOIN)).toContain('group b follows site west');
       await untilFollows(east);
     });

@@ -51,6 +51,7 @@ const REPORTS: Readonly<Record<string, Report | undefined>> = {
   member: { member: { role: 'other', isSuperseded: false } },
   superseded: { member: { role: 'barred', isSuperseded: true } },
   following: { copy: { state: 'following', history: 'h' } },
+  late: { copy: { state: 'following', history: 'h' } },
   loading: { copy: { state: 'loading', history: 'h' } },
   cutOff: { copy: { state: 'following', history: 'h' }, problem: 'the store does not answer' },
   empty: { copy: { state: 'waiting', history: '' } },
@@ -59,12 +60,13 @@ const REPORTS: Readonly<Record<string, Report | undefined>> = {
 
 /**
  * Runs a pod's script against admin ports that give these reports, with a stand-in for `ledgermq`.
- * @param site such as `leader member / following`, for two groups. A replica `down` ends its connections
+ * @param site such as `leader member / following`, for two groups. A replica `down` ends its connections, and `late` only its first
  */
 async function run(kind: 'Job' | 'Pod', site: string) {
+  let lateCalls = 0;
   await using server = createServer((request, response) => {
     const name = request.url?.split('/')[1] ?? '';
-    if (name === 'down') response.destroy();
+    if (name === 'down' || (name === 'late' && lateCalls++ === 0)) response.destroy();
     else if (request.headers.authorization !== 'Bearer secret') response.writeHead(401).end();
     else response.end(JSON.stringify({ standby: REPORTS[name] }));
   }).listen(0, '127.0.0.1');
@@ -109,6 +111,7 @@ describe('the Job', () => {
 test.each([
   ['leader member / leader', 0, true, 'hello from'],
   ['following following / following', 0, false, 'group b: following'],
+  ['late', 0, false, 'group a: following'],
   ['following down', 1, false, '/down: '],
   ['cutOff', 1, false, 'the store does not answer'],
   ['superseded', 1, false, 'neither serves nor follows'],
