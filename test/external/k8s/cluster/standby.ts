@@ -74,6 +74,13 @@ export function twoSites(): void {
       await untilFollows(east);
     });
 
+    west.scenario("a pod of the site that serves replays from the other site's archive", async () => {
+      const source = `--from ${store?.url('sites')} --cluster-id ledgermq`;
+      for (const group of VALUES.groups)
+        await west.ledgermq(`archive replay mails --into letters ${source} --broker-group ${group} --progress-file /tmp/mails-${group}`);
+      expect(await west.ledgermq('message export letters')).toContain('"archived"');
+    });
+
     east.scenario('fail back under load', async () => {
       const load = await Load.startWithLogin(east, password, west);
       expect(await east.run(PROMOTE)).toMatch(/nothing is lost.*nothing is lost/s);
