@@ -16,7 +16,7 @@ import { configuration } from '../commands/broker.ts';
 import { CommandError, type Context, Exit, usageError } from '../context.ts';
 import { openArchiveFor } from '../input/archive-flags.ts';
 
-const TIMEOUT_MS = 3_000;
+const TIMEOUT_MS = 10_000;
 /** A replica that did not answer the last time delays a round by only this much. */
 const SILENT_MS = 100;
 const MAX_STATUS_BYTES = 1024 * 1024;
