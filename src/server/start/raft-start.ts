@@ -43,7 +43,9 @@ export async function startRaft(start: RaftStart): Promise<{ readonly raft: Raft
 function knownMemberships({ config, incarnation, formedWith, recovered }: RaftStart): Memberships {
   const formed = formedMembership(config, incarnation, formedWith);
   const memberships = membershipsOf(recovered, formed);
-  if (memberships.membershipIndex === 0 && formed.members.length < formed.voters.length) {
+  // The log of a promoted standby has the addresses, in an entry that is not applied yet.
+  const addresses = [formed, ...recovered.memberships.map(({ membership }) => membership)].flatMap(({ members }) => members);
+  if (memberships.membershipIndex === 0 && !formed.voters.every((id) => addresses.some(({ replicaId }) => replicaId === id))) {
     throw new Error(
       `the broker group was formed by replicas ${formed.voters.join(', ')}, but the setting replicas has ${config.replicas.map(({ replicaId }) => replicaId).join(', ')}. To change the members of a group, use 'ledgermq raft add' and 'raft remove'.`,
     );

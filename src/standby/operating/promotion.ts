@@ -21,6 +21,7 @@ import {
   obstacleOf,
   problemsOf,
   Refusal,
+  replicasOf,
   type Site,
   type StandbyReport,
   surveySite,
@@ -98,7 +99,9 @@ async function handOver(site: Site, groups: readonly GroupSurvey[], options: Pro
       decideAtMs = Math.min(decideAtMs, clock.monotonicMs() + (finals.flat().length >= following.length ? 0 : STRAGGLER_MS));
     }
     if (late.length === 0 && clock.monotonicMs() >= decideAtMs) {
-      const takeovers = new Map(names.map((name, at) => [name, takeoverOf(finals[at] ?? [], used.get(name) as Used, options)]));
+      const takeovers = new Map(
+        names.map((name, at) => [name, takeoverOf(finals[at] ?? [], byGroup.get(name) ?? [], used.get(name) as Used, options)]),
+      );
       now = await register.change((before) => withTakeovers(before, clusterId, handover, takeovers));
     }
     if (clock.monotonicMs() >= deadlineMs) await register.change((before) => withoutStop(before, handover));
@@ -113,12 +116,18 @@ function finalOf(reports: readonly ReplicaReport[], handover: number, isForced: 
 }
 
 /** The longest log counts. The other voters fetch their rest from the archive. */
-function takeoverOf(voters: readonly StandbyReport[], used: Used, { isSuspended }: PromoteOptions): Takeover {
-  const { copy, replicas } = voters.reduce((a, b) => (b.copy.point.lastIndex > a.copy.point.lastIndex ? b : a));
+function takeoverOf(
+  voters: readonly StandbyReport[],
+  all: readonly ReplicaReport[],
+  used: Used,
+  { isSuspended }: PromoteOptions,
+): Takeover {
+  const { copy } = voters.reduce((a, b) => (b.copy.point.lastIndex > a.copy.point.lastIndex ? b : a));
   const { history, point, isComplete, lastTerm } = copy;
-  const members = replicas
-    .map((one) => ({ ...one, incarnation: voters.find(({ replicaId }) => replicaId === one.replicaId)?.copy.incarnation ?? '' }))
-    .sort((a, b) => a.replicaId - b.replicaId);
+  const members = replicasOf(all).map((one) => ({
+    ...one,
+    incarnation: voters.find(({ replicaId }) => replicaId === one.replicaId)?.copy.incarnation ?? '',
+  }));
   return { history, point, isComplete, term: Math.max(used.term, lastTerm) + PROMOTION_TERMS, epoch: used.epoch + 1, isSuspended, members };
 }
 

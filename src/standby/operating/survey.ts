@@ -57,7 +57,7 @@ export async function surveySite(site: Site): Promise<GroupSurvey[]> {
     const isOwn = record === undefined ? reports.some(({ member }) => member !== null) : record.site === site.clusterId;
     const history = isOwn ? null : await newestHistory(site.store, site.standbyOf, brokerName, record?.takeover?.term);
     const status = (await history?.status().catch(unlessUnreadable)) ?? null;
-    return { brokerName, isOwn, record, reports, replicas: reports[0]?.replicas.length ?? 0, history, status };
+    return { brokerName, isOwn, record, reports, replicas: replicasOf(reports).length, history, status };
   };
   const groups = await Promise.all([...byGroup.keys()].map(survey));
   // An older status may name a group that has been removed since.
@@ -66,11 +66,17 @@ export async function surveySite(site: Site): Promise<GroupSurvey[]> {
   return groups.sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1));
 }
 
+/** All that the settings of a group's replicas name, by id. A replica that was added later may be the only one to name itself. */
+export function replicasOf(reports: readonly ReplicaReport[]): ReplicaReport['replicas'] {
+  const byId = new Map(reports.flatMap(({ replicas }) => replicas.map((one) => [one.replicaId, one] as const)));
+  return [...byId.values()].sort((a, b) => a.replicaId - b.replicaId);
+}
+
 /** The standby replicas of one history that pass the test, if they are a majority of the group's replicas; else none. */
 export function majorityOf(reports: readonly ReplicaReport[], passes: (copy: CopyReport) => boolean): StandbyReport[] {
   const passing = reports.filter((report): report is StandbyReport => report.copy !== null && passes(report.copy));
   const alike = [...Map.groupBy(passing, ({ copy }) => copy.history).values()];
-  return alike.find((some) => 2 * some.length > (some[0]?.replicas.length ?? 0)) ?? [];
+  return alike.find((some) => 2 * some.length > replicasOf(reports).length) ?? [];
 }
 
 export const isFollowing = ({ state }: CopyReport): boolean => state === 'following';

@@ -349,6 +349,18 @@ describe('a planned promotion', () => {
     await world.untilServing('east');
   });
 
+  test('includes the replicas that were added later, although the others do not list them', async () => {
+    using world = await running({ replicas: 5 });
+    for (const host of world.hosts('west')) {
+      const { replicas, replicaId } = world.configOf(host);
+      restart(world, [host], { replicas: replicas.filter((one) => one.replicaId <= 3 || one.replicaId === replicaId) });
+    }
+    await world.untilFollowing('west');
+    await world.run('west', planned);
+    await world.untilServing('west');
+    expect(world.leader('west')?.replica?.membership().voters).toEqual([1, 2, 3, 4, 5]);
+  });
+
   test('can leave the group suspended', async () => {
     using world = await running(ALONE);
     await world.run('west', (site) => promote(site, { isForced: false, isSuspended: true }));
