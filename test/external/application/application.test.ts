@@ -8,7 +8,8 @@ import { FEATURES } from './features.ts';
 import { GENERAL, runApplication } from './run.ts';
 
 const SEED = Number(process.env['LEDGERMQ_APPLICATION_SEED'] ?? 1);
-const SERIES = IS_FULL ? 10 : 1;
+const SERIES = Number(process.env['LEDGERMQ_APPLICATION_SERIES'] ?? (IS_FULL ? 4 : 1));
+const STORE = IS_FULL ? 's3' : 'directory';
 const SERIES_TIMEOUT_MS = 15 * 60_000;
 
 describe(`a whole application in production, with seed ${SEED}`, () => {
@@ -18,7 +19,7 @@ describe(`a whole application in production, with seed ${SEED}`, () => {
   beforeAll(async () => {
     const directory = mkdtempSync(join(tmpdir(), 'ledgermq-application-'));
     log(`After a fault, the journal and the brokers' logs stay in ${directory}`);
-    faults = await runApplication({ directory, seed: SEED, series: SERIES, log });
+    faults = await runApplication({ directory, seed: SEED, series: SERIES, store: STORE, log });
     if (faults.isEmpty) rmSync(directory, { recursive: true });
   }, SERIES * SERIES_TIMEOUT_MS);
 

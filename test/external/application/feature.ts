@@ -1,16 +1,16 @@
 import type { JobContext, PoppedMessage } from '../../../src/index.ts';
 import type { Job } from './account.ts';
 import type { QueueKind } from './queues.ts';
-import type { Site } from './site.ts';
+import type { Setup } from './setup.ts';
 import type { Stage } from './stage.ts';
 
 /** What a handler has beside its job. */
 export interface Tools {
   readonly context: JobContext;
-  readonly site: Site;
+  readonly setup: Setup;
   /** Call it before giveBack() or backOff(), after which another worker may begin at once. */
   noteReturn(): void;
-  /** Keeps the job in progress until `site.setFlag(flag)`. */
+  /** Keeps the job in progress until `setup.setFlag(flag)`. */
   waitForFlag(flag: string): Promise<void>;
 }
 

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import type { Prng } from '../../sim/prng.ts';
 import type { Account } from './account.ts';
 import { nowMs } from './journal.ts';
+import type { Production } from './production.ts';
 import { BROKER_GROUPS } from './queues.ts';
 import { PATIENCE_MS } from './stage.ts';
 import type { Workers } from './workers.ts';
@@ -19,16 +19,16 @@ interface Incident {
   readonly title: string;
   /** The broker groups that it disturbs. */
   readonly brokerNames: readonly string[];
-  /** Resolves when all is repaired. */
-  happen(cluster: LocalCluster, workers: Workers): Promise<void>;
+  /** Resolves when all is repaired. @param over may be called before, when the disturbance has ended */
+  happen(production: Production, workers: Workers, over: () => void): Promise<void>;
 }
 
-const deployment: Incident = { title: 'a worker is deployed', brokerNames: [], happen: (_cluster, workers) => workers.deploy() };
+const deployment: Incident = { title: 'a worker is deployed', brokerNames: [], happen: (_production, workers) => workers.deploy() };
 
 const killedLeader = (brokerName: string): Incident => ({
   title: `the leader of ${brokerName} is killed`,
   brokerNames: [brokerName],
-  async happen(cluster) {
+  async happen({ cluster }) {
     const leader = await cluster.waitLeader(brokerName, PATIENCE_MS);
     await cluster.kill(leader, brokerName);
     await cluster.restart(leader, PATIENCE_MS, brokerName);
@@ -38,7 +38,7 @@ const killedLeader = (brokerName: string): Incident => ({
 const absentGroup = (brokerName: string, meanwhile: Meanwhile): Incident => ({
   title: `broker group ${brokerName} is away`,
   brokerNames: [brokerName],
-  async happen(cluster) {
+  async happen({ cluster }) {
     await cluster.killGroup(brokerName);
     await Promise.all([sleep(AWAY_MS), meanwhile(brokerName)]);
     await cluster.restartGroup(brokerName, PATIENCE_MS);
@@ -48,7 +48,7 @@ const absentGroup = (brokerName: string, meanwhile: Meanwhile): Incident => ({
 const shortOutage: Incident = {
   title: 'no broker answers for a moment',
   brokerNames: BROKER_GROUPS,
-  async happen(cluster) {
+  async happen({ cluster }) {
     for (const replica of cluster.replicas) replica.signal('SIGSTOP');
     await sleep(FREEZE_MS);
     for (const replica of cluster.replicas) replica.signal('SIGCONT');
@@ -56,15 +56,21 @@ const shortOutage: Incident = {
   },
 };
 
+const promotion: Incident = {
+  title: 'the standby is promoted',
+  brokerNames: BROKER_GROUPS,
+  happen: (production, _workers, over) => production.changeSites(over),
+};
+
 /** One incident after the other. The seed decides their order, their victims and the pauses between them. */
 export class Incidents {
-  readonly #cluster: LocalCluster;
+  readonly #production: Production;
   readonly #workers: Workers;
   readonly #account: Account;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(cluster: LocalCluster, workers: Workers, account: Account) {
-    this.#cluster = cluster;
+  constructor(production: Production, workers: Workers, account: Account) {
+    this.#production = production;
     this.#workers = workers;
     this.#account = account;
   }
@@ -78,15 +84,19 @@ export class Incidents {
         ...BROKER_GROUPS.map(killedLeader),
         absentGroup(random.pick(BROKER_GROUPS), meanwhile),
         shortOutage,
+        promotion,
+        promotion,
       ];
-      for (const { title, brokerNames, happen } of random.shuffle(all)) {
-        await sleep(random.between(3_000, 9_000));
+      for (const incident of random.shuffle(all)) {
+        const { title, brokerNames, happen } = incident;
+        await Promise.all([sleep(random.between(3_000, 9_000)), incident === promotion && this.#production.untilStandbyFollows()]);
         await this.alone(async () => {
           const outage = { brokerNames, beganMs: nowMs(), endedMs: Infinity };
           if (brokerNames.length > 0) this.#account.outages.push(outage);
-          await happen(this.#cluster, this.#workers).finally(() => {
-            outage.endedMs = nowMs();
-          });
+          const over = (): void => {
+            outage.endedMs = Math.min(outage.endedMs, nowMs());
+          };
+          await happen(this.#production, this.#workers, over).finally(over);
           log(`${Math.round(outage.beganMs)}…${Math.round(outage.endedMs)}: ${title}`);
         });
       }

@@ -37,26 +37,28 @@ export interface RunOptions {
   readonly seed: number;
   /** How many series of incidents happen. */
   readonly series: number;
+  /** Of the archive. */
+  readonly store: 'directory' | 's3';
   log(text: string): void;
 }
 
-export async function runApplication({ directory, seed, series, log }: RunOptions): Promise<Faults> {
+export async function runApplication({ directory, seed, series, store, log }: RunOptions): Promise<Faults> {
   const faults = new Faults(log);
   const onCrash = (text: string): void => faults.add(GENERAL.healthy, text);
-  await using production = await Production.start(directory, onCrash);
-  const { site, cluster } = production;
+  await using production = await Production.start(directory, store, onCrash);
+  const { setup } = production;
   const applied = await production.applyDefinitions();
   assert.equal(applied.exit, 0, applied.stderr);
   await desertQueue(production);
 
-  using journal = new JournalReader(site.path('journal'));
-  using workers = new Workers(site, onCrash);
-  await using web = site.connect('web');
-  await using operator = site.connect('operator');
+  using journal = new JournalReader(setup.path('journal'));
+  using workers = new Workers(setup, onCrash);
+  await using web = setup.connect('web');
+  await using operator = setup.connect('operator');
   const account = new Account(journal);
-  const incidents = new Incidents(cluster, workers, account);
+  const incidents = new Incidents(production, workers, account);
   const places = await placesOfQueues(operator);
-  const application: Application = { site, account, web, operator, calmly: (work) => incidents.alone(work) };
+  const application: Application = { setup, account, web, operator, calmly: (work) => incidents.alone(work) };
   const random = new Prng(seed);
   const stageOf = (queue: Queue, tag: string): Stage => new Stage(application, queue, tag, random.fork());
   const plays = FEATURES.flatMap((feature) =>

@@ -5,7 +5,7 @@ import type { Prng } from '../../sim/prng.ts';
 import { type Account, countOf, describeJob, type Job } from './account.ts';
 import { nowMs, type Outcome } from './journal.ts';
 import { QUEUES, type Queue } from './queues.ts';
-import type { Site } from './site.ts';
+import type { Setup } from './setup.ts';
 
 /** Longer than an outage and a reservation together, also on overloaded cores. Only a fault makes the test wait for so long. */
 export const PATIENCE_MS = 180_000;
@@ -20,7 +20,7 @@ const valueAt = <T extends object>(given: ForEach<T>, at: number): T => (typeof 
 
 /** What all stages share. */
 export interface Application {
-  readonly site: Site;
+  readonly setup: Setup;
   readonly account: Account;
   readonly web: LedgerClient;
   readonly operator: LedgerClient;

@@ -1,18 +1,18 @@
-/** One worker process. Arguments: the site's directory and endpoint, and the names of its queues. */
+/** One worker process. Arguments: the setup's directory and endpoint, and the names of its queues. */
 import { openSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { JobContext, LedgerError, PoppedMessage, WorkOptions } from '../../../src/index.ts';
 import { FEATURES } from './features.ts';
 import { append, type Outcome } from './journal.ts';
 import { QUEUES, type Queue } from './queues.ts';
-import { Site } from './site.ts';
+import { Setup } from './setup.ts';
 
 type ReceivedJob = PoppedMessage<{ readonly id: string }>;
 
 const [directory, endpoint, ...names] = process.argv.slice(2) as [string, string, ...string[]];
-const site = new Site(directory, endpoint);
-const journal = openSync(site.path('journal'), 'a');
-const client = site.connect('worker');
+const setup = new Setup(directory, endpoint);
+const journal = openSync(setup.path('journal'), 'a');
+const client = setup.connect('worker');
 let runs = 0;
 
 /** Writes the begin of a run into the journal. @returns a function that writes its end, once */
@@ -31,13 +31,13 @@ function begin(job: ReceivedJob): (outcome: Outcome) => void {
 /** Runs the handlers of the jobs' features. All runs end with the last one, because the client reports a batch as a whole. */
 async function handleBatch(jobs: readonly PoppedMessage[], context: JobContext): Promise<PromiseSettledResult<unknown>[]> {
   const waitForFlag = async (flag: string): Promise<void> => {
-    while (!site.hasFlag(flag)) await sleep(100, null, { signal: context.closing });
+    while (!setup.hasFlag(flag)) await sleep(100, null, { signal: context.closing });
   };
   const begun = (jobs as readonly ReceivedJob[]).map((job) => ({ job, end: begin(job) }));
   const results = await Promise.allSettled(
     begun.map(async ({ job, end }) => {
       const feature = FEATURES.find(({ name }) => name === job.tag);
-      return feature?.handle?.(job, { context, site, noteReturn: () => end('returned'), waitForFlag });
+      return feature?.handle?.(job, { context, setup, noteReturn: () => end('returned'), waitForFlag });
     }),
   );
   const failure = context.closing.aborted ? 'returned' : 'failed';

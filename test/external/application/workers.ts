@@ -3,7 +3,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { QUEUES, type Queue } from './queues.ts';
-import type { Site } from './site.ts';
+import type { Setup } from './setup.ts';
 import { PATIENCE_MS } from './stage.ts';
 
 const USUAL = QUEUES.filter(({ hasLongJobs }) => !hasLongJobs);
@@ -11,13 +11,13 @@ const LONG = QUEUES.filter(({ hasLongJobs }) => hasLongJobs);
 
 /** The worker processes: two that are deployed again and again, and one for long jobs. */
 export class Workers implements Disposable {
-  readonly #site: Site;
+  readonly #setup: Setup;
   readonly #onCrash: (text: string) => void;
   readonly #running = new Set<ChildProcess>();
   readonly #usual: ChildProcess[] = [];
 
-  constructor(site: Site, onCrash: (text: string) => void) {
-    this.#site = site;
+  constructor(setup: Setup, onCrash: (text: string) => void) {
+    this.#setup = setup;
     this.#onCrash = onCrash;
   }
 
@@ -41,7 +41,7 @@ export class Workers implements Disposable {
   }
 
   async #start(queues: readonly Queue[]): Promise<ChildProcess> {
-    const args = [this.#site.directory, this.#site.endpoint, ...queues.map(({ name }) => name)];
+    const args = [this.#setup.directory, this.#setup.endpoint, ...queues.map(({ name }) => name)];
     const worker = fork(join(import.meta.dirname, 'worker.ts'), args, { execArgv: [] });
     this.#running.add(worker);
     const ended = once(worker, 'exit').then(([code, signal]) => {

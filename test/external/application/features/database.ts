@@ -10,8 +10,8 @@ export const database: Feature = {
   promise: 'the job of a database producer runs exactly if its transaction has committed',
   queues: ['mails', 'hooks'],
   async round(stage) {
-    const { site, web } = stage.application;
-    using orders = new DatabaseSync(site.path(`${stage.queue.name}.db`));
+    const { setup, web } = stage.application;
+    using orders = new DatabaseSync(setup.path(`${stage.queue.name}.db`));
     orders.exec('CREATE TABLE IF NOT EXISTS orders (id TEXT PRIMARY KEY)');
     await using producer = web.databaseProducer({ ...PRODUCER, group: `${stage.queue.name}-orders`, store: new SqliteOutcomes(orders) });
     const jobs: Job[] = [];

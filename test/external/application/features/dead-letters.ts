@@ -19,7 +19,7 @@ export const deadLetters: Feature<{ readonly account: string }> = {
       assert.ok(countOf(job, 'failed') === 1 || job.runs.some((run) => stage.application.account.isCutOff(run)), describeJob(job));
     }
 
-    stage.application.site.setFlag(account);
+    stage.application.setup.setFlag(account);
     removed.fate = 'removed';
     assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.remove(removed.msgId as string)) || isRepeated));
     assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.retry(single.msgId as string)) || isRepeated));
@@ -30,7 +30,7 @@ export const deadLetters: Feature<{ readonly account: string }> = {
     });
     await stage.untilRun('finished', single, ...others);
   },
-  handle({ data }, { site }) {
-    if (!site.hasFlag(data.account)) throw new NonRetryableError(`${data.account} is closed`);
+  handle({ data }, { setup }) {
+    if (!setup.hasFlag(data.account)) throw new NonRetryableError(`${data.account} is closed`);
   },
 };

@@ -26,12 +26,12 @@ export const earlyRetries: Feature<{ readonly service: string }> = {
     assert.equal(listed.length, jobs.length);
     assert.deepEqual(new Set(listed.map(({ msgId }) => msgId)), new Set(jobs.map(({ msgId }) => msgId)));
 
-    stage.application.site.setFlag(service);
+    stage.application.setup.setFlag(service);
     await stage.operate((queue) => queue.runRetries({ error }));
     await stage.untilRun('finished', ...jobs);
   },
-  handle({ data }, { context, site }) {
-    if (site.hasFlag(data.service)) return;
+  handle({ data }, { context, setup }) {
+    if (setup.hasFlag(data.service)) return;
     context.retryDelayMs = HOUR_MS;
     throw new Error(`${data.service} is down`);
   },

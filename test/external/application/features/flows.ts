@@ -37,7 +37,7 @@ export const flows: Feature<Step> = {
     assert.equal(failed.state, 'deadLetter');
     assert.match(failed.reason ?? '', new RegExp(bad.added.msgId));
 
-    stage.application.site.setFlag(needs);
+    stage.application.setup.setFlag(needs);
     await twin.operate((queue) => queue.retry(bad.added.msgId));
     await stage.operate((queue) => queue.retry(sum.added.msgId));
     await stage.untilRun('finished', sum.job);
@@ -49,10 +49,10 @@ export const flows: Feature<Step> = {
       `${describeJob(sum.job)} was early`,
     );
   },
-  async handle(job, { site }) {
+  async handle(job, { setup }) {
     const { amount, needs } = job.data;
     if (amount === undefined) return (await job.earlier<number>()).reduce((sum, { result = Number.NaN }) => sum + result, 0);
-    if (needs !== undefined && !site.hasFlag(needs)) throw new NonRetryableError('the source is missing');
+    if (needs !== undefined && !setup.hasFlag(needs)) throw new NonRetryableError('the source is missing');
     // Each part fails once, and then returns the progress of that attempt.
     const progress = await job.lastProgress<number>();
     if (progress !== undefined && progress !== null) return progress;

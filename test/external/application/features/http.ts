@@ -6,16 +6,16 @@ import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
-import type { Site } from '../site.ts';
+import type { Setup } from '../setup.ts';
 
 /** nginx answers 502 if the broker dies during the request. */
 const MAY_BE_REPEATED = [429, 502, 503, 504];
 
 /** @returns the id of the job; null if the request must be repeated */
-async function post(site: Site, path: string, key: string, body: unknown): Promise<string | null> {
-  const auth = `webhook:${readFileSync(site.path('webhook.password'), 'utf8')}`;
-  const options = { method: 'POST', auth, ca: readFileSync(site.path('ca.crt')), headers: { 'idempotency-key': key }, agent: false };
-  const sent = request(`${site.endpoint.replace(/^wss/, 'https')}/v1/queues/${path}`, options).end(JSON.stringify(body));
+async function post(setup: Setup, path: string, key: string, body: unknown): Promise<string | null> {
+  const auth = `webhook:${readFileSync(setup.path('webhook.password'), 'utf8')}`;
+  const options = { method: 'POST', auth, ca: readFileSync(setup.path('ca.crt')), headers: { 'idempotency-key': key }, agent: false };
+  const sent = request(`${setup.httpEndpoint.replace(/^wss/, 'https')}/v1/queues/${path}`, options).end(JSON.stringify(body));
   const [response] = (await once(sent, 'response')) as [IncomingMessage];
   const answer = await text(response);
   if (MAY_BE_REPEATED.includes(response.statusCode as number)) return null;
@@ -34,7 +34,7 @@ export const http: Feature = {
     await stage.until(
       () => `two answers for ${job.id}`,
       async () => {
-        const msgId = await post(stage.application.site, `${stage.queue.name}/jobs?${query}`, job.id, message.body);
+        const msgId = await post(stage.application.setup, `${stage.queue.name}/jobs?${query}`, job.id, message.body);
         return msgId !== null && ids.push(msgId) === 2;
       },
       500,

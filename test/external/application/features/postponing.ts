@@ -17,9 +17,9 @@ export const postponing: Feature<{ readonly restsKey: boolean }> = {
     const [first, second] = job.runs;
     assert.ok(first && second && second.beganMs >= first.endedMs + WAIT_MS - CLOCKS_MS, `${describeJob(job)} did not wait`);
   },
-  async handle(job, { site, noteReturn }) {
-    if (site.hasFlag(job.data.id)) return;
-    site.setFlag(job.data.id);
+  async handle(job, { setup, noteReturn }) {
+    if (setup.hasFlag(job.data.id)) return;
+    setup.setFlag(job.data.id);
     noteReturn();
     await (job.data.restsKey ? job.backOff(WAIT_MS, { only: 'key' }) : job.giveBack(WAIT_MS));
   },

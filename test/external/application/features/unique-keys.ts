@@ -25,7 +25,7 @@ export const uniqueKeys: Feature<{ readonly flag?: string }> = {
     // A deployment makes the job wait again, and then it has its key again.
     stage.application.account.update();
     const hasWaited = first.runs[0]?.outcome !== null;
-    stage.application.site.setFlag(dedupKey);
+    stage.application.setup.setFlag(dedupKey);
     if (dedupUntil !== 'started' || !hasWaited) assert.equal(during.fate, dedupUntil === 'started' ? 'finished' : 'unstored');
 
     for (const job of [first, during]) if (job.fate === 'finished') await stage.untilState(job, 'finished');
