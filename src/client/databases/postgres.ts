@@ -51,6 +51,11 @@ const CREATION_LOCK = '7810759568219630961';
 const SCHEMA = 'to_regnamespace(quote_ident(coalesce((parse_ident($1))[cardinality(parse_ident($1)) - 1], current_schema())))';
 /** Finds the table there, or one that the role could not have created. With IF NOT EXISTS, CREATE would check the privilege first. */
 const EXISTS = `SELECT FROM pg_class WHERE oid = to_regclass($1) AND (relnamespace = ${SCHEMA} OR NOT has_schema_privilege(${SCHEMA}, 'CREATE'))`;
+/**
+ * Names pg_namespace, because the first lock on a table makes the connection refresh its cache of the catalog. An advisory lock does
+ * not, so a schema that was created during the wait would seem to be missing, even to IF NOT EXISTS.
+ */
+const LACKS_SCHEMA = `SELECT FROM pg_namespace WHERE ${SCHEMA} IS NULL LIMIT 1`;
 
 /** Runs transactions on the connections of an application's pool. */
 export class PostgresTransactions<C extends PostgresClient> {
@@ -81,7 +86,7 @@ export class PostgresTransactions<C extends PostgresClient> {
         const finds = async (select: string): Promise<boolean> => (await client.query(select, [table])).rowCount === 1;
         if (await finds(EXISTS)) return true;
         await client.query(`SELECT pg_advisory_xact_lock(${CREATION_LOCK})`);
-        await client.query((await finds(`SELECT WHERE ${SCHEMA} IS NULL`)) ? createSchema + create : create);
+        await client.query((await finds(LACKS_SCHEMA)) ? createSchema + create : create);
         if (firstRow !== undefined) await client.query(firstRow);
         return true;
       });

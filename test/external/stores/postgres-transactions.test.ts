@@ -263,6 +263,21 @@ describe('the outcomes', () => {
     expect(await own.isCreatedAfter(0)).toBe(false);
   });
 
+  test('a store that has waited for another finds the schema that the other has created', async () => {
+    const two = new pg.Pool({ host: postgres.host, user: 'postgres', max: 2 });
+    onTestFinished(() => two.end());
+    const holder = await pool.connect();
+    onTestFinished(() => holder.release(true));
+    // From the second round on, the connections answer from their caches of the catalog.
+    for (const schema of ['race1', 'race2', 'race3']) {
+      await holder.query('BEGIN; SELECT pg_advisory_xact_lock(7810759568219630961)');
+      const created = Promise.all([1, 2].map(() => new PostgresOutcomes(two, { table: `${schema}.outcomes` }).createTable()));
+      await expect.poll(async () => (await pool.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount).toBe(2);
+      await holder.query('COMMIT');
+      await created;
+    }
+  });
+
   test('do not make serializable transactions conflict, and neither do the marks', async () => {
     // Without an index, as the planner reads a small table.
     const options = '-c default_transaction_isolation=serializable -c enable_indexscan=off -c enable_bitmapscan=off';
