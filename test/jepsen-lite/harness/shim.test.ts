@@ -175,6 +175,14 @@ describe('a loss of power', () => {
     lose();
     expect(content('a')[0]).toMatch(/[1-9a-e]/);
   });
+
+  test('a process starts on a ring that ends with less than a header', async () => {
+    writeFileSync(join(volume.path, 'a'), Buffer.alloc(4 * MIB));
+    // The ring has 32 MiB less one block, and a header has 72 bytes. The first eight records leave 8 bytes.
+    const sizes = [...Array(7).fill(4 * MIB - 72), 4 * MIB - 72 - BLOCK - 8, 1];
+    await program(`const a = file('a'); for (const size of [${sizes}]) fs.writeSync(a, Buffer.alloc(size), 0, size, 0); die();`);
+    expect(await program('')).toMatchObject({ code: 0, signal: null });
+  });
 });
 
 describe('struck calls', () => {

@@ -15,6 +15,12 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 static struct record *at(uint64_t position) { return (struct record *)(ring + position % arena->size); }
 
+/* A pad may be as short as `size` and `kind`, so nothing else of it may be read. */
+#define EACH_RECORD(record)                                                                                              \
+  for (uint64_t position_ = arena->tail; position_ < arena->head; position_ += at(position_)->size)                       \
+    for (struct record *record = at(position_); record != NULL; record = NULL)                                           \
+      if (record->kind != KIND_PAD && record->state != STATE_FREE)
+
 void *mapped(const char *path, uint64_t *size) {
   int fd = real_open(path, O_RDWR | O_CLOEXEC);
   struct stat st;
@@ -24,6 +30,7 @@ void *mapped(const char *path, uint64_t *size) {
   if (size != NULL) *size = st.st_size;
   return at == MAP_FAILED ? NULL : at;
 }
+
 void open_records(const char *arena_path, const char *volume) {
   uint64_t size = 0;
   snprintf(links, sizeof links, "%s/.undo", volume);
@@ -36,8 +43,8 @@ void open_records(const char *arena_path, const char *volume) {
     arena->magic = MAGIC;
   }
   /* Calls of a process that is gone: they may have happened. */
-  for (uint64_t position = arena->tail; position < arena->head; position += at(position)->size) {
-    if (at(position)->state == STATE_OPEN) at(position)->state = STATE_DONE;
+  EACH_RECORD(record) {
+    if (record->state == STATE_OPEN) record->state = STATE_DONE;
   }
 }
 
@@ -100,11 +107,6 @@ void finish(struct record *record, int happened) {
   record->state = happened ? STATE_DONE : STATE_FREE;
   pthread_mutex_unlock(&lock);
 }
-
-#define EACH_RECORD(record)                                                                                              \
-  for (uint64_t position_ = arena->tail; position_ < arena->head; position_ += at(position_)->size)                       \
-    for (struct record *record = at(position_); record != NULL; record = NULL)                                           \
-      if (record->kind != KIND_PAD && record->state != STATE_FREE)
 
 static uint8_t *data_of(struct record *record) { return (uint8_t *)(record + 1) + record->path_bytes; }
 
