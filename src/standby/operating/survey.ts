@@ -66,10 +66,17 @@ export async function surveySite(site: Site): Promise<GroupSurvey[]> {
   return groups.sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1));
 }
 
-/** All that the settings of a group's replicas name, by id. A replica that was added later may be the only one to name itself. */
+/**
+ * A group's replicas, by id: those that answer, and those that all of them list. `raft add` and `raft remove` change no settings, so an
+ * added replica may be the only one to list itself, and some lists may still have a removed one.
+ */
 export function replicasOf(reports: readonly ReplicaReport[]): ReplicaReport['replicas'] {
-  const byId = new Map(reports.flatMap(({ replicas }) => replicas.map((one) => [one.replicaId, one] as const)));
-  return [...byId.values()].sort((a, b) => a.replicaId - b.replicaId);
+  const listed = new Map(reports.flatMap(({ replicas }) => replicas.map((one) => [one.replicaId, one] as const)));
+  const answers = (id: number): boolean => reports.some(({ replicaId }) => replicaId === id);
+  const isListedByAll = (id: number): boolean => reports.every(({ replicas }) => replicas.some(({ replicaId }) => replicaId === id));
+  return [...listed.values()]
+    .filter(({ replicaId }) => answers(replicaId) || isListedByAll(replicaId))
+    .sort((a, b) => a.replicaId - b.replicaId);
 }
 
 /** The standby replicas of one history that pass the test, if they are a majority of the group's replicas; else none. */
@@ -96,7 +103,8 @@ export function obstacleOf({ brokerName, reports, replicas }: GroupSurvey): stri
     return `broker group ${brokerName} was replaced by the other site, and does not follow it; run \`ledgermq standby rejoin\``;
   const states = reports.map(({ replicaId, copy }) => `replica ${replicaId} is ${copy?.state ?? 'starting'}`);
   const silent = reports.length < replicas ? [`${replicas - reports.length} of ${replicas} do not answer`] : [];
-  return `broker group ${brokerName} needs a majority that follows: ${[...states, ...silent].join(', ')}`;
+  const hint = silent.length > 0 ? '. If you have removed a replica, take it out of the setting replicas' : '';
+  return `broker group ${brokerName} needs a majority that follows: ${[...states, ...silent].join(', ')}${hint}`;
 }
 
 /** Why the other site may not stop for a promotion of this group, which then needs --force; null: it should. */

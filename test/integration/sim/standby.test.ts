@@ -361,6 +361,19 @@ describe('a planned promotion', () => {
     expect(world.leader('west')?.replica?.membership().voters).toEqual([1, 2, 3, 4, 5]);
   });
 
+  test('leaves out the removed replicas that only some settings still list', async () => {
+    using world = await running({ replicas: 3 });
+    for (const host of world.hosts('west')) {
+      const { replicas, replicaId } = world.configOf(host);
+      const removed = { ...replicas[0], replicaId: replicaId + 3, host: `removed-${replicaId}` };
+      restart(world, [host], { replicas: [...replicas, removed] });
+    }
+    await world.untilFollowing('west');
+    await world.run('west', planned);
+    await world.untilServing('west');
+    expect(world.leader('west')?.replica?.membership().voters).toEqual([1, 2, 3]);
+  });
+
   test('can leave the group suspended', async () => {
     using world = await running(ALONE);
     await world.run('west', (site) => promote(site, { isForced: false, isSuspended: true }));

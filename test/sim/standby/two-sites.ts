@@ -68,6 +68,8 @@ export class TwoSites implements Disposable {
   readonly #world: ToyWorld;
   readonly #machines = new Map<string, SimProcess>();
   readonly #options: TwoSitesOptions;
+  /** By host, as it was last started. */
+  readonly #configs = new Map<string, BrokerConfig>();
   readonly #register: Register;
   #clients = 0;
 
@@ -127,6 +129,7 @@ export class TwoSites implements Disposable {
   start(host: string, more: Partial<BrokerConfig> = {}): void {
     if (this.machine(host).alive) return;
     const config = { ...this.configOf(host), ...more };
+    this.#configs.set(host, config);
     const newestFeatureLevel = this.#options.newestFeatureLevel?.[config.clusterId];
     const run = async (io: Io): Promise<never> => {
       for (;;) {
@@ -165,7 +168,8 @@ export class TwoSites implements Disposable {
 
   report(host: string): ReplicaReport | null {
     const server = this.servers.get(host);
-    return server === undefined ? null : ((statusOf(server, this.configOf(host), 0) as { standby?: ReplicaReport }).standby ?? null);
+    const config = this.#configs.get(host);
+    return (server && config && (statusOf(server, config, 0) as { standby?: ReplicaReport }).standby) ?? null;
   }
 
   /** The leader that accepts clients. */
