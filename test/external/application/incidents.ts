@@ -89,8 +89,9 @@ export class Incidents {
       ];
       for (const incident of random.shuffle(all)) {
         const { title, brokerNames, happen } = incident;
-        await Promise.all([sleep(random.between(3_000, 9_000)), incident === promotion && this.#production.untilStandbyFollows()]);
+        await sleep(random.between(3_000, 9_000));
         await this.alone(async () => {
+          if (incident === promotion) await this.#production.untilStandbyFollows();
           const outage = { brokerNames, beganMs: nowMs(), endedMs: Infinity };
           if (brokerNames.length > 0) this.#account.outages.push(outage);
           const over = (): void => {
