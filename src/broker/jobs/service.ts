@@ -8,6 +8,7 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import { placeOf } from '../pop/pop-queue.ts';
 import type { PopService } from '../pop/service.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { Reader } from '../pull/reader.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
@@ -34,6 +35,7 @@ type Job = RequestBody<'jobState'>;
 type Removal = RequestBody<'jobRemove'>;
 
 export interface JobParts extends TracerParts {
+  readonly reader: Reader;
   readonly commands: PendingCommands;
   readonly pops: PopService;
   refusesSends(): boolean;

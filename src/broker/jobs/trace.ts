@@ -13,7 +13,6 @@ import { timeOfDayOf } from '../delay/clock-wait.ts';
 import type { DelayService } from '../delay/service.ts';
 import { DELAY_FLAGS } from '../delay/state.ts';
 import type { MessageIdIndex } from '../ports.ts';
-import type { Reader } from '../pull/reader.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
 import { messageIndex } from '../search/message-get.ts';
 import { type StoredEntries, unitAt } from '../search/stored-entries.ts';
@@ -70,7 +69,6 @@ interface Stored {
 
 export interface TracerParts {
   readonly context: BrokerContext;
-  readonly reader: Reader;
   readonly entries: StoredEntries;
   readonly ids: MessageIdIndex;
   readonly delays: DelayService;
@@ -132,17 +130,18 @@ export class Tracer {
 
   /** @returns the number of new references to the message */
   async #readReferences(all: readonly Stored[]): Promise<number> {
-    const { context, ids, reader } = this.#parts;
+    const { context, entries, ids } = this.#parts;
     let added = 0;
     for (const { entry, index, read, references } of all) {
       const position = readU53(entry, Entry.position);
       for (const at of await ids.findReferences(position, MAX_REFERENCES)) {
         if (context.scheduler.shouldYield(1)) await context.scheduler.pause('request');
-        if (read.has(at) || at < context.state.startPosition()) continue;
+        if (read.has(at)) continue;
         read.add(at);
-        const reference = await reader.reference(at);
+        const reference = await entries.referenceAt(at);
+        if (reference?.position !== position) continue;
         const distance = distanceIn(reference, index);
-        if (reference.position !== position || distance < 0 || distance >= reference.count) continue;
+        if (distance < 0 || distance >= reference.count) continue;
         references.set(at, reference);
         added++;
       }

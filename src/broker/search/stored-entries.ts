@@ -1,6 +1,6 @@
 import { readU16, readU32, readU53 } from '../../base/bytes.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
-import { ENTRY_HEADER_BYTES, Entry, MAX_ENTRY_BODY_BYTES } from '../../log/layout.ts';
+import { ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, MAX_ENTRY_BODY_BYTES } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../protocol/names.ts';
 import { BatchFlag, batchFlags, DEFERRED_FLAGS } from '../../protocol/record-batch.ts';
@@ -8,7 +8,7 @@ import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
+import { type DeliveryReference, decodeReference, REFERENCE_BYTES } from '../references/delivery.ts';
 import type { QueueState } from '../topics/state.ts';
 
 /** The place of a stored batch's messages in a queue. */
@@ -28,7 +28,11 @@ const MAX_REFERENCES_OF_BATCH = 8_192;
 /** Search attempts per request. While millions of delayed messages are being moved, something changes during each attempt. */
 const MAX_LOOKS = 16;
 
-/** Reads whole verified entries by their position, and finds the places of their messages. For searches that start from an index. */
+/**
+ * Reads whole verified entries by their position, and finds the places of their messages. For searches that start from an index.
+ *
+ * Message ids and references share one index with hashes of 32 bits. So a search for an entry can lead to a reference, and the reverse.
+ */
 export class StoredEntries {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
@@ -57,7 +61,7 @@ export class StoredEntries {
   /**
    * Reads the entry whose header is at `position`, as it was first stored. Its size comes from the header. The key index also leads
    * to commands, which have notes and no topic id.
-   * @returns null when retention removed it
+   * @returns null when retention removed it, or a reference is at that position
    * @throws LedgerError REPAIRING when it is damaged on this replica
    */
   async at(position: number): Promise<Uint8Array | null> {
@@ -65,9 +69,9 @@ export class StoredEntries {
     if (position < state.startPosition()) return null;
     try {
       const header = replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
-      const whole = header.length === ENTRY_HEADER_BYTES && readU53(header, Entry.position) === position;
-      const sizeBytes = whole ? readU32(header, Entry.sizeBytes) : 0;
-      // Only applied entries are indexed. So bytes that are no entry are damage, and must not be reported as "not found".
+      if (decodeReference(header, 0) !== null) return null;
+      const sizeBytes = isHeaderAt(header, position) ? readU32(header, Entry.sizeBytes) : 0;
+      // Only applied entries are indexed. So other bytes are damage, and must not be reported as "not found".
       if (sizeBytes <= ENTRY_HEADER_BYTES || sizeBytes > ENTRY_HEADER_BYTES + MAX_ENTRY_BODY_BYTES)
         return this.#reader.verified(header, position);
       const entry = await this.#reader.entry(position, sizeBytes, true);
@@ -76,6 +80,19 @@ export class StoredEntries {
       if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') return null;
       throw error;
     }
+  }
+
+  /**
+   * @returns null when retention removed it, or an entry begins at that position
+   * @throws LedgerError REPAIRING when it is damaged on this replica, OFFSET_OUT_OF_RANGE
+   */
+  async referenceAt(position: number): Promise<DeliveryReference | null> {
+    const { replica, state } = this.#context;
+    if (position < state.startPosition()) return null;
+    const bytes = replica.readHot(position, REFERENCE_BYTES) ?? (await this.#reader.readBytes(position, REFERENCE_BYTES));
+    if (isHeaderAt(bytes, position)) return null;
+    // The reader reports the damage, and throws.
+    return decodeReference(bytes, 0) ?? this.#reader.reference(position);
   }
 
   /**
@@ -122,9 +139,8 @@ export class StoredEntries {
   async referencesOf(position: number): Promise<{ readonly referencePosition: number; readonly reference: DeliveryReference }[]> {
     const references: { referencePosition: number; reference: DeliveryReference }[] = [];
     for (const referencePosition of await this.#ids.findReferences(position, MAX_REFERENCES_OF_BATCH)) {
-      if (referencePosition < this.#context.state.startPosition()) continue;
-      const reference = await this.#reader.reference(referencePosition);
-      if (reference.position === position) references.push({ referencePosition, reference });
+      const reference = await this.referenceAt(referencePosition);
+      if (reference?.position === position) references.push({ referencePosition, reference });
     }
     return references;
   }
@@ -140,6 +156,10 @@ export class StoredEntries {
     }
     return places;
   }
+}
+
+function isHeaderAt(bytes: Uint8Array, position: number): boolean {
+  return bytes.length >= ENTRY_HEADER_BYTES && readU32(bytes, Entry.magic) === ENTRY_MAGIC && readU53(bytes, Entry.position) === position;
 }
 
 /** @returns null when the queue does not contain it: a duplicate that apply rejected is in the log but in no queue */

@@ -79,6 +79,21 @@ describe('the state of a job', () => {
     expect(await jobs.ask(Op.jobState, { ...jobOf(1), topic: 'clicks' })).toEqual({ hasMore: false });
   });
 
+  test.each(['id', 'references'])(
+    'is found, like its message, if the index also has the other kind under the hash of its %s',
+    async (kind) => {
+      const jobs = new Jobs(1, { deferral: { flag: BatchFlag.delayMs, delay: 10 } });
+      await jobs.check(1);
+      jobs.place('g', 0);
+      const { ids } = jobs.broker;
+      const { position, referencePosition } = ids.references[0] ?? expect.unreachable();
+      if (kind === 'id') ids.putIds(idHigh, 0, 1, referencePosition);
+      else ids.putReference(position, position);
+      expect(await jobs.stateOf(0)).toMatchObject({ state: 'waiting' });
+      expect(await jobs.ask(Op.messageGet, { id: jobOf(0).id, topic: '', queueId: 0, offset: 0 })).toMatchObject({ topic: 'jobs' });
+    },
+  );
+
   test('is refused for a group that does not read the topic', async () => {
     const jobs = new Jobs(1);
     jobs.place('elsewhere', 0, 2);
