@@ -27,7 +27,7 @@ export const limits: Feature<{ readonly workMs: number }> = {
     }
 
     await stage.operate((queue) => queue.limit(INVOICE_LIMIT));
-    const { groups } = await stage.application.calmly(() => stage.application.operator.admin().groupControls(stage.queue.name));
+    const { groups } = await stage.operate(() => stage.application.operator.admin().groupControls(stage.queue.name));
     assert.equal(groups[0]?.limits[0]?.fair, true);
     await stage.untilRun('finished', ...(await stage.addMany(30, { workMs: 600 })));
   },
