@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { HistoryLine, ReadRun } from '../history.ts';
+import { minMsgsPerS, workerPlans } from '../worker-plans.ts';
 import { type CheckContext, checkHistory } from './check.ts';
 import { encodeHistory, ModelHistory, type ModelLine } from './model-history.ts';
 import { SETTLE_S } from './windows.ts';
@@ -148,6 +149,22 @@ describe('the verdict', () => {
     ]);
     const { faultFreeMsgsPerS } = checkHistory(encodeHistory(long), CONTEXT);
     expect(faultFreeMsgsPerS).toBeGreaterThan(0);
+  });
+
+  test.each([
+    ['a slow recovery belongs to its fault', SETTLE_S + 2, SETTLE_S + 2],
+    ['a quick recovery still leaves the clients time to reconnect', 1, SETTLE_S],
+  ])('%s', (_name, recoveryS, excludedS) => {
+    const recovery = (time: number) => ({ ...nemesis('note', time), f: 'recovery' });
+    const history = [...withFault(new ModelHistory(3, 4_000).lines, 0, 1e9), recovery((1 + recoveryS) * 1e9), recovery(1e12)]
+      .sort((a, b) => a.time - b.time)
+      .map((line, index) => ({ ...line, index }));
+    expect(checkHistory(history, CONTEXT).windows.faultFree()).toEqual([[1 + excludedS, expect.any(Number)]]);
+  });
+
+  test.each([1_000, 10_000, 100_000])('the load is enough for a verdict on a machine that sends %i messages a second', (bench) => {
+    const offered = workerPlans(['fifo'], bench).reduce((sum, { rate }) => sum + (rate ?? 0), 0);
+    expect(offered).toBeGreaterThan(1.3 * minMsgsPerS(bench));
   });
 });
 

@@ -1,4 +1,5 @@
 import type { HistoryLine } from '../history.ts';
+import { minMsgsPerS } from '../worker-plans.ts';
 import { AccountChecker } from './account.ts';
 import { DedupChecker } from './dedup.ts';
 import { Deliveries } from './deliveries.ts';
@@ -66,8 +67,6 @@ export interface CheckResult {
   readonly windows: Windows;
 }
 
-/** Minimum share of the bench's throughput. Below it the cluster hardly worked, so the run proves little. */
-const LEAST_OF_BENCH = 1 / 4;
 const LEAST_OK = 1 / 2;
 
 /** Checks a whole history. Any anomaly makes it invalid; otherwise any open question makes it unknown. @param lines ordered by time */
@@ -138,7 +137,7 @@ function openQuestions(
   const msgsPerS = windows.faultFreeMsgsPerS();
   if (bench === null) reasons.push('the throughput was held against no bench');
   else if (msgsPerS === null) reasons.push('there was no time without a fault');
-  else if (msgsPerS < bench * LEAST_OF_BENCH)
+  else if (msgsPerS < minMsgsPerS(bench))
     reasons.push(`${Math.round(msgsPerS)} messages/s without faults, under a quarter of the bench's ${Math.round(bench)}`);
   if (verify === null) reasons.push('the replicas were not compared');
   const unread = log.queueList.filter(({ acknowledged, final }) => acknowledged.length > 0 && (final === null || final.next < final.max));

@@ -2,7 +2,7 @@ import type { HistoryLine, NemesisValue, StoredRun } from '../history.ts';
 import type { Checker, Operation } from './operation.ts';
 
 const NS_PER_S = 1e9;
-/** Time after a fault that still counts as part of it, for the election, reconnects and catching up. */
+/** Minimum time after a fault that still counts as part of it, for the election, reconnects and catching up. */
 export const SETTLE_S = 5;
 /** Shorter fault-free windows are useless for measuring throughput. */
 export const MIN_WINDOW_S = 1;
@@ -54,15 +54,22 @@ export class Windows implements Checker {
     return [];
   }
 
+  /** The time up to which a fault explains missing traffic. On busy cores, restarted replicas need longer than SETTLE_S to recover. */
+  settledNs({ endNs }: FaultSpan): number {
+    if (endNs === null) return Number.POSITIVE_INFINITY;
+    const recovery = this.notes.find(({ name, timeNs }) => name === 'recovery' && timeNs >= endNs);
+    return Math.max(endNs + SETTLE_S * NS_PER_S, recovery?.timeNs ?? 0);
+  }
+
   /** @returns the windows with traffic and without faults, in whole seconds since the start of the run: [from, to) */
   faultFree(): readonly (readonly [fromS: number, toS: number])[] {
     const windows: [number, number][] = [];
     let from = Math.ceil(this.#firstSendNs / NS_PER_S);
     const last = Math.floor(this.#lastSendNs / NS_PER_S);
-    for (const { beginNs, endNs } of this.spans.toSorted((a, b) => a.beginNs - b.beginNs)) {
-      const to = Math.min(last, Math.floor(beginNs / NS_PER_S));
+    for (const span of this.spans.toSorted((a, b) => a.beginNs - b.beginNs)) {
+      const to = Math.min(last, Math.floor(span.beginNs / NS_PER_S));
       if (to - from >= MIN_WINDOW_S) windows.push([from, to]);
-      from = Math.max(from, endNs === null ? Number.POSITIVE_INFINITY : Math.ceil(endNs / NS_PER_S) + SETTLE_S);
+      from = Math.max(from, Math.ceil(this.settledNs(span) / NS_PER_S));
     }
     if (last - from >= MIN_WINDOW_S) windows.push([from, last]);
     return windows;

@@ -2,7 +2,6 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CheckContext, CheckResult } from '../checkers/check.ts';
 import type { Anomaly } from '../checkers/operation.ts';
-import { SETTLE_S } from '../checkers/windows.ts';
 import type { HistoryLine } from '../history.ts';
 import { escaped, exactClock, grouped, shortMs, table } from './html.ts';
 import { around, GAP_MS, type Series, seriesOf } from './series.ts';
@@ -123,12 +122,11 @@ function faultSection({ faults }: CheckContext, { windows }: CheckResult, { dura
   return `<h2>Faults</h2>${table(['fault', 'planned', 'fired', 'at work', 'evidence'], rows, [1, 2, 3])}`;
 }
 
-/** Lists each gap with the faults that were active during it or had ended shortly before. */
+/** Lists each gap with the faults that were active during it, or from which the cluster was still recovering. */
 function gapSection({ gaps }: Series, { windows }: CheckResult): string {
   if (gaps.length === 0) return `<h2>Gaps</h2><p class="soft">No ${GAP_MS} ms passed without an acknowledgement.</p>`;
-  const settleNs = SETTLE_S * 1e9;
   const rows = gaps.map(({ fromNs, toNs }) => {
-    const blamed = windows.spans.filter(({ beginNs, endNs }) => beginNs < toNs && (endNs ?? Number.POSITIVE_INFINITY) + settleNs > fromNs);
+    const blamed = windows.spans.filter((span) => span.beginNs < toNs && windows.settledNs(span) > fromNs);
     const tone = blamed.length === 0 ? 'doubt' : '';
     const names = blamed.map(({ name, id }) => `${name} ${id}`).join(', ') || 'no fault';
     return [exactClock(fromNs), shortMs((toNs - fromNs) / 1e6), `<span class="${tone}">${escaped(names)}</span>`];

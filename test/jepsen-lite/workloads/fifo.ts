@@ -18,6 +18,8 @@ const LANES: readonly { readonly mode: SendMode; readonly keyed: boolean; readon
   { mode: 'single', keyed: true, messages: 1 },
 ];
 const KEYED = LANES.flatMap(({ keyed }, at) => (keyed ? [at] : []));
+/** In addition to the worker's rate. Within it, each single send would wait for hundreds of messages of the other lanes. */
+const SINGLE_SENDS_PER_S = 50;
 const CONSUMER_LANE = 900;
 const DRAIN_LANE = 901;
 const MIN_BODY_BYTES = 64;
@@ -59,8 +61,10 @@ export class FifoWorkload implements Workload {
   async start(): Promise<void> {
     await ensureTopic(this.#stage.client(), TOPIC, { queues: QUEUES });
     await this.#consumer.start();
-    LANES.forEach((_, at) => {
-      this.#sending.push(this.#produce(at));
+    // Each lane waits for its answers. With one pace for all, those with large sends make up for the others when answers are slow.
+    const shared = new Pace(this.#stage.rate);
+    LANES.forEach(({ mode }, at) => {
+      this.#sending.push(this.#produce(at, mode === 'single' ? new Pace(SINGLE_SENDS_PER_S) : shared));
     });
   }
 
@@ -74,10 +78,9 @@ export class FifoWorkload implements Workload {
     if (this.#stage.id === 0) await readWholeTopic(lane, client, TOPIC, { timeoutMs: READ_TIMEOUT_MS });
   }
 
-  async #produce(at: number): Promise<void> {
-    const { stop, rate } = this.#stage;
+  async #produce(at: number, pace: Pace): Promise<void> {
+    const { stop } = this.#stage;
     const lane = this.#stage.lane(at);
-    const pace = new Pace(rate / LANES.length);
     while (!stop.aborted) {
       const plan = this.#plan(at);
       await pace.next(plan.count);
