@@ -74,11 +74,11 @@ export class Connections {
     return [...this.#destinations.values()].map(({ link }) => link);
   }
 
-  /** Closes and forgets the links to all other addresses. */
-  retain(announced: ReadonlySet<string>): void {
+  /** Closes and forgets the links to all other addresses, unless `isKept` says otherwise. */
+  retain(announced: ReadonlySet<string>, isKept?: (destination: Destination) => boolean): void {
     const endpoints = new Set([...announced].map((endpoint) => this.#addressOf(endpoint)));
     for (const [endpoint, destination] of this.#destinations) {
-      if (endpoints.has(endpoint)) continue;
+      if (endpoints.has(endpoint) || isKept?.(destination)) continue;
       this.#destinations.delete(endpoint);
       destination.close(true);
     }

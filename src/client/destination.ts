@@ -87,6 +87,10 @@ export class Destination {
   get isUnreached(): boolean {
     return this.#hasFailed && !this.#wasDirect;
   }
+  /** Whether a relayed link is being dialled, and no link is ready. */
+  get seeksRelay(): boolean {
+    return this.#relayed !== null && !this.link.ready;
+  }
   /** Why the last direct dial failed. */
   get directTrouble(): string {
     return this.#direct?.ownTrouble ?? '';

@@ -68,10 +68,10 @@ export function openCore(given: ClientOptions, agent: string, events: CoreEvents
     },
     {
       onReady: (link) => router.linkReady(link),
-      onLost: () => router.linkLost(),
+      onLost: (link) => router.linkLost(link),
       onTime: (sample) => router.logTimes.add(sample),
       onRefused: (link) => {
-        if (link.denials.isFinal) router.loginDenied();
+        router.linkRefused(link);
         events.onRefused?.(link);
       },
       onPush: (link, kind, body) => {

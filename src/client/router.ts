@@ -159,14 +159,24 @@ export class Router {
     this.#changed();
   }
 
-  /** A broker rejects this client: callers that wait for a broker end their wait. */
-  loginDenied(): void {
+  /** A dial has failed. If the broker rejects this client, callers that wait for a broker end their wait. */
+  linkRefused(link: Link): void {
+    if (link.denials.isFinal) this.#changed();
+    this.#dropObsoleteRelay(link);
+  }
+
+  linkLost(link: Link): void {
+    this.#dropObsoleteRelay(link);
+    this.suspect();
     this.#changed();
   }
 
-  linkLost(): void {
-    this.suspect();
-    this.#changed();
+  /**
+   * Each relayed dial costs a seed a handshake and a login, even if the replica is gone. After a promotion, the dials to all replicas of the
+   * former site would hold up those to the site that serves, so they cannot go on until the next refresh.
+   */
+  #dropObsoleteRelay(link: Link): void {
+    this.#connections.retain(this.#endpoints(), ({ endpoint, seeksRelay }) => endpoint !== link.endpoint || !seeksRelay);
   }
 
   /** Number of broker groups that the brokers have reported. */

@@ -40,6 +40,38 @@ test('a client returns to the direct way when the network leads there', async ()
   expect([entry.gateway.relays?.count, core.router.leader('a')?.ready]).toEqual([0, true]);
 });
 
+test.each([
+  ['always', 'before'],
+  ['always', 'after'],
+  ['auto', 'before'],
+  ['auto', 'after'],
+] as const)('with relay %s, a replica that leaves the routes %s it stops is not dialled until it returns', async (relay, when) => {
+  const world = new RelayWorld();
+  await world.startAll();
+  const core = world.client({ relay });
+  await world.clock.run(200);
+  const [route] = [...core.router.brokers] as [BrokerRoute];
+  const leave = () => core.router.merge({ brokers: [{ ...route, term: 2, replicas: route.replicas.slice(0, 2) }], topics: [] });
+  if (when === 'before') leave();
+  await world.clock.run(200);
+  expect(core.connections.to(endpointOf(3)).ready).toBe(true);
+  world.kill(3);
+  await world.clock.run(200);
+  if (when === 'after') {
+    leave();
+    // The client notices at its next failed dial.
+    await world.clock.run(1_100);
+  }
+  world.clientDials.length = 0;
+  await world.clock.run(10_000);
+  expect(world.clientDials.filter((url) => url === SEED || url === endpointOf(3))).toEqual([]);
+
+  await world.start(3);
+  core.router.merge({ brokers: [{ ...route, term: 2 }], topics: [] });
+  await world.clock.run(200);
+  expect(core.router.replica('a', 3)?.ready).toBe(true);
+});
+
 /** A client that has reached all replicas directly. Replica 2 leads. */
 async function insider() {
   const world = new RelayWorld();
