@@ -233,7 +233,9 @@ export class RetryService {
     this.#underWay++;
     const found = await this.#reasons.between(group, from, Math.min(to, from + MAX_REASONS)).finally(() => this.#underWay--);
     const reasons = Array.from(found, ([offset, why]) => ({ offset, ...why })).sort((a, b) => a.offset - b.offset);
-    return { marks: state.retries.marks(group, from, to), ...(reasons.length > 0 && { reasons }) };
+    const deletedBefore = state.topics.named(dlqTopicOf(group))?.queues[0]?.minOffset ?? to;
+    const marks = state.retries.marks(group, from, to);
+    return { marks, ...(reasons.length > 0 && { reasons }), ...(deletedBefore > from && { deletedBefore }) };
   }
 }
 

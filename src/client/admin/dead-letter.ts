@@ -19,7 +19,7 @@ export interface DeadLetter extends DeadLetterPlace {
   readonly attempts: number;
   /**
    * Name and message of the error in the last attempt, and of its causes. null if it was not reported, as by brokers below feature level 7,
-   * or is forgotten: each broker group keeps the newest 20,000 reasons.
+   * or is forgotten: of the letters made below level 11, a broker group keeps the newest 20,000 reasons.
    */
   readonly reason: string | null;
   /** The member whose handler failed, or the client id of a pop consumer; null as for `reason`. */

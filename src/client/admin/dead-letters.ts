@@ -25,6 +25,8 @@ type Reason = NonNullable<ResponseBody<'deadLetterMarks'>['reasons']>[number];
 interface Notes {
   readonly marks: ReadonlyMap<number, Mark>;
   readonly reasons: ReadonlyMap<number, Reason>;
+  /** Letters before this offset were deleted after their pull. Without its mark, a removed or replayed one would look untouched. */
+  readonly deletedBefore: number;
 }
 
 /** Selects a page of dead letters. */
@@ -265,11 +267,11 @@ export class DeadLetters {
   async *#walk(brokerName: string, from: number, end: number): AsyncGenerator<DeadLetter> {
     for (let offset = from; offset < end; ) {
       const { messages, nextOffset } = await this.#pull(brokerName, offset);
-      const { marks, reasons } = await this.#marks(brokerName, messages);
+      const { marks, reasons, deletedBefore } = await this.#marks(brokerName, messages);
       for (const message of messages) {
         const mark = marks.get(message.offset);
-        const isRemoved = mark?.replays === 0;
-        if (message.offset < end && !isRemoved) yield deadLetterOf(message, mark, reasons.get(message.offset));
+        const isGone = mark?.replays === 0 || message.offset < deletedBefore;
+        if (message.offset < end && !isGone) yield deadLetterOf(message, mark, reasons.get(message.offset));
       }
       // The pull made no progress: the log was truncated, or there is no such offset.
       if (nextOffset <= offset) return;
@@ -305,10 +307,18 @@ export class DeadLetters {
 
   async #marks(brokerName: string, messages: readonly ReceivedMessage[]): Promise<Notes> {
     const [first, last] = [messages[0], messages.at(-1)];
-    if (first === undefined || last === undefined) return { marks: new Map(), reasons: new Map() };
+    if (first === undefined || last === undefined) return { marks: new Map(), reasons: new Map(), deletedBefore: 0 };
     const request = { group: this.group, from: first.offset, to: last.offset + 1 };
-    const { marks, reasons = [] } = (await this.#core.askLeader(brokerName, Op.deadLetterMarks, request, TIMEOUT_MS)).body;
-    return { marks: new Map(marks.map((mark) => [mark.offset, mark])), reasons: new Map(reasons.map((reason) => [reason.offset, reason])) };
+    const {
+      marks,
+      reasons = [],
+      deletedBefore = 0,
+    } = (await this.#core.askLeader(brokerName, Op.deadLetterMarks, request, TIMEOUT_MS)).body;
+    return {
+      marks: new Map(marks.map((mark) => [mark.offset, mark])),
+      reasons: new Map(reasons.map((reason) => [reason.offset, reason])),
+      deletedBefore,
+    };
   }
 }
 

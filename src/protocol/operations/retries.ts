@@ -92,5 +92,7 @@ export const deadLetterMarks = operation(72, {
     marks: list(map({ offset: u53, replays: u53, lastReplayMs: u53 })),
     /** By offset: error and member of the last attempt, if they were reported. */
     reasons: optional(list(map({ offset: u53, member: name, reason: textUpTo(MAX_REASON) }))),
+    /** The letters before this offset are deleted, with their marks and reasons. Missing if none from `from` on is. */
+    deletedBefore: optional(u53),
   }),
 });

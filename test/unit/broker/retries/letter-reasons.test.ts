@@ -56,6 +56,15 @@ test('a reason lasts as long as its letter, through several relocations and a ra
   expect([await log.reasons(), log.inTable]).toEqual([[], []]);
 });
 
+test('the answer says which of the letters are deleted', async () => {
+  const log = new LetterLog(FEATURE_LEVELS.v11);
+  expect(await log.marks()).toEqual({ marks: [], deletedBefore: 9 });
+  await log.bury('down');
+  expect(await log.marks()).not.toHaveProperty('deletedBefore');
+  await log.fill(27);
+  expect(await log.marks()).toEqual({ marks: [], deletedBefore: 1 });
+});
+
 test('a damaged reason is not served', async () => {
   const log = new LetterLog(FEATURE_LEVELS.v11);
   await log.bury('the card was declined');

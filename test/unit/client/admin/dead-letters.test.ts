@@ -13,7 +13,10 @@ const HIGH = '0102030405060708';
 const idOf = (low: number): string => HIGH + low.toString(16).toUpperCase().padStart(16, '0');
 
 /** Broker groups with dead letters of these ids, starting at offset `from`: older ones were deleted. Three to a pull. */
-function deadLettersAt(groups: Readonly<Record<string, { readonly from: number; readonly ids: readonly number[] } | 'down'>>): DeadLetters {
+function deadLettersAt(
+  groups: Readonly<Record<string, { readonly from: number; readonly ids: readonly number[] } | 'down'>>,
+  deletedAfterPull = 0,
+): DeadLetters {
   const askLeader = async (brokerName: string, op: number, request: { offset: number; from: number; to: number }) => {
     const group = groups[brokerName];
     if (group === 'down') throw new LedgerError('NO_ROUTE');
@@ -21,6 +24,7 @@ function deadLettersAt(groups: Readonly<Record<string, { readonly from: number; 
     const { from, ids } = group;
     const end = from + ids.length;
     if (op === Op.queueRange) return { body: { minOffset: from, maxOffset: end, timeOffset: from } };
+    if (op === Op.deadLetterMarks && deletedAfterPull > 0) return { body: { marks: [], deletedBefore: from + deletedAfterPull } };
     if (op === Op.deadLetterMarks) return { body: { marks: [{ offset: from, replays: 2, lastReplayMs: 9 }] } };
     const offset = Math.max(request.offset, from);
     const raws = ids.slice(offset - from, offset - from + 3).map((idLow) => makeBatch({ idLow }));
@@ -65,6 +69,12 @@ describe('dead letters of all broker groups', () => {
       { msgId: idOf(10), brokerName: 'a', offset: 5, attempts: 4, deadTimeMs: 1_005, replays: 2, lastReplayMs: 9, origin },
     ]);
     expect(next).toEqual({ brokerName: 'b', offset: 1 });
+  });
+
+  test('letters that are deleted between the reads of their bodies and their marks are left out', async () => {
+    const deadLetters = deadLettersAt({ a: DEAD_LETTERS.a }, 2);
+    expect((await deadLetters.list()).letters.map(({ offset }) => offset)).toEqual([7, 8, 9]);
+    await expect(deadLetters.get({ brokerName: 'a', offset: 5 })).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
   });
 
   test('one by its place or its id; a message that died twice is the later one', async () => {
