@@ -53,7 +53,7 @@ failed() {
 }
 
 (cd "$here/.." && npm run -s prebench)
-# Java needs long to start and to warm up, so these rivals run all their rows at the end of a round. The others follow each row of ours.
+# Java needs long to start and to warm up, so these rivals run all their rows at the end of a round. The others take turns in each row.
 by_row=(ledgermq)
 by_round=()
 for rival in ${rivals[@]+"${rivals[@]}"}; do
@@ -76,6 +76,8 @@ for ((round = 1; round <= ROUNDS; round++)); do
     peer "$name" "${rows[@]}" || failed "$name"
   done
   for program in ${BENCH_RIVALS:-}; do run "$program" || failed "$program"; done
+  # A run inherits the disk and the memory as the one before it has left them, so no peer may always come first.
+  by_row=("${by_row[@]:1}" "${by_row[0]}")
 done
 ((ROUNDS == 0)) || "$here/../node_modules/.bin/node" "$here/medians.ts" "$lines" >&2
 exit $has_failed
