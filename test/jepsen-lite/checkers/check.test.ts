@@ -70,7 +70,7 @@ describe('the verdict', () => {
 
   test.each([
     ['a planned fault did not fire', { ...CONTEXT, faults: { cut: { planned: 2, fired: 1, evidence: [] } } }, /cut fired 1 of 2/],
-    ['throughput under a quarter of the bench', { ...CONTEXT, benchMsgsPerS: 1e6 }, /under a quarter/],
+    ['throughput under a quarter of the bench', { ...CONTEXT, benchMsgsPerS: 1e6 }, /a verdict needs 3500/],
     ['no bench', { ...CONTEXT, benchMsgsPerS: null }, /no bench/],
     ['the replicas were not compared', { ...CONTEXT, verify: null }, /not compared/],
   ])('unknown: %s', (_name, context, reason) => {

@@ -138,7 +138,9 @@ function openQuestions(
   if (bench === null) reasons.push('the throughput was held against no bench');
   else if (msgsPerS === null) reasons.push('there was no time without a fault');
   else if (msgsPerS < minMsgsPerS(bench))
-    reasons.push(`${Math.round(msgsPerS)} messages/s without faults, under a quarter of the bench's ${Math.round(bench)}`);
+    reasons.push(
+      `${Math.round(msgsPerS)} messages/s without faults, but a verdict needs ${Math.round(minMsgsPerS(bench))} on this machine`,
+    );
   if (verify === null) reasons.push('the replicas were not compared');
   const unread = log.queueList.filter(({ acknowledged, final }) => acknowledged.length > 0 && (final === null || final.next < final.max));
   if (unread.length > 0) reasons.push(`${unread.length} queues were not read to their end, ${unread[0]?.name} among them`);

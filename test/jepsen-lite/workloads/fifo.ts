@@ -18,7 +18,7 @@ const LANES: readonly { readonly mode: SendMode; readonly keyed: boolean; readon
   { mode: 'single', keyed: true, messages: 1 },
 ];
 const KEYED = LANES.flatMap(({ keyed }, at) => (keyed ? [at] : []));
-/** In addition to the worker's rate. Within it, each single send would wait for hundreds of messages of the other lanes. */
+/** Single sends have a pace of their own. In the shared one, each would wait for hundreds of messages of the other lanes. */
 const SINGLE_SENDS_PER_S = 50;
 const CONSUMER_LANE = 900;
 const DRAIN_LANE = 901;
