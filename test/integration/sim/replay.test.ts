@@ -4,8 +4,9 @@ import { CANARIES, runCanary } from '../../sim/canaries.ts';
 import { trySeed } from '../../sim/run-seeds.ts';
 import { firstFailure } from '../../sim/seed-process.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
+import { IS_FULL } from '../../tools/tiers.ts';
 
-const REPLAYED = 20;
+const REPLAYED = IS_FULL ? 20 : 6;
 /** Planted bugs that every test run looks for; npm run canary looks for all. */
 const IN_EVERY_TEST_RUN = ['a follower acknowledges on receipt', 'a vote is spoken before it is on the disk', 'an unsynced write counts'];
 
