@@ -94,11 +94,15 @@ export class Incidents {
           if (incident === promotion) await this.#production.untilStandbyFollows();
           const outage = { brokerNames, beganMs: nowMs(), endedMs: Infinity };
           if (brokerNames.length > 0) this.#account.outages.push(outage);
+          const disturbance = Promise.withResolvers<void>();
           const over = (): void => {
             outage.endedMs = Math.min(outage.endedMs, nowMs());
+            disturbance.resolve();
           };
-          await happen(this.#production, this.#workers, over).finally(over);
-          log(`${Math.round(outage.beganMs)}…${Math.round(outage.endedMs)}: ${title}`);
+          // For a worker that is not back yet, the next outage would continue this one, and both together could outlast a reservation.
+          const connected = disturbance.promise.then(() => this.#workers.untilConnected()).then(nowMs);
+          const [backMs] = await Promise.all([connected, happen(this.#production, this.#workers, over).finally(over)]);
+          log(`${Math.round(outage.beganMs)}…${Math.round(outage.endedMs)}: ${title}; all workers are connected at ${Math.round(backMs)}`);
         });
       }
     }

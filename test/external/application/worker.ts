@@ -13,6 +13,7 @@ const [directory, endpoint, ...names] = process.argv.slice(2) as [string, string
 const setup = new Setup(directory, endpoint);
 const journal = openSync(setup.path('journal'), 'a');
 const client = setup.connect('worker');
+const queues = QUEUES.filter(({ name }) => names.includes(name));
 let runs = 0;
 
 /** Writes the begin of a run into the journal. @returns a function that writes its end, once */
@@ -62,8 +63,15 @@ async function work({ name, kind, topic, work }: Queue): Promise<void> {
   else await queue.work({ ...options, batchHandler: handleBatch });
 }
 
+/** Resolves when the leaders of all broker groups have answered this process. */
+async function untilConnected(): Promise<void> {
+  const queue = client.jobs((queues.find(({ isSpread }) => isSpread) as Queue).topic);
+  while (process.connected && (await queue.counts().catch(() => null))?.failed.length !== 0) await sleep(100);
+}
+
 // The process must end by itself once the client is closed.
 process.once('SIGTERM', () => client.close().then(() => process.disconnect?.()));
 process.once('disconnect', () => client.close());
-await Promise.all(QUEUES.filter(({ name }) => names.includes(name)).map(work));
+process.on('message', () => untilConnected().then(() => process.send?.('connected')));
+await Promise.all(queues.map(work));
 process.send?.('ready');

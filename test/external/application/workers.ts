@@ -32,6 +32,15 @@ export class Workers implements Disposable {
     await this.#stop(this.#usual.shift() as ChildProcess);
   }
 
+  /** Resolves when each process has reached the leaders of all broker groups. */
+  async untilConnected(): Promise<void> {
+    const answers = [...this.#running].map((worker) => {
+      worker.send('connected?');
+      return once(worker, 'message', { signal: AbortSignal.timeout(PATIENCE_MS) });
+    });
+    await Promise.all(answers).catch(() => assert.fail('a worker did not reach all leaders again'));
+  }
+
   async stop(): Promise<void> {
     await Promise.all([...this.#running].map((worker) => this.#stop(worker)));
   }
