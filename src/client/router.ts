@@ -172,8 +172,8 @@ export class Router {
   }
 
   /**
-   * Each relayed dial costs a seed a handshake and a login, even if the replica is gone. After a promotion, the dials to all replicas of the
-   * former site would hold up those to the site that serves, so they cannot go on until the next refresh.
+   * Each relayed dial costs a seed a handshake and a login, even if the replica is gone. After a promotion, all replicas of the former site
+   * would be dialled that way until the next refresh.
    */
   #dropObsoleteRelay(link: Link): void {
     this.#connections.retain(this.#endpoints(), ({ endpoint, seeksRelay }) => endpoint !== link.endpoint || !seeksRelay);
