@@ -59,7 +59,13 @@ const shortOutage: Incident = {
 const promotion: Incident = {
   title: 'the standby is promoted',
   brokerNames: BROKER_GROUPS,
-  happen: (production, _workers, over) => production.changeSites(over),
+  async happen(production, workers, over) {
+    await production.promote();
+    over();
+    // Real sites share no cores. Here, nine replicas that load the archive would hold up the workers' logins at the other site.
+    await workers.untilConnected();
+    await production.rejoin();
+  },
 };
 
 /** One incident after the other. The seed decides their order, their victims and the pauses between them. */
@@ -94,15 +100,13 @@ export class Incidents {
           if (incident === promotion) await this.#production.untilStandbyFollows();
           const outage = { brokerNames, beganMs: nowMs(), endedMs: Infinity };
           if (brokerNames.length > 0) this.#account.outages.push(outage);
-          const disturbance = Promise.withResolvers<void>();
           const over = (): void => {
             outage.endedMs = Math.min(outage.endedMs, nowMs());
-            disturbance.resolve();
           };
+          await happen(this.#production, this.#workers, over).finally(over);
           // For a worker that is not back yet, the next outage would continue this one, and both together could outlast a reservation.
-          const connected = disturbance.promise.then(() => this.#workers.untilConnected()).then(nowMs);
-          const [backMs] = await Promise.all([connected, happen(this.#production, this.#workers, over).finally(over)]);
-          log(`${Math.round(outage.beganMs)}…${Math.round(outage.endedMs)}: ${title}; all workers are connected at ${Math.round(backMs)}`);
+          await this.#workers.untilConnected();
+          log(`${Math.round(outage.beganMs)}…${Math.round(outage.endedMs)}: ${title}`);
         });
       }
     }

@@ -85,14 +85,17 @@ export class Production implements AsyncDisposable {
     await until('the standby follows', follows, PATIENCE_MS).catch((error: Error) => assert.fail(`${error.message}: ${status?.stderr}`));
   }
 
-  /** A planned promotion, after which the former site is the standby. @param promoted called when the other site serves */
-  async changeSites(promoted: () => void): Promise<void> {
+  /** A planned promotion. Resolves when the other site serves. */
+  async promote(): Promise<void> {
     const promotion = await this.#atStandby('promote');
     assert.equal(promotion.exit, 0, promotion.stderr);
     assert.equal(promotion.stdout.match(/nothing is lost/g)?.length, BROKER_GROUPS.length, promotion.stdout);
     [this.#serving, this.#standby] = [this.#standby, this.#serving];
     this.setup.httpEndpoint = this.#serving.endpoint;
-    promoted();
+  }
+
+  /** Makes the former site the standby. */
+  async rejoin(): Promise<void> {
     const rejoin = await this.#atStandby('rejoin');
     assert.equal(rejoin.exit, 0, rejoin.stderr);
   }
