@@ -30,10 +30,14 @@ export const TIER_FOLDERS = {
 /** `npm run release-check` runs every tier in its full form. Otherwise long matrices run only a part of their cases. */
 export const IS_FULL = process.env['LEDGERMQ_FULL'] === '1';
 
-/** Further clients, a larger cluster, and further chaos runs. They also run when their path is named. */
+/** Further clients, a larger cluster, long loads, and further chaos runs. They also run when their path is named. */
 export const ONLY_IN_FULL_FORM: readonly string[] = [
   'test/external/rocketmq-clients/go/**',
+  'test/external/rocketmq-clients/java/**',
   'test/external/rocketmq-clients/python/**',
+  'test/integration/e2e/bounds.test.ts',
   'test/integration/e2e/nine-brokers.test.ts',
+  'test/integration/jepsen-lite/worker.test.ts',
+  'test/integration/upgrade/securing.test.ts',
   'test/jepsen-lite/harness/run.test.ts',
 ];
