@@ -30,27 +30,28 @@ export interface Job {
   runs: Run[];
 }
 
-/** A time in which broker groups could not work as usual. */
+/** A time in which broker groups could not work as usual. It ends when all workers have reached them again. */
 export interface Outage {
   readonly brokerNames: readonly string[];
   readonly beganMs: number;
   endedMs: number;
 }
 
-/** The report of an end can still be on its way when an outage begins. */
-const REPORT_MS = 5_000;
-/** nginx avoids a broker for 10 s after a failed connection, and a client pauses between its attempts. */
-const RECONNECT_MS = 20_000;
+const RESERVATION_MS = POP_CONSUMER_DEFAULTS.invisibleMs;
+/** The rest of a reservation is for the requests before and after the outage, which take seconds on overloaded cores. */
+const LONG_OUTAGE_MS = 0.75 * RESERVATION_MS;
+
+type Journal = Pick<JournalReader, 'newEntries'>;
 
 /** All jobs that the application has added, and what the journal says about them. */
 export class Account {
   readonly outages: Outage[] = [];
   readonly errors: (TimedEntry & { readonly event: 'error' })[] = [];
-  readonly #journal: JournalReader;
+  readonly #journal: Journal;
   readonly #jobs = new Map<string, Job>();
   readonly #running = new Map<string, Run>();
 
-  constructor(journal: JournalReader) {
+  constructor(journal: Journal) {
     this.#journal = journal;
   }
 
@@ -84,15 +85,18 @@ export class Account {
 
   /**
    * No incident is meant to outlast a reservation, but on overloaded cores a restart can. The brokers must then give the jobs in progress
-   * to other workers. The time in which the workers connect again belongs to the outage.
+   * to other workers.
    */
   get longOutages(): Outage[] {
-    return this.outages.filter(({ beganMs, endedMs }) => endedMs - beganMs > POP_CONSUMER_DEFAULTS.invisibleMs - RECONNECT_MS);
+    return this.outages.filter(({ beganMs, endedMs }) => endedMs - beganMs > LONG_OUTAGE_MS);
   }
 
-  isCutOff({ brokerName, beganMs, endedMs }: Run): boolean {
+  /** Whether a long outage may have kept the end of this run from the brokers. Its report has a whole reservation to arrive. */
+  isCutOff(run: Run): boolean {
+    const { job, brokerName, beganMs, endedMs } = run;
+    const heldUntilMs = Math.min(endedMs + RESERVATION_MS, job.runs[job.runs.indexOf(run) + 1]?.beganMs ?? Infinity);
     return this.longOutages.some(
-      (outage) => outage.brokerNames.includes(brokerName) && outage.beganMs <= endedMs + REPORT_MS && outage.endedMs >= beganMs,
+      (outage) => outage.brokerNames.includes(brokerName) && outage.beganMs <= heldUntilMs && outage.endedMs >= beganMs,
     );
   }
 

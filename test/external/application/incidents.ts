@@ -19,8 +19,8 @@ interface Incident {
   readonly title: string;
   /** The broker groups that it disturbs. */
   readonly brokerNames: readonly string[];
-  /** Resolves when all is repaired. @param over may be called before, when the disturbance has ended */
-  happen(production: Production, workers: Workers, over: () => void): Promise<void>;
+  /** Resolves when the brokers serve again. */
+  happen(production: Production, workers: Workers): Promise<void>;
 }
 
 const deployment: Incident = { title: 'a worker is deployed', brokerNames: [], happen: (_production, workers) => workers.deploy() };
@@ -56,17 +56,7 @@ const shortOutage: Incident = {
   },
 };
 
-const promotion: Incident = {
-  title: 'the standby is promoted',
-  brokerNames: BROKER_GROUPS,
-  async happen(production, workers, over) {
-    await production.promote();
-    over();
-    // Real sites share no cores. Here, nine replicas that load the archive would hold up the workers' logins at the other site.
-    await workers.untilConnected();
-    await production.rejoin();
-  },
-};
+const promotion: Incident = { title: 'the standby is promoted', brokerNames: BROKER_GROUPS, happen: (production) => production.promote() };
 
 /** One incident after the other. The seed decides their order, their victims and the pauses between them. */
 export class Incidents {
@@ -100,13 +90,13 @@ export class Incidents {
           if (incident === promotion) await this.#production.untilStandbyFollows();
           const outage = { brokerNames, beganMs: nowMs(), endedMs: Infinity };
           if (brokerNames.length > 0) this.#account.outages.push(outage);
-          const over = (): void => {
-            outage.endedMs = Math.min(outage.endedMs, nowMs());
-          };
-          await happen(this.#production, this.#workers, over).finally(over);
+          await happen(this.#production, this.#workers);
           // For a worker that is not back yet, the next outage would continue this one, and both together could outlast a reservation.
           await this.#workers.untilConnected();
+          outage.endedMs = nowMs();
           log(`${Math.round(outage.beganMs)}…${Math.round(outage.endedMs)}: ${title}`);
+          // Real sites share no cores. Here, nine replicas that load the archive would stretch any outage of the other site.
+          if (incident === promotion) await this.#production.rejoin();
         });
       }
     }

@@ -38,7 +38,7 @@ export class JournalReader implements Disposable {
     this.#file = openSync(path, 'a+');
   }
 
-  *newEntries(): Generator<TimedEntry> {
+  *newEntries(): Iterable<TimedEntry> {
     for (let bytes = readSync(this.#file, this.#buffer); bytes > 0; bytes = readSync(this.#file, this.#buffer)) {
       const lines = (this.#rest + this.#buffer.toString('utf8', 0, bytes)).split('\n');
       this.#rest = lines.pop() as string;

@@ -94,10 +94,11 @@ export class Production implements AsyncDisposable {
     this.setup.httpEndpoint = this.#serving.endpoint;
   }
 
-  /** Makes the former site the standby. */
+  /** Makes the former site the standby. Resolves when it follows. */
   async rejoin(): Promise<void> {
     const rejoin = await this.#atStandby('rejoin');
     assert.equal(rejoin.exit, 0, rejoin.stderr);
+    await this.untilStandbyFollows();
   }
 
   /** The command has the variables of a replica. */
