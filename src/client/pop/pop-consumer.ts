@@ -25,10 +25,7 @@ import type { PoppedMessage } from './popped-message.ts';
 import { byTag } from './tag-handlers.ts';
 import { untilReached } from './waiting-start.ts';
 
-/**
- * Time for brokers to answer the pops that close() has ended. A broker of an older release continues to hold them; their messages are
- * returned when they arrive.
- */
+/** Time for brokers to answer the pops that close() has ended. After it, close() waits only for leaders that are connected. */
 const ENDED_MS = 200;
 
 /**
@@ -40,8 +37,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #settings: PopSettings;
   /** By topic and broker group. */
   readonly #sources = new Map<string, ReadonlyMap<string, PopSource>>();
-  /** Unanswered pops. */
-  readonly #asked = new Set<Promise<unknown>>();
+  /** Unanswered pops, and their broker groups. */
+  readonly #asked = new Map<Promise<unknown>, string>();
   readonly #handlers: PopHandlers;
   /** null without a batchHandler. */
   readonly #batches: JobBatches | null;
@@ -201,7 +198,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#batches?.giveBack(() => true);
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
     await this.#endPops();
-    await this.#core.within(this.#handlers.idle(), this.#settings.releaseTimeoutMs);
+    await this.#core.within(this.#untilIdle(), this.#settings.releaseTimeoutMs);
     this.#patience.end();
     this.#handlers.abandon();
     await this.#handlers.idle();
@@ -245,7 +242,13 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     const ends = this.#allSources().flatMap((source) => (source.isKnown ? [source.end(ENDED_MS)] : []));
     // The answers need no wait: a later pop of this client follows them on the same connection.
     void Promise.allSettled(ends);
-    if (this.#asked.size > 0) await this.#core.within(Promise.allSettled(this.#asked), ENDED_MS);
+    if (this.#asked.size > 0) await this.#core.within(Promise.allSettled(this.#asked.keys()), ENDED_MS);
+  }
+
+  /** Waits for the handlers, and for the messages that a slow or distant leader may still have on their way. */
+  #untilIdle(): Promise<void> {
+    const owed = [...this.#asked].flatMap(([answer, brokerName]) => (this.#core.router.leader(brokerName)?.ready ? [answer] : []));
+    return owed.length === 0 ? this.#handlers.idle() : Promise.allSettled(owed).then(() => this.#handlers.idle());
   }
 
   async #find(): Promise<PopSource[]> {
@@ -301,7 +304,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       this.#handlers.add(popped);
       return [];
     });
-    this.#asked.add(answer);
+    this.#asked.set(answer, source.brokerName);
     return answer.finally(() => this.#asked.delete(answer));
   }
 }
