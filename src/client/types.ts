@@ -144,7 +144,7 @@ export interface ConsumeContext {
   /**
    * Aborted after consumeTimeoutMs, and when the consumer has lost the message or its queue. After that, another consumer may process the
    * same message. close() aborts it, too: with work() when releaseTimeoutMs has ended, otherwise at once (`abortsAtClose`). A failure during
-   * close() never makes a dead letter.
+   * close() does not use up the last attempt.
    */
   readonly signal: AbortSignal;
   /** Only for jobs. Aborted when close() begins, so that a long job can save its progress and throw. That counts as no attempt. */

@@ -37,7 +37,8 @@ async function list(context: Context, group: string, flags: KeysFlags): Promise<
   if (found.unread > 0) {
     const unread = `the keys of ${grouped(found.unread)} jobs are not read`;
     const remedy = `run \`ledgermq group fair ${group} --topic ${topic}\``;
-    note(context, fairTopics.includes(topic) ? `${unread} yet` : `${group} is not fair, so ${unread}; to let keys take turns, ${remedy}`);
+    const later = `${unread} yet; the leader reads them when a worker asks for jobs`;
+    note(context, fairTopics.includes(topic) ? later : `${group} is not fair, so ${unread}; to let keys take turns, ${remedy}`);
   }
   endWith(context, failed);
 }

@@ -278,7 +278,10 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     return this.#registered(() => this.#ports.admin.setGroupFairness(this.group, this.name, fairness));
   }
 
-  /** The 100 ordering keys with the most unfinished jobs, if the queue is fair or ordered by key. */
+  /**
+   * The 100 ordering keys with the most unfinished jobs, if the queue is fair or ordered by key. Keys are read when a worker asks for jobs;
+   * `unread` counts the jobs that are still missing in the list.
+   */
   busiestKeys(): Promise<BusyKeyList> {
     return this.#ports.admin.busiestKeys(this.group, this.name);
   }
