@@ -17,15 +17,15 @@ function isExcused(times: number[], [began, ended]: number[], brokerName = 'a') 
 describe('a finished job that runs again', () => {
   test('is excused if it finished during a long outage', () => expect(isExcused([110, 200], [100, 190])).toBe(true));
 
-  test('is excused if a long outage began during its reservation', () => expect(isExcused([93, 200], [100, 190])).toBe(true));
+  test('is excused if a long outage began while its report was on its way', () => expect(isExcused([93, 200], [100, 190])).toBe(true));
 
   test('is a fault after a short outage', () => expect(isExcused([99, 200], [100, 130])).toBe(false));
 
   test('is a fault after the outage of another broker group', () => expect(isExcused([99, 200], [100, 190], 'b')).toBe(false));
 
-  test('is a fault if it finished a whole reservation before the outage', () => expect(isExcused([30, 200], [100, 190])).toBe(false));
+  test('is a fault if it finished long before the outage', () => expect(isExcused([60, 200], [100, 190])).toBe(false));
 
-  test('is a fault if it ran again before the outage', () => expect(isExcused([97, 99], [100, 190])).toBe(false));
+  test('is a fault if it ran again during its reservation', () => expect(isExcused([99, 101], [100, 190])).toBe(false));
 
   test('is a fault if it first ran after the outage', () => expect(isExcused([195, 280], [100, 190])).toBe(false));
 });

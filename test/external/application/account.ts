@@ -40,6 +40,8 @@ export interface Outage {
 const RESERVATION_MS = POP_CONSUMER_DEFAULTS.invisibleMs;
 /** The rest of a reservation is for the requests before and after the outage, which take seconds on overloaded cores. */
 const LONG_OUTAGE_MS = 0.75 * RESERVATION_MS;
+/** The report of an end waits for the one before it, and perhaps for a connection. */
+const REPORT_MS = 0.5 * RESERVATION_MS;
 
 type Journal = Pick<JournalReader, 'newEntries'>;
 
@@ -88,23 +90,26 @@ export class Account {
    * to other workers.
    */
   get longOutages(): Outage[] {
-    return this.outages.filter(({ beganMs, endedMs }) => endedMs - beganMs > LONG_OUTAGE_MS);
+    return this.outages.filter(({ beganMs, endedMs }) => (endedMs === Infinity ? nowMs() : endedMs) - beganMs > LONG_OUTAGE_MS);
   }
 
-  /** Whether a long outage may have kept the end of this run from the brokers. Its report has a whole reservation to arrive. */
+  /** Whether a long outage may have kept the end of this run from the brokers, until its reservation was over. */
   isCutOff(run: Run): boolean {
     const { job, brokerName, beganMs, endedMs } = run;
-    const heldUntilMs = Math.min(endedMs + RESERVATION_MS, job.runs[job.runs.indexOf(run) + 1]?.beganMs ?? Infinity);
+    const repeatedMs = job.runs[job.runs.indexOf(run) + 1]?.beganMs ?? Infinity;
+    if (repeatedMs - beganMs < LONG_OUTAGE_MS) return false;
+    const heldUntilMs = Math.min(endedMs + REPORT_MS, repeatedMs);
     return this.longOutages.some(
       (outage) => outage.brokerNames.includes(brokerName) && outage.beganMs <= heldUntilMs && outage.endedMs >= beganMs,
     );
   }
 
-  /** Forgets the finished runs that were repeated because they were cut off. @returns their number */
+  /** Forgets the finished runs that were repeated or removed because they were cut off. @returns their number */
   excuseCutOffRuns(): number {
     let excused = 0;
     for (const job of this.#jobs.values()) {
-      const repeated = job.runs.slice(0, -1).filter((run) => run.outcome === 'finished' && this.isCutOff(run));
+      const spare = job.fate === 'removed' ? job.runs : job.runs.slice(0, -1);
+      const repeated = spare.filter((run) => run.outcome === 'finished' && this.isCutOff(run));
       excused += repeated.length;
       job.runs = job.runs.filter((run) => !repeated.includes(run));
     }

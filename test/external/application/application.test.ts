@@ -10,7 +10,7 @@ import { GENERAL, runApplication } from './run.ts';
 const SEED = Number(process.env['LEDGERMQ_APPLICATION_SEED'] ?? 1);
 const SERIES = Number(process.env['LEDGERMQ_APPLICATION_SERIES'] ?? (IS_FULL ? 4 : 1));
 const STORE = IS_FULL ? 's3' : 'directory';
-const SERIES_TIMEOUT_MS = 15 * 60_000;
+const SERIES_TIMEOUT_MS = 20 * 60_000;
 
 describe(`a whole application in production, with seed ${SEED}`, () => {
   const log = (text: string): void => void process.stdout.write(`${text}\n`);

@@ -50,7 +50,7 @@ export async function clusterAgrees(stage: Stage, jobs: readonly Job[]): Promise
   await stage.until(
     () => `an empty queue: ${JSON.stringify(counts)}`,
     async () => {
-      counts = await stage.web.counts();
+      counts = await stage.operate(() => stage.web.counts());
       return isDeepStrictEqual(counts, empty);
     },
     500,
@@ -61,7 +61,7 @@ export async function clusterAgrees(stage: Stage, jobs: readonly Job[]): Promise
       .shuffle(alike)
       .slice(0, LOOKUPS_OF_A_FEATURE)
       .map(async (job) => {
-        const state = (await stage.web.state(job.msgId as string))?.state ?? 'not found';
+        const state = (await stage.operate(() => stage.web.state(job.msgId as string)))?.state ?? 'not found';
         assert.ok(STATES[job.fate as keyof typeof STATES].includes(state), `the cluster says ${state} of ${describeJob(job)}`);
       });
     await Promise.all(lookups);

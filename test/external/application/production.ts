@@ -2,15 +2,16 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { vi } from 'vitest';
 import { LOCAL_HOST, LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
-import { until } from '../../integration/e2e/test-cluster.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { NginxProcess, siteIn } from '../../tools/support/nginx.ts';
 import { cli, type Ran } from '../../unit/cli/run.ts';
 import { S3Server } from '../backup/s3-server.ts';
 import { DEFINITIONS, USERS } from './definitions.ts';
+import { nowMs } from './journal.ts';
 import { BROKER_GROUPS } from './queues.ts';
 import { Setup } from './setup.ts';
 import { PATIENCE_MS } from './stage.ts';
@@ -75,14 +76,13 @@ export class Production implements AsyncDisposable {
     return this.#serving.cluster;
   }
 
-  /** Resolves when the standby could be promoted. */
+  /** Resolves when all replicas of the standby follow. */
   async untilStandbyFollows(): Promise<void> {
-    let status: Ran | undefined;
-    const follows = async (): Promise<boolean> => {
-      status = await this.#atStandby('status');
-      return status.exit === 0;
-    };
-    await until('the standby follows', follows, PATIENCE_MS).catch((error: Error) => assert.fail(`${error.message}: ${status?.stderr}`));
+    for (const beganMs = nowMs(); ; await sleep(1_000)) {
+      const { exit, stdout, stderr } = await this.#atStandby('status');
+      if (exit === 0 && stdout.match(/ following /g)?.length === BROKER_GROUPS.length) return;
+      assert.ok(nowMs() < beganMs + PATIENCE_MS, `the standby does not follow: ${stdout}${stderr}`);
+    }
   }
 
   /** A planned promotion. Resolves when the other site serves. */

@@ -57,10 +57,10 @@ export async function runApplication({ directory, seed, series, store, log }: Ru
   await using operator = setup.connect('operator');
   const account = new Account(journal);
   const incidents = new Incidents(production, workers, account);
-  const places = await placesOfQueues(operator);
   const application: Application = { setup, account, web, operator, calmly: (work) => incidents.alone(work) };
   const random = new Prng(seed);
   const stageOf = (queue: Queue, tag: string): Stage => new Stage(application, queue, tag, random.fork());
+  const places = await stageOf(QUEUES[0] as Queue, '').operate(() => placesOfQueues(operator));
   const plays = FEATURES.flatMap((feature) =>
     QUEUES.filter(({ kind }) => feature.queues.includes(kind)).map((queue) => ({ feature, queue })),
   );
@@ -93,7 +93,9 @@ export async function runApplication({ directory, seed, series, store, log }: Ru
   await faults.collect(GENERAL.healthy, 'at the end', () => workers.stop());
   account.update();
   const excused = account.excuseCutOffRuns();
-  log(`${account.jobs.length} jobs; ${excused} runs do not count, because an outage outlasted their reservation`);
+  log(
+    `${account.jobs.length} jobs; ${account.errors.length} errors of workers; ${account.longOutages.length} long outages excuse ${excused} runs`,
+  );
   for (const queue of QUEUES) {
     await faults.collect(GENERAL.once, queue.name, () => eachJobEndsOnce(jobsOf(queue)));
     await faults.collect(GENERAL.attempts, queue.name, () => onlyFailuresUseAttempts(jobsOf(queue)));

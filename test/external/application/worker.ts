@@ -1,13 +1,16 @@
 /** One worker process. Arguments: the setup's directory and endpoint, and the names of its queues. */
 import { openSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { JobContext, LedgerError, PoppedMessage, WorkOptions } from '../../../src/index.ts';
+import { type JobContext, type LedgerError, NonRetryableError, type PoppedMessage, type WorkOptions } from '../../../src/index.ts';
 import { FEATURES } from './features.ts';
 import { append, type Outcome } from './journal.ts';
 import { QUEUES, type Queue } from './queues.ts';
 import { Setup } from './setup.ts';
 
 type ReceivedJob = PoppedMessage<{ readonly id: string }>;
+
+/** What the guide gives for a grace period of two minutes. On overloaded cores, a single request can outlast the default. */
+const RELEASE_TIMEOUT_MS = 40_000;
 
 const [directory, endpoint, ...names] = process.argv.slice(2) as [string, string, ...string[]];
 const setup = new Setup(directory, endpoint);
@@ -41,9 +44,13 @@ async function handleBatch(jobs: readonly PoppedMessage[], context: JobContext):
       return feature?.handle?.(job, { context, setup, noteReturn: () => end('returned'), waitForFlag });
     }),
   );
-  const failure = context.closing.aborted ? 'returned' : 'failed';
-  for (const [at, { end }] of begun.entries()) end(results[at]?.status === 'fulfilled' ? 'finished' : failure);
+  for (const [at, result] of results.entries()) begun[at]?.end(outcomeOf(result, context));
   return results;
+}
+
+function outcomeOf(result: PromiseSettledResult<unknown>, { closing }: JobContext): Outcome {
+  if (result.status === 'fulfilled') return 'finished';
+  return closing.aborted && !(result.reason instanceof NonRetryableError) ? 'returned' : 'failed';
 }
 
 async function handleOne(job: PoppedMessage, context: JobContext): Promise<unknown> {
@@ -56,7 +63,7 @@ async function work({ name, kind, topic, work }: Queue): Promise<void> {
   const onError: WorkOptions['onError'] = (error, failed) => {
     if (failed === undefined) append(journal, { event: 'error', queue: name, code: (error as LedgerError).code, text: String(error) });
   };
-  const options = { ...work, retryBackoffBaseMs: 300, onError };
+  const options = { ...work, retryBackoffBaseMs: 300, releaseTimeoutMs: RELEASE_TIMEOUT_MS, onError };
   const queue = client.jobs(topic);
   const handlers = FEATURES.filter(({ queues }) => queues.includes(kind)).map((feature) => [feature.name, handleOne] as const);
   if (work?.batchSize === undefined) await queue.work(Object.fromEntries(handlers), options);

@@ -49,6 +49,8 @@ export const floods: Feature = {
       },
     );
 
+    // The workers may have finished the flood while this waited for a time without incidents.
+    flood.push(...(await stage.addMany(2_000, {}, { orderingKey })));
     const { removed } = await stage.operate((queue) => queue.removeAll({ orderingKey }));
     await stage.until(
       () => 'the last jobs of the flood',

@@ -22,9 +22,9 @@ export const uniqueKeys: Feature<{ readonly flag?: string }> = {
       () => first.runs.length > 0,
     );
     const during = await stage.add({}, options);
-    // A deployment makes the job wait again, and then it has its key again.
+    // A deployment or a long outage makes the job wait again, and then it has its key again.
     stage.application.account.update();
-    const hasWaited = first.runs[0]?.outcome !== null;
+    const hasWaited = first.runs.some((run) => run.outcome !== null || stage.application.account.isCutOff(run));
     stage.application.setup.setFlag(dedupKey);
     if (dedupUntil !== 'started' || !hasWaited) assert.equal(during.fate, dedupUntil === 'started' ? 'finished' : 'unstored');
 
