@@ -40,6 +40,7 @@ export async function appendBacklog(dataDir: string, segmentBytes: number, segme
   await log.visitCold(1, log.lastIndex, (entry) => {
     if (entry.type === EntryType.batch) topicId = entry.topicId;
   });
+  if (topicId === 0) throw new Error(`the segments of ${dataDir} have no message: stop the replica cleanly, so that it empties its ring`);
   const appendGroup = (type: EntryType, topic: number, queueId: number, body: Uint8Array): void => {
     log.append(type, topic, queueId, readU32(body, 0), body, log.lastTerm, log.lastLogTimeMs);
     log.closeGroup();

@@ -16,10 +16,13 @@ const AFTERWARDS_MS = 60_000;
 export async function measureSpeed(dir: string, segmentBytes: number): Promise<void> {
   await using cluster = await LocalCluster.start({ dir, settings: { segmentBytes } });
   await beginBacklog(cluster.endpoints);
-  const { dataDir } = cluster.replica(await cluster.waitLeader());
-  await cluster.killGroup('a');
+  const leader = cluster.replica(await cluster.waitLeader());
+  const followers = cluster.replicas.filter((replica) => replica !== leader);
+  // The leader is last, so that its log is the longest.
+  for (const { replicaId } of [...followers, leader]) await cluster.stopReplica(replicaId);
+  const { dataDir } = leader;
   const backlog = await appendBacklog(dataDir, segmentBytes, 1, false);
-  for (const other of cluster.replicas.filter((replica) => replica.dataDir !== dataDir)) {
+  for (const other of followers) {
     cpSync(join(dataDir, 'commitlog'), join(other.dataDir, 'commitlog'), { recursive: true });
     // Otherwise the copy would go to the disk during the measurement.
     await using copy = await open(join(other.dataDir, 'commitlog', segmentName(0)));
