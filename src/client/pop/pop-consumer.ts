@@ -27,6 +27,8 @@ import { untilReached } from './waiting-start.ts';
 
 /** Time for brokers to answer the pops that close() has ended. After it, close() waits only for leaders that are connected. */
 const ENDED_MS = 200;
+/** A pop that is repeated, for example at another leader, waits there again. So close() ends the unanswered ones this often. */
+const END_AGAIN_MS = 1_000;
 
 /**
  * Pop consumption: any number of consumers share any number of queues, message by message. Queues have no owner, so there is no
@@ -37,8 +39,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #settings: PopSettings;
   /** By topic and broker group. */
   readonly #sources = new Map<string, ReadonlyMap<string, PopSource>>();
-  /** Unanswered pops, and their broker groups. */
-  readonly #asked = new Map<Promise<unknown>, string>();
+  /** Unanswered pops, and their sources. */
+  readonly #asked = new Map<Promise<unknown>, PopSource>();
   readonly #handlers: PopHandlers;
   /** null without a batchHandler. */
   readonly #batches: JobBatches | null;
@@ -198,7 +200,10 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#batches?.giveBack(() => true);
     // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
     await this.#endPops();
-    await this.#core.within(this.#untilIdle(), this.#settings.releaseTimeoutMs);
+    const { clock } = this.#core.io;
+    const releaseMs = clock.monotonicMs() + this.#settings.releaseTimeoutMs;
+    if (this.#asked.size > 0) await this.#awaitSlowPops(releaseMs);
+    await this.#core.within(this.#handlers.idle(), Math.max(0, releaseMs - clock.monotonicMs()));
     this.#patience.end();
     this.#handlers.abandon();
     await this.#handlers.idle();
@@ -245,10 +250,16 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     if (this.#asked.size > 0) await this.#core.within(Promise.allSettled(this.#asked.keys()), ENDED_MS);
   }
 
-  /** Waits for the handlers, and for the messages that a slow or distant leader may still have on their way. */
-  #untilIdle(): Promise<void> {
-    const owed = [...this.#asked].flatMap(([answer, brokerName]) => (this.#core.router.leader(brokerName)?.ready ? [answer] : []));
-    return owed.length === 0 ? this.#handlers.idle() : Promise.allSettled(owed).then(() => this.#handlers.idle());
+  /** A slow or distant leader may still have messages on their way. @param untilMs monotonic */
+  async #awaitSlowPops(untilMs: number): Promise<void> {
+    const { io, router } = this.#core;
+    for (;;) {
+      const waitMs = Math.min(END_AGAIN_MS, untilMs - io.clock.monotonicMs());
+      const slow = new Map([...this.#asked].filter(([, { brokerName }]) => router.leader(brokerName)?.ready));
+      if (slow.size === 0 || waitMs < 1) return;
+      void Promise.allSettled(Array.from(new Set(slow.values()), (source) => source.end(waitMs)));
+      await this.#core.within(Promise.allSettled(slow.keys()), waitMs);
+    }
   }
 
   async #find(): Promise<PopSource[]> {
@@ -304,7 +315,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       this.#handlers.add(popped);
       return [];
     });
-    this.#asked.set(answer, source.brokerName);
+    this.#asked.set(answer, source);
     return answer.finally(() => this.#asked.delete(answer));
   }
 }

@@ -4,7 +4,7 @@ import type { Net } from '../../../src/io/net.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 /** An idle worker, whose brokers' answers take `delayMs` from now on. */
-async function slowWorker(cluster: Cluster, delayMs: number) {
+async function slowWorker(cluster: Cluster, delayMs: number, options = {}) {
   const { io } = cluster.options;
   const errors: unknown[] = [];
   let isSlow = false;
@@ -19,7 +19,7 @@ async function slowWorker(cluster: Cluster, delayMs: number) {
     });
   const client = new LedgerClient({ ...cluster.options, io: { ...io, net: { dialFrames } as Net } });
   await client.admin().createTopic('mails', { queues: 1 });
-  await client.jobs('mails').work(() => expect.unreachable(), { onError: (error) => void errors.push(error) });
+  await client.jobs('mails').work(() => expect.unreachable(), { ...options, onError: (error) => void errors.push(error) });
   await cluster.sleep(1_000);
   isSlow = true;
   const timeToClose = async (): Promise<number> => {
@@ -56,4 +56,14 @@ test('an idle worker does not wait for a broker group that is down', () =>
     cluster.kill('a');
     await cluster.sleep(100);
     expect(await timeToClose()).toBeLessThan(500);
+  }));
+
+test('close() ends a pop that has moved on to the next leader', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { timeToClose } = await slowWorker(cluster, 300, { releaseTimeoutMs: 40_000 });
+    const closed = timeToClose();
+    await cluster.sleep(250);
+    cluster.kill('a');
+    cluster.start('a');
+    expect(await closed).toBeLessThan(4_000);
   }));
