@@ -3,7 +3,7 @@ import { Account } from './account.ts';
 import type { TimedEntry } from './journal.ts';
 
 /** Whether a job of broker group a may finish at both of these times. All times are in seconds. */
-function isExcused(times: number[], [began, ended]: number[], brokerName = 'a') {
+function isExcused(times: number[], [began, ended]: [number, number], brokerName = 'a') {
   const entries = times.flatMap((time, at): TimedEntry[] => [
     { event: 'began', run: `${at}`, id: 'job', queue: 'mails', tag: 'bulk', brokerName: 'a', attempt: at + 1, atMs: time * 1000 },
     { event: 'ended', run: `${at}`, outcome: 'finished', atMs: time * 1000 },
