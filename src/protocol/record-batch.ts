@@ -48,7 +48,7 @@ export const Unit = {
 
 /**
  * Compression of the bodies region, which is compressed as a whole. The numbers are on disk. 2 and 3 are reserved for the other codecs of
- * RocketMQ's clients and are not implemented.
+ * RocketMQ's clients, and no batch has them.
  */
 export const Codec = { none: 0, zstd: 1, lz4: 2, zlib: 3 } as const;
 export const BatchFlag = {

@@ -156,13 +156,13 @@ export class FailureDetector {
 
   #onPeriod(): void {
     this.#checkStall(this.#periodDueMs);
-    const row = this.#nextTurn();
+    const row = this.#nextInRotation();
     if (row !== null) this.#probe(row, PROBE, false);
     // The beats of different processes begin at their starts, so brokers don't probe in step.
     this.#armPeriod(untilBeat(this.#clock, this.#stretched(PROBE_INTERVAL_MS)));
   }
 
-  #nextTurn(): MemberRow | null {
+  #nextInRotation(): MemberRow | null {
     for (let tries = 0; tries < 2; tries++) {
       for (let row = this.#toProbe.pop(); row !== undefined; row = this.#toProbe.pop()) {
         if (row.state !== 'dead') return row;

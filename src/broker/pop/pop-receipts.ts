@@ -111,7 +111,7 @@ export class PopReceipts {
   }
 
   /**
-   * A worker reports a failure and pops at once. If the job still counted as in progress, its key would lose that turn to slower ones.
+   * A worker reports a failure and pops at once. If the job still counted as in progress, a slower key would get the free handler.
    * @returns the callback for the entry that ends the delivery, which must be proposed now
    */
   #ending([group, topicId, queueId, id, offset]: PopReceipt, count: number, state: EndState, done: CommandDone): CommandDone {

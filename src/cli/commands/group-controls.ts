@@ -88,10 +88,7 @@ export function registerControls(group: Command, context: Context): void {
     )
     .option('--remove', 'remove the limit')
     .action((name: string, flags: LimitFlags) => limit(context, name, flags));
-  sub(
-    'fair',
-    'Lets ordering keys take turns, also with the jobs that wait. It changes nothing else, and outlasts limits that do not name fairness.',
-  )
+  sub('fair', 'Lets ordering keys take turns, also with the jobs that wait. A later limit keeps this, unless it sets fairness itself.')
     .argument('<group>')
     .option('--topic <topic>', "topic of the jobs (default: the group's name)")
     .option('--key-rate <rate>', `maximum deliveries of each key, at least 1/m; or ${NONE}`, keyRate)

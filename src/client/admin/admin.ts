@@ -287,7 +287,8 @@ export class Admin {
   }
 
   /**
-   * Lets the ordering keys of a topic take turns in a group, and changes nothing else. It outlasts limits that do not name fairness.
+   * Lets the ordering keys of a topic take turns in a group, and changes nothing else. A later limitGroup() keeps this, unless it
+   * has `fair` or `perKey`.
    * @param fairness the limits of each key to change; false switches fairness off @throws as limitGroup()
    */
   async setGroupFairness(group: string, topic: string | TypedTopic, fairness: Fairness | boolean | null = true): Promise<void> {

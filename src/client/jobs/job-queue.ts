@@ -271,7 +271,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Lets the ordering keys take turns, and changes nothing else. It outlasts each limit() that does not name `fair` or `perKey`.
+   * Lets the ordering keys take turns, and changes nothing else. A later limit() keeps this, unless it has `fair` or `perKey`.
    * @param fairness the limits of each key to change: `{ concurrency, messages, perMs }`; false switches fairness off
    */
   fair(fairness: Fairness | boolean | null = true): Promise<void> {

@@ -93,8 +93,8 @@ export class PoppedMessage<Data = unknown, Reply = unknown> extends ReceivedMess
 
   /**
    * Stores how far the job has come, as JSON of up to 4 KiB. At most five values a second are stored, and the last one always is. The
-   * function resolves when the value is stored, or at once if it waits for its turn. It throws for a value that is too large or no JSON.
-   * It rejects if this value or the one before was not stored, except on full disks, and also reports that to onError.
+   * function resolves when the value is stored, or at once if it must be stored later. It throws for a value that is too large or no
+   * JSON. It rejects if this value or the one before was not stored, except on full disks, and also reports that to onError.
    * @throws LedgerError RECEIPT_EXPIRED if the attempt has lost its job; FEATURE_LEVEL
    */
   get setProgress(): (progress: unknown) => Promise<void> {
