@@ -75,6 +75,7 @@ func pipeline(client jetstream.JetStream, inFlight int, more func() bool, done f
 
 // sendToHandler sends at a fixed rate while a consumer waits. Latency is the time from the call that sends to the handler.
 func sendToHandler(sender, receiver jetstream.JetStream, perSecond int) *measurement {
+	const pacedSends = 16384 // unconfirmed at most, as in `ledgermq bench e2e`
 	config := jetstream.ConsumerConfig{Durable: subject, AckPolicy: jetstream.AckAllPolicy, MaxAckPending: 4 * prefetch}
 	consumer := must(receiver.CreateConsumer(context.Background(), subject, config))
 	result := newMeasurement(*warmup, *duration)
@@ -89,6 +90,9 @@ func sendToHandler(sender, receiver jetstream.JetStream, perSecond int) *measure
 	for sent := 0; result.isRunning(); sent++ {
 		// A late sender catches up, so that a stall shows as latency and not as a lower rate.
 		time.Sleep(time.Duration(sent)*time.Second/time.Duration(perSecond) - time.Since(began))
+		for sender.PublishAsyncPending() >= pacedSends {
+			time.Sleep(time.Millisecond)
+		}
 		stamped := make([]byte, bodyBytes)
 		binary.LittleEndian.PutUint64(stamped, uint64(time.Since(began)))
 		must(sender.PublishAsync(subject, stamped))

@@ -7,6 +7,8 @@ import { clientOf, drain, HANDLERS } from './queue.ts';
 const BODY_BYTES = 1024;
 /** Calls in flight in the row `dedup`, as in bench/jobs.ts. */
 const KEYED_SENDS = 1024;
+/** Unconfirmed sends in the rows `e2e-N`, as in `ledgermq bench e2e`. Without a limit, a rate that is too high exhausts the heap. */
+const PACED_SENDS = 16_384;
 /** Handlers that run at the same time, as in LedgerMQ's rows of these names. */
 const DRAINS: Readonly<Record<string, number>> = { consume: HANDLERS, pop: HANDLERS, pop256: 256, priorities: HANDLERS };
 /** The jobs of the row `priorities` have these many in turn. BullMQ counts them from 1. */
@@ -60,10 +62,12 @@ async function sendToHandler(perSecond: number): Promise<number> {
   await worker.work((data) => measurement.done(Number.parseFloat(data), 1), HANDLERS);
   const startMs = performance.now();
   let sent = 0;
+  let settled = 0;
+  const settle = (): void => void settled++;
   const ticker = setInterval(() => {
     // A late tick catches up, so that a stall shows as latency and not as a lower rate.
-    for (const owed = ((performance.now() - startMs) / 1000) * perSecond; sent < owed; sent++)
-      queue.add(String(performance.now()).padEnd(BODY_BYTES, 'a')).catch(failed);
+    const owed = Math.min(((performance.now() - startMs) / 1000) * perSecond, settled + PACED_SENDS);
+    for (; sent < owed; sent++) void queue.add(String(performance.now()).padEnd(BODY_BYTES, 'a')).catch(failed).then(settle);
   }, 1);
   const seconds = await measure();
   clearInterval(ticker);
