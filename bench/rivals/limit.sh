@@ -12,9 +12,9 @@ select_rows '(sync|async|batch)-[0-9]+|batch-[0-9]+-retention' "$@"
 for row in ${rows[@]+"${rows[@]}"}; do
   IFS=- read -r mode count retention <<<"$row"
   if [ "$mode" = batch ]; then messages=$((count * 32)); else messages=$count; fi
-  # A block has four messages, and a group up to 64 blocks.
+  # A group has up to 256 messages.
   groups=$(((messages + 255) / 256))
-  blocks=$(((messages + 4 * groups - 1) / (4 * groups)))
+  group_messages=$(((messages + groups - 1) / groups))
   if [ -n "$retention" ]; then recycled_mib=$RETENTION_MIB; else recycled_mib=0; fi
-  run_load "$program" "$data" "$row" "$blocks" "$groups" "$recycled_mib" "${LIMIT_WRITES:-direct}" "$WARMUP" "$SECONDS_EACH"
+  run_load "$program" "$data" "$row" "$group_messages" "$groups" "$recycled_mib" "${LIMIT_WRITES:-direct}" "$WARMUP" "$SECONDS_EACH"
 done

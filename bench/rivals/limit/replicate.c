@@ -37,7 +37,7 @@ static size_t group_bytes;
 
 struct settings {
   const char *directory, *mode;
-  uint64_t groups_in_flight;
+  uint64_t group_messages, groups_in_flight;
   /* 0: write into holes. */
   uint64_t recycled_groups;
   bool is_direct;
@@ -220,7 +220,7 @@ static void print_result(const struct settings *settings, double *latencies_s, s
   errno = ETIMEDOUT;
   require(count > 0, "no group was acknowledged during the measurement");
   qsort(latencies_s, count, sizeof *latencies_s, ascending);
-  double bytes_per_s = (double)count * group_bytes / settings->measured_s;
+  double bytes_per_s = (double)count * settings->group_messages * MESSAGE_BYTES / settings->measured_s;
   printf("{\"peer\":\"limit-%s\",\"mode\":\"%s\",\"msg_bytes\":%d,\"msgs_per_s\":%.0f,\"mb_per_s\":%.2f,"
          "\"p50_ms\":%.3f,\"p99_ms\":%.3f,\"max_ms\":%.3f,\"errors\":0,\"seconds\":%.3f}\n",
          settings->recycled_groups == 0 ? "holes" : "recycled", settings->mode, MESSAGE_BYTES, bytes_per_s / MESSAGE_BYTES,
@@ -249,13 +249,14 @@ static void run_client(const struct settings *settings, int leader) {
 
 int main(int count, char **arguments) {
   if (count != 9 || atoi(arguments[3]) < 1 || atoi(arguments[4]) < 1 || atoi(arguments[5]) < 0) {
-    fprintf(stderr, "usage: replicate DIRECTORY MODE GROUP_BLOCKS GROUPS_IN_FLIGHT RECYCLED_MIB direct|buffered WARMUP_S MEASURED_S\n");
+    fprintf(stderr, "usage: replicate DIRECTORY MODE GROUP_MESSAGES GROUPS_IN_FLIGHT RECYCLED_MIB direct|buffered WARMUP_S MEASURED_S\n");
     return 2;
   }
-  group_bytes = (size_t)atoi(arguments[3]) * BLOCK_BYTES;
+  group_bytes = ((size_t)atoi(arguments[3]) * MESSAGE_BYTES + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES;
   const struct settings settings = {
       .directory = arguments[1],
       .mode = arguments[2],
+      .group_messages = atoi(arguments[3]),
       .groups_in_flight = atoi(arguments[4]),
       .recycled_groups = (uint64_t)atoi(arguments[5]) * 1024 * 1024 / group_bytes,
       .is_direct = strcmp(arguments[6], "buffered") != 0,
