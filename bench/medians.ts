@@ -22,6 +22,8 @@ interface ResultLine {
 }
 
 const PACED = 'e2e-rate-';
+/** A peer that delivers less of a fixed rate has no point in the curve: its latency only tells how long the run was. */
+const HELD_SHARE = 0.9;
 
 /** The worker of an earlier commit is compared with our worker, and all others with our stream. */
 const counterpartOf = (peer: string): string => (peer === 'before-worker' ? 'ledgermq-worker' : 'ledgermq');
@@ -52,7 +54,9 @@ export function latenciesIn(text: string): Latency[] {
   return [...groupsIn(text).values()].flatMap((lines) => {
     const { peer, mode } = lines[0] as ResultLine;
     const [p50Ms, p99Ms] = [latencyIn(lines, 'p50_ms'), latencyIn(lines, 'p99_ms')];
-    return mode.startsWith(PACED) && p50Ms !== null && p99Ms !== null ? { peer, rate: Number(mode.slice(PACED.length)), p50Ms, p99Ms } : [];
+    if (!mode.startsWith(PACED) || p50Ms === null || p99Ms === null) return [];
+    const rate = Number(mode.slice(PACED.length));
+    return median(lines.map((line) => line.msgs_per_s)) < HELD_SHARE * rate ? [] : { peer, rate, p50Ms, p99Ms };
   });
 }
 

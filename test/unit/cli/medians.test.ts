@@ -60,6 +60,11 @@ describe('several steady rates', () => {
     expect(mediansTable(line('ledgermq', 50, 2))).not.toContain('messages a second');
   });
 
+  test('end at the last rate that a peer could hold', () => {
+    const behind = JSON.stringify({ ...JSON.parse(line('before-worker', 1000, 9000)), msgs_per_s: 400 });
+    expect(latenciesIn(`${lines}\n${behind}`)).toEqual(latenciesIn(lines));
+  });
+
   test('make a picture with logarithmic axes, and a bar for each range', () => {
     const picture = latencyPicture(latenciesIn(lines));
     // 1 ms is at 300, 10 ms at 170, and 100 ms at 40.
