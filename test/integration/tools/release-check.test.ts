@@ -5,8 +5,19 @@ import { expect, test } from 'vitest';
 import { ROOT } from '../../tools/seeds/scenarios.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 
-/** Notes its arguments, and fails if they have $FAIL. */
-const NPM = '#!/bin/sh\necho "$*" >>"$CALLS"\ncase "$*" in *"$FAIL"*) exit 1 ;; esac\n';
+/** Notes its arguments, and fails if they have $FAIL. As vitest, it reports $REPORT. */
+const NPM = `#!/bin/sh
+echo "$*" >>"$CALLS"
+case "$*" in *"$FAIL"*) exit 1 ;; test*) echo "$REPORT" >"$VITEST_JSON" ;; esac
+`;
+
+/** @param tests the status of each title */
+function reportOf(tests: Record<string, string>) {
+  const assertionResults = Object.entries(tests).map(([fullName, status]) => ({ fullName, status }));
+  const count = (wanted: string) => assertionResults.filter(({ status }) => status === wanted).length;
+  const totals = { numPassedTests: count('passed'), numFailedTests: count('failed'), numPendingTests: count('skipped') };
+  return JSON.stringify({ ...totals, testResults: [{ name: 'file', status: 'passed', assertionResults }] });
+}
 
 /** A repository with the real scripts, whose npm does nothing. */
 function checkout() {
@@ -21,10 +32,10 @@ function checkout() {
   git('init', '-q');
   git('add', '.');
   commit();
-  const check = (failing = 'nothing') => {
+  const check = (failing = 'nothing', tiers = ['static', 'simulator'], report = '') => {
     writeFileSync(calls, '');
-    const env = { ...process.env, PATH: directory + delimiter + process.env['PATH'], CALLS: calls, FAIL: failing };
-    const { status, stdout } = spawnSync('bash', ['.ci/release', 'static', 'simulator'], { cwd: work, env, encoding: 'utf8' });
+    const env = { ...process.env, PATH: directory + delimiter + process.env['PATH'], CALLS: calls, FAIL: failing, REPORT: report };
+    const { status, stdout } = spawnSync('bash', ['.ci/release', ...tiers], { cwd: work, env, encoding: 'utf8' });
     const ran = readFileSync(calls, 'utf8').split('\n');
     return { status, total: stdout.trim().split('\n').at(-1), ran: ran.filter((call) => call !== '' && !call.includes('install-missing')) };
   };
@@ -45,4 +56,13 @@ test('the release check continues at the block of seeds that has failed, and beg
   expect(check().ran).toHaveLength(first.ran.length + 1);
   writeFileSync(join(work, 'uncommitted'), '');
   expect(check().ran).toHaveLength(first.ran.length + 1);
+});
+
+// The tier has one whole suite, in which every skipped test counts as failed, the demo, and twelve blocks of seeds.
+test.each([
+  ['leaves out tests without a seed', { 'seed 1': 'passed', other: 'skipped' }, '14 passed, 1 failed'],
+  ['fails if a seed is skipped', { 'seed 1': 'passed', 'seed 2': 'skipped' }, '14 passed, 13 failed'],
+  ['fails if no test has a seed', { other: 'skipped' }, '1 passed, 13 failed'],
+])('a block of further seeds %s', (_, tests, total) => {
+  expect(checkout().check('nothing', ['integration'], reportOf(tests)).total).toBe(total);
 });
