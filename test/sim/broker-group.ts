@@ -26,6 +26,8 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 const SUPERVISOR_RESTARTS_US = 500_000;
 const OPERATOR_RESTARTS_US = 1_000_000;
+/** On a sound disk, these mean that the replica has damaged its own data. Its repair from the others would hide that from all checkers. */
+const DAMAGE_EVENTS: readonly string[] = ['log damaged', 'damaged bytes read', 'snapshot damaged'];
 
 export interface SimReplica {
   readonly id: number;
@@ -158,6 +160,7 @@ export class BrokerGroup {
         if (this.#scheduler.trace.verbose) this.#scheduler.say(process.name, `${name} ${JSON.stringify(fields)}`);
         if (name === 'directory set aside') this.#setAside(replica);
         else if (name === 'derived file damaged') this.#damageFound(replica, fields);
+        else if (DAMAGE_EVENTS.includes(name) && !process.disk.wasDamaged) this.#failForDamage(replica, { event: name, ...fields });
       });
       if (process.life === life) replica.handle = handle;
     } catch (error) {
@@ -217,15 +220,17 @@ export class BrokerGroup {
   /** Restarts a replica that reported a damaged derived file, as it rebuilds the file at start. Fails if no damage was injected. */
   #damageFound(replica: SimReplica, found: object): void {
     if (this.rot.derived.possible(replica.process.disk) === null) {
-      this.#scheduler.fail(
-        new Violation('no damage', `replica ${replica.id} finds ${JSON.stringify(found)}, and nothing was damaged there`),
-      );
+      this.#failForDamage(replica, found);
       return;
     }
     const { life } = replica.process;
     this.#scheduler.schedule(null, OPERATOR_RESTARTS_US, EventKind.world, () => {
       if (replica.process.alive && replica.process.life === life) this.#startAgain(replica);
     });
+  }
+
+  #failForDamage({ id }: SimReplica, found: object): void {
+    this.#scheduler.fail(new Violation('no damage', `replica ${id} finds ${JSON.stringify(found)}, and nothing was damaged there`));
   }
 
   #startAgain(replica: SimReplica): void {

@@ -46,6 +46,8 @@ export class SimDisk {
   /** Files that do not count towards the capacity. */
   takesNoSpace = (_path: string): boolean => false;
   watcher: DiskWatcher | null = null;
+  /** Whether stored bytes were ever changed, cut off or made unreadable on purpose. */
+  wasDamaged = false;
   /** Memory lent to the process that has the disk mounted. */
   readonly memory = new LentMemory();
   #boots = 1;
@@ -119,6 +121,7 @@ export class SimDisk {
   damage(path: string, position: number, change: (bytes: Uint8Array) => void, sizeBytes = SECTOR_BYTES): boolean {
     const inode = this.#names.visible.get(path);
     if (inode === undefined) return false;
+    this.wasDamaged = true;
     for (const image of [inode.visible, inode.durable]) {
       const bytes = new Uint8Array(Math.min(sizeBytes, Math.max(0, image.sizeBytes - position)));
       image.read(bytes, position);
@@ -130,6 +133,7 @@ export class SimDisk {
 
   /** A latent sector error: reads of the sector fail until it is written again. */
   spoilSector(path: string, position: number): void {
+    this.wasDamaged = true;
     this.#names.visible.get(path)?.spoilSector(Math.floor(position / SECTOR_BYTES));
   }
 
@@ -149,6 +153,7 @@ export class SimDisk {
 
   /** Shortens the file without any notification. */
   shorten(path: string, sizeBytes: number): void {
+    this.wasDamaged = true;
     const inode = this.#names.visible.get(path);
     inode?.visible.truncate(sizeBytes);
     inode?.durable.truncate(sizeBytes);

@@ -91,7 +91,7 @@ export const DISK_CANARIES: readonly Canary[] = [
   {
     name: 'a failed write counts',
     breaks: 'a failed write poisons the store',
-    caughtBy: ['not synced', 'uncommitted shown', 'Error', 'AssertionError'],
+    caughtBy: ['no damage', 'not synced', 'uncommitted shown', 'Error', 'AssertionError'],
     faults: ['diskError'],
     plant: nothing,
     startBroker: (io, ...rest) => startBroker(forgivingDisk(io), ...rest),
@@ -99,7 +99,7 @@ export const DISK_CANARIES: readonly Canary[] = [
   {
     name: 'a write that found no room in a hole of the file counts',
     breaks: 'a full disk delays acknowledgements, but loses nothing',
-    caughtBy: ['not synced', 'uncommitted shown', 'AssertionError'],
+    caughtBy: ['no damage', 'not synced', 'uncommitted shown', 'AssertionError'],
     faults: ['diskFull'],
     plant: () =>
       patch(
@@ -160,7 +160,7 @@ export const DISK_CANARIES: readonly Canary[] = [
   {
     name: 'old bytes in a reused file count as log',
     breaks: 'a torn write is told from damage in the file of a deleted segment, too',
-    caughtBy: ['not live', 'not identical', 'LogCorrupt'],
+    caughtBy: ['no damage', 'not live', 'not identical', 'LogCorrupt'],
     faults: ['powerLoss'],
     workloads: ['reuse'],
     plant: () => patch(SegmentStore.prototype, 'findOldBytes', () => async () => {}),
@@ -168,7 +168,7 @@ export const DISK_CANARIES: readonly Canary[] = [
   {
     name: 'a reused file keeps old bytes in its unused rest',
     breaks: 'a complete segment has the same bytes on all replicas',
-    caughtBy: ['not live', 'not identical', 'LogCorrupt'],
+    caughtBy: ['no damage', 'not live', 'not identical', 'LogCorrupt'],
     workloads: ['reuse'],
     faults: ['kill'],
     plant: () => patch(SegmentStore.prototype, 'prepare', () => SegmentStore.prototype.isFilled),
