@@ -272,8 +272,8 @@ export interface CommonConsumerOptions<T extends TypedTopic = never> {
   /** Called with each message that is acknowledged without an attempt because it has expired (`ttlMs`, `expiresAt`). It is not awaited. */
   readonly onExpired?: (message: ReceivedMessage) => void;
   /**
-   * How long close(), or a queue that moves to another member, waits for running handlers. A worker's close() also waits this long for
-   * jobs that a connected leader is sending. Default 5 s.
+   * How long close(), or a queue that moves to another member, waits for running handlers. Within that time, a worker's close() also
+   * waits for jobs that a connected leader is sending. Default 5 s.
    */
   readonly releaseTimeoutMs?: number;
   /**
