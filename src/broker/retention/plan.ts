@@ -119,6 +119,8 @@ export interface Facts {
   readonly disks: Disks;
   /** The last place before which every group has consumed everything; null: there is none, or the disks do not ask for it. */
   readonly consumedPosition: number | null;
+  /** The followers' reports may be older than the last step, and overstate the need for space. So only a narrow step may follow. */
+  readonly isEarly: boolean;
   /** The last trim of consumed segments was given up. A trim that is due must not wait for the next one to succeed. */
   readonly hasConsumedFailed: boolean;
   /** One for each place, as far as the copies can pay. 'none': no backlog is kept. */
@@ -203,7 +205,8 @@ function* planAll(facts: Facts): Planning<Trim | Wait> {
     const due = goal.isOfConsumed ? goals[i + 1] : undefined;
     if (result.kind === 'wait') wait ??= result;
     // Segments with the copies of a backlog count as consumed. A trim that is due must not wait behind them.
-    else if (due === undefined || (!result.isStep && result.queuesFrom >= due.position)) return result;
+    else if (due === undefined || (!result.isStep && result.queuesFrom >= due.position))
+      return facts.isEarly && !isNarrowStep(result, facts.log) ? waitFor('freeing', result.wantedPosition) : result;
   }
   return wait ?? withoutGoal(facts);
 }
@@ -265,8 +268,8 @@ interface Terms {
 interface Candidates {
   /** Trims that serve the goal, the longest first. */
   readonly direct: readonly Candidate[];
-  /** The trim of the first span. */
-  readonly shortest: Candidate;
+  /** Trims of the first span. The last is *narrow*: it leaves the queues all later spans, and so copies no extended retention of those. */
+  readonly short: readonly Candidate[];
   /** Trims that are worth steps, if they pay. */
   readonly targets: readonly Candidate[];
 }
@@ -332,12 +335,14 @@ function candidatesOf(facts: Facts, goal: Goal, reaches: readonly Reach[], near:
   const first = reaches[0] as Reach;
   // The later the queues begin, the fewer deliveries need copies. But a step must not copy the backlogs of later spans.
   const reach = reaches.findLast(({ position, copyBytes }) => position <= (near?.position ?? 0) && copyBytes === first.copyBytes) ?? first;
-  const shortest = { position: first.position, reach };
-  if (disks.isFull && !disks.guardsReserve) return { direct: [], shortest, targets: [shortest] };
+  const narrow = { position: first.position, reach: first };
+  const shortest = facts.isEarly ? narrow : { position: first.position, reach };
+  const short = [shortest, narrow];
+  if (disks.isFull && !disks.guardsReserve) return { direct: [], short, targets: [shortest] };
   const direct = near === null ? [] : logStartsFor(facts, goal, near.position).map((position) => ({ position, reach: near }));
   if (near !== null && direct.length === 0) return null;
   const beyond = far === near ? [] : [{ position: far.position, reach: far }];
-  return { direct, shortest, targets: [...(disks.isFull ? [shortest] : []), ...direct.slice(0, 1), ...beyond] };
+  return { direct, short, targets: [...(disks.isFull ? [shortest] : []), ...direct.slice(0, 1), ...beyond] };
 }
 
 /**
@@ -360,7 +365,7 @@ function isTooLong({ log, limits, disks }: Facts, goal: Goal, start: number): bo
 }
 
 /** A direct trim that pays and fits; else a step that fits, if a target pays. */
-function* choose(terms: Terms, { direct, shortest, targets }: Candidates): Planning<Trim | null> {
+function* choose(terms: Terms, { direct, short, targets }: Candidates): Planning<Trim | null> {
   const { facts, goal } = terms;
   const { roomBytes, stepRoomBytes, isFull, guardsReserve } = facts.disks;
   for (const candidate of direct) {
@@ -369,8 +374,8 @@ function* choose(terms: Terms, { direct, shortest, targets }: Candidates): Plann
   }
   for (const target of targets) {
     if (!(yield* pays(terms, target))) continue;
-    for (const step of [...direct.slice(0, 1), shortest]) {
-      const room = step !== shortest ? roomBytes : isFull && !guardsReserve ? Number.POSITIVE_INFINITY : stepRoomBytes;
+    for (const step of [...direct.slice(0, 1), ...short]) {
+      const room = !short.includes(step) ? roomBytes : isFull && !guardsReserve ? Number.POSITIVE_INFINITY : stepRoomBytes;
       const copies = yield* copiesWithin(terms, step, room);
       if (copies !== null) return trimOf(goal, step, copies, step !== target);
     }
@@ -410,6 +415,12 @@ function trimOf(
   isStep: boolean,
 ): Trim {
   return { kind: 'trim', ...reason, position, queuesFrom: reach.position, wantedPosition, copies, isStep };
+}
+
+/** Whether this is a step that concerns only the first span, copies most of it, and deletes no kept backlog. */
+function isNarrowStep({ isStep, isForced, position, queuesFrom, copies }: Trim, log: Log): boolean {
+  if (!isStep || isForced || copies === null) return false;
+  return queuesFrom === log.places[0]?.position && copies.bytes > COPIED_SHARES.usual * log.diskBytesBefore(position);
 }
 
 /** Names the largest part of the copies. */

@@ -60,6 +60,8 @@ import { waitText, whyTrimmed } from './wait-texts.ts';
 const FIRST_CHECK_MS = 1_000;
 /** Delay between a trim and the next check on full disks, between steps, and when the disks reach a further stage. */
 const HURRIED_CHECK_MS = 1_000;
+/** Delay between steps while sends are refused: a log may need a step for each of its places. */
+const EARLY_CHECK_MS = 250;
 /** Time in which the followers delete the files of a step, and report their disks. Until then, the next step may seem to have no room. */
 const FOLLOWERS_FREE_MS = 5_000;
 /** Proposals of one trim. Apply refuses one if an entry, for example a delivery, has referred to the removed part meanwhile. */
@@ -87,6 +89,8 @@ interface Pass {
   /** Aborted with the leadership. */
   readonly signal: AbortSignal;
   readonly startPosition: number;
+  /** It began less than HURRIED_CHECK_MS after a step. */
+  readonly isEarly: boolean;
   /** The counters of the state when the pass began: a change may make its plan wrong. */
   readonly rewinds: number;
   readonly retentionChanges: number;
@@ -164,13 +168,14 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   #begin(pressure: DiskPressure): void {
-    const { leadership, replica, scheduler, state } = this.#context;
+    const { clock, leadership, replica, scheduler, state } = this.#context;
     this.#pressure = pressure;
     if (!leadership.ready || this.#pass !== null) return;
     const { signal } = leadership;
     const counters = { rewinds: state.groups.rewinds, retentionChanges: state.retentions.changes };
     const unsurveyed = { kept: NOTHING_KEPT, keptGrowthBytes: Number.POSITIVE_INFINITY };
-    this.#pass = { signal, startPosition: state.startPosition(), ...counters, ...unsurveyed };
+    const isEarly = this.#parts.disks.isStepping && clock.monotonicMs() < this.#trimmedMs + HURRIED_CHECK_MS;
+    this.#pass = { signal, startPosition: state.startPosition(), isEarly, ...counters, ...unsurveyed };
     const lostStart = lostStartOf(this.#context);
     if (lostStart === null) scheduler.spawn(this.#measure(this.#pass), { priority: 'background', signal });
     else if (replica.othersMayBeginEarlier?.() === true) this.#end(this.#pass, waitFor('missingSegments', null));
@@ -217,6 +222,7 @@ export class RetentionService implements Deadline, Lifecycle {
       limits: this.#limits(),
       disks: { ...pressure, isFull, guardsReserve: rules.guardsReserve, roomBytes, stepRoomBytes },
       consumedPosition: consumedPosition !== null && this.#isStillConsumed(pass) ? consumedPosition : null,
+      isEarly: pass.isEarly,
       hasConsumedFailed: this.#hasConsumedFailed,
       reaches: pass.kept.size === 0 ? 'none' : 'unknown',
       costs: this.#parts.trimCosts.remembered(isFull || pressure.dueBytes > 0),
@@ -264,7 +270,9 @@ export class RetentionService implements Deadline, Lifecycle {
   #plan(pass: Pass, facts: Facts): void {
     if (pass !== this.#pass) return;
     const next = plan(facts);
-    if (next.kind === 'wait') this.#end(pass, this.#awaitsFollowers ? waitFor('freeing', next.wantedPosition) : next);
+    const lacksRoom = next.kind === 'wait' || (next.kind === 'trim' && (next.copies?.abandonedBytes ?? 0) > 0);
+    if (lacksRoom && this.#awaitsFollowers) this.#end(pass, waitFor('freeing', next.wantedPosition));
+    else if (next.kind === 'wait') this.#end(pass, next);
     else if (next.kind === 'trim') {
       this.#parts.disks.keepOpen({ isStepping: next.isStep, growthBytes: this.#growthBytes(pass, facts.log) });
       const making = next.copies === null ? this.#proposeAlone(pass, next) : this.#copyAndPropose(pass, next, next.copies);
@@ -392,6 +400,8 @@ export class RetentionService implements Deadline, Lifecycle {
     if (wait === null) this.#trimmedMs = clock.monotonicMs();
     const goesOn = wait === null || wait.reason === 'freeing' || (disks.isStepping && PASSING.has(wait.reason));
     if (!goesOn) disks.keepOpen(NO_WAY_OUT);
+    else if (wait === null && disks.isFull && disks.isStepping) this.#checkBy(this.#trimmedMs + EARLY_CHECK_MS);
+    else if (wait?.reason === 'freeing' && pass.isEarly) this.#checkBy(this.#trimmedMs + HURRIED_CHECK_MS);
     else if (disks.isFull || disks.isStepping) this.#checkBy(clock.monotonicMs() + HURRIED_CHECK_MS);
   }
 

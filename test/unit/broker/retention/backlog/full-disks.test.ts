@@ -167,6 +167,59 @@ test('a backlog that is larger than the free space is copied in steps, which the
   ]);
 });
 
+/** @returns the deleted segments after a check, and after each of the following quarters of a second */
+async function progress(disks: SmallDisks, quarters: number): Promise<number[]> {
+  await disks.check();
+  const deleted = [disks.deletedSegments];
+  while (deleted.length <= quarters) {
+    disks.broker.clock.advance(250);
+    await disks.settle();
+    deleted.push(disks.deletedSegments);
+  }
+  return deleted;
+}
+
+/** Disks whose oldest segments are filled with jobs that have to stay. */
+function keeping(what: string, segments: number): SmallDisks {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  if (what === 'a backlog') disks.place('g', 0);
+  if (what === 'an extended retention') disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: 20 * SEGMENT });
+  if (what === 'delayed messages') remind(disks, segments);
+  else disks.fill(segments, 'jobs');
+  return disks;
+}
+
+test.each(['a backlog', 'delayed messages', 'an extended retention'])(
+  'while sends are refused, steps through %s follow each other quickly, and the trim after them waits for fresh reports',
+  async (what) => {
+    const disks = keeping(what, 5);
+    disks.fill(15);
+    const deleted = await progress(disks, 7);
+    expect(deleted.slice(0, -1)).toEqual([1, 2, 3, 4, 4, 4, 4]);
+    expect(deleted.at(-1)).toBeGreaterThan(5);
+  },
+);
+
+test('an extended retention that is larger than the free space is copied in steps', async () => {
+  const disks = keeping('an extended retention', 8);
+  for (let checks = 0; checks < 60; checks++) {
+    disks.fill(1);
+    await disks.check();
+  }
+  expect([disks.deletedSegments > 30, (await disks.read()).length]).toEqual([true, 32]);
+  expect(disks.broker.events).not.toContain('no room for extended retention');
+});
+
+test('an extended retention is not given up before the followers have had time to free the space of a step', async () => {
+  const disks = keeping('an extended retention', 8);
+  disks.fill(12);
+  disks.delayReports();
+  await progress(disks, 16);
+  expect(disks.broker.events).not.toContain('no room for extended retention');
+  await disks.check();
+  expect(disks.broker.events).toContain('no room for extended retention');
+});
+
 test('delayed messages that fill the disks are named', async () => {
   const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v10 });
   remind(disks, 19);
