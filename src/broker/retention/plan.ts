@@ -109,6 +109,8 @@ export interface Cost extends Extent {
   /** Messages that were delivered after `queuesFrom`, but stored before `position`. */
   readonly deliveredBytes: number;
   readonly extendedBytes: number;
+  /** Extended retentions beyond their quotas. This trim does not copy them, but narrow steps towards it would. */
+  readonly surplusBytes: number;
   /** Whether the table of relocated batches has room for them. */
   readonly hasRows: boolean;
 }
@@ -119,7 +121,7 @@ export interface Facts {
   readonly disks: Disks;
   /** The last place before which every group has consumed everything; null: there is none, or the disks do not ask for it. */
   readonly consumedPosition: number | null;
-  /** The followers' reports may be older than the last step, and overstate the need for space. So only a narrow step may follow. */
+  /** The followers' reports may be older than the last step, and overstate the need for space. See deletesLittle(). */
   readonly isEarly: boolean;
   /** The last trim of consumed segments was given up. A trim that is due must not wait for the next one to succeed. */
   readonly hasConsumedFailed: boolean;
@@ -206,7 +208,7 @@ function* planAll(facts: Facts): Planning<Trim | Wait> {
     if (result.kind === 'wait') wait ??= result;
     // Segments with the copies of a backlog count as consumed. A trim that is due must not wait behind them.
     else if (due === undefined || (!result.isStep && result.queuesFrom >= due.position))
-      return facts.isEarly && !isNarrowStep(result, facts.log) ? waitFor('freeing', result.wantedPosition) : result;
+      return facts.isEarly && !deletesLittle(result, facts.log) ? waitFor('freeing', result.wantedPosition) : result;
   }
   return wait ?? withoutGoal(facts);
 }
@@ -268,8 +270,10 @@ interface Terms {
 interface Candidates {
   /** Trims that serve the goal, the longest first. */
   readonly direct: readonly Candidate[];
-  /** Trims of the first span. The last is *narrow*: it leaves the queues all later spans, and so copies no extended retention of those. */
-  readonly short: readonly Candidate[];
+  /** The trim of the first span. */
+  readonly shortest: Candidate;
+  /** The same, but the queues keep all later spans. So it copies no extended retention of those. */
+  readonly narrow: Candidate;
   /** Trims that are worth steps, if they pay. */
   readonly targets: readonly Candidate[];
 }
@@ -336,13 +340,13 @@ function candidatesOf(facts: Facts, goal: Goal, reaches: readonly Reach[], near:
   // The later the queues begin, the fewer deliveries need copies. But a step must not copy the backlogs of later spans.
   const reach = reaches.findLast(({ position, copyBytes }) => position <= (near?.position ?? 0) && copyBytes === first.copyBytes) ?? first;
   const narrow = { position: first.position, reach: first };
-  const shortest = facts.isEarly ? narrow : { position: first.position, reach };
-  const short = [shortest, narrow];
-  if (disks.isFull && !disks.guardsReserve) return { direct: [], short, targets: [shortest] };
+  const hasDeliveries = facts.log.newestReferring(first.position) >= first.position;
+  const shortest = facts.isEarly && !hasDeliveries ? narrow : { position: first.position, reach };
+  if (disks.isFull && !disks.guardsReserve) return { direct: [], shortest, narrow, targets: [shortest] };
   const direct = near === null ? [] : logStartsFor(facts, goal, near.position).map((position) => ({ position, reach: near }));
   if (near !== null && direct.length === 0) return null;
   const beyond = far === near ? [] : [{ position: far.position, reach: far }];
-  return { direct, short, targets: [...(disks.isFull ? [shortest] : []), ...direct.slice(0, 1), ...beyond] };
+  return { direct, shortest, narrow, targets: [...(disks.isFull ? [shortest] : []), ...direct.slice(0, 1), ...beyond] };
 }
 
 /**
@@ -365,7 +369,7 @@ function isTooLong({ log, limits, disks }: Facts, goal: Goal, start: number): bo
 }
 
 /** A direct trim that pays and fits; else a step that fits, if a target pays. */
-function* choose(terms: Terms, { direct, short, targets }: Candidates): Planning<Trim | null> {
+function* choose(terms: Terms, { direct, shortest, narrow, targets }: Candidates): Planning<Trim | null> {
   const { facts, goal } = terms;
   const { roomBytes, stepRoomBytes, isFull, guardsReserve } = facts.disks;
   for (const candidate of direct) {
@@ -374,8 +378,9 @@ function* choose(terms: Terms, { direct, short, targets }: Candidates): Planning
   }
   for (const target of targets) {
     if (!(yield* pays(terms, target))) continue;
-    for (const step of [...direct.slice(0, 1), ...short]) {
-      const room = !short.includes(step) ? roomBytes : isFull && !guardsReserve ? Number.POSITIVE_INFINITY : stepRoomBytes;
+    for (const step of [...direct.slice(0, 1), shortest, narrow]) {
+      if (step === narrow && !(yield* pays(terms, target, (yield* costOf(facts, target)).surplusBytes))) break;
+      const room = step === direct[0] ? roomBytes : isFull && !guardsReserve ? Number.POSITIVE_INFINITY : stepRoomBytes;
       const copies = yield* copiesWithin(terms, step, room);
       if (copies !== null) return trimOf(goal, step, copies, step !== target);
     }
@@ -384,12 +389,12 @@ function* choose(terms: Terms, { direct, short, targets }: Candidates): Planning
   return null;
 }
 
-function* pays(terms: Terms, candidate: Candidate): Planning<boolean> {
+function* pays(terms: Terms, candidate: Candidate, surplusBytes = 0): Planning<boolean> {
   const { log, disks } = terms.facts;
   const { position } = candidate;
   // `retentionBytes` counts the uncompressed log.
   const freedBytes = terms.goal.cause === 'size' && !disks.isFull ? position - log.startPosition : log.diskBytesBefore(position);
-  return bytesOf(terms, candidate, yield* costOf(terms.facts, candidate)) <= terms.share * freedBytes;
+  return bytesOf(terms, candidate, yield* costOf(terms.facts, candidate)) + surplusBytes <= terms.share * freedBytes;
 }
 
 /** @returns null if they do not fit on the disks or into the state */
@@ -418,7 +423,7 @@ function trimOf(
 }
 
 /** Whether this is a step that concerns only the first span, copies most of it, and deletes no kept backlog. */
-function isNarrowStep({ isStep, isForced, position, queuesFrom, copies }: Trim, log: Log): boolean {
+function deletesLittle({ isStep, isForced, position, queuesFrom, copies }: Trim, log: Log): boolean {
   if (!isStep || isForced || copies === null) return false;
   return queuesFrom === log.places[0]?.position && copies.bytes > COPIED_SHARES.usual * log.diskBytesBefore(position);
 }

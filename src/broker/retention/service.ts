@@ -58,7 +58,7 @@ import { waitText, whyTrimmed } from './wait-texts.ts';
  * bound.
  */
 const FIRST_CHECK_MS = 1_000;
-/** Delay between a trim and the next check on full disks, between steps, and when the disks reach a further stage. */
+/** Usual delay between a trim and the next check on full disks, between steps, and when the disks reach a further stage. */
 const HURRIED_CHECK_MS = 1_000;
 /** Delay between steps while sends are refused: a log may need a step for each of its places. */
 const EARLY_CHECK_MS = 250;

@@ -30,6 +30,8 @@ interface QueuePlan {
 export interface RetentionPlan {
   /** Size of the copies for extended retentions. */
   readonly bytes: number;
+  /** Size of the messages that get no copy because they exceed their quota. */
+  readonly surplusBytes: number;
   readonly queues: readonly QueuePlan[];
 }
 
@@ -67,6 +69,8 @@ interface Bucket {
 /** Chooses the newest messages that fit into the quota of an extended retention. */
 class Quota {
   readonly #buckets = new Map<number, Bucket>();
+  /** Size of the copies if all messages were chosen. */
+  wantedBytes = 0;
 
   /** @param needsCopy false for a message whose copy is behind the trim already */
   add(logTimeMs: number, bytes: number, needsCopy: boolean): void {
@@ -75,7 +79,9 @@ class Quota {
     if (found.units === 0) this.#buckets.set(bucket, found);
     found.bytes += bytes;
     found.units++;
-    if (needsCopy) found.copyBytes += bytes;
+    if (!needsCopy) return;
+    found.copyBytes += bytes;
+    this.wantedBytes += bytes;
   }
 
   /** @returns the time from which on all messages are taken, and their sums; the oldest of them may exceed the quota */
@@ -115,6 +121,7 @@ export class RetentionPlanner {
     const byRetention = Map.groupBy(state.retained.topics(), (topic) => state.retentions.of(topic));
     const queues: QueuePlan[] = [];
     let bytes = 0;
+    let surplusBytes = 0;
     let units = 0;
     for (const retention of state.retentions.all()) {
       const ofThis: QueueRange[] = [];
@@ -128,9 +135,10 @@ export class RetentionPlanner {
       const found = await this.#planOne(retention, ofThis, position, maxUnits - units);
       for (const queue of found.queues) queues.push(queue);
       bytes += found.bytes;
+      surplusBytes += found.surplusBytes;
       units += found.units;
     }
-    return { bytes, queues };
+    return { bytes, surplusBytes, queues };
   }
 
   /** Adds the kept backlogs to a plan. Both take the newest messages of a queue, so the longer part contains the other. */
@@ -150,7 +158,7 @@ export class RetentionPlanner {
       if (again.length > 0 || from < to) queues.set(queue, { queue, again, from, to });
       if (scheduler.shouldYield(1 + copies.length)) yield;
     }
-    return { bytes: plan.bytes, queues: [...queues.values()] };
+    return { ...plan, queues: [...queues.values()] };
   }
 
   async #planOne(
@@ -191,7 +199,7 @@ export class RetentionPlanner {
       if (again.length > 0 || Math.max(from, first) < to) planned.push({ queue, again, from: Math.max(from, first), to });
       if (scheduler.shouldYield(1)) await scheduler.pause('background');
     }
-    return { bytes: copyBytes, units, queues: planned };
+    return { bytes: copyBytes, surplusBytes: quota.wantedBytes - copyBytes, units, queues: planned };
   }
 
   /** The rounds of a plan, in the order of offsets: those of a queue must be proposed one after the other. */

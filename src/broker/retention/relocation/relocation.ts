@@ -15,7 +15,7 @@ import { type RelocatedUnit, RelocationScan } from './relocation-scan.ts';
 
 /** Maximum number of items in one entry. */
 const ITEMS_PER_COMMAND = 1_024;
-const NOTHING_RETAINED: RetentionPlan = { bytes: 0, queues: [] };
+const NOTHING_RETAINED: RetentionPlan = { bytes: 0, surplusBytes: 0, queues: [] };
 
 interface Order {
   readonly trim: Trim;

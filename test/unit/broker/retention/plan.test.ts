@@ -37,6 +37,7 @@ function outcome({ log, limits, disks, facts: more, backlog, delayed, extended, 
       ...{ consumedBytes: 0, dueBytes: 0, isLimit: false, isFreeing: false, isFull: false, guardsReserve: true },
       ...{ roomBytes: 1_000, stepRoomBytes: 1_000, ...disks },
     },
+    isEarly: false,
     ...{ consumedPosition: null, hasConsumedFailed: false, reaches: backlog === undefined ? 'none' : 'unknown', costs: [], ...more },
   };
   for (let next = plan(facts); ; next = plan(facts)) {
@@ -62,7 +63,10 @@ function outcome({ log, limits, disks, facts: more, backlog, delayed, extended, 
       facts = { ...facts, reaches: reaches.filter(({ position }) => position <= upTo) };
     } else {
       const bytes = { waitingBytes: before(delayed, next.position), extendedBytes: before(extended, next.queuesFrom), deliveredBytes: 0 };
-      facts = { ...facts, costs: [...facts.costs, { ...next, ...bytes, waitingTopic: 'reminders', hasRows: true, ...cost }] };
+      facts = {
+        ...facts,
+        costs: [...facts.costs, { ...next, ...bytes, surplusBytes: 0, waitingTopic: 'reminders', hasRows: true, ...cost }],
+      };
     }
   }
 }
@@ -72,6 +76,7 @@ const OLD = { limits: { retentionMs: 6 } };
 const CROWDED = { disks: { consumedBytes: 150 }, facts: { consumedPosition: 800 } };
 const SHORT = { consumedBytes: 250, dueBytes: 100 };
 const FULL = { ...SHORT, isFull: true, roomBytes: 80, stepRoomBytes: 120 };
+const EARLY = { disks: { ...FULL, dueBytes: 300 }, facts: { isEarly: true }, delayed: [90, 90, 90] };
 const times = (segments: number, bytes: number): Contents => new Array(segments).fill(bytes);
 
 test.each<[string, Situation, string]>([
@@ -139,6 +144,12 @@ test.each<[string, Situation, string]>([
   ['a large extended retention pins the log', { ...OLD, extended: times(10, 90) }, 'extendedRetention'],
   ['full disks give it up', { disks: FULL, extended: times(10, 90) }, 'disk 1, copies 0, abandons 90'],
   ['but keep a small one beside delayed messages', { disks: FULL, delayed: [90], extended: [10] }, 'disk 1, step, copies 100'],
+  ['and one that narrow steps can copy', { disks: EARLY.disks, extended: times(4, 90) }, 'disk 1, step, copies 90'],
+
+  ['an early check makes a narrow step', EARLY, 'disk 1, step, copies 90'],
+  ['but no trim that frees much', { ...EARLY, delayed: [10] }, 'freeing'],
+  ['and none that is forced', { ...EARLY, disks: { ...EARLY.disks, isLimit: true } }, 'freeing'],
+  ['and none that copies deliveries which a later one spares', { ...EARLY, log: { newestReferring: () => 100 } }, 'freeing'],
 ])('%s', (_name, situation, expected) => {
   expect(outcome(situation)).toBe(expected);
 });

@@ -210,6 +210,17 @@ test('an extended retention that is larger than the free space is copied in step
   expect(disks.broker.events).not.toContain('no room for extended retention');
 });
 
+test('steps do not copy a topic round the whole log only to push it out of its quota', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: 4 * SEGMENT });
+  for (let segments = 0; segments < 20; segments++) {
+    disks.fill(1, 'jobs');
+    disks.broker.replica.passTime(60_000);
+  }
+  for (let checks = 0; checks < 10; checks++) await disks.check();
+  expect([disks.deletedSegments, disks.fill(1)]).toEqual([3, true]);
+});
+
 test('an extended retention is not given up before the followers have had time to free the space of a step', async () => {
   const disks = keeping('an extended retention', 8);
   disks.fill(12);
