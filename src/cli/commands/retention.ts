@@ -34,8 +34,8 @@ export function register(program: Command, context: Context): void {
       size(1),
     )
     .action((name: string, flags: SetFlags) => set(context, name, flags));
-  sub('list', 'Lists all longer retentions, and how much they keep.').action((flags: ClientFlags) => list(context, flags));
-  sub('remove', 'Removes a longer retention. The messages that it kept are deleted with the next cleanup of the log.')
+  sub('list', 'Lists all extended retentions, and how much they keep beyond the log.').action((flags: ClientFlags) => list(context, flags));
+  sub('remove', 'Removes an extended retention. The messages that it kept are deleted with the next cleanup of the log.')
     .argument('<name>', NAME)
     .action((name: string, flags: ClientFlags) => remove(context, name, flags));
   registerBacklog(retention, context);
