@@ -379,7 +379,7 @@ function* choose(terms: Terms, { direct, shortest, narrow, targets }: Candidates
   for (const target of targets) {
     if (!(yield* pays(terms, target))) continue;
     for (const step of [...direct.slice(0, 1), shortest, narrow]) {
-      if (step === narrow && !(yield* pays(terms, target, (yield* costOf(facts, target)).surplusBytes))) break;
+      if (step === narrow && !(yield* isWorthNarrowSteps(terms, target))) break;
       const room = step === direct[0] ? roomBytes : isFull && !guardsReserve ? Number.POSITIVE_INFINITY : stepRoomBytes;
       const copies = yield* copiesWithin(terms, step, room);
       if (copies !== null) return trimOf(goal, step, copies, step !== target);
@@ -387,6 +387,12 @@ function* choose(terms: Terms, { direct, shortest, narrow, targets }: Candidates
     break;
   }
   return null;
+}
+
+function* isWorthNarrowSteps(terms: Terms, target: Candidate): Planning<boolean> {
+  // Forced steps would delete the backlogs of all spans on their way.
+  if (terms.goal.isForced && terms.facts.reaches !== 'none') return false;
+  return yield* pays(terms, target, (yield* costOf(terms.facts, target)).surplusBytes);
 }
 
 function* pays(terms: Terms, candidate: Candidate, surplusBytes = 0): Planning<boolean> {
@@ -422,9 +428,9 @@ function trimOf(
   return { kind: 'trim', ...reason, position, queuesFrom: reach.position, wantedPosition, copies, isStep };
 }
 
-/** Whether this is a step that concerns only the first span, copies most of it, and deletes no kept backlog. */
+/** Whether this is a step that concerns only the first span, copies most of it, and deletes nothing that is kept. */
 function deletesLittle({ isStep, isForced, position, queuesFrom, copies }: Trim, log: Log): boolean {
-  if (!isStep || isForced || copies === null) return false;
+  if (!isStep || isForced || copies === null || copies.abandonedBytes > 0) return false;
   return queuesFrom === log.places[0]?.position && copies.bytes > COPIED_SHARES.usual * log.diskBytesBefore(position);
 }
 

@@ -145,9 +145,15 @@ test.each<[string, Situation, string]>([
   ['full disks give it up', { disks: FULL, extended: times(10, 90) }, 'disk 1, copies 0, abandons 90'],
   ['but keep a small one beside delayed messages', { disks: FULL, delayed: [90], extended: [10] }, 'disk 1, step, copies 100'],
   ['and one that narrow steps can copy', { disks: EARLY.disks, extended: times(4, 90) }, 'disk 1, step, copies 90'],
+  [
+    'unless each of them would delete more of a backlog',
+    { disks: { ...EARLY.disks, isLimit: true }, extended: times(4, 90), backlog: times(4, 5) },
+    'disk 3, forced, copies 0, abandons 270',
+  ],
 
   ['an early check makes a narrow step', EARLY, 'disk 1, step, copies 90'],
   ['but no trim that frees much', { ...EARLY, delayed: [10] }, 'freeing'],
+  ['and none that gives anything up', { ...EARLY, extended: [40] }, 'freeing'],
   ['and none that is forced', { ...EARLY, disks: { ...EARLY.disks, isLimit: true } }, 'freeing'],
   ['and none that copies deliveries which a later one spares', { ...EARLY, log: { newestReferring: () => 100 } }, 'freeing'],
 ])('%s', (_name, situation, expected) => {
