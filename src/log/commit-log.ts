@@ -1,4 +1,5 @@
 import { assert, assertU53 } from '../base/assert.ts';
+import type { DiskSpace } from '../io/disk.ts';
 import type { GroupIndex } from '../raft/group-index.ts';
 import type { GroupMeta } from '../raft/types.ts';
 import type { Compressor } from './compression/compressor.ts';
@@ -239,8 +240,9 @@ export class CommitLog implements Log {
   get diskFull(): boolean {
     return this.#store.diskFull;
   }
-  noteFreeSpace(freeBytes: number): void {
-    this.#store.space.noteFree(freeBytes);
+  noteFreeSpace(space: DiskSpace, isLeader: boolean): void {
+    this.#store.space.noteFree(space.freeBytes);
+    if (this.#poisoned === null) this.compressor.noteSpace(!isLeader && this.#store.space.isNearReserve(space));
   }
   /** See SegmentSpace. */
   get zeroedBytes(): number {

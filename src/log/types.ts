@@ -1,5 +1,5 @@
 import type { Clock } from '../io/clock.ts';
-import type { Disk } from '../io/disk.ts';
+import type { Disk, DiskSpace } from '../io/disk.ts';
 import type { GroupSummary } from '../raft/group-index.ts';
 import type { GroupMeta } from '../raft/types.ts';
 import type { LogCorrupt } from './errors.ts';
@@ -287,8 +287,11 @@ export interface Log {
   readonly poisoned: Error | null;
   /** Free space is below the reserve, or a segment could not be allocated. Clients' writes must be refused; reads still work. */
   readonly diskFull: boolean;
-  /** The log measures its disk only when it grows. This tells it of another measurement, because other files can fill the disk, too. */
-  noteFreeSpace(freeBytes: number): void;
+  /**
+   * The log measures its disk only when it grows. This tells it of another measurement, because other files can fill the disk, too.
+   * @param isLeader a follower compresses for space earlier
+   */
+  noteFreeSpace(space: DiskSpace, isLeader: boolean): void;
   readonly segmentCount: number;
   /** Bytes of the newest groups that are in memory. */
   readonly hotTailBytes: number;

@@ -17,7 +17,10 @@ export const DISK_THRESHOLDS = {
   cleaning: 75,
   /** Above this, the oldest segments are removed, however young. Kept backlogs are copied. */
   forced: 85,
-  /** From here on, sends are refused unless retention is freeing space, and has enough left for that. */
+  /**
+   * From here on, sends are refused unless retention is freeing space, and has enough left for that. Followers must compress for space
+   * before this: see NEAR_RESERVE_SHARE in `log/segments/segment-space.ts`.
+   */
   refusing: 90,
 } as const;
 

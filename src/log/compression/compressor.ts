@@ -45,7 +45,7 @@ export interface CompressorOptions {
  * segment by a compressed one, in the background and one at a time. Positions and bytes of the log stay the same, so each replica does this
  * for itself. A log under heavy load has little padding: it is left alone, and keeps reusing its files.
  *
- * While the disk is in its reserve, the segments that were left alone are compressed, too, if they shrink. Both ways out of a full disk need
+ * While the disk is nearly full, the segments that were left alone are compressed, too, if they shrink. Both ways out of a full disk need
  * that: workers add padding to a segment that sends began, and retention writes uncompressed copies out of compressed segments.
  *
  * A segment is sealed when the first group of the next one is committed. Until then a truncation could bring the log's end back into it.
@@ -64,6 +64,7 @@ export class Compressor implements LogCompression {
   /** Those of them that stay raw on a full disk, too. */
   readonly #unshrinkable = new WeakSet<Segment>();
   #wasFull = false;
+  #isNearReserve = false;
   /** The segments before this base are sealed. */
   #sealedEnd = 0;
   /** The oldest waiting segment that this process wrote to. These come first: unlike those from before an upgrade, they add to disk use. */
@@ -99,6 +100,12 @@ export class Compressor implements LogCompression {
     this.wake();
   }
 
+  /** See SegmentSpace.isNearReserve(). Only followers need it: a leader's steps take it into its reserve. */
+  noteSpace(isNearReserve: boolean): void {
+    this.#isNearReserve = isNearReserve;
+    if (isNearReserve) this.wake();
+  }
+
   /** Looks for work, such as a segment that was repaired. */
   wake(): void {
     if (this.#next() === null || this.#work !== null) return;
@@ -117,6 +124,10 @@ export class Compressor implements LogCompression {
     this.sealBefore(0);
     this.#endPause?.();
     await this.#work;
+  }
+
+  get #needsSpace(): boolean {
+    return this.#options.store.diskFull || this.#isNearReserve;
   }
 
   get #lagShare(): number {
@@ -141,7 +152,8 @@ export class Compressor implements LogCompression {
   /** The newest comes first, since it stays the longest. */
   #nextForSpace(): Segment | null {
     const { store } = this.#options;
-    return store.diskFull ? (store.rawBefore(this.#sealedEnd).findLast((segment) => !this.#unshrinkable.has(segment)) ?? null) : null;
+    if (!this.#needsSpace) return null;
+    return store.rawBefore(this.#sealedEnd).findLast((segment) => !this.#unshrinkable.has(segment)) ?? null;
   }
 
   async #run(): Promise<void> {
@@ -189,6 +201,7 @@ export class Compressor implements LogCompression {
     const pace = async (): Promise<boolean> => {
       if (segment.base >= this.#sealedEnd || store.diskFull) return false;
       this.#isFreeing = true;
+      if (this.#isNearReserve) return true;
       // No pauses while another segment or a repair waits, or the log grows quickly and needs the space.
       if (this.#next() === null && this.#waiters === 0 && this.#lagBehind(segment) <= BEHIND_SHARE) await this.#pause(STEP_PAUSE_MS);
       return true;
@@ -209,7 +222,7 @@ export class Compressor implements LogCompression {
       for (let at = 0; at < bytes.length; at += FRAME_BYTES) {
         await writer.append(bytes.subarray(at, at + FRAME_BYTES));
         if (!isCurrent() || !this.#isWanted(segment)) return false;
-        if (this.#lagShare <= HURRY_SHARE && !store.diskFull) await this.#pause(FRAME_PAUSE_MS);
+        if (this.#lagShare <= HURRY_SHARE && !this.#needsSpace) await this.#pause(FRAME_PAUSE_MS);
       }
     }
     return true;

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../io/clock.ts';
-import { type Disk, isOutOfSpace } from '../../io/disk.ts';
+import { type Disk, type DiskSpace, isOutOfSpace } from '../../io/disk.ts';
 import { LARGEST_GROUP_BYTES } from '../group-codec.ts';
 import { BLOCK_BYTES } from '../layout.ts';
 import type { FlushMode } from '../types.ts';
@@ -27,6 +27,11 @@ const AVERAGED_WRITES = 16;
  * the last byte before it has saved its snapshots, and without them it can delete no segment.
  */
 const NEARLY_FULL_SHARE = 1 / 4;
+/**
+ * A disk is near its reserve when less than this share of the rest is free. The leader refuses sends at a tenth, and judges trims by its
+ * own files. Followers that waited for their reserve to compress would never reach it, and stay full beside a leader that has compressed.
+ */
+const NEAR_RESERVE_SHARE = 1 / 8;
 /** Delay before the next attempt after the disk was full. */
 const FULL_RETRY_MS = 1000;
 /** Ending of files that the next start removes. */
@@ -158,6 +163,11 @@ export class SegmentSpace {
   /** See Log.noteFreeSpace(). */
   noteFree(freeBytes: number): void {
     if (!this.#isStopped && freeBytes < this.#options.reserveBytes) this.#setFree(freeBytes);
+  }
+
+  isNearReserve({ freeBytes, totalBytes }: DiskSpace): boolean {
+    const { reserveBytes } = this.#options;
+    return freeBytes - reserveBytes < NEAR_RESERVE_SHARE * (totalBytes - reserveBytes);
   }
 
   #setFree(freeBytes: number): void {

@@ -15,10 +15,12 @@ export class DiskUse {
   readonly #disk: Pick<Disk, 'space'>;
   readonly #directory: string;
   readonly #log: LogOf;
+  readonly #isLeader: () => boolean;
   #known: DiskReport = {};
   #askedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string, log: LogOf) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string, log: LogOf, isLeader: () => boolean) {
+    this.#isLeader = isLeader;
     this.#log = log;
     this.#clock = clock;
     this.#disk = disk;
@@ -40,7 +42,7 @@ export class DiskUse {
   /** Also tells the log, so that a leader hands over whenever it has seen that its disk is full. Rejects with DiskError. */
   async measure(): Promise<DiskSpace> {
     const space = await this.#disk.space(this.#directory);
-    this.#log()?.noteFreeSpace(space.freeBytes);
+    this.#log()?.noteFreeSpace(space, this.#isLeader());
     return space;
   }
 

@@ -102,7 +102,9 @@ test.each([
   ['is compressed', 2100, 1, 1],
   ['stays raw if it would not shrink', 3950, 2, 0],
   ['stays raw if its new file would not fit', 2100, 0.5, 0],
-])('in the reserve, a segment with little padding %s', async (_name, bodyBytes, freeSegments, compressed) => {
+  ['is compressed before sends are refused', 2100, 3.8, 1],
+  ['stays raw while retention alone can make room', 2100, 4, 0],
+])('on a nearly full disk, a segment with little padding %s', async (_name, bodyBytes, freeSegments, compressed) => {
   const world = newDisk();
   const opened = await open(world, { reserveBytes: 3 * SEGMENT_BYTES });
   const { log } = opened;
@@ -118,9 +120,9 @@ test.each([
   expect(log.compressedCount).toBe(0);
   const space = { totalBytes: 10 * SEGMENT_BYTES, freeBytes: freeSegments * SEGMENT_BYTES };
   world.disk.space = () => Promise.resolve(space);
-  log.noteFreeSpace(space.freeBytes);
+  log.noteFreeSpace(space, false);
   await compress(world, log);
-  expect([log.diskFull, log.compressedCount]).toEqual([true, compressed]);
+  expect([log.diskFull, log.compressedCount]).toEqual([freeSegments < 3, compressed]);
   await log.close();
 });
 

@@ -7,7 +7,13 @@ test('a report names no end of the log before that is recovered, or the leader w
   const disk = { freeBytes: 400, totalBytes: 1_000 };
   const measured = Promise.resolve(disk);
   let log: { endPosition: number; noteFreeSpace(): void } | undefined;
-  const use = new DiskUse(new FakeClock(), { space: () => measured }, '/data', () => log);
+  const use = new DiskUse(
+    new FakeClock(),
+    { space: () => measured },
+    '/data',
+    () => log,
+    () => false,
+  );
   use.refresh();
   await setImmediate();
   expect(use.report()).toStrictEqual({ disk });
