@@ -1,6 +1,7 @@
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { defineConfig, type TestProjectConfiguration } from 'vitest/config';
+import { COLLECTOR } from './test/sim/seed-process.ts';
 import { IS_FULL, ONLY_IN_FULL_FORM, TIER_FOLDERS } from './test/tools/tiers.ts';
 
 // The suites rely on the pinned runtime (fs, net and stream behaviour differ between majors).
@@ -23,9 +24,12 @@ const exclude = ['**/node_modules/**', ...(IS_FULL || namesPath ? [] : ONLY_IN_F
 const NAMED_FOLDERS: readonly string[] = Object.values(TIER_FOLDERS).flat();
 const testsInside = (folders: readonly string[]): string[] =>
   testsIn(NAMED_FOLDERS.filter((inner) => folders.some((outer) => inner.startsWith(`${outer}/`))));
-const tier = (name: keyof typeof TIER_FOLDERS, fileParallelism = true): TestProjectConfiguration => ({
+const tier = (
+  name: keyof typeof TIER_FOLDERS,
+  options: { fileParallelism?: boolean; execArgv?: string[] } = {},
+): TestProjectConfiguration => ({
   extends: true,
-  test: { name, include: testsIn(TIER_FOLDERS[name]), exclude: [...exclude, ...testsInside(TIER_FOLDERS[name])], fileParallelism },
+  test: { name, include: testsIn(TIER_FOLDERS[name]), exclude: [...exclude, ...testsInside(TIER_FOLDERS[name])], ...options },
 });
 
 export default defineConfig({
@@ -47,8 +51,9 @@ export default defineConfig({
         },
       },
       tier('smoke'),
-      ...(withIntegration ? [tier('integration')] : []),
-      ...(withSystem ? [tier('system'), tier('application'), tier('clients', false)] : []),
+      // Many of these files simulate a cluster in their own process. Brokers in other processes do not inherit the flags.
+      ...(withIntegration ? [tier('integration', { execArgv: COLLECTOR })] : []),
+      ...(withSystem ? [tier('system'), tier('application'), tier('clients', { fileParallelism: false })] : []),
       ...(namesTier ? [tier('kubernetes')] : []),
     ],
     // Node runs the source itself. Vite's runner would put a getter before each call into another module.

@@ -8,7 +8,7 @@ const MIB = 1024 * 1024;
  * A single-threaded collector, since there is one process per core. The other flags limit V8 to about one full collection per seed. By
  * default it runs one for each 64 MiB allocated outside of the heap, where the data of simulated disks is.
  */
-const COLLECTOR = [
+export const COLLECTOR = [
   '--single-threaded-gc',
   '--max-semi-space-size=32',
   '--external-memory-accounted-in-global-limit',
