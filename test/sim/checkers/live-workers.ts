@@ -19,6 +19,8 @@ export interface Run {
   readonly job: string;
   /** Rises with each delivery of the job. */
   readonly token: number;
+  /** Log time minus true time, where clocks drift. Reservations end by log time, so a rise shortens them by as much. */
+  readonly skewMs?: number;
 }
 
 /**
@@ -58,7 +60,8 @@ export class LiveWorkers {
     this.#runs.set(run.job, { ...run, beganMs: nowMs, hasFailed: false });
     if (before === undefined || before.hasFailed) return null;
     const cutOffMs = this.#cutOffMs(before.worker, before.beganMs - this.#invisibleMs, nowMs);
-    if (cutOffMs < this.#invisibleMs)
+    const gainedMs = Math.max(0, (run.skewMs ?? 0) - (before.skewMs ?? 0));
+    if (cutOffMs + gainedMs < this.#invisibleMs)
       return `${run.job} was given to ${run.worker}, although ${before.worker} had it and was cut off for at most ${Math.round(cutOffMs)} ms of ${this.#invisibleMs}`;
     this.excused++;
     return null;

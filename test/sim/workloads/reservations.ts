@@ -8,6 +8,7 @@ import { LiveWorkers, PROBE_EVERY_MS } from '../checkers/live-workers.ts';
 import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
+import { WALL_EPOCH_MS } from '../process.ts';
 import { clientOf, ensureTopic, finishing, insist, type Retained, sleep, unlessLedgerError, type Workload } from './workload.ts';
 
 const TOPIC = 'reserved';
@@ -21,6 +22,15 @@ class ReservationReferee {
   readonly workers = new LiveWorkers(INVISIBLE_MS);
   readonly stored = new Map<string, SendResult>();
   readonly ended = new Set<string>();
+  readonly #skews = new Map<string, number>();
+
+  /** How far drifting clocks have moved a group's log time ahead of true time. Without a leader, it is the last known value. */
+  skewMs(stage: Stage, brokerName: string): number {
+    if (!stage.faults.has('clockDrift')) return 0;
+    const time = stage.groups.find((group) => group.brokerName === brokerName)?.leaderTime();
+    if (time) this.#skews.set(brokerName, time.logTimeMs - WALL_EPOCH_MS - stage.nowMs);
+    return this.#skews.get(brokerName) ?? 0;
+  }
 
   unfinished(retained: Retained): string | null {
     for (const [msgId, { brokerName, topic, queueId, offset }] of this.stored) {
@@ -60,7 +70,8 @@ async function probe(io: Io, stage: Stage, client: LedgerClient, brokerName: str
   }
 }
 
-async function work(io: Io, stage: Stage, { workers, ended }: ReservationReferee): Promise<void> {
+async function work(io: Io, stage: Stage, referee: ReservationReferee): Promise<void> {
+  const { workers, ended } = referee;
   const prng = new Prng(io.random.u32());
   const client = clientOf(io, stage);
   await ensureTopic(io, client, TOPIC, QUEUES);
@@ -75,7 +86,7 @@ async function work(io: Io, stage: Stage, { workers, ended }: ReservationReferee
   const broken = Promise.withResolvers<void>();
   const handler = async ({ msgId, brokerName, queueId, offset }: PoppedMessage, { fencingToken }: ConsumeContext): Promise<void> => {
     const run = { worker: nameAt(brokerName), job: `${brokerName}/${queueId}@${offset}`, token: fencingToken };
-    const fault = workers.began(run, stage.nowMs);
+    const fault = workers.began({ ...run, skewMs: referee.skewMs(stage, brokerName) }, stage.nowMs);
     // Reservations end by log time, which jumps with the clocks of a majority.
     if (fault !== null && !stage.faults.has('clockJump')) broken.reject(new Violation('job taken', fault));
     await sleep(io, stage.open && prng.chance(0.3) ? prng.between(0, 2 * INVISIBLE_MS) : prng.exponential(200));
