@@ -314,6 +314,7 @@ export class MemoryDisk implements Disk {
     // A durable write also makes the file size durable, and with it all earlier truncations.
     for (const earlier of inode.unsynced) if (earlier.bytes === null) apply(inode.stable, earlier);
     inode.unsynced = inode.unsynced.filter((earlier) => earlier.bytes !== null);
+    for (const earlier of inode.unsynced) overwrite(earlier, bytes, position);
     apply(inode.stable, change);
   }
 
@@ -367,6 +368,13 @@ function tear(state: State, change: Change, keepSector: () => boolean): void {
   for (let at = 0; at < change.bytes.length; at += SECTOR_BYTES) {
     if (keepSector()) apply(state, { bytes: change.bytes.subarray(at, at + SECTOR_BYTES), position: change.position + at });
   }
+}
+
+/** A page cache has one version of each sector, so unsynced bytes cannot come back over a later durable write. */
+function overwrite(earlier: Change, bytes: Uint8Array, position: number): void {
+  const from = Math.max(earlier.position, position);
+  const to = Math.min(earlier.position + (earlier.bytes?.length ?? 0), position + bytes.length);
+  if (from < to) earlier.bytes?.set(bytes.subarray(from - position, to - position), from - earlier.position);
 }
 
 /** The part of `change` that was applied to `after`. */
