@@ -17,6 +17,7 @@ import { AppendStreams } from './peers/append-streams.ts';
 import { Proposer } from './proposer.ts';
 import { raftStatusOf } from './raft-status.ts';
 import { ReadBarriers } from './read-barriers.ts';
+import { CatchUp, UNKNOWN_END } from './recovery/unknown-end.ts';
 import { verifyChain } from './repair/verify-chain.ts';
 import type { ReplicaCounts, ReplicaPorts } from './replica-ports.ts';
 import { SnapshotInstaller, SnapshotSender } from './snapshots/snapshot-transfer.ts';
@@ -83,6 +84,7 @@ export class Replica implements ReplicaApi {
   readonly #barriers: ReadBarriers;
   readonly #inSync: InSyncWaiters;
   readonly #durable: DurableState;
+  readonly #catchUp = new CatchUp();
   readonly #logClock: LogClock;
   readonly #snapshots: Snapshots;
   readonly #sender: SnapshotSender;
@@ -420,12 +422,14 @@ export class Replica implements ReplicaApi {
     return this.#durable.state.voteFloorTerm ?? 0;
   }
 
-  /** All other voters have answered, and their best log ends here. 0: none of them has entries that this log lacks. */
+  /** The entries that this replica has acknowledged and may still have to protect end here. 0: its log lacks none of them. */
   lowerVoteFloor(index: number, term: number): void {
     if (this.#failed || this.#stopped || this.voteFloor === 0) return;
     this.#setVoteFloor(index, term);
-    // Accepts the log's end as complete. Otherwise the next start would again miss entries that no replica has.
-    if (index === 0) this.#ports.log.acceptEnd().catch((error: unknown) => this.fail(error));
+    // Accepts the log's end as complete. Otherwise the next start would again miss entries that no replica has. A pending write
+    // records the end by itself.
+    const { log } = this.#ports;
+    if (index === 0 && log.durableIndex === log.lastIndex) log.acceptEnd().catch((error: unknown) => this.fail(error));
   }
 
   get failed(): boolean {
@@ -446,6 +450,7 @@ export class Replica implements ReplicaApi {
     if (this.voteFloor > 0 && lastIndex >= this.voteFloor) this.#setVoteFloor(0, 0);
     this.#watchMembership();
     this.#driver.stored(lastIndex, term);
+    this.#liftFloorIfCaughtUp();
   }
 
   /** The log's `onTruncating`. */
@@ -674,6 +679,12 @@ export class Replica implements ReplicaApi {
     if (index === 0) this.#watchMembership(true);
   }
 
+  #liftFloorIfCaughtUp(): void {
+    if (this.voteFloor !== UNKNOWN_END.voteFloor || this.#failed || !this.#catchUp.isComplete(this.#ports.raft)) return;
+    this.#ports.onEvent('vote floor lifted', { index: this.voteFloor, to: 0 });
+    this.lowerVoteFloor(0, 0);
+  }
+
   /** Reports a changed membership. Appends and truncations can change it, so this runs after each of them. */
   #watchMembership(isNewest = false): void {
     const now = this.membership();
@@ -690,6 +701,7 @@ export class Replica implements ReplicaApi {
     // A message with a higher term ends this leadership. Earlier proposals belong to the old term, so Raft must get them first.
     if (term > this.#ports.raft.term) this.#endTerm();
     step();
+    this.#liftFloorIfCaughtUp();
     this.#watchMembership();
     if (this.#inSync.size > 0) this.#checkInSync();
   }

@@ -20,6 +20,7 @@ import { discardHalfInstalled, removeInstallNote } from '../snapshots/snapshot-t
 import type { StateMachine } from '../types.ts';
 import { lostHeads } from './lost-start.ts';
 import { undoOlderRun } from './older-run.ts';
+import { UNKNOWN_END } from './unknown-end.ts';
 
 export interface RecoverOptions {
   readonly disk: Disk;
@@ -258,9 +259,6 @@ async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPo
   );
   return { log, recorder, restored, groupIndex, memberships };
 }
-
-/** The record of the log's end is lost, so this replica cannot tell whether its log is whole. The best log among all voters decides. */
-const UNKNOWN_END: VoteFloor = { voteFloor: Number.MAX_SAFE_INTEGER, voteFloorTerm: Number.MAX_SAFE_INTEGER };
 
 /**
  * The vote floor under which this replica starts: it may have acknowledged entries that its log has lost.
