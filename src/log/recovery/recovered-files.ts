@@ -109,6 +109,8 @@ export async function recoverFiles(
     await store.discard(leftOver);
     await store.restoreHeaders();
     const report = await settleEnd(options, store, segmentBytes, verifyFrom, end);
+    // Last, because the steps before may have freed that space.
+    await recorder?.reserveSpace();
     return { store, compressor, summaries, index, chain, verifier, start, verifyFrom, end, report, recorder };
   } catch (error) {
     await store.close();

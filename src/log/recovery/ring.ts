@@ -79,6 +79,18 @@ export class Ring implements RecordFile {
     return ring;
   }
 
+  /** Gives a file that was cut its length back, so that no later write needs space. The added zeros still count as damage. */
+  async restoreLength(): Promise<void> {
+    if (this.#damaged.at(-1) !== RING_BYTES - BLOCK_BYTES) return;
+    const sizeBytes = await this.#file.sizeBytes();
+    for (let offset = sizeBytes - (sizeBytes % BLOCK_BYTES); offset < RING_BYTES; offset += this.#buffer.length) {
+      const bytes = this.#buffer.subarray(0, RING_BYTES - offset);
+      await readAround(this.#file, bytes, offset);
+      await this.#file.write(bytes, offset);
+    }
+    await this.#file.sync();
+  }
+
   async write({ position, endPosition, index, term, copy }: WriteRecord): Promise<number> {
     const payload = this.#payload;
     for (const offset of this.#damaged.splice(0)) await this.#writeSectors(BLANK, offset, BLOCK_BYTES);

@@ -105,6 +105,11 @@ export class WriteRecorder {
     }
   }
 
+  /** Takes the space that later records need. Called before the first one. Rejects with a DiskError */
+  async reserveSpace(): Promise<void> {
+    if (this.#file instanceof Ring) await this.#file.restoreLength();
+  }
+
   /** Whether the copy in a record is enough for now, so that the segment may get the write later. */
   get mayDefer(): boolean {
     const { flush, ring } = this.#options;

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { sleep } from '../../../../src/io/waits.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { HardStateFile } from '../../../../src/log/metadata/hard-state.ts';
-import { RING_BYTES, type RingRecord, ringRecords } from '../../../../src/log/recovery/ring.ts';
+import { RING_BYTES, type RingRecord, readRing, ringRecords } from '../../../../src/log/recovery/ring.ts';
 import { MAX_COPY_BYTES } from '../../../../src/log/recovery/write-record.ts';
 import { WriteRecorder, type WriteRecorderOptions } from '../../../../src/log/recovery/write-recorder.ts';
 import { MAX_DEFERRED_BYTES } from '../../../../src/log/segments/deferred-writes.ts';
@@ -258,6 +258,28 @@ describe('damage', () => {
     world.disk.cut(RING, offset + BLOCK_BYTES);
     expect((await readOffline(world.disk)).terms).toEqual([1, 1, 2]);
     expect((await entriesOf((await open(world)).log)).map(({ term }) => term)).toEqual([1, 1, 2]);
+  });
+
+  test.each([0, 700, BLOCK_BYTES, 100_000])(
+    'a ring that is cut %i bytes after the start of its newest record takes writes on a full disk',
+    async (keptBytes) => {
+      const { world, disk, records } = await crashed(5);
+      disk.cut(RING, (records.at(-1) as RingRecord).offset + keptBytes);
+      const before = readRing(Buffer.concat([disk.peek(RING)], RING_BYTES));
+      const test = await open(world);
+      expect(readRing(Buffer.concat([disk.peek(RING)], RING_BYTES))).toEqual(before);
+      disk.capacityBytes = 0;
+      await expect(test.log.acceptEnd()).resolves.toBeUndefined();
+    },
+  );
+
+  test('on a full disk, a ring that is cut gets the space of a spare segment', async () => {
+    const { world, disk } = await crashed(5);
+    disk.cut(RING, RING_BYTES / 2);
+    await (await disk.open('/data/spare/0', { access: 'readwrite', create: true })).write(new Uint8Array(RING_BYTES), 0);
+    disk.capacityBytes -= (await disk.space()).freeBytes;
+    expect((await open(world, { spareDirectory: '/data/spare' })).log.lastIndex).toBe(5);
+    expect(disk.peek(RING)).toHaveLength(RING_BYTES);
   });
 
   test('a truncation gives up the copies also while the end is unknown', async () => {
