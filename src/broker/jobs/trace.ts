@@ -99,9 +99,10 @@ export class Tracer {
       for (let looks = 0; looks < MAX_LOOKS; looks++) {
         const sightings: Sighting[] = [];
         for (const stored of all) sightings.push(...(await this.#sightingsOf(stored, groups)));
-        const isInTransaction = all.some(({ entry }) => halfMessages.get(readU53(entry, Entry.position)) !== undefined);
         const isComplete = all.every(({ read }) => read.size < MAX_REFERENCES);
-        if (sightings.length === 0 && isComplete) sightings.push(...all.flatMap((stored) => this.#pastCancellation(stored)));
+        const cancellations = sightings.length === 0 && isComplete ? all.flatMap((stored) => this.#pastCancellation(stored)) : [];
+        if (cancellations.length > 0 && !(await this.#wasDelivered(all))) sightings.push(...cancellations);
+        const isInTransaction = all.some(({ entry }) => halfMessages.get(readU53(entry, Entry.position)) !== undefined);
         const isRolledBack = !isInTransaction && all.some((stored) => isUncommitted(stored, topic));
         const verdict = judge({ topic, sightings, isComplete, isInTransaction, isRolledBack, ...originOf(all) });
         if ((await this.#readReferences(all)) === 0) return verdict;
@@ -192,6 +193,16 @@ export class Tracer {
     return [
       { ...propertiesOf(batch, index), queue, offset: null, timeMs: readU53(entry, Entry.logTimeMs), attempts: 0, isCancelled: true },
     ];
+  }
+
+  /** Retention can delete a message from its queue while the log still has its entry. The queue's index then still has the unit. */
+  async #wasDelivered(all: readonly Stored[]): Promise<boolean> {
+    for (const { entry, references } of all) {
+      const queue = this.#parts.delays.queueOf(entry);
+      if (queue === undefined) continue;
+      for (const at of [readU53(entry, Entry.position), ...references.keys()]) if ((await unitAt(queue, at, 0)) !== null) return true;
+    }
+    return false;
   }
 
   /** The queues that a reference may have gone to. That of a popped message's dead letter does not name it: apply has chosen the queue. */

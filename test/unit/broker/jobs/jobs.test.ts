@@ -196,6 +196,24 @@ describe('removal', () => {
     expect(await jobs.remove(0)).toBe(true);
   });
 
+  test.each(['delayMs', 'delayLevel'] as const)(
+    'is not claimed for a job with %s that has left its queue, but not the log',
+    async (kind) => {
+      const jobs = new Jobs(0);
+      jobs.fill(2);
+      const position = jobs.state.segments.bases.at(-1) as number;
+      await jobs.send({ count: 2, deferral: { flag: BatchFlag[kind], delay: 10 } });
+      jobs.place('g', 0);
+      await jobs.remove(0);
+      await jobs.check(1);
+      await jobs.ack(await jobs.pop(), 0);
+      jobs.fill(2);
+      jobs.run({ type: 'cutCarried', position, expired: jobs.state.segments.bases.at(-1) as number, asOf: jobs.state.appliedIndex });
+      expect([(await jobs.stateOf(0))?.state, (await jobs.stateOf(1))?.state]).toEqual(['removed', undefined]);
+      expect(await jobs.remove(1)).toBe(false);
+    },
+  );
+
   test('takes a job out of the lag, before and after the group passes it', async () => {
     const jobs = new Jobs(5);
     const lags = async (): Promise<unknown[]> => [
