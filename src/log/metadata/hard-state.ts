@@ -182,7 +182,9 @@ export class HardStateFile {
       else {
         // The state may come from a cache and not be on disk, if its write was interrupted. So it is written again before it is used.
         const at = (newest.sequence % 2) * SLOT_BYTES;
-        buffer.set(bytes.subarray(at, at + SLOT_BYTES));
+        // A torn slot gets the opaque part of the other one, which the next save overwrites and may tear as well.
+        if (newest.opaqueIsWhole) buffer.set(bytes.subarray(at, at + SLOT_BYTES));
+        else encodeHardState(newest.state, newest.sequence, buffer);
         await file.write(buffer, at);
       }
       return new HardStateFile(file, buffer, newest?.sequence ?? 0, newest?.state ?? null);

@@ -55,6 +55,20 @@ describe('hard state', () => {
     );
   });
 
+  test('saves that are torn in one run after another leave the last whole opaque part', async () => {
+    const { disk } = newDisk();
+    const opaque = Uint8Array.of(1);
+    let file = await HardStateFile.open(disk, '/data/raft');
+    await file.save({ ...stateOf(1), opaque });
+    for (const term of [2, 3, 4]) {
+      void file.save({ ...stateOf(term), opaque: Uint8Array.of(term) });
+      let sector = 0;
+      disk.crash(() => sector++ === 0);
+      file = await HardStateFile.open(disk, '/data/raft');
+      expect(file.load()).toEqual({ ...stateOf(term), opaque });
+    }
+  });
+
   test('saves that arrive during a write share the next one, and resolve when it is durable', async () => {
     const world = newDisk();
     const file = await HardStateFile.open(world.disk, '/data/raft');
