@@ -4,7 +4,7 @@ import type { ItemErrors } from '../../protocol/item-errors.ts';
 import { isReservedTopic, noTopicText } from '../../protocol/names.ts';
 import { DASHBOARD_AGENT, type Refused } from '../../protocol/operations/diagnosis.ts';
 import type { RouteResponse } from '../../protocol/operations/routes.ts';
-import { Op, operationOf, type RequestOp, type Requests, type ResponseBody } from '../../protocol/operations.ts';
+import { Op, operationOf, type RequestBody, type RequestOp, type Requests, type ResponseBody } from '../../protocol/operations.ts';
 import { Episodes } from '../diagnosis/episodes.ts';
 
 const KEPT_MS = 600_000;
@@ -76,7 +76,7 @@ export class RefusalTable {
     if (request.op === Op.route) this.#routed(asker, request, response as RouteResponse);
     const { errors, causes } = itemErrorsOf(request, response);
     if (errors === undefined || errors.every((error) => error === 0)) return;
-    for (const error of new Set(errors))
+    for (const error of new Set(errors.filter((each, at) => !isNotYetCreated(request, each, at))))
       if (error !== 0) this.refused(asker, request, errorCodeOf(error), causes?.find((cause) => cause.error === error)?.text);
   }
 
@@ -128,6 +128,13 @@ const keyOf = ({ code, topic, group, user, isTraffic }: Last): string => JSON.st
 function itemErrorsOf({ op }: Asked, response: object): Partial<ItemErrors> {
   if (op !== Op.transactionOutcomes) return response;
   return { errors: (response as ResponseBody<'transactionOutcomes'>).results.filter((_, at) => at % 2 === 0) };
+}
+
+/** Whether an item failed for want of an internal topic. Classic consumers lock and commit its queue as soon as it has a route. */
+function isNotYetCreated({ op, body }: Asked, error: number, at: number): boolean {
+  if (error !== ERRORS.TOPIC_NOT_FOUND.number && error !== ERRORS.QUEUE_NOT_FOUND.number) return false;
+  if (op === Op.groupLock) return isReservedTopic((body as RequestBody<'groupLock'>).queues[at]?.topic ?? '');
+  return op === Op.offsetCommit && isReservedTopic((body as RequestBody<'offsetCommit'>).offsets[at]?.topic ?? '');
 }
 
 function topicsOf({ topic = '', topics, parts }: Subjects, part: number | undefined): string[] {

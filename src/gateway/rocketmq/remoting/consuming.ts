@@ -164,11 +164,12 @@ export class Consuming implements RemotingPart {
   async #sendBack(request: RemotingRequest): Promise<Answer> {
     const { cluster, brokerName, fields } = request;
     const timeoutMs = sendBackTimeoutMs(request.language);
+    const place = await placeOf(cluster, brokerName, fields.long('offset'), timeoutMs);
+    await checkOrigin(request, place);
+    // After the look-ups, during which the consumer may have left.
     const committer = this.#committer(request, fields.text('group'));
     // A client that gives up closes its connection, and so leaves its group.
     const member = timeoutMs > REQUEST_TIMEOUT_MS ? '' : committer.member;
-    const place = await placeOf(cluster, brokerName, fields.long('offset'), timeoutMs);
-    await checkOrigin(request, place);
     const message = { offset: place.offset, delayLevel: fields.integer('delayLevel', 0), delayMs: 0, attempts: 1, mayBeLate: true };
     await sendBack({ ...committer, member }, place, message, retryLimitOf(fields.integer('maxReconsumeTimes', -1)), timeoutMs);
     return {};

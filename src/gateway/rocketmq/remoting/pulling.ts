@@ -109,6 +109,8 @@ export class Pulling {
     const { core } = cluster;
     if (offset < 0) throw new LedgerError('OFFSET_OUT_OF_RANGE', `the offset ${offset} is negative`);
     const topicNumber = await topicNumberOf(cluster, brokerName, topic);
+    // The consumer has left meanwhile, so the leader would refuse its name.
+    if (pull.consumer?.isRemoved === true) return answerOf(ResponseCode.PULL_NOT_FOUND, offset);
     const body = { topic, queueId, offset, maxBytes: FETCH_BYTES, maxMessages, waitMs, group, member, epoch: 0, ...pullFilter(filter) };
     const { promise, resolve, reject } = Promise.withResolvers<Reply<typeof Op.pull> | null>();
     const end = (): void => resolve(null);

@@ -1,9 +1,10 @@
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { GatewayCluster } from '../../../../../src/gateway/rocketmq/cluster.ts';
 import { BrokerAddresses } from '../../../../../src/gateway/rocketmq/remoting/addresses.ts';
 import { ResponseCode } from '../../../../../src/gateway/rocketmq/remoting/codes.ts';
 import { offsetMessageId } from '../../../../../src/gateway/rocketmq/remoting/commit-log-offset.ts';
 import { Consuming } from '../../../../../src/gateway/rocketmq/remoting/consuming.ts';
+import { Fields } from '../../../../../src/gateway/rocketmq/remoting/fields.ts';
 import type { Frame } from '../../../../../src/gateway/rocketmq/remoting/frame.ts';
 import { formatProperties } from '../../../../../src/gateway/rocketmq/remoting/properties.ts';
 import type { RemotingRequest } from '../../../../../src/gateway/rocketmq/remoting/request.ts';
@@ -80,6 +81,10 @@ class Consumer extends TestClient {
   async members(): Promise<string[]> {
     const { code, body } = await this.about('getConsumerListByGroup');
     return code === 0 ? JSON.parse(body.toString()).consumerIdList : [];
+  }
+  async refusals(): Promise<unknown[]> {
+    const { refusals = [] } = (await cluster.core.askLeader('a', Op.diagnose, {})).body;
+    return refusals.filter(({ group }) => group === this.group);
   }
   lockBody(): object {
     return { consumerGroup: this.group, clientId: this.id, mqSet: [QUEUE] };
@@ -333,8 +338,39 @@ test('a consumer that asks for members and locks before its first heartbeat is n
   expect(await consumer.lock()).toEqual([]);
   await consumer.ask('heartbeat', {}, { clientID: consumer.id, consumerDataSet: [{ groupName: consumer.group }] });
   expect(await members).toEqual([consumer.id]);
-  const { refusals = [] } = (await cluster.core.askLeader('a', Op.diagnose, {})).body;
-  expect(refusals.filter(({ group }) => group === consumer.group)).toEqual([]);
+  expect(await consumer.refusals()).toEqual([]);
+});
+
+test('a lock or commit of the retry queue before the first join has created it is no refusal, unlike that of another missing queue', async () => {
+  await using consumer = new Consumer('unjoined');
+  const lock = (topic: string) => consumer.ask('lockBatchMq', {}, { ...consumer.lockBody(), mqSet: [QUEUE, { ...QUEUE, topic }] });
+  for (const topic of ['T', '%RETRY%unjoined']) await consumer.about('updateConsumerOffset', { topic, commitOffset: 0 });
+  expect(JSON.parse((await lock('%RETRY%unjoined')).body.toString())).toEqual({ lockOKMQSet: [QUEUE] });
+  expect(await consumer.refusals()).toEqual([]);
+  await lock('missing');
+  expect(await consumer.refusals()).toMatchObject([{ code: 'QUEUE_NOT_FOUND' }]);
+});
+
+test.each([
+  ['pullMessage', ResponseCode.PULL_NOT_FOUND],
+  ['consumerSendMsgBack', ResponseCode.SUCCESS],
+] as const)('%s is not refused if the leave of its consumer overtakes it', async (method, code) => {
+  await using consumer = new Consumer(`leaving-${method}`);
+  const offset = String((await consumer.first('T')).commitLogOffset);
+  const { group: consumerGroup, id: clientId } = consumer;
+  const gateway = new Consuming(cluster.core.io.clock, new BrokerAddresses('', 'a'));
+  const connection = { remoteAddress: '127.0.0.1:1', whenClosed: () => {}, notify: () => {} };
+  const fields = new Fields({ ...QUEUE, consumerGroup, group: consumerGroup, offset, queueOffset: 0, maxMsgNums: 1 });
+  const request = { cluster, brokerName: 'a', language: 'JAVA', connection, fields } as unknown as RemotingRequest;
+  await gateway.heartbeat({ clientId, producerGroups: [], consumers: [new Fields({ groupName: consumerGroup })] }, request);
+  // Both requests begin with a look-up of the topic.
+  using _ = vi.spyOn(cluster.core, 'askLeader').mockImplementationOnce(async (...lookUp) => {
+    await gateway.unregister({ clientId, producerGroup: '', consumerGroup }, request);
+    return cluster.core.askLeader(...lookUp);
+  });
+  expect((await gateway.handlers[method]?.(request))?.code ?? ResponseCode.SUCCESS).toBe(code);
+  gateway.close();
+  expect(await consumer.refusals()).toEqual([]);
 });
 
 test('SQL that a pull calls a list of tags, as those of the client for Go do, is still SQL', async () => {
