@@ -19,8 +19,6 @@ const ORDINARY = [
 ];
 /** These judge the machine, which the tests share. */
 const OF_THE_MACHINE = ['sendSlow', 'diskHigh', 'replicaBehind'];
-/** The first is about the settings of the test. The second reports a slow sync, and so judges the machine, too. */
-const IGNORED_EVENTS = /"event":"(doubtful configuration|disk stuck)"/;
 
 /** What a cluster tells its operator about faults: refusals, errors of its gateways, warnings in its logs, and findings. */
 export async function complaintsOf(cluster: TestCluster): Promise<string[]> {
@@ -41,9 +39,10 @@ async function gatewayErrorsOf({ local }: TestCluster): Promise<string[]> {
   return calls.filter((line) => !ORDINARY.some((pattern) => pattern.test(line)));
 }
 
+/** Without those of a replica's start, which are about its settings. */
 function warningsOf({ local }: TestCluster): string[] {
   const lines = local.replicas.flatMap(({ logFile }) => readFileSync(logFile, 'utf8').split('\n'));
-  return lines.filter((line) => /^\{"level":"(warn|error|fatal)"/.test(line) && !IGNORED_EVENTS.test(line));
+  return lines.filter((line) => /^\{"level":"(warn|error|fatal)"/.test(line) && !line.includes('"event":"doubtful configuration"'));
 }
 
 async function findingsOf(cluster: TestCluster): Promise<string[]> {
