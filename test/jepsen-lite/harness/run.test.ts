@@ -9,10 +9,18 @@ const MAIN = join(import.meta.dirname, '../main.ts');
 const NOBODY = 65_534;
 
 let out: string;
+const runs: { child: ChildProcess; ended: Promise<Ran> }[] = [];
 beforeEach(() => {
   out = mkdtempSync(join(tmpdir(), 'chaos-test-'));
 });
-afterEach(() => rmSync(out, { recursive: true, force: true }));
+afterEach(async () => {
+  // The run of a failed test would take the processor from the next one.
+  for (const { child, ended } of runs.splice(0)) {
+    child.kill('SIGINT');
+    await ended;
+  }
+  rmSync(out, { recursive: true, force: true });
+});
 
 interface Ran {
   readonly code: number | null;
@@ -37,6 +45,7 @@ function start(args: readonly string[], uid?: number): { child: ChildProcess; en
       await new Promise((resolve) => child.stderr?.once('data', resolve).once('close', resolve));
     }
   };
+  runs.push({ child, ended });
   return { child, ended, said };
 }
 
