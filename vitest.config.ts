@@ -55,6 +55,7 @@ export default defineConfig({
       ...(withIntegration ? [tier('integration', { execArgv: COLLECTOR })] : []),
       ...(withSystem ? [tier('system'), tier('application'), tier('clients', { fileParallelism: false })] : []),
       ...(namesTier ? [tier('kubernetes')] : []),
+      ...(namesTier || (withSystem && namesPath) ? [tier('chaos', { fileParallelism: false })] : []),
     ],
     // Node runs the source itself. Vite's runner would put a getter before each call into another module.
     experimental: { viteModuleRunner: false },

@@ -25,12 +25,14 @@ export const TIER_FOLDERS = {
   clients: ['test/external/rocketmq-clients', 'test/external/rocketmq-remoting'],
   /** These need kubectl and Helm, and the scenarios a cluster. `test/external/k8s/cluster.sh test` provides all three. */
   kubernetes: ['test/external/k8s/rendered', 'test/external/k8s/cluster'],
+  /** Tests of `npm run chaos` itself, which only the full form runs. A chaos run fills two cores, so it runs alone. */
+  chaos: ['test/jepsen-lite/whole-runs'],
 } as const;
 
 /** `npm run release-check` runs every tier in its full form. Otherwise long matrices run only a part of their cases. */
 export const IS_FULL = process.env['LEDGERMQ_FULL'] === '1';
 
-/** Further clients, a larger cluster, long loads, and further chaos runs. They also run when their path is named. */
+/** Further clients, a larger cluster, long loads, and the workers of the chaos harness. They also run when their path is named. */
 export const ONLY_IN_FULL_FORM: readonly string[] = [
   'test/external/rocketmq-clients/go/**',
   'test/external/rocketmq-clients/java/**',
@@ -39,5 +41,4 @@ export const ONLY_IN_FULL_FORM: readonly string[] = [
   'test/integration/e2e/nine-brokers.test.ts',
   'test/integration/jepsen-lite/worker.test.ts',
   'test/integration/upgrade/securing.test.ts',
-  'test/jepsen-lite/harness/run.test.ts',
 ];

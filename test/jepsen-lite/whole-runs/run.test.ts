@@ -14,10 +14,10 @@ beforeEach(() => {
   out = mkdtempSync(join(tmpdir(), 'chaos-test-'));
 });
 afterEach(async () => {
-  // The run of a failed test would take the processor from the next one.
-  for (const { child, ended } of runs.splice(0)) {
-    child.kill('SIGINT');
-    await ended;
+  // The run of a failed test would take the processor from the next one. Such a test may start another run when its first ends.
+  for (let run = runs.shift(); run !== undefined; run = runs.shift()) {
+    run.child.kill('SIGINT');
+    await run.ended;
   }
   rmSync(out, { recursive: true, force: true });
 });
@@ -41,8 +41,8 @@ function start(args: readonly string[], uid?: number): { child: ChildProcess; en
   const ended = new Promise<Ran>((resolve) => child.once('close', (code) => resolve({ code, stdout, stderr })));
   const said = async (text: string): Promise<void> => {
     while (!stderr.includes(text)) {
-      if (child.exitCode !== null) throw new Error(`ended before it said “${text}”: ${stderr}`);
-      await new Promise((resolve) => child.stderr?.once('data', resolve).once('close', resolve));
+      if (child.exitCode !== null || child.signalCode !== null) throw new Error(`ended before it said “${text}”: ${stderr}`);
+      await Promise.race([new Promise((resolve) => child.stderr?.once('data', resolve)), ended]);
     }
   };
   runs.push({ child, ended });
