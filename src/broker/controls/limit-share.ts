@@ -73,6 +73,12 @@ export class LimitShare {
     this.#chargedMs = logTimeMs;
   }
 
+  /** Takes back the charge of one message, except the part that the rate had renewed before a later charge. */
+  undoCharge(chargedMs: number): void {
+    const renewed = Math.max(0, this.#chargedMs - chargedMs) * this.limit.messages;
+    this.#debt = Math.max(0, this.#debt - Math.max(0, this.#cost - renewed));
+  }
+
   /**
    * Programs that set or adjust their limit must not gain a burst by that. So an unchanged rate keeps its debt, and the bucket of another
    * rate begins as full as this one is. With the same debt in messages, a much lower rate would stop the group for many of its periods.

@@ -107,7 +107,23 @@ export class PopReceipts {
     if (isFailure) this.#noteFailure(receipt);
     if (isReturn && request.isWaiting === true) this.#parts.gate.refund(topic, receipt);
     if (isFailure) commands.propose(command, this.#ending(receipt, 1, 'retrying', done), [], { key });
-    else commands.propose(command, isReturn ? this.#ending(receipt, count ?? 1, 'postponed', done) : done, [], { key });
+    else if (!isReturn) commands.propose(command, done, [], { key });
+    else commands.propose(command, this.#ending(receipt, count ?? 1, 'postponed', this.#refunding(receipt, request, done)), [], { key });
+  }
+
+  /**
+   * Refunds unstarted jobs to the rates of their keys. Otherwise a job would lose an interval each time that it meets a busy worker.
+   * @returns the callback for the entry of the return
+   */
+  #refunding([group, topicId, queueId, id]: PopReceipt, { unstarted }: PopChangeRequest, done: CommandDone): CommandDone {
+    const { pop, tokens } = this.#parts.context.state;
+    const popped = pop.queue(group, topicId, queueId);
+    const deliveredMs = popped?.checkpoints.get(id)?.delivery.sinceMs;
+    if (unstarted === undefined || deliveredMs === undefined) return done;
+    return (error, results, index, before) => {
+      if (error === null && before === null) KeyIndex.of(popped)?.refund(unstarted, tokens.of(index), deliveredMs);
+      done(error, results, index, before);
+    };
   }
 
   /**

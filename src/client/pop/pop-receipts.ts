@@ -122,13 +122,15 @@ export class PopReceipts {
 
   /**
    * Returns the messages of a delivery from this receipt up to `endOffset` that are not acknowledged, without counting an attempt.
+   * @param unstarted offsets whose deliveries are refunded to the rates of their keys
    * @returns end of the messages that were returned: brokers of older releases return only the first
    * @throws LedgerError RECEIPT_EXPIRED
    */
-  async giveBack({ queueId, offset, checkpoint }: PopReceiptFields, endOffset: number, invisibleMs: number): Promise<number> {
+  async giveBack(receipt: PopReceiptFields, endOffset: number, invisibleMs: number, unstarted: readonly number[] = []): Promise<number> {
+    const { queueId, offset, checkpoint } = receipt;
     const named = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset, invisibleMs, begun: false };
     const request = endOffset === offset + 1 ? named : { ...named, count: endOffset - offset };
-    const { body } = await this.ask(Op.popChange, request);
+    const { body } = await this.ask(Op.popChange, unstarted.length === 0 ? request : { ...request, unstarted });
     return offset + (body.count ?? 1);
   }
 }

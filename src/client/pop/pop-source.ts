@@ -143,7 +143,7 @@ export class PopSource {
       for (const { sizeBytes } of delivery.batches) at += sizeBytes;
     }
     if (body.isolate === true) for (const { delivery } of popped) delivery.mustIsolate = true;
-    if (body.rate !== undefined) for (const { delivery } of popped) delivery.rateCostMs = body.rate.costMs;
+    if (body.rate !== undefined) for (const { delivery } of popped) [delivery.isCharged, delivery.rateCostMs] = [true, body.rate.costMs];
     // A handler may keep one of them for a long time.
     detachFew(popped, raw.length);
     return popped;

@@ -19,6 +19,8 @@ export class PoppedDelivery {
   mustIsolate = false;
   /** Time in which the group's rate allows the messages of this pop; 0: it has none. */
   rateCostMs = 0;
+  /** The broker has said that it counts towards the rates of the group and of its key. */
+  isCharged = false;
   /** Brokers take a shortened reservation for a failure. A handler that asks for this time or more shortens only its worker's margin. */
   extendsFromMs = Number.POSITIVE_INFINITY;
   /** The group's controls at the time of the delivery; undefined: it had none. */
@@ -154,19 +156,21 @@ export class PoppedDelivery {
   /**
    * Returns messages of one pop, in their order, that no handler has started. One request for each queue returns all of them whose invisible
    * time was not changed.
+   * @param isUnstarted true if that is certain, so that their keys may get the allowance back. A gateway cannot know it
    */
-  static async giveBackAll(deliveries: readonly PoppedDelivery[], invisibleMs = 0): Promise<void> {
+  static async giveBackAll(deliveries: readonly PoppedDelivery[], invisibleMs = 0, isUnstarted = false): Promise<void> {
     const byQueue = Map.groupBy(deliveries, ({ receipt }) => receipt.queueId);
-    await Promise.all(Array.from(byQueue.values(), (ofQueue) => PoppedDelivery.#giveBackOfQueue(ofQueue, invisibleMs)));
+    await Promise.all(Array.from(byQueue.values(), (ofQueue) => PoppedDelivery.#giveBackOfQueue(ofQueue, invisibleMs, isUnstarted)));
   }
 
-  static async #giveBackOfQueue(deliveries: readonly PoppedDelivery[], invisibleMs: number): Promise<void> {
+  static async #giveBackOfQueue(deliveries: readonly PoppedDelivery[], invisibleMs: number, isUnstarted: boolean): Promise<void> {
     const own = deliveries.filter((popped) => popped.#isChanged);
     const shared = deliveries.filter((popped) => !popped.#isChanged);
     const [first] = shared;
     const last = shared.at(-1);
     if (first !== undefined && last !== undefined) {
-      const end = await first.#receipts.giveBack(first.#receipt, last.#receipt.offset + 1, invisibleMs);
+      const unstarted = isUnstarted ? shared.filter(({ isCharged }) => isCharged).map(({ receipt }) => receipt.offset) : [];
+      const end = await first.#receipts.giveBack(first.#receipt, last.#receipt.offset + 1, invisibleMs, unstarted);
       own.push(...shared.filter((popped) => popped.#receipt.offset >= end));
     }
     await Promise.all(own.map((popped) => popped.giveBack(invisibleMs)));

@@ -169,7 +169,7 @@ export class PoppedMessage<Data = unknown, Reply = unknown> extends ReceivedMess
   /** Returns messages of one pop, in their order, that were not processed, with as few requests as possible. */
   static giveBackAll(messages: readonly PoppedMessage[], invisibleMs = 0): Promise<void> {
     const deliveries = messages.map(({ delivery }) => delivery);
-    return PoppedDelivery.giveBackAll(deliveries, invisibleMs);
+    return PoppedDelivery.giveBackAll(deliveries, invisibleMs, true);
   }
 
   /** The first request counts from its call on, since a handler need not await it. If it fails, the handler's result decides again. */

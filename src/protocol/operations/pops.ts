@@ -115,7 +115,7 @@ const popResponse = map({
   /** With messages, if the broker has ordered them by key. */
   byKey: optional(bool),
   /**
-   * With `skipsExpired`, if the group has a rate on the topic. The delivery has used the allowance of `costMs`. The offsets in `expired`
+   * With `skipsExpired`, if the group or its keys have a rate. The delivery has used `costMs` of the group's. The offsets in `expired`
    * count neither for that nor for `maxMessages`: the client must skip them, whatever its own clock says.
    */
   rate: optional(map({ costMs: u53, expired: list(u53) })),
@@ -193,6 +193,8 @@ const popChangeRequest = map({
   count: optional(u32),
   /** With `begun` false: the job waits for others, so its delivery is refunded to the rate. Only in a marked job queue. */
   isWaiting: optional(bool),
+  /** With `begun` false: offsets that counted towards a rate, but that no handler has seen. Their keys get the allowance back. */
+  unstarted: optional(list(u53, MAX_POP_MESSAGES)),
   /**
    * `working`: the consumer still has the message. `failed`: the message waits for its retry. `isolated`: the consumer now runs nothing but
    * this message. Missing: `failed` if the change shortens the invisible time, else `working`. Ignored below feature level 8.

@@ -44,6 +44,28 @@ test('a lone tenant gets all handlers', async () => {
   expect(shares['lone']).toBeGreaterThan(0.95 * HANDLERS);
 });
 
+test.each([0, 100])('a job that meets a busy worker does not wait for its key’s rate again; the group’s rate is %i', async (messages) => {
+  const beganMs = await simulate(1, ['a'], async (cluster) => {
+    const hooks = await queueWith(cluster, {}, { ...(messages > 0 && { messages }), perKey: { messages: 1, perMs: 60_000 } });
+    const client = cluster.client();
+    await client.admin().createTopic('other', { queues: 1 });
+    const times: number[] = [];
+    const handler = async () => {
+      if (times.push(cluster.nowMs()) === 1) await hooks.add('a', { orderingKey: 'a' });
+      await cluster.sleep(500);
+    };
+    await client
+      .popConsumer({ group: hooks.group, subscriptions: [{ topic: 'hooks' }, { topic: 'other' }], concurrency: 1, handler })
+      .start();
+    await cluster.sleep(1_000);
+    await client.producer().send({ topic: 'other', body: 'first' });
+    await cluster.sleep(70_000);
+    return times;
+  });
+  expect(beganMs).toHaveLength(2);
+  expect((beganMs[1] as number) - (beganMs[0] as number)).toBeLessThan(1_000);
+});
+
 test('a slow tenant and a failing one get no more than their share', async () => {
   const shares = await simulate(2, ['a'], async (cluster) =>
     sharesOf(cluster, await queueWith(cluster, { slow: 200, failing: 200, quick: 600 }, FAIR), async (key) => {

@@ -38,6 +38,8 @@ export interface Step {
   readonly jobs: readonly Job[];
   /** Those that the entry has delivered. */
   readonly delivered: readonly Job[];
+  /** Those that the entry has returned, except by a back-off. */
+  readonly returned: readonly Job[];
 }
 
 /** @throws Violation */
@@ -108,11 +110,12 @@ export class FairLog {
     const isRetry = RETRIES.includes(command.type);
     const token = isRetry || FIRST_DELIVERIES.includes(command.type) ? state.tokens.of(entry.index) : null;
     const delivered = jobs.filter(({ checkpoint }) => checkpoint?.id === token);
+    const returned = command.type === 'popReturn' ? jobs.filter(({ checkpoint }) => checkpoint?.id === state.tokens.of(entry.index)) : [];
     const limit = state.controls.of(group)?.limits.get(topic.name)?.limit.perKey;
     const isTrimmed = topic.queues.some(
       ({ queueId, minOffset }) => (state.pop.queue(group, topic.id, queueId)?.doneOffset() ?? minOffset) < minOffset,
     );
-    judge({ entry, isTrimmed, limit, isReset: RESETS.includes(command.type), isRetry, jobs, delivered });
+    judge({ entry, isTrimmed, limit, isReset: RESETS.includes(command.type), isRetry, jobs, delivered, returned });
   }
 }
 

@@ -14,8 +14,8 @@ const IN_FORCE_MS = 1_000;
  */
 export class KeyLimitsChecker {
   readonly #invisibleMs: number;
-  /** The log times of each key's deliveries under the present limit. */
-  readonly #times = new Map<string, number[]>();
+  /** Each key's deliveries under the present limit. */
+  readonly #charges = new Map<string, { readonly offset: number; readonly logTimeMs: number }[]>();
   /** The number of a key's deliveries during a back-off, by the id of its checkpoint. */
   readonly #duringRest = new Map<number, number>();
   #limit = '';
@@ -32,19 +32,29 @@ export class KeyLimitsChecker {
     if (JSON.stringify(limit) !== this.#limit) {
       this.#limit = JSON.stringify(limit);
       this.#limitSinceMs = entry.logTimeMs;
-      this.#times.clear();
+      this.#charges.clear();
     }
     if (limit === undefined || entry.logTimeMs < this.#limitSinceMs + IN_FORCE_MS) return;
+    for (const job of step.returned) this.#refund(job);
     for (const [key, own] of Map.groupBy(delivered, (job) => job.key)) {
       if (key === null) continue;
       const what = `entry ${entry.index} delivers key ${key}`;
       const peers = jobs.filter((job) => job.key === key);
       this.#checkState(what, limit, peers, own, step);
       // An expired job uses no rate.
-      const times = [...(this.#times.get(key) ?? []), ...own.flatMap(({ mayExpire }) => (mayExpire ? [] : entry.logTimeMs))];
-      this.#times.set(key, times);
+      const added = own.flatMap(({ mayExpire, offset }) => (mayExpire ? [] : { offset, logTimeMs: entry.logTimeMs }));
+      const charges = [...(this.#charges.get(key) ?? []), ...added];
+      this.#charges.set(key, charges);
+      const times = charges.map(({ logTimeMs }) => logTimeMs);
       if (limit.messages > 0) checkRate(what, limit, times);
     }
+  }
+
+  /** The workload's handlers return no job, so this delivery was no attempt. */
+  #refund({ key, offset }: Job): void {
+    const charges = this.#charges.get(key ?? '') ?? [];
+    const at = charges.findLastIndex((charge) => charge.offset === offset);
+    if (at >= 0) charges.splice(at, 1);
   }
 
   #checkState(what: string, { concurrency }: KeyLimit, peers: readonly Job[], delivered: readonly Job[], { entry, isRetry }: Step): void {

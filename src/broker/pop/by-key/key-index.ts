@@ -289,6 +289,16 @@ export class KeyIndex implements QueueWatcher {
     return this.#jobs.get(offset)?.key.bucket ?? null;
   }
 
+  /** Undoes the charges of jobs that no handler has seen. @param returnedTo id of the checkpoint that their return has made */
+  refund(offsets: readonly number[], returnedTo: number, deliveredMs: number): void {
+    for (const offset of new Set(offsets)) {
+      const job = this.#jobs.get(offset);
+      if (job?.checkpoint?.id !== returnedTo) continue;
+      this.#rates.refund(job.key, deliveredMs);
+      this.#file(job.key);
+    }
+  }
+
   /** Number of a checkpoint's messages that may be delivered again together, in order by key. */
   firstsIn(checkpoint: Checkpoint, minOffset: number): number {
     if (!this.knowsStarted) return 0;

@@ -9,10 +9,13 @@ import type { Key } from './key.ts';
 export class KeyRates {
   /** The bucket of the keys that have none of their own. null: there is no rate. */
   #initial: LimitShare | null;
+  /** Deliveries up to this log time may have been charged to another rate, or to none. */
+  #changedMs: number;
 
   constructor(limit: KeyLimit | undefined, lastDeliveryMs: number) {
     const shared = sharedOf(limit);
     this.#initial = shared && LimitShare.exhausted(shared, lastDeliveryMs);
+    this.#changedMs = lastDeliveryMs;
   }
 
   /** null: no rate applies to the key. */
@@ -27,9 +30,15 @@ export class KeyRates {
     key.bucket.charge(1, logTimeMs);
   }
 
+  refund(key: Key, deliveredMs: number): void {
+    if (deliveredMs > this.#changedMs) key.bucket?.undoCharge(deliveredMs);
+  }
+
   /** Each bucket stays as full as it is, as for a group's rate. */
   change(limit: KeyLimit | undefined, keys: Iterable<Key>, logTimeMs: number): void {
     const shared = sharedOf(limit);
+    const old = this.#initial?.limit;
+    if (old?.messages !== shared?.messages || old?.perMs !== shared?.perMs) this.#changedMs = logTimeMs;
     this.#initial = shared && (this.#initial?.changedTo(shared, logTimeMs, true) ?? new LimitShare(shared));
     for (const key of keys) key.bucket = shared && (key.bucket?.changedTo(shared, logTimeMs, true) ?? null);
   }

@@ -338,6 +338,43 @@ describe('rate of a key', () => {
     expect(await broker.take()).toMatchObject([{ attempts: 1 }]);
   });
 
+  test.each([
+    ['a job that no handler has seen', { unstarted: [0] }, 'a'],
+    ['no other returned job', {}, ''],
+    ['no job that the worker keeps', { unstarted: [1] }, ''],
+  ])('is refunded for %s', async (_, fields, next) => {
+    const broker = new FairBroker().store('abab').fair({ messages: 1 });
+    const [a] = await broker.takeAll();
+    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(a as Job), invisibleMs: 0, begun: false, ...fields });
+    expect(keysOf(await broker.takeAll())).toBe(next);
+  });
+
+  test('is not refunded once the next job has used the renewed allowance', async () => {
+    const broker = new FairBroker().store('aaa').fair({ messages: 10 });
+    const [first] = await broker.takeAll();
+    broker.pass(100);
+    expect(await broker.takeAll()).toHaveLength(1);
+    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0] });
+    expect(await broker.takeAll()).toEqual([]);
+  });
+
+  test('is not refunded for a delivery under another rate', async () => {
+    const broker = new FairBroker().store('aaa').fair();
+    const [first] = await broker.take(1);
+    broker.pass(100);
+    expect(await broker.fair({ messages: 1, perMs: 2_000 }).takeAll()).toHaveLength(1);
+    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0] });
+    broker.pass(200);
+    expect(await broker.takeAll()).toEqual([]);
+  });
+
+  test('is refunded once for an offset that is named twice', async () => {
+    const broker = new FairBroker().store('aaaa').fair({ messages: 20 });
+    const [first] = await broker.takeAll();
+    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0, 0] });
+    expect(await broker.takeAll()).toHaveLength(1);
+  });
+
   test('is not used by expired jobs', async () => {
     const broker = new FairBroker().store('aa', 0, [[Property.expiresAtMs, '1']]);
     broker.store('aa').fair({ messages: 1 });
