@@ -110,7 +110,7 @@ function take(
 
 /** What a search must find, from the checkpoints alone. */
 function expected({ machine, replica }: BrokerHarness, ordered: boolean): unknown {
-  const least = (all: Checkpoint[], of: (checkpoint: Checkpoint) => number) => all.toSorted((a, b) => of(a) - of(b))[0];
+  const least = (all: Checkpoint[], of: (checkpoint: Checkpoint) => number) => all.toSorted((a, b) => of(a) - of(b) || a.id - b.id)[0];
   const queues = USED.map((queueId) => {
     const all = [...(machine.pop.queue('g', 1, queueId)?.checkpoints.values() ?? [])];
     const undone = ordered ? all.filter(({ left }) => left > 0) : [];
