@@ -50,14 +50,16 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
     .create('shop', { dnsNames: ['shop.example'], permissions });
   await using shop = clientOf({ tls: { ca: ca.cert, ...ca.issue({ names: ['shop.example'] }) }, credentials: { user: 'shop' } });
   const producer = shop.producer({ compressType: 'none', deliveryTimeoutMs: 90_000 });
+  let sent = 0;
   // Enough bytes to congest the relay.
-  const send = (number: number) => producer.send({ topic: 'orders', body: String(number).padEnd(100_000), orderingKey: 'k' });
-  await send(0);
+  const send = () => producer.send({ topic: 'orders', body: String(sent++).padEnd(100_000), orderingKey: 'k' });
+  const relayedBytes = (server: Server): number => server.gateway?.relays?.bytesTo.replica ?? 0;
+  // If this process stalls, a seed can win an election. The client needs no relay until replica 3 has taken over again.
+  await until('a message is relayed', () => send().then(() => servers.some((server) => relayedBytes(server) > 100_000)), 60_000);
   expect(logins).toContainEqual(expect.objectContaining({ user: 'shop', mechanism: 'EXTERNAL' }));
 
-  const sends = Array.from({ length: 200 }, (_, at) => send(at + 1));
+  const sends = Array.from({ length: 200 }, send);
   await sends[0];
-  const relayedBytes = (server: Server): number => server.gateway?.relays?.bytesTo.replica ?? 0;
   const [entry] = servers.toSorted((a, b) => relayedBytes(b) - relayedBytes(a)) as [Server];
   expect(relayedBytes(entry)).toBeGreaterThan(100_000);
   await entry.stop();
@@ -72,5 +74,5 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
       ),
   );
   const stored = await drain(admin, { topic: 'orders', brokerName: 'a', queueId: 0 });
-  expect(stored.map((message) => Number(message.text()))).toEqual(Array.from({ length: 201 }, (_, number) => number));
+  expect(stored.map((message) => Number(message.text()))).toEqual(Array.from({ length: sent }, (_, number) => number));
 }, 180_000);
