@@ -375,6 +375,16 @@ describe('rate of a key', () => {
     expect(await broker.takeAll()).toHaveLength(1);
   });
 
+  test('is refunded once for a request that is repeated', async () => {
+    const broker = new FairBroker().store('aaaa').fair({ messages: 20 });
+    const [first] = await broker.takeAll();
+    const request = { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0] };
+    const key = { client: 77, number: 1, open: 1 };
+    for (const session of [broker.worker, broker.session()]) broker.request(session, Op.popChange, request, undefined, key);
+    broker.replica.settle();
+    expect(await broker.takeAll()).toHaveLength(1);
+  });
+
   test('is not used by expired jobs', async () => {
     const broker = new FairBroker().store('aa', 0, [[Property.expiresAtMs, '1']]);
     broker.store('aa').fair({ messages: 1 });
