@@ -9,6 +9,7 @@ import { floods } from './features/floods.ts';
 import { flows } from './features/flows.ts';
 import { http } from './features/http.ts';
 import { independence } from './features/independence.ts';
+import { keyRates } from './features/key-rates.ts';
 import { limits } from './features/limits.ts';
 import { longBatches } from './features/long-batches.ts';
 import { order } from './features/order.ts';
@@ -32,6 +33,7 @@ export const FEATURES: readonly Feature[] = [
   flows,
   http,
   independence,
+  keyRates,
   limits,
   longBatches,
   order,

@@ -4,6 +4,7 @@ import { type BatchWorkOptions, defineTopic, type GroupLimit, type TypedTopic } 
 
 export const BROKER_GROUPS = ['a', 'b', 'c'];
 export const TENANT_CONCURRENCY = 3;
+export const KEY_RATE = { messages: 1, perMs: 2_000 };
 export const INVOICE_LIMIT = { messages: 30, perMs: 1_000, concurrency: 6 };
 
 interface QueueSettings {
@@ -25,6 +26,8 @@ const KINDS = {
   // With one job at a time in each broker group, handlers begin in the order in which that group delivers.
   notices: { priorities: 4, limit: (brokerGroups) => ({ concurrency: brokerGroups }) },
   reports: {},
+  // A worker with one handler is often busy when another broker group delivers, and then returns the job.
+  texts: { work: { concurrency: 1 }, limit: () => ({ perKey: KEY_RATE }) },
   videos: { work: { batchSize: 250, batchWaitMs: 1_000, concurrency: 40 }, hasLongJobs: true },
 } as const satisfies Record<string, QueueSettings>;
 
