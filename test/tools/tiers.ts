@@ -32,13 +32,21 @@ export const TIER_FOLDERS = {
 /** `npm run release-check` runs every tier in its full form. Otherwise long matrices run only a part of their cases. */
 export const IS_FULL = process.env['LEDGERMQ_FULL'] === '1';
 
-/** Further clients, a larger cluster, long loads, and the workers of the chaos harness. They also run when their path is named. */
+/** Long files that `.ci/run` leaves to the release check. They also run when their path is named. */
 export const ONLY_IN_FULL_FORM: readonly string[] = [
-  'test/external/rocketmq-clients/go/**',
-  'test/external/rocketmq-clients/java/**',
-  'test/external/rocketmq-clients/python/**',
-  'test/integration/e2e/bounds.test.ts',
-  'test/integration/e2e/nine-brokers.test.ts',
+  // Node's client runs the same scenarios.
+  'test/external/rocketmq-clients/{go,java,python}/**',
+  // Real processes under faults and load. The simulator, the chaos run and the whole application use the same features.
+  'test/integration/e2e/{consumer-failover,consuming,delay,flush,orderly,repair,replaced-replicas,storage}.test.ts',
+  'test/integration/e2e/{bounds,many-groups,nine-brokers}.test.ts',
   'test/integration/jepsen-lite/worker.test.ts',
-  'test/integration/upgrade/securing.test.ts',
+  'test/external/backup/standby.test.ts',
+  // The other files in this folder open the data of each release, mix all releases, and go back.
+  'test/integration/upgrade/{compression,rolling-upgrade,securing,snapshots}.test.ts',
+  // Long runs of features whose single cases have their own tests.
+  'test/integration/sim/{reuse,standby-seeds}.test.ts',
+  'test/external/volumes/quarter.test.ts',
+  // Incidents of real brokers. The other files in these folders check the pages and each alert.
+  'test/external/browser/{cluster,health}.test.ts',
+  'test/external/prometheus/{faults,standby}.test.ts',
 ];

@@ -58,6 +58,13 @@ test('the release check continues at the block of seeds that has failed, and beg
   expect(check().ran).toHaveLength(first.ran.length + 1);
 });
 
+test.each(['static simulator', 'simulator'])('a seed that fails again fails the tiers %s, and is replayed once in each run', (names) => {
+  const { check } = checkout();
+  const tiers = names.split(' ');
+  expect(check('--replay', tiers)).toMatchObject({ status: 1, total: expect.stringContaining(', 1 failed') });
+  expect(check('nothing', tiers)).toMatchObject({ status: 0, ran: ['run -s seeds -- --replay'] });
+});
+
 // The tier has one whole suite, in which every skipped test counts as failed, the demo, and twelve blocks of seeds.
 test.each([
   ['leaves out tests without a seed', { 'seed 1': 'passed', other: 'skipped' }, '14 passed, 1 failed'],
