@@ -40,9 +40,8 @@ export const ONLY_IN_FULL_FORM: readonly string[] = [
   'test/integration/e2e/{consumer-failover,consuming,delay,flush,orderly,repair,replaced-replicas,storage}.test.ts',
   'test/integration/e2e/{bounds,many-groups,nine-brokers}.test.ts',
   'test/integration/jepsen-lite/worker.test.ts',
-  'test/external/backup/standby.test.ts',
-  // The other files in this folder open the data of each release, mix all releases, and go back.
-  'test/integration/upgrade/{compression,rolling-upgrade,securing,snapshots}.test.ts',
+  // The other files in this folder open the data of each release, mix all releases, and downgrade a replica.
+  'test/integration/upgrade/{compression,rolling-upgrade,securing}.test.ts',
   // Long runs of features whose single cases have their own tests.
   'test/integration/sim/{reuse,standby-seeds}.test.ts',
   'test/external/volumes/quarter.test.ts',

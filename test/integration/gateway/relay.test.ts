@@ -24,7 +24,7 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
   const base = await freeBasePort(HOST, 3);
   const portOf = (id: number): number => base + (id - 1) * PORT_STRIDE;
   const replicas = [1, 2, 3].map((id) => `${id}@${HOST}:${portOf(id)}`).join(',');
-  const logins: object[] = [];
+  const logins: { user?: string }[] = [];
   const start = (id: number): Promise<Server> => {
     writeFileSync(path(`tls${id}`), Object.values(ca.issue({ names: [HOST, 'localhost'] })).join(''));
     const tls = { clientTls: 'required', tlsCertFile: path(`tls${id}`), caFile: path('ca'), tlsClientCaFile: path('ca') };
@@ -54,8 +54,9 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
   // Enough bytes to congest the relay.
   const send = () => producer.send({ topic: 'orders', body: String(sent++).padEnd(100_000), orderingKey: 'k' });
   const relayedBytes = (server: Server): number => server.gateway?.relays?.bytesTo.replica ?? 0;
+  const isRelayed = (): boolean => logins.some(({ user }) => user === 'shop') && servers.some((server) => relayedBytes(server) > 100_000);
   // If this process stalls, a seed can win an election. The client needs no relay until replica 3 has taken over again.
-  await until('a message is relayed', () => send().then(() => servers.some((server) => relayedBytes(server) > 100_000)), 60_000);
+  await until('a message is relayed to replica 3', () => send().then(isRelayed), 60_000);
   expect(logins).toContainEqual(expect.objectContaining({ user: 'shop', mechanism: 'EXTERNAL' }));
 
   const sends = Array.from({ length: 200 }, send);

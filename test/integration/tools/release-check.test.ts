@@ -61,7 +61,9 @@ test('the release check continues at the block of seeds that has failed, and beg
 test.each(['static simulator', 'simulator'])('a seed that fails again fails the tiers %s, and is replayed once in each run', (names) => {
   const { check } = checkout();
   const tiers = names.split(' ');
-  expect(check('--replay', tiers)).toMatchObject({ status: 1, total: expect.stringContaining(', 1 failed') });
+  const first = check('--replay', tiers);
+  expect(first).toMatchObject({ status: 1, total: expect.stringContaining(', 1 failed') });
+  expect(first.ran.filter((call) => call.includes('--replay'))).toHaveLength(1);
   expect(check('nothing', tiers)).toMatchObject({ status: 0, ran: ['run -s seeds -- --replay'] });
 });
 
