@@ -95,7 +95,10 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     this.#pauses = new Pauses(settings.filters.keys());
     this.#controls = new MemberControls(this.#settings);
     const fetched: FetcherEvents = {
-      arrived: (queue) => this.#runner.offer(queue),
+      arrived: (queue) => {
+        this.#isolation.arrived(queue);
+        this.#runner.offer(queue);
+      },
       ownershipRefused: (queue) => this.#ownershipRejected(queue),
       endLost: (queue, maxOffset) => this.#endLost(queue, maxOffset),
       failed: (error) => this.#settings.onError(error),

@@ -268,7 +268,7 @@ export class HandlerRunner {
         message.decodable &&
         this.#unpaused(attempt) !== null &&
         this.#valid(attempt) !== null &&
-        (!queue.hasUncountedAttempts || this.#harmless(attempt) !== null);
+        (!queue.hasUncountedAttempts(attempt.messages) || this.#harmless(attempt) !== null);
       if (queue.readyCount > 0) this.#ready.add(queue);
       if (!isFree) continue;
       this.#rate?.take(1);
@@ -338,7 +338,7 @@ export class HandlerRunner {
     const unpaused = this.#unpaused(whole);
     const decodable = unpaused === null ? null : this.#decodable(unpaused);
     const valid = decodable === null ? null : this.#valid(decodable);
-    const attempt = valid?.queue.hasUncountedAttempts ? this.#harmless(valid) : valid;
+    const attempt = valid?.queue.hasUncountedAttempts(valid.messages) ? this.#harmless(valid) : valid;
     if (attempt === null) return;
     const context = this.#contextOf(attempt);
     attempt.context = context;
@@ -448,8 +448,6 @@ export class HandlerRunner {
       expired.push(message);
     }
     if (expired === null) return attempt;
-    // Previous owners hung or died at the first message: the next one must not get the blame.
-    if (expired[0] === messages[0]) queue.silentOwners = queue.killedOwners = 0;
     this.#finish(queue, expired);
     return expired.length === messages.length ? null : attemptAt(queue, without(messages, expired), failures);
   }

@@ -64,6 +64,17 @@ export class Isolation {
     if (!this.#runsAlone) void this.#runAlone();
   }
 
+  /**
+   * Call it when messages have arrived, before they start. If a filter or retention has skipped some, that is the first step. Without its
+   * commit, the broker would count each further hang at an offset that has no message to blame.
+   */
+  arrived(queue: ProcessQueue): void {
+    if (!this.#stepping.has(queue) || queue.committedOffset !== queue.assignedOffset) return;
+    if (queue.startedCount > 0 || queue.doneOffset === queue.assignedOffset) return;
+    queue.allowance = 0;
+    queue.onSpent?.();
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#endSteps();

@@ -14,13 +14,15 @@ export class ProcessQueue {
   readonly queue: MessageQueue;
   readonly filter: MessageFilter | null;
   readonly signals = new CallSignals();
+  /** The committed offset at which this member got the queue. */
+  readonly assignedOffset: number;
   /** Epoch at which this member became the owner. */
   epoch: number;
   /** revoking: no new handler starts. lost: another member may own it. */
   state: 'active' | 'revoking' | 'lost' = 'active';
-  /** Number of consecutive owners that hung before they finished the first message; 0 once the runner has counted them. */
+  /** Number of consecutive owners that hung before they finished the message at `assignedOffset`; 0 once the runner has counted them. */
   silentOwners = 0;
-  /** The same for owners that died, if the first message is known to be the cause. */
+  /** The same for owners that died, if that message is known to be the cause. */
   killedOwners = 0;
   /** Number of messages that may still be given to handlers; finite only during an isolation. */
   allowance = Number.POSITIVE_INFINITY;
@@ -56,16 +58,13 @@ export class ProcessQueue {
     this.queue = queue;
     this.filter = filter;
     this.epoch = epoch;
+    this.assignedOffset = committedOffset;
     this.nextOffset = committedOffset;
     this.committedOffset = committedOffset;
   }
 
   get readyCount(): number {
     return this.#ready.length - this.#readyHead;
-  }
-  /** Earlier owners have made attempts at the first message that they could not report. */
-  get hasUncountedAttempts(): boolean {
-    return this.silentOwners + this.killedOwners > 0;
   }
   /** Whether a further message may be given to a handler. */
   get mayStart(): boolean {
@@ -95,6 +94,14 @@ export class ProcessQueue {
   /** All messages below this offset are processed; −1 when the start offset is not known yet. */
   get doneOffset(): number {
     return this.#started[this.#startedHead]?.offset ?? this.#resumeOffset();
+  }
+
+  /**
+   * Whether earlier owners have made attempts at the first of these messages that they could not report. If their message is deleted,
+   * expired, filtered out or invalid by now, the next one must not get the blame.
+   */
+  hasUncountedAttempts(messages: readonly ReceivedMessage[]): boolean {
+    return this.silentOwners + this.killedOwners > 0 && messages[0]?.offset === this.assignedOffset;
   }
 
   /**

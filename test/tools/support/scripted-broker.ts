@@ -81,6 +81,8 @@ export class ScriptedGroup {
   readonly stored = new Map<number, Stored[]>();
   readonly committed = new Map<number, number>();
   queues = 1;
+  /** Retention has deleted the messages below it, in each queue. */
+  minOffset = 0;
   topicVersion = 1;
   sendWindowBytes = 16 * 1024 * 1024;
   maxBatchBytes = 4 * 1024 * 1024;
@@ -285,7 +287,7 @@ export class ScriptedGroup {
         const { queueId, timeMs } = request.body;
         const end = this.#end(queueId);
         const timeOffset = this.stored.get(queueId)?.find(({ storedMs }) => storedMs >= timeMs)?.baseOffset ?? end;
-        connection.send(encodeResponse(Op.queueRange, requestId, { minOffset: 0, maxOffset: end, timeOffset }));
+        connection.send(encodeResponse(Op.queueRange, requestId, { minOffset: this.minOffset, maxOffset: end, timeOffset }));
         return;
       }
       case Op.producerHeartbeat:
@@ -400,6 +402,12 @@ export class ScriptedGroup {
         poll.connection.send(encodeRefusal(poll.request.requestId, 'OFFSET_OUT_OF_RANGE'));
         continue;
       }
+      if (body.offset < this.minOffset) {
+        this.#polls.delete(poll);
+        const skipped = { minOffset: this.minOffset, maxOffset: this.#end(body.queueId), nextOffset: this.minOffset, batches: [] };
+        poll.connection.send(encodeResponse(Op.pull, poll.request.requestId, skipped));
+        continue;
+      }
       const found: Stored[] = [];
       let messages = 0;
       for (const batch of this.stored.get(body.queueId) ?? []) {
@@ -412,7 +420,7 @@ export class ScriptedGroup {
       const last = found.at(-1);
       const nextOffset = last === undefined ? body.offset : last.baseOffset + last.count;
       const batches = found.map(({ baseOffset, bytes }) => ({ baseOffset, logTimeMs: 1, position: 0, sizeBytes: bytes.length }));
-      const answer = { minOffset: 0, maxOffset: this.#end(body.queueId), nextOffset, batches };
+      const answer = { minOffset: this.minOffset, maxOffset: this.#end(body.queueId), nextOffset, batches };
       poll.connection.send(encodeResponse(Op.pull, poll.request.requestId, answer, Buffer.concat(found.map(({ bytes }) => bytes))));
     }
   }
