@@ -42,6 +42,8 @@ export class Isolation {
   readonly #suspects = new Map<ProcessQueue, number>();
   /** The queues that run in steps, with the timer that ends them. */
   readonly #stepping = new Map<ProcessQueue, Timer>();
+  /** The queues that have a message to blame, until their first messages arrive. */
+  readonly #awaited = new WeakSet<ProcessQueue>();
   #endMs = 0;
   #runsAlone = false;
   #isClosed = false;
@@ -54,25 +56,17 @@ export class Isolation {
   /** Call it for each queue that the consumer gets, when the queue is among the others. */
   assigned(queue: ProcessQueue, { committedOffset, deadOwners = 0, isCause = false, isSuspect = false }: AssignedQueue): void {
     if (this.#runsAlone) void this.#allow(queue, 0);
-    if (deadOwners < DEATHS_OF_SUSPECT && !isCause && !isSuspect) {
-      if (queue.silentOwners > 0 && !this.#runsAlone) void this.#runInSteps(queue);
-      return;
-    }
+    if (queue.silentOwners > 0 || isCause) this.#awaited.add(queue);
+    if (deadOwners < DEATHS_OF_SUSPECT && !isCause && !isSuspect) return;
     if (isCause) queue.killedOwners = deadOwners;
     this.#suspects.set(queue, committedOffset);
     this.#endMs = this.#core.io.clock.monotonicMs() + AFTER_DEATHS_MS;
     if (!this.#runsAlone) void this.#runAlone();
   }
 
-  /**
-   * Call it when messages have arrived, before they start. If a filter or retention has skipped some, that is the first step. Without its
-   * commit, the broker would count each further hang at an offset that has no message to blame.
-   */
+  /** Call it when messages have arrived, before they start. The time for steps begins here, so a pause or a slow pull cannot use it up. */
   arrived(queue: ProcessQueue): void {
-    if (!this.#stepping.has(queue) || queue.committedOffset !== queue.assignedOffset) return;
-    if (queue.startedCount > 0 || queue.doneOffset === queue.assignedOffset) return;
-    queue.allowance = 0;
-    queue.onSpent?.();
+    if (this.#awaited.delete(queue) && !this.#runsAlone && !this.#isClosed) void this.#runInSteps(queue);
   }
 
   close(): void {
@@ -95,6 +89,11 @@ export class Isolation {
       void this.#allow(queue, Number.POSITIVE_INFINITY);
     });
     this.#stepping.set(queue, timer);
+    // A filter or retention has skipped messages. Without a commit, each further hang would count at an offset that has none to blame.
+    if (queue.doneOffset > queue.committedOffset) {
+      void this.#allow(queue, 0);
+      await this.#ports.commit(queue);
+    }
     for (let allowed = 0; this.#stepping.has(queue); ) {
       const step = Math.max(1, Math.ceil(allowed / STEP_DIVISOR));
       allowed += step;

@@ -5,7 +5,7 @@ import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 /** A consumer gets a queue of two messages from these owners. @returns what has happened to the second message */
-async function takeOver(kind: string, owners: object, options: object, minOffset = 0) {
+async function takeOver(kind: string, owners: object, options: object, { minOffset = 0, pausedMs = 0 } = {}) {
   const group = new ScriptedGroup();
   const queues = [{ topic: 't', queueId: 0, committedOffset: 0, epoch: 1, ...owners }];
   group.assignment = { group: 'cg', member: '', epoch: 1, queues, revoking: [] };
@@ -17,6 +17,10 @@ async function takeOver(kind: string, owners: object, options: object, minOffset
   const runs: object[] = [];
   const handler = ({ reconsumeTimes }: { reconsumeTimes: number }) => void runs.push({ reconsumeTimes, committed: group.committed.get(0) });
   const consumer = client.consumer({ group: 'cg', topic: 't', onError: () => {}, ...(kind === 'handler' && { handler }), ...options });
+  if (pausedMs > 0) {
+    consumer.pause();
+    group.clock.setTimer(pausedMs, () => consumer.resume());
+  }
   void consumer.start().then(async () => {
     if (kind === 'loop') for await (const message of consumer) handler(message);
   });
@@ -34,11 +38,15 @@ describe.each(['handler', 'loop'])('with a %s', (kind) => {
     const unblamed = { runs: [{ reconsumeTimes: 0, committed: 1 }], isSentBack: false };
 
     test('if retention has deleted that one', async () => {
-      expect(await takeOver(kind, owners, {}, 1)).toEqual(unblamed);
+      expect(await takeOver(kind, owners, {}, { minOffset: 1 })).toEqual(unblamed);
     });
 
     test('if a filter leaves that one out', async () => {
       expect(await takeOver(kind, owners, { filter: 'second' })).toEqual(unblamed);
+    });
+
+    test.each([6_000, 12_000])('if a filter leaves that one out, and the consumer begins after %i ms', async (pausedMs) => {
+      expect(await takeOver(kind, owners, { filter: 'second' }, { pausedMs })).toEqual(unblamed);
     });
 
     test('if a schema rejects that one', async () => {
