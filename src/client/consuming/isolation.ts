@@ -42,7 +42,7 @@ export class Isolation {
   readonly #suspects = new Map<ProcessQueue, number>();
   /** The queues that run in steps, with the timer that ends them. */
   readonly #stepping = new Map<ProcessQueue, Timer>();
-  /** The queues that have a message to blame, until their first messages arrive. */
+  /** The queues that may have a message to blame, until their first messages arrive. */
   readonly #awaited = new WeakSet<ProcessQueue>();
   #endMs = 0;
   #runsAlone = false;
@@ -64,7 +64,7 @@ export class Isolation {
     if (!this.#runsAlone) void this.#runAlone();
   }
 
-  /** Call it when messages have arrived, before they start. The time for steps begins here, so a pause or a slow pull cannot use it up. */
+  /** Call it when messages have arrived, before they start. A queue that was too late to run alone gets steps, too. */
   arrived(queue: ProcessQueue): void {
     if (this.#awaited.delete(queue) && !this.#runsAlone && !this.#isClosed) void this.#runInSteps(queue);
   }
@@ -84,23 +84,30 @@ export class Isolation {
   }
 
   async #runInSteps(queue: ProcessQueue): Promise<void> {
-    const timer = this.#core.io.clock.setTimer(AFTER_HANG_MS, () => {
-      this.#stepping.delete(queue);
-      void this.#allow(queue, Number.POSITIVE_INFINITY);
-    });
-    this.#stepping.set(queue, timer);
+    let allowed = 0;
+    this.#endStepsLater(queue, () => allowed === 1 && queue.allowance === 1);
     // A filter or retention has skipped messages. Without a commit, each further hang would count at an offset that has none to blame.
     if (queue.doneOffset > queue.committedOffset) {
       void this.#allow(queue, 0);
       await this.#ports.commit(queue);
     }
-    for (let allowed = 0; this.#stepping.has(queue); ) {
+    while (this.#stepping.has(queue)) {
       const step = Math.max(1, Math.ceil(allowed / STEP_DIVISOR));
       allowed += step;
       await this.#allow(queue, step);
       if (queue.state === 'lost' || !this.#stepping.has(queue)) return;
       await this.#ports.commit(queue);
     }
+  }
+
+  /** The time begins again while the first message has not started, as during a pause. */
+  #endStepsLater(queue: ProcessQueue, isUnstarted: () => boolean): void {
+    const timer = this.#core.io.clock.setTimer(AFTER_HANG_MS, () => {
+      this.#stepping.delete(queue);
+      if (queue.state === 'active' && isUnstarted()) this.#endStepsLater(queue, isUnstarted);
+      else void this.#allow(queue, Number.POSITIVE_INFINITY);
+    });
+    this.#stepping.set(queue, timer);
   }
 
   #endSteps(): void {

@@ -5,7 +5,7 @@ import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 /** A consumer gets a queue of two messages from these owners. @returns what has happened to the second message */
-async function takeOver(kind: string, owners: object, options: object, { minOffset = 0, pausedMs = 0 } = {}) {
+async function takeOver(kind: string, owners: object, options: object, { minOffset = 0, pausedMs = 0, loopAfterMs = 0 } = {}) {
   const group = new ScriptedGroup();
   const queues = [{ topic: 't', queueId: 0, committedOffset: 0, epoch: 1, ...owners }];
   group.assignment = { group: 'cg', member: '', epoch: 1, queues, revoking: [] };
@@ -22,6 +22,7 @@ async function takeOver(kind: string, owners: object, options: object, { minOffs
     group.clock.setTimer(pausedMs, () => consumer.resume());
   }
   void consumer.start().then(async () => {
+    await new Promise<void>((resolve) => group.clock.setTimer(loopAfterMs, resolve));
     if (kind === 'loop') for await (const message of consumer) handler(message);
   });
   await group.clock.run(15_000);
@@ -54,4 +55,9 @@ describe.each(['handler', 'loop'])('with a %s', (kind) => {
       expect(await takeOver(kind, owners, { topic })).toMatchObject({ runs: [{ reconsumeTimes: 0 }], isSentBack: false });
     });
   });
+});
+
+test('after a hang, a loop that begins late still commits the first message before it gets the second', async () => {
+  const { runs } = await takeOver('loop', { silentOwners: 1 }, {}, { loopAfterMs: 11_000 });
+  expect(runs).toMatchObject([{ reconsumeTimes: 1 }, { reconsumeTimes: 0, committed: 1 }]);
 });
