@@ -45,7 +45,8 @@ export class MemberAssignments {
   }
 
   of(group: GroupState, member: string): CapturedAssignment {
-    const { topics, groups } = this.#state;
+    const { topics, groups, tokens } = this.#state;
+    const epochFloor = tokens.floor;
     const { name, epoch } = group;
     const mine = this.#queuesOf(group, member);
     const rows = new Float64Array(COLUMNS * mine.length);
@@ -77,7 +78,7 @@ export class MemberAssignments {
         if (rows[row + Column.isRevoking] === 1) revoking.push({ topic, queueId });
         if (budget.shouldYield(1)) yield;
       }
-      return { group: name, member, epoch, queues, revoking };
+      return { group: name, member, epoch, queues, revoking, ...(epochFloor > 0 && { epochFloor }) };
     }
     return { build };
   }

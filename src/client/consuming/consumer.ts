@@ -395,6 +395,9 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     for (const assigned of assignment.queues) {
       const key = keyOf(assigned.topic, brokerName, assigned.queueId);
       owned.add(key);
+      const known = this.#queues.get(key);
+      // The log may have lost messages that this member has read. If it kept its position, it would skip those that took their offsets.
+      if (known !== undefined && known.epoch < (assignment.epochFloor ?? 0)) this.#lose(key, known);
       this.#own(key, brokerName, assigned);
       const queue = this.#queues.get(key) as ProcessQueue;
       if (revoking.has(key)) this.#revoke(key, queue);

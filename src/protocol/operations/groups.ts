@@ -52,6 +52,8 @@ export const assignment = map({
   revoking: longList(queue),
   /** In the response to a join with `begin`: every queue of the group has a committed offset. */
   placed: optional(bool),
+  /** The first epoch since a recovery, restore or promotion. Offsets that were read under a lower one may have other messages now. */
+  epochFloor: optional(u53),
 });
 export type Assignment = Value<typeof assignment>;
 
