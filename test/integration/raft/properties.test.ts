@@ -388,7 +388,7 @@ describe('raft under a hostile net', () => {
       },
     );
     if (process.env['RAFT_RUNS'] !== undefined) console.log(totals);
-    // The test is meaningful only if the hard cases have occurred. Some seeds draw too few of them, so long runs make up for that.
+    // The test is meaningful only if the hard cases have occurred. Some seeds draw too few reads, so long runs make up for that.
     for (let seed = 1; seed <= 50 && totals.reads <= 100; seed++) run(seed, 3, 0, 4000);
     expect(totals.elections).toBeGreaterThan(150);
     expect(totals.committed).toBeGreaterThan(1000);

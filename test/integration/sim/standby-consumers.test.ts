@@ -14,7 +14,7 @@ test('after a forced promotion, a consumer gets the message at an offset that it
       topic: 'orders',
       consumeFromWhere: 'first',
       // A lost commit would show the consumer that the log went back.
-      persistConsumerOffsetIntervalMs: 60_000,
+      commitIntervalMs: 60_000,
       handler: (message) => void read.push(`${message.text()}@${message.offset}`),
     });
     await insist(io, () => consumer.start());

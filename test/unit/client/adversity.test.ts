@@ -119,6 +119,18 @@ describe('consumer', () => {
     },
   );
 
+  test('a member begins again at its commit once for each recovery, and not for another new epoch', async () => {
+    const { group, produce, consumer } = await setup(assignment(1, 0));
+    let runs = 0;
+    await consumer({ commitIntervalMs: 60_000, handler: () => void runs++ });
+    await produce(['m0']);
+    for (const epoch of [100, 100, 101]) {
+      group.assign({ ...assignment(epoch, 0, false, epoch), epochFloor: 100 });
+      await group.clock.run(1_000);
+      expect(runs).toBe(2);
+    }
+  });
+
   test('an offset that a member keeps itself, above the end after such a recovery, skips nothing', async () => {
     const { produce, consumer } = await setup(assignment(1, -1));
     await produce(['m0']);
