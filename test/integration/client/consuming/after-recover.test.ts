@@ -85,7 +85,7 @@ test('after raft recover, a consumer that kept running gets the message at an of
     ordered: true,
     consumeFromWhere: 'first',
     // A lost commit would show the consumer that the log went back.
-    persistConsumerOffsetIntervalMs: 60_000,
+    commitIntervalMs: 60_000,
     handler: (message) => void read.push(`${message.text()}@${message.offset}`),
   });
   await consumer.start();
