@@ -10,7 +10,7 @@ x-replica: &replica
   build:
     context: .
     dockerfile: k8s/Dockerfile
-  image: ledgermq:0.5.0
+  image: ledgermq:0.6.0
   command: [ledgermq, broker]
   restart: unless-stopped
   # Longer than drainTimeoutMs and remotingLingerMs together: a broker that stops hands its leadership over first.
