@@ -26,22 +26,15 @@ const COUNTS: Readonly<Record<string, number>> = {
 };
 /** Share of the bench's throughput that all fifo workers send together. The rest is capacity for replicas that catch up. */
 const FIFO_SHARE = 0.35;
-/** Below this share the cluster hardly worked, so the run proves little. */
-const MIN_SHARE = 0.25;
 /** A faster machine gets no more load, because the volumes and the history must fit into memory. */
 const MAX_BENCH_MSGS_PER_S = 14_000;
-
-const shareOf = (benchMsgsPerS: number, share: number): number => Math.min(MAX_BENCH_MSGS_PER_S, benchMsgsPerS) * share;
-
-/** The throughput without faults that a valid run needs. */
-export const minMsgsPerS = (benchMsgsPerS: number): number => shareOf(benchMsgsPerS, MIN_SHARE);
 
 export const WORKLOADS: readonly string[] = Object.keys(COUNTS);
 /** Without RocketMQ's clients: after a fault their messages wait for 10 s or more, which is longer than most rounds. */
 export const DEFAULT_WORKLOADS: readonly string[] = WORKLOADS.filter((name) => name !== 'rocketmq' && name !== 'remoting');
 
 export function workerPlans(workloads: readonly string[], benchMsgsPerS: number): WorkerPlan[] {
-  const fifo = Math.ceil(shareOf(benchMsgsPerS, FIFO_SHARE) / (COUNTS['fifo'] ?? 1));
+  const fifo = Math.ceil((Math.min(MAX_BENCH_MSGS_PER_S, benchMsgsPerS) * FIFO_SHARE) / (COUNTS['fifo'] ?? 1));
   return workloads.flatMap((workload) =>
     Array.from({ length: COUNTS[workload] ?? 0 }, (_, id) => ({ workload, id, rate: workload === 'fifo' ? fifo : null })),
   );

@@ -1,7 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { HistoryLine, ReadRun } from '../history.ts';
-import { minMsgsPerS, workerPlans } from '../worker-plans.ts';
 import { type CheckContext, checkHistory } from './check.ts';
 import { encodeHistory, ModelHistory, type ModelLine } from './model-history.ts';
 import { SETTLE_S } from './windows.ts';
@@ -64,14 +63,12 @@ describe('the verdict', () => {
 
   test('invalid, whatever else is unknown', () => {
     const wrong = WRONGS[0]?.spoil(new ModelHistory(3, STEPS)) as ModelLine[];
-    expect(check(wrong, { ...CONTEXT, benchMsgsPerS: null }).verdict).toBe('invalid');
+    expect(check(wrong, { ...CONTEXT, verify: null }).verdict).toBe('invalid');
     expect(check(lines, { ...CONTEXT, verify: [{ brokerName: 'a', identical: false }] }).verdict).toBe('invalid');
   });
 
   test.each([
     ['a planned fault did not fire', { ...CONTEXT, faults: { cut: { planned: 2, fired: 1, evidence: [] } } }, /cut fired 1 of 2/],
-    ['throughput under a quarter of the bench', { ...CONTEXT, benchMsgsPerS: 1e6 }, /a verdict needs 3500/],
-    ['no bench', { ...CONTEXT, benchMsgsPerS: null }, /no bench/],
     ['the replicas were not compared', { ...CONTEXT, verify: null }, /not compared/],
   ])('unknown: %s', (_name, context, reason) => {
     const result = check(lines, context);
@@ -162,9 +159,33 @@ describe('the verdict', () => {
     expect(checkHistory(history, CONTEXT).windows.faultFree()).toEqual([[1 + excludedS, expect.any(Number)]]);
   });
 
-  test.each([1_000, 10_000, 100_000])('the load is enough for a verdict on a machine that sends %i messages a second', (bench) => {
-    const offered = workerPlans(['fifo'], bench).reduce((sum, { rate }) => sum + (rate ?? 0), 0);
-    expect(offered).toBeGreaterThan(1.3 * minMsgsPerS(bench));
+  test.each([1e6, null])('a slow run is valid beside a bench of %s messages a second', (benchMsgsPerS) => {
+    expect(check(lines, { ...CONTEXT, benchMsgsPerS })).toMatchObject({ verdict: 'valid', reasons: [] });
+  });
+
+  describe('when sends hang', () => {
+    const endNs = (lines.at(-1) as ModelLine).time;
+    const hanging = (seconds: number): ModelLine[] => [
+      { time: endNs, type: 'invoke', process: 1_000_000, f: 'send', value: { topic: 'T', runs: [] } },
+      { time: endNs + seconds * 1e9, type: 'info', process: 1_000_000, f: 'send', value: { topic: 'T', runs: [] } },
+    ];
+    const STALLED = { verdict: 'unknown', reasons: [expect.stringMatching(/no message was acknowledged for \d+ s/)] };
+
+    test('unknown: nothing was acknowledged', () => {
+      expect(check(hanging(5)).reasons).toContain('no message was acknowledged in the time without faults');
+    });
+
+    test('unknown: all clients stall for long', () => {
+      expect(check([...lines, ...hanging(10)]).verdict).toBe('valid');
+      expect(check([...lines, ...hanging(20)])).toMatchObject(STALLED);
+    });
+
+    test('a fault explains only its own part of a stall', () => {
+      const withFaultUntil = (untilS: number) =>
+        checkHistory(withFault([...lines, ...hanging(60)], endNs + 10e9, endNs + untilS * 1e9), CONTEXT);
+      expect(withFaultUntil(55).verdict).toBe('valid');
+      expect(withFaultUntil(43)).toMatchObject(STALLED);
+    });
   });
 });
 

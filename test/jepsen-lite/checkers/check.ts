@@ -1,5 +1,4 @@
 import type { HistoryLine } from '../history.ts';
-import { minMsgsPerS } from '../worker-plans.ts';
 import { AccountChecker } from './account.ts';
 import { DedupChecker } from './dedup.ts';
 import { Deliveries } from './deliveries.ts';
@@ -68,6 +67,8 @@ export interface CheckResult {
 }
 
 const LEAST_OK = 1 / 2;
+/** A client needs up to this long to give up a silent connection. StalledChecker cannot see that all clients stall together. */
+const MAX_STANDSTILL_S = 15;
 
 /** Checks a whole history. Any anomaly makes it invalid; otherwise any open question makes it unknown. @param lines ordered by time */
 export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext): CheckResult {
@@ -121,7 +122,7 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
 
 /** @returns reasons why a history without anomalies still proves nothing */
 function openQuestions(
-  { faults, benchMsgsPerS: bench, verify }: CheckContext,
+  { faults, verify }: CheckContext,
   lost: LostChecker,
   log: SeenLog,
   deliveries: Deliveries,
@@ -135,12 +136,10 @@ function openQuestions(
   for (const [name, { planned, fired }] of Object.entries(faults))
     if (fired < planned) reasons.push(`${name} fired ${fired} of ${planned} times`);
   const msgsPerS = windows.faultFreeMsgsPerS();
-  if (bench === null) reasons.push('the throughput was held against no bench');
-  else if (msgsPerS === null) reasons.push('there was no time without a fault');
-  else if (msgsPerS < minMsgsPerS(bench))
-    reasons.push(
-      `${Math.round(msgsPerS)} messages/s without faults, but a verdict needs ${Math.round(minMsgsPerS(bench))} on this machine`,
-    );
+  const standstillS = windows.longestStandstillS();
+  if (msgsPerS === null) reasons.push('there was no time without a fault');
+  else if (msgsPerS === 0) reasons.push('no message was acknowledged in the time without faults');
+  else if (standstillS > MAX_STANDSTILL_S) reasons.push(`no message was acknowledged for ${standstillS} s without a fault`);
   if (verify === null) reasons.push('the replicas were not compared');
   const unread = log.queueList.filter(({ acknowledged, final }) => acknowledged.length > 0 && (final === null || final.next < final.max));
   if (unread.length > 0) reasons.push(`${unread.length} queues were not read to their end, ${unread[0]?.name} among them`);

@@ -44,7 +44,10 @@ export class Windows implements Checker {
   }
 
   operation({ f, type, completed }: Operation): void {
-    if (f !== 'send' || type === 'fail' || completed === null) return;
+    if (f !== 'send' || completed === null) return;
+    // Clients whose sends hang begin no further ones, but that time has traffic too.
+    this.#lastSendNs = Math.max(this.#lastSendNs, completed.time);
+    if (type === 'fail') return;
     const second = Math.floor(completed.time / NS_PER_S);
     for (const [, , count] of (completed.value as { runs: readonly StoredRun[] }).runs)
       this.perSecond[second] = (this.perSecond[second] ?? 0) + count;
@@ -73,6 +76,20 @@ export class Windows implements Checker {
     }
     if (last - from >= MIN_WINDOW_S) windows.push([from, last]);
     return windows;
+  }
+
+  /** The most fault-free seconds without an acknowledgement between them. A fault pauses the count. */
+  longestStandstillS(): number {
+    const windows = this.faultFree();
+    const endS = windows.at(-1)?.[1] ?? 0;
+    let longestS = 0;
+    let standstillS = 0;
+    for (let second = 0; second < endS; second++) {
+      if ((this.perSecond[second] ?? 0) > 0) standstillS = 0;
+      else if (windows.some(([from, to]) => from <= second && second < to)) standstillS++;
+      longestS = Math.max(longestS, standstillS);
+    }
+    return longestS;
   }
 
   /** Messages per second in the fault-free windows; null when there is none. */
