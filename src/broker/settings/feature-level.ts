@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
  * can run in one group, and a downgrade is possible until the level is raised. The numbers are stored on disk and never reused.
  *
  * The first release, commit 33f687c, supports level 6; the second, commit af1efb57, level 7; the third, commit 8dec11c3, level 8; the
- * fourth, commit 9034037a, level 9; the fifth, commit 0bc96e5c, level 10.
+ * fourth, commit 9034037a, level 9; the fifth, commit 0bc96e5c, level 10; the sixth, commit b752791e, level 11.
  *
  * Every log begins at level 1, and the first leader raises it. With `featureLevelAutoRaise=off`, a group stays at level 1 until an
  * operator raises it. So a release must read the entries and snapshots of level 1, and serve such a group. It must also read levels 2 to
@@ -99,7 +99,6 @@ export const LevelOf = {
   failureReasons: v10, // a failed job has its reason
   earlyRuns: v10, // a delayed job can run early
 
-  // Not released yet: new formats go here.
   jobNotes: v11, // results and progress
   bulkRemoval: v11, // jobs are removed in runs
   forcedRemoval: v11, // a job in progress can be removed
@@ -111,6 +110,8 @@ export const LevelOf = {
   backlogRuns: v11, // a kept backlog is copied in runs
   lostStart: v11, // a trim passes a lost start of the log, and drops its timers
   standby: v11, // a group can stop for another site
+
+  // All levels above are released. The next new format adds level 12: here, and as NEWEST_LEVEL_FORMAT in src/log/metadata/meta.ts.
 } as const;
 
 /** The highest level that this release supports. The first leader of a new group raises the group to it. */

@@ -1,9 +1,12 @@
+import { globSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { type Command, decodeCommand, encodeCommand, levelOf } from '../../../src/broker/state/commands.ts';
 import { golden, PINNED_LEVELS } from './golden.ts';
 import { PACKED_USER } from './state-7.ts';
 import { PRIORITY_TOPIC, SCHEDULE } from './state-8.ts';
 import { FAIR_LIMIT } from './state-10.ts';
+import { FAIR_SWITCH } from './state-11.ts';
 
 const TIME_MS = 1_800_000_000_000;
 
@@ -242,6 +245,20 @@ const LEVEL_10: readonly Command[] = [
   { type: 'sendBackLate', ...SENT_BACK, messages: [[5, -1, 0]] },
   { type: 'featureLevelRaise', level: 10 },
 ];
+const LEVEL_11: readonly Command[] = [
+  { type: 'popGiveUp', receipt: ['audit', 1, 2, 77, 6] },
+  { type: 'trimLost', position: 2 ** 30, timers: [500_000, 6] },
+  { type: 'popRemoveRuns', ...POPPED, runs: [[5, 32]] },
+  FAIR_SWITCH,
+  { type: 'superseded', handover: 3 },
+  { type: 'reinstated', generation: 2 },
+  { type: 'promoted', generation: 3, isSuspended: true },
+  { type: 'troublesNote', rows: [[1, 'audit', 'paused', TIME_MS + 7, TIME_MS]] },
+  { type: 'popNotes', group: 'audit', topicId: 1, kind: 'progress', notes: [[2, 77, 5, 'AB'.repeat(16), '{"page":7}']] },
+  { type: 'queueMark', group: 'audit', topicId: 1 },
+  { type: 'popRevoke', ...POPPED, offset: 5 },
+  { type: 'featureLevelRaise', level: 11 },
+];
 const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [1, LEVEL_1],
   [2, LEVEL_2],
@@ -251,6 +268,7 @@ const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [8, LEVEL_8],
   [9, LEVEL_9],
   [10, LEVEL_10],
+  [11, LEVEL_11],
 ]);
 
 describe('golden files', () => {
@@ -260,5 +278,16 @@ describe('golden files', () => {
     expect([...pinned.values()].map((body) => decodeCommand(body))).toEqual(samples);
     const before = PINNED_LEVELS.findLast((one) => one < level) ?? 0;
     expect(samples.filter((command) => levelOf(command) > level || levelOf(command) <= before)).toEqual([]);
+  });
+
+  test('a released level gets no further command', async () => {
+    const files = globSync(join(import.meta.dirname, '../../../src/broker/**/commands.ts'));
+    const modules: Record<string, Record<string, { level: number }>>[] = await Promise.all(files.map((file) => import(file)));
+    const tables = modules.flatMap((module) => Object.entries(module)).filter(([name]) => name.endsWith('_COMMANDS'));
+    const definitions = tables.flatMap(([, table]) => Object.entries(table));
+    const released = definitions.filter(([, { level }]) => level <= Math.max(...PINNED_LEVELS)).map(([type]) => type);
+
+    // The two commands that wrap others belong to no feature.
+    expect(new Set([...released, 'once', 'together'])).toEqual(new Set([...SAMPLES.values()].flat().map(({ type }) => type)));
   });
 });

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
 import { DeliveryEntry, encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/delivery.ts';
+import { decodeReason } from '../../../src/broker/references/stored-reason.ts';
 import { UnitBatch } from '../../../src/log/indexes/consume-queue-types.ts';
 import { ConsumeQueues } from '../../../src/log/indexes/consume-queues.ts';
 import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
@@ -81,6 +82,17 @@ describe('golden files', () => {
     const pinned = golden('delivery-5', only(encodeDelivery(Uint8Array.of(1, 2, 3), rows))).get('bytes') as Uint8Array;
     const read = new DeliveryEntry(pinned, 4096);
     expect([[...read.command], read.references]).toEqual([[1, 2, 3], rows]);
+  });
+
+  test('the reason of a dead letter is written and read as ever', () => {
+    const why = { member: 'c@1', reason: 'Error: no such account' };
+    const row = { position: 2 ** 40, sizeBytes: 900, messageIndex: 3, count: 1, topicId: 7, queueId: 2, attempts: 4, tagBloom: 0 };
+    const letter = { ...row, originTopicId: 1, originQueueId: 5, originOffset: 2 ** 41, why };
+    const pinned = golden('delivery-11', only(encodeDelivery(Uint8Array.of(1, 2, 3), [letter, letter]))).get('bytes') as Uint8Array;
+    const sizeBytes = 35;
+    const places = new DeliveryEntry(pinned, 4096).references.map(({ storedReason }) => storedReason);
+    expect(places).toEqual([128, 64].map((distance) => ({ distance, sizeBytes })));
+    expect(decodeReason(pinned.subarray(-sizeBytes))).toEqual(why);
   });
 
   test('the ring is written and read as ever', async () => {

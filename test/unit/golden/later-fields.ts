@@ -10,6 +10,8 @@ interface LaterFields {
 const reference = { messageIndex: 3, attempts: 2, originTopic: 't', originQueueId: 1, originOffset: 2 ** 40 };
 const place = { brokerName: 'a', queues: 8, perm: 4 };
 const pace = { arrivedPerS: [-1, 2, 0.5], finishedPerS: [-1, 1, 3], started: [], waitMs: [], handled: [], handlingMs: [], retries: 2 };
+const schedule = REQUESTS[Op.scheduleSet];
+const notes = { result: '1', progress: '{"page":7}', wait: '{}' };
 const status = {
   ...RESPONSES[Op.raftStatus],
   voters: [1, 2, 3],
@@ -94,4 +96,45 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
     },
   ],
   [10, { requests: {}, responses: { [Op.history]: { ...RESPONSES[Op.history], pace } } }],
+  [
+    11,
+    {
+      requests: {
+        [Op.topicList]: { ...REQUESTS[Op.topicList], confinedTo: 'a' },
+        [Op.pop]: { ...REQUESTS[Op.pop], knowsNotes: true, knowsFlat: true, isTimed: true },
+        [Op.popChange]: { ...REQUESTS[Op.popChange], isWaiting: true, unstarted: [9] },
+        [Op.popRenew]: { ...REQUESTS[Op.popRenew], worker: 'closing' },
+        [Op.jobRemove]: { ...REQUESTS[Op.jobRemove], force: true },
+        [Op.jobList]: { ...REQUESTS[Op.jobList], state: 'finished' },
+        [Op.clusterResume]: { ...REQUESTS[Op.clusterResume], takesBack: true },
+        [Op.scheduleSet]: {
+          ...schedule,
+          timing: { ...schedule.timing, skipIfUnfinishedIn: 'g' },
+          message: { ...schedule.message, keepResultIn: 'g' },
+        },
+      },
+      responses: {
+        [Op.topicList]: { topics: [], confined: RESPONSES[Op.topicList].topics.map(({ queues: _, ...route }) => route) },
+        [Op.groupControls]: {
+          ...RESPONSES[Op.groupControls],
+          groups: RESPONSES[Op.groupControls].groups.map((group) => ({
+            ...group,
+            limits: group.limits.map((limit) => ({ ...limit, keepsFairness: true })),
+          })),
+        },
+        [Op.groupJoin]: { ...RESPONSES[Op.groupJoin], epochFloor: 2 ** 40 },
+        [Op.raftStatus]: { ...status, isSuperseded: true },
+        [Op.deadLetterMarks]: { ...RESPONSES[Op.deadLetterMarks], deletedBefore: 4 },
+        [Op.pop]: { ...RESPONSES[Op.pop], isFlat: true, servedInMs: 7 },
+        [Op.popRenew]: { ...RESPONSES[Op.popRenew], lost: [9] },
+        [Op.jobState]: { ...RESPONSES[Op.jobState], groups: (RESPONSES[Op.jobState].groups ?? []).map((group) => ({ ...group, notes })) },
+        [Op.jobList]: { ...RESPONSES[Op.jobList], jobs: RESPONSES[Op.jobList].jobs.map((job) => ({ ...job, notes })) },
+        [Op.groupKeys]: {
+          ...RESPONSES[Op.groupKeys],
+          keys: RESPONSES[Op.groupKeys].keys.map((key) => ({ ...key, postponed: 2, arePostponed: true })),
+        },
+        [Op.clusterResume]: { ...RESPONSES[Op.clusterResume], isSuperseded: true },
+      },
+    },
+  ],
 ]);
