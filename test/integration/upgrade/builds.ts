@@ -24,7 +24,9 @@ export const THIRD_RELEASE: Release = { name: 'level-8', level: 8 };
 export const FOURTH_RELEASE: Release = { name: 'level-9', level: 9 };
 /** Commit 0bc96e5c. */
 export const FIFTH_RELEASE: Release = { name: 'level-10', level: 10 };
-export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE, FIFTH_RELEASE];
+/** Commit b752791e. */
+export const SIXTH_RELEASE: Release = { name: 'level-11', level: 11 };
+export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE, FIFTH_RELEASE, SIXTH_RELEASE];
 
 /** An unpacked build of an earlier commit (see README.md). */
 export interface PinnedBuild {

@@ -33,6 +33,7 @@ import {
   STOPPED_GROUP,
 } from './data-level-9.ts';
 import { checkLevel10, finishLevel10, LEVEL_10_TOPIC, type Level10Ids } from './data-level-10.ts';
+import { checkLevel11, finishLevel11, LEVEL_11_TOPICS, type Level11Ids } from './data-level-11.ts';
 
 const idsOf = ({ name }: Release): unknown => JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
 
@@ -127,10 +128,12 @@ async function finishLevel9(client: LedgerClient): Promise<void> {
   expect(bodies).toEqual([...BACKLOG, 'last']);
 }
 
-async function finishAll(client: LedgerClient, { level }: Release): Promise<void> {
+async function finishAll(client: LedgerClient, release: Release): Promise<void> {
+  const { level } = release;
   if (level >= 8) await finishLevel8(client);
   if (level >= 9) await finishLevel9(client);
   if (level >= 10) await finishLevel10(client);
+  if (level >= 11) await finishLevel11(client, idsOf(release) as Level11Ids);
 }
 
 async function checkAll(client: LedgerClient, endpoint: string, release: Release): Promise<void> {
@@ -138,6 +141,7 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
   await checkContent(client, [
     'features',
     ...(level >= 10 ? [LEVEL_10_TOPIC] : []),
+    ...(level >= 11 ? Object.values(LEVEL_11_TOPICS) : []),
     ...(level >= 7 ? ['level-7'] : []),
     ...(level >= 8 ? Object.values(LEVEL_8_TOPICS) : []),
     ...(level >= 9 ? Object.values(LEVEL_9_TOPICS) : []),
@@ -148,6 +152,7 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
   if (level >= 8) await checkLevel8(client, idsOf(release) as Level8Ids);
   if (level >= 9) await checkLevel9(client, idsOf(release) as Level9Ids);
   if (level >= 10) await checkLevel10(client, idsOf(release) as Level10Ids);
+  if (level >= 11) await checkLevel11(client, idsOf(release) as Level11Ids);
 }
 
 /** Sets a replica's clock to a time at which the lease of the popped message has ended, and the deduplication window has not. */

@@ -7,13 +7,28 @@ import type { LocalReplica, ReplicaExit } from '../../../src/cli/local/local-rep
 import { LedgerClient } from '../../../src/index.ts';
 import type { Meta } from '../../../src/log/metadata/meta.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
-import { FIFTH_RELEASE, FOURTH_RELEASE, RELEASES, shiftedClock, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import {
+  clientOf,
+  FIFTH_RELEASE,
+  FOURTH_RELEASE,
+  RELEASES,
+  type Release,
+  SIXTH_RELEASE,
+  shiftedClock,
+  TODAYS_PROGRAM,
+  unpackBuild,
+} from './builds.ts';
 import { checkLevel10, finishLevel10, type Level10Ids } from './data-level-10.ts';
+import { checkLevel11, finishLevel11, keepLevel11, type Level11Ids } from './data-level-11.ts';
 import { crashWithDeferredWrites, DEFERRED_QUEUE, deferredBody, onlyInRing } from './deferred-crash.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
-const RINGS = join(import.meta.dirname, 'builds', `${FIFTH_RELEASE.name}-rings`);
-const PINNED = JSON.parse(readFileSync(`${RINGS}.json`, 'utf8')) as Level10Ids & { readonly sent: number; readonly writtenAtMs: number };
+interface PinnedRings extends Level10Ids, Level11Ids {
+  readonly sent: number;
+  readonly writtenAtMs: number;
+}
+
+const ringsOf = ({ name }: Release): string => join(import.meta.dirname, 'builds', `${name}-rings`);
 
 /** Name, size and time of change of each file. Every start writes the lock. */
 function filesOf({ dataDir }: LocalReplica): string[] {
@@ -30,9 +45,9 @@ function runToEnd(replica: LocalReplica, program: string): Promise<ReplicaExit> 
 }
 
 /** The replicas get a clock at which nothing has expired, and know each other by today's ports. */
-async function pinnedGroup(): Promise<UpgradeGroup> {
-  const group = await UpgradeGroup.make({ env: shiftedClock(PINNED.writtenAtMs - Date.now()) });
-  execFileSync('tar', ['-xzf', `${RINGS}.tar.gz`, '-C', group.dir]);
+async function pinnedGroup(release: Release, writtenAtMs: number): Promise<UpgradeGroup> {
+  const group = await UpgradeGroup.make({ env: shiftedClock(writtenAtMs - Date.now()) });
+  execFileSync('tar', ['-xzf', `${ringsOf(release)}.tar.gz`, '-C', group.dir]);
   for (const { dataDir } of group.replicas) {
     const path = join(dataDir, 'meta.json');
     const meta = JSON.parse(readFileSync(path, 'utf8')) as Required<Meta>;
@@ -48,12 +63,12 @@ async function expectAllSent(group: UpgradeGroup, sent: number): Promise<void> {
   expect(await group.json('verify')).toMatchObject({ identical: true });
 }
 
-test('after a crash just behind the raise, each release refuses the directory and changes nothing', async () => {
+test('after a crash just behind the raise, each release of a lower level refuses the directory and changes nothing', async () => {
   await using group = await UpgradeGroup.make();
   await group.start(TODAYS_PROGRAM);
   await using client = new LedgerClient({ endpoints: group.endpoints, logger: false });
   const sent = await crashWithDeferredWrites(group, client, TODAYS_PROGRAM, (counts) => Math.max(...counts) > 0);
-  for (const [at, release] of RELEASES.entries()) {
+  for (const [at, release] of RELEASES.filter(({ level }) => level < NEWEST_FEATURE_LEVEL).entries()) {
     const replica = group.replica(1 + (at % group.replicas.length));
     const before = filesOf(replica);
     expect((await runToEnd(replica, unpackBuild(release, group.dir).program)).code, release.name).toBeGreaterThan(0);
@@ -64,11 +79,29 @@ test('after a crash just behind the raise, each release refuses the directory an
   await expectAllSent(group, sent);
 }, 240_000);
 
+test('after a crash at its level, 0.5.0 continues with the rings and a flow of this release', async () => {
+  await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
+  await group.start(TODAYS_PROGRAM);
+  await group.json('cluster', 'upgrade', '--level', String(SIXTH_RELEASE.level));
+  await using before = new LedgerClient({ endpoints: group.endpoints, logger: false });
+  const ids = await keepLevel11(before);
+  const sent = await crashWithDeferredWrites(group, before, TODAYS_PROGRAM, (counts) => Math.max(...counts) > 0);
+
+  const sixth = unpackBuild(SIXTH_RELEASE, group.dir);
+  await group.start(sixth.program);
+  await expectAllSent(group, sent);
+  await using client = new (clientOf(sixth))({ endpoints: group.endpoints });
+  await checkLevel11(client, ids);
+  await finishLevel11(client, ids);
+}, 240_000);
+
 test.each([
-  { name: 'as they were left', older: null },
-  { name: 'after 0.3.0 has elected a leader on them', older: FOURTH_RELEASE },
-])('directories of 0.4.0 keep what only their rings have: $name', async ({ older }) => {
-  await using group = await pinnedGroup();
+  { name: 'of 0.5.0', release: SIXTH_RELEASE, older: null },
+  { name: 'of 0.4.0', release: FIFTH_RELEASE, older: null },
+  { name: 'of 0.4.0, after 0.3.0 has led on them', release: FIFTH_RELEASE, older: FOURTH_RELEASE },
+])('directories keep what only their rings have: $name', async ({ release, older }) => {
+  const pinned = JSON.parse(readFileSync(`${ringsOf(release)}.json`, 'utf8')) as PinnedRings;
+  await using group = await pinnedGroup(release, pinned.writtenAtMs);
   for (const { dataDir } of group.replicas) expect(onlyInRing(dataDir)).toBeGreaterThan(1);
   if (older !== null) {
     const { program } = unpackBuild(older, group.dir);
@@ -80,8 +113,11 @@ test.each([
     expect(group.replicas.filter(({ dataDir }) => existsSync(join(dataDir, 'raft', 'last-write')))).toEqual(group.replicas);
   }
   await group.start(TODAYS_PROGRAM);
-  await expectAllSent(group, PINNED.sent);
+  await expectAllSent(group, pinned.sent);
   await using client = new LedgerClient({ endpoints: group.endpoints });
-  await checkLevel10(client, PINNED);
+  await checkLevel10(client, pinned);
   await finishLevel10(client);
+  if (release.level < 11) return;
+  await checkLevel11(client, pinned);
+  await finishLevel11(client, pinned);
 });

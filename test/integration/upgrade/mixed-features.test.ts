@@ -11,10 +11,12 @@ import {
   FIRST_RELEASE,
   FOURTH_RELEASE,
   SECOND_RELEASE,
+  SIXTH_RELEASE,
   THIRD_RELEASE,
   TODAYS_PROGRAM,
   unpackBuild,
 } from './builds.ts';
+import { checkLevel11, finishLevel11, keepLevel11 } from './data-level-11.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 const FAST = { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 100 } as const;
@@ -148,6 +150,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   const third = unpackBuild(THIRD_RELEASE, dir);
   const fourth = unpackBuild(FOURTH_RELEASE, dir);
   const fifth = unpackBuild(FIFTH_RELEASE, dir);
+  const sixth = unpackBuild(SIXTH_RELEASE, dir);
   await using group = await UpgradeGroup.make();
   await group.start(first.program);
   await using client = new LedgerClient({ endpoints: group.endpoints });
@@ -156,6 +159,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await using thirdClient = new (clientOf(third))({ endpoints: group.endpoints });
   await using fourthClient = new (clientOf(fourth))({ endpoints: group.endpoints });
   await using fifthClient = new (clientOf(fifth))({ endpoints: group.endpoints });
+  await using sixthClient = new (clientOf(sixth))({ endpoints: group.endpoints });
   const reaches = (level: number): Promise<void> =>
     until(`every replica is at level ${level}`, async () => (await group.levels()).every((each) => each === level));
   const useAll = async (when: string, ...older: LedgerClient[]): Promise<void> => {
@@ -204,9 +208,18 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await useFairness(client, client, 'fair-fifth');
   await group.lead(3);
   await useAll('leads-fifth', fifthClient);
+  for (const replicaId of [1, 2]) await group.replace(replicaId, sixth.program);
+  await reaches(SIXTH_RELEASE.level);
+  await group.lead(1);
+  const flow = await keepLevel11(client);
+  await useAll('sixth-leads', sixthClient);
+  await group.lead(3);
+  await checkLevel11(sixthClient, flow);
+  await finishLevel11(sixthClient, flow);
+  await useAll('leads-sixth', sixthClient);
   for (const replicaId of [1, 2]) await group.replace(replicaId, TODAYS_PROGRAM);
   await reaches(NEWEST_FEATURE_LEVEL);
   await Promise.all([firstClient, secondClient].map((older, i) => usePriorities(client, older, `priorities-${i}`)));
   await Promise.all([secondClient, fourthClient].map((older, i) => useFairness(client, older, `fair-${i}`)));
-  await useAll('raised', firstClient, secondClient, thirdClient, fourthClient, fifthClient);
+  await useAll('raised', firstClient, secondClient, thirdClient, fourthClient, fifthClient, sixthClient);
 }, 300_000);

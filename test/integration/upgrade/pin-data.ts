@@ -13,6 +13,7 @@ import { fillLog, hasReusedSegment, keepLevel7, RETENTION_BYTES, untilSpareSegme
 import { keepLevel8 } from './data-level-8.ts';
 import { BACKLOG_AGE_MS, hasCompressedSegment, hasFirstSegment, keepLevel9, leaveBacklogs } from './data-level-9.ts';
 import { keepLevel10 } from './data-level-10.ts';
+import { keepLevel11 } from './data-level-11.ts';
 
 /** Usage: node test/integration/upgrade/pin-data.ts BUILD. Creates builds/BUILD-data.tar.gz: a data directory of that build after a SIGKILL. */
 const [build] = process.argv.slice(2);
@@ -61,6 +62,7 @@ await client.admin().deleteTopic('gone');
 const level8 = hasLevel8 ? await keepLevel8(new (clientOf(pinned))({ endpoints: replica.endpoint, logger: false })) : {};
 const level9 = hasLevel9 ? await keepLevel9(client) : {};
 const level10 = release.level >= 10 ? await keepLevel10(client) : {};
+const level11 = release.level >= 11 ? await keepLevel11(client) : {};
 const sends: Promise<unknown>[] = [];
 for (let number = 0; number < MESSAGES; number++) {
   sends.push(producer.send(messageOf(number)));
@@ -74,6 +76,7 @@ const kept = {
   ...level8,
   ...level9,
   ...level10,
+  ...level11,
   ...(hasLevel7 ? await keepLevel7(client) : {}),
   ...(await keepSomethingOfEverything(client)),
 };

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { clientOf, RELEASES, unpackBuild } from './builds.ts';
 import { keepLevel10 } from './data-level-10.ts';
+import { keepLevel11 } from './data-level-11.ts';
 import { crashWithDeferredWrites } from './deferred-crash.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
@@ -16,7 +17,7 @@ await using group = await UpgradeGroup.make();
 const pinned = unpackBuild(release, group.dir);
 await group.start(pinned.program);
 await using client = new (clientOf(pinned))({ endpoints: group.endpoints, logger: false });
-const ids = await keepLevel10(client);
+const ids = { ...(await keepLevel10(client)), ...(release.level >= 11 ? await keepLevel11(client) : {}) };
 const sent = await crashWithDeferredWrites(group, client, pinned.program, (counts) => Math.min(...counts) > 1);
 const path = join(import.meta.dirname, 'builds', `${release.name}-rings`);
 const directories = group.replicas.map(({ dataDir }) => basename(dataDir));

@@ -11,7 +11,9 @@ import {
   FIRST_RELEASE,
   FOURTH_RELEASE,
   type PinnedBuild,
+  RELEASES,
   SECOND_RELEASE,
+  SIXTH_RELEASE,
   THIRD_RELEASE,
   TODAYS_PROGRAM,
   unpackBuild,
@@ -28,6 +30,7 @@ let second: PinnedBuild;
 let third: PinnedBuild;
 let fourth: PinnedBuild;
 let fifth: PinnedBuild;
+let sixth: PinnedBuild;
 beforeAll(() => {
   dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
   first = unpackBuild(FIRST_RELEASE, dir);
@@ -35,6 +38,7 @@ beforeAll(() => {
   third = unpackBuild(THIRD_RELEASE, dir);
   fourth = unpackBuild(FOURTH_RELEASE, dir);
   fifth = unpackBuild(FIFTH_RELEASE, dir);
+  sixth = unpackBuild(SIXTH_RELEASE, dir);
 });
 afterAll(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
 
@@ -46,8 +50,9 @@ async function withLoad(group: UpgradeGroup, topic: string, work: (load: Load) =
   await using old = new (clientOf(third))({ endpoints: group.endpoints });
   await using recent = new (clientOf(fourth))({ endpoints: group.endpoints });
   await using previous = new (clientOf(fifth))({ endpoints: group.endpoints });
+  await using latest = new (clientOf(sixth))({ endpoints: group.endpoints });
   await (topic === 'orders' ? oldest : client).admin().createTopic(topic, { queues: QUEUES });
-  const load = new Load(topic, [client, oldest, older, old, recent, previous], QUEUES);
+  const load = new Load(topic, [client, oldest, older, old, recent, previous, latest], QUEUES);
   await load.start();
   await work(load);
   await load.check(client);
@@ -65,11 +70,15 @@ async function administer(group: UpgradeGroup, topic: string): Promise<void> {
   expect(await client.admin().topics([topic])).toEqual([]);
 }
 
+/** The newest release. While it has today's level, also the one before it, since only that upgrade has a raise to postpone. */
+const STARTS = RELEASES.filter(({ level }) => level >= NEWEST_FEATURE_LEVEL - 1);
+
 describe('rolling upgrade', () => {
-  test('from the fifth release to this one, back, and up again under load; then the level is raised and each is restarted', async () => {
+  test.for(STARTS)('from $name up, back and up under load; then a raise and restarts', { timeout: 240_000 }, async (release) => {
     await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-    await group.start(fifth.program);
-    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FIFTH_RELEASE.level }] });
+    const { program } = unpackBuild(release, group.dir);
+    await group.start(program);
+    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
     await withLoad(group, 'orders', async (load) => {
       for (const replicaId of IDS) {
         await administer(group, `made-before-${replicaId}`);
@@ -78,17 +87,17 @@ describe('rolling upgrade', () => {
       }
       await group.lead(2);
       await administer(group, 'made-before-the-raise');
-      expect(await group.levels()).toEqual(IDS.map(() => FIFTH_RELEASE.level));
+      expect(await group.levels()).toEqual(IDS.map(() => release.level));
 
       // The old release can read everything until the feature level is raised, so a downgrade must work.
       for (const replicaId of [3, 1]) {
-        await group.replace(replicaId, fifth.program);
+        await group.replace(replicaId, program);
         await load.progress();
       }
       await group.lead(1);
       await group.lead(2);
-      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: FIFTH_RELEASE.level }] });
-      const asked = await group.cli('cluster', 'upgrade', '--level', String(NEWEST_FEATURE_LEVEL));
+      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
+      const asked = await group.cli('cluster', 'upgrade', '--level', String(release.level + 1));
       expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
       for (const replicaId of [1, 3]) {
         await group.replace(replicaId, TODAYS_PROGRAM);
@@ -111,7 +120,7 @@ describe('rolling upgrade', () => {
     // Older clients must also work at the newer feature level.
     await withLoad(group, 'refunds', (load) => load.progress());
     expect(await group.json('verify')).toMatchObject({ identical: true });
-  }, 240_000);
+  });
 
   test('the level is raised by itself once the last replica runs the new release; the first release is kept out from then on', async () => {
     await using group = await UpgradeGroup.make();
