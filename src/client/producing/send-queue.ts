@@ -8,6 +8,11 @@ import type { OutBatch } from './out-batch.ts';
 const MAX_IN_FLIGHT = 8;
 /** Maximum number of lanes of a queue. Each one that is used costs the broker a producer state. */
 const MAX_LANES = 8;
+/**
+ * Brokers forget a sequence that was unused for a day. A batch that continued it would be refused, and if that batch is in doubt, its outcome
+ * would be unknown. So a sequence that has rested for half of that time is not continued.
+ */
+const MAX_REST_MS = 12 * 3_600_000;
 
 /** Receives the outcome of each batch that leaves the queue. */
 export interface SendQueueEvents {
@@ -38,6 +43,8 @@ export class SendQueue {
   readonly #events: SendQueueEvents;
   #epoch = 0;
   #nextSequence = 0;
+  /** When the last batch with a sequence was created, monotonic ms. */
+  #usedAt = 0;
 
   constructor(queue: MessageQueue, maxInFlight: number, events: SendQueueEvents, lane = 0) {
     this.queue = queue;
@@ -95,6 +102,8 @@ export class SendQueue {
       if (batch.epoch === -1) {
         if (this.#mustWait(i)) return null;
         if (batch.hasSeveralKeys) batch = this.#splitIfSmall(i);
+        if (this.#nextSequence > 0 && i === 0 && batch.createdAt > this.#usedAt + MAX_REST_MS) this.#raiseEpoch(0);
+        this.#usedAt = batch.createdAt;
         batch.closed = true;
         batch.epoch = this.#epoch;
         batch.firstSequence = this.#nextSequence;

@@ -8,7 +8,7 @@ import { sleep } from '../../../src/io/waits.ts';
 import { LARGEST_GROUP_BYTES } from '../../../src/log/group-codec.ts';
 import type { AppliedEntry } from '../../../src/replica/types.ts';
 import { statusOf } from '../../../src/server/monitoring/health.ts';
-import { Retired, Server } from '../../../src/server.ts';
+import { Retired, Server, type ServerOptions } from '../../../src/server.ts';
 import type { Handovers } from '../../../src/standby/handover.ts';
 import type { Site } from '../../../src/standby/operating/survey.ts';
 import { Register } from '../../../src/standby/register.ts';
@@ -16,14 +16,17 @@ import type { ReplicaReport } from '../../../src/standby/report.ts';
 import { patch } from '../canaries/canary.ts';
 import { Violation } from '../checkers/violation.ts';
 import { SimDisk } from '../disk.ts';
+import type { SimNet } from '../net.ts';
 import type { Prng } from '../prng.ts';
 import { type Death, type SimProcess, WALL_EPOCH_MS } from '../process.ts';
+import { EventKind, type SimScheduler } from '../scheduler.ts';
 import { SimStore } from '../store.ts';
 import { type ToyWorld, toyWorld } from '../toy.ts';
 
 const PORT = 7460;
 const KIB = 1024;
 const STEP_MS = 20;
+const PROGRAM_STEP_MS = 60_000;
 /** A command repeats a call to the store, also one whose answer was lost. */
 const COMMAND_ATTEMPTS = 3;
 export const SEGMENT_BYTES = 640 * KIB;
@@ -38,6 +41,8 @@ export interface TwoSitesOptions {
   readonly replicas?: number;
   /** They may be lower than users may set. */
   readonly config?: Partial<BrokerConfig>;
+  /** Further options of each server. */
+  readonly server?: (io: Io) => ServerOptions;
   /** Of a site with an older release. */
   readonly newestFeatureLevel?: Partial<Record<string, number>>;
 }
@@ -86,6 +91,14 @@ export class TwoSites implements Disposable {
 
   [Symbol.dispose](): void {
     this.endComparison();
+  }
+
+  get scheduler(): SimScheduler {
+    return this.#world.scheduler;
+  }
+
+  get net(): SimNet {
+    return this.#world.net;
   }
 
   get wallMs(): number {
@@ -140,6 +153,7 @@ export class TwoSites implements Disposable {
           archiveStore: this.#storeOf(config.clusterId as SiteName, io, host),
           archiveChunkBytes: 96 * KIB,
           ...(newestFeatureLevel !== undefined && { newestFeatureLevel }),
+          ...this.#options.server?.(io),
           onEvent: (name) => {
             this.events.push(`${host}: ${name}`);
             this.onEvent(host, name);
@@ -179,15 +193,23 @@ export class TwoSites implements Disposable {
       .find((server) => server.broker?.ready === true);
   }
 
-  /** Until each group has a leader, and all its replicas vote. */
-  untilServing(site: SiteName, groups = this.groups): Promise<void> {
+  /** Whether each group has a leader, and all its replicas vote. */
+  serves(site: SiteName, groups = this.groups): boolean {
     const isWhole = (group: string): boolean => this.leader(site, group)?.replica?.membership().outgoing === null;
     const votes = (host: string): boolean => this.servers.get(host)?.replica?.caughtUp === true;
-    return this.until(`${site} serves`, () => groups.every(isWhole) && this.hosts(site, groups).every(votes));
+    return groups.every(isWhole) && this.hosts(site, groups).every(votes);
+  }
+
+  follows(site: SiteName, groups = this.groups): boolean {
+    return this.hosts(site, groups).every((host) => this.report(host)?.copy?.state === 'following');
+  }
+
+  untilServing(site: SiteName, groups = this.groups): Promise<void> {
+    return this.until(`${site} serves`, () => this.serves(site, groups));
   }
 
   untilFollowing(site: SiteName, groups = this.groups): Promise<void> {
-    return this.until(`${site} follows`, () => this.hosts(site, groups).every((host) => this.report(host)?.copy?.state === 'following'));
+    return this.until(`${site} follows`, () => this.follows(site, groups));
   }
 
   /** The register at this instant. */
@@ -241,6 +263,32 @@ export class TwoSites implements Disposable {
     });
   }
 
+  /**
+   * Runs a program on a machine of its own, and lets time pass until it ends. `checks` are not called. The program waits with its own
+   * clock, and not with the methods of this class.
+   */
+  async runProgram(host: string, main: (io: Io) => Promise<void>): Promise<void> {
+    const { scheduler, failures } = this.#world;
+    let hasEnded = false;
+    this.machine(host).start((io) => {
+      main(io).then(
+        () => scheduler.schedule(null, 0, EventKind.world, () => (hasEnded = true)),
+        (error: unknown) => scheduler.fail(error),
+      );
+    });
+    const isOver = (): boolean => hasEnded || failures.length > 0;
+    while (!isOver()) await scheduler.run(scheduler.nowUs + 1_000 * PROGRAM_STEP_MS, isOver);
+    if (failures.length > 0) throw failures[0];
+  }
+
+  /** Suspends all machines for this time. Their clocks advance, and their idle timers cost nothing. */
+  suspend(ms: number): void {
+    for (const machine of this.#machines.values()) {
+      machine.pause();
+      this.scheduler.schedule(null, 1_000 * ms, EventKind.world, () => machine.resume());
+    }
+  }
+
   async pass(ms: number): Promise<void> {
     const { scheduler, failures } = this.#world;
     for (let leftMs = ms; leftMs > 0; leftMs -= STEP_MS) {
@@ -252,12 +300,13 @@ export class TwoSites implements Disposable {
 
   async until(what: string, holds: () => boolean, limitMs = 90_000): Promise<void> {
     for (let passedMs = 0; !holds(); passedMs += STEP_MS) {
-      if (passedMs >= limitMs) throw new Violation('not live', `not within ${limitMs} ms: ${what}\n${this.#describe()}`);
+      if (passedMs >= limitMs) throw new Violation('not live', `not within ${limitMs} ms: ${what}\n${this.describe()}`);
       await this.pass(STEP_MS);
     }
   }
 
-  #describe(): string {
+  /** The state of each replica, for the message of a failure. */
+  describe(): string {
     const lines = SITES.flatMap((site) => this.hosts(site)).map((host) => {
       const { copy, member, problem } = this.report(host) ?? {};
       return `${host}: ${copy?.state ?? member?.role ?? this.servers.get(host)?.state ?? 'down'} ${problem ?? ''}`;
