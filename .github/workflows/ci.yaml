@@ -1,4 +1,4 @@
-# The tiers of .ci/run as parallel jobs. This workflow is checked with actionlint, but has not run on GitHub.
+# All suites of .ci/run as parallel jobs. This workflow is checked with actionlint, but has not run on GitHub.
 name: CI
 
 on:
@@ -6,10 +6,6 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
-    inputs:
-      full:
-        description: Run the full forms, as before a release
-        type: boolean
 
 permissions:
   contents: read
@@ -18,62 +14,50 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
-env:
-  LEDGERMQ_FULL: ${{ inputs.full && '1' || '' }}
-
 jobs:
-  checkout-only:
-    name: ${{ matrix.tier }}
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
-    strategy:
-      fail-fast: false
-      matrix:
-        tier: [everyday, static, integration, simulator]
+    timeout-minutes: 10
+    outputs:
+      suites: ${{ steps.list.outputs.suites }}
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
-        with: { node-version: 24, cache: npm }
-      - run: .ci/run ${{ matrix.tier }}
+        with: { node-version: 24 }
+      - id: list
+        shell: bash
+        run: |
+          suites=$(node test/tools/suites/main.ts --release --list | jq -Rnc '[inputs]')
+          echo "suites=$suites" >>"$GITHUB_OUTPUT"
 
-  # These tiers use Debian's packages, and make network namespaces and mounts.
-  as-root:
-    name: ${{ matrix.tier }}
+  # Suites use Debian's packages, and make network namespaces and mounts.
+  suite:
+    name: ${{ matrix.suite }}
+    needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       image: node:24-bookworm
       options: --privileged --init
     strategy:
       fail-fast: false
       matrix:
-        tier: [system, application, chaos]
+        suite: ${{ fromJSON(needs.list.outputs.suites) }}
+        # It has its own job, because kind needs the runner's Docker.
+        exclude: [{ suite: kubernetes }]
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v3
-        if: matrix.tier == 'system'
         with: { init-shell: none }
-      - run: .ci/run ${{ matrix.tier }}
-
-  clients:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with: { node-version: 24, cache: npm }
-      - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
       - uses: actions/setup-go@v6
+        if: startsWith(matrix.suite, 'rocketmq')
         with: { go-version: stable, cache-dependency-path: test/external/*/go/go.sum }
-      - uses: actions/setup-python@v6
-        with: { python-version: '3.11' }
-      - run: .ci/run clients
+      - run: .ci/run ${{ matrix.suite }}
 
   kubernetes:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5

@@ -3,7 +3,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { IS_FULL } from '../../tools/tiers.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { RULES_FILE } from '../../unit/k8s/monitoring/rule-files.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
@@ -11,7 +10,8 @@ import { PrometheusServer } from '../prometheus/prometheus-server.ts';
 import { launchChromium, takePictures, violations } from './chromium.ts';
 import { HEALTHY, INCIDENTS, openShop } from './shop.ts';
 
-const PATIENT = { timeout: IS_FULL ? 900_000 : 120_000, interval: 1_000 };
+const HAS_REAL_WAITS = process.env['LEDGERMQ_TEST_REAL_WAITS'] === '1';
+const PATIENT = { timeout: HAS_REAL_WAITS ? 900_000 : 120_000, interval: 1_000 };
 const WIDE = { width: 1_280, height: 760 };
 const PASSWORD = 'the first password';
 const SICK = Object.keys(INCIDENTS).sort((a, b) => (a < b ? -1 : 1));
@@ -21,7 +21,7 @@ let broker: OneBroker;
 let prometheus: PrometheusServer;
 let page: Page;
 
-/** The alerts about consumers wait for ten minutes. Only the full form does so, too. */
+/** The alerts about consumers wait for ten minutes. The tests of the rules check that in simulated time. */
 const hastened = (rules: string): string =>
   rules.replace(/alert: LedgerMQConsumer.*?labels:/gs, (rule) => rule.replaceAll('> 300', '> 15').replace(/for: \w+/, 'for: 0s'));
 
@@ -35,7 +35,7 @@ beforeAll(async () => {
   await openShop({ endpoints: broker.endpoint, credentials: { user: 'admin', password: PASSWORD } }, stack);
   const rules = join(broker.directory, 'rules.yaml');
   writeFileSync(rules, hastened(readFileSync(RULES_FILE, 'utf8')));
-  prometheus = stack.adopt(await PrometheusServer.start([`127.0.0.1:${broker.port + 2}`], IS_FULL ? RULES_FILE : rules), (server) =>
+  prometheus = stack.adopt(await PrometheusServer.start([`127.0.0.1:${broker.port + 2}`], HAS_REAL_WAITS ? RULES_FILE : rules), (server) =>
     server.stop(),
   );
   page = await stack.adopt(await launchChromium(), (browser) => browser.close()).newPage({ viewport: WIDE });

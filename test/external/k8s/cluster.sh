@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A real Kubernetes for the tests of k8s/, made from Debian's and conda-forge's packages. It pulls no image.
 #
-#   cluster.sh test [ARGS...]   run the tier `kubernetes`; ARGS are for vitest. Starts and stops the cluster, unless it is running
+#   cluster.sh test [ARGS...]   run the suite `kubernetes`; ARGS are for vitest. Starts and stops the cluster, unless it is running
 #   cluster.sh up               install what is missing, start the cluster, and give it the images of this checkout
 #   cluster.sh run COMMAND...   run a command, such as kubectl or helm, beside the cluster. It reaches the API server, node ports
 #                               and the ingress controller, but cannot resolve the cluster's names
@@ -423,7 +423,7 @@ run_tests() {
   # The kernel ends a cluster that was started here even if this script is killed.
   up setpriv --pdeathsig KILL
   cd "$checkout"
-  run npm test -- --project kubernetes "$@"
+  run npm test -- test/external/k8s/cluster "$@"
 }
 
 down() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tier `kubernetes` on a cluster of kind with three zones, and deletes the cluster. Needs Docker, kind, kubectl and Helm 4.
+# Runs the suite `kubernetes` on a cluster of kind with three zones, and deletes the cluster. Needs Docker, kind, kubectl and Helm 4.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 name=ledgermq-test-$$

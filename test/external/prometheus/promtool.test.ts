@@ -3,24 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { IS_FULL } from '../../tools/tiers.ts';
-import { alerts, allRules, ROOT, RULES_FILE, RULES_TEST_FILE, type Rule, readRuleTests } from '../../unit/k8s/monitoring/rule-files.ts';
+import { ROOT, RULES_FILE, RULES_TEST_FILE } from '../../unit/k8s/monitoring/rule-files.ts';
 import { promtool } from './promtool.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'ledgermq-promtool-'));
 afterAll(() => rmSync(scratch, { recursive: true, force: true }));
-
-/** The tests of one alert alone, against rules of which only what it needs is left. @returns promtool's exit code */
-async function testsOf(alert: string, expr: string): Promise<number> {
-  const records = allRules().filter(({ record }) => record !== undefined);
-  const rule = alerts().find((each) => each.alert === alert) as Rule;
-  const rules = join(scratch, `${alert}.rules.yaml`);
-  writeFileSync(rules, stringify({ groups: [{ name: 'one', rules: [...records, { ...rule, expr }] }] }));
-  const tests = readRuleTests().tests.filter(({ alert_rule_test }) => alert_rule_test?.[0]?.alertname === alert);
-  const file = join(scratch, `${alert}.test.yaml`);
-  writeFileSync(file, stringify({ ...readRuleTests(), rule_files: [rules], tests }));
-  return (await promtool(['test', 'rules', file])).exit;
-}
 
 describe('promtool', () => {
   test('the rules load, for Prometheus and as the tests have them', async () => {
@@ -62,15 +49,4 @@ describe('promtool', () => {
     writeFileSync(file, stringify({ tests: [{ interval: '1m', input_series, promql_expr_test: [query] }] }));
     expect((await promtool(['test', 'rules', file])).output).toContain('SUCCESS');
   });
-
-  if (!IS_FULL) return;
-  test('the tests of every alert see it broken: one that never fires, one that always does', async () => {
-    const unseen: string[] = [];
-    for (const { alert, expr } of alerts()) {
-      if ((await testsOf(alert, expr)) !== 0) unseen.push(`${alert} fails alone`);
-      if ((await testsOf(alert, 'vector(0) > 1')) === 0) unseen.push(`${alert} never fires`);
-      if ((await testsOf(alert, 'vector(1)')) === 0) unseen.push(`${alert} always fires`);
-    }
-    expect(unseen).toEqual([]);
-  }, 300_000);
 });

@@ -2,7 +2,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { complaintsOf, keepBusy } from '../../integration/e2e/complaints.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
-import { IS_FULL } from '../../tools/tiers.ts';
 import { type Consume, Driver, type Outgoing, type Received, type Sent } from './driver.ts';
 import { type Example, runExample } from './example.ts';
 import { MAX_DELIVERIES, MIXED_ORDER_TOPIC, MIXED_TOPIC, MixedLoad } from './mixed-load.ts';
@@ -50,13 +49,6 @@ export interface Client {
   readonly without?: readonly ('recall' | 'addresses' | 'checks after restart' | 'fifo attempts')[];
 }
 
-export interface Extent {
-  /** What clients connect to: ids of brokers, NGINX or SPREADING_NGINX. */
-  readonly brokers: readonly number[];
-  /** Messages of each scenario that sends many, through all brokers together. */
-  readonly messages: number;
-}
-
 /** In place of a broker's id: nginx in front of all three, as in the guide, and one that sends each call to the next broker. */
 const NGINX = 4;
 const SPREADING_NGINX = 5;
@@ -64,9 +56,10 @@ const isProxy = (broker: number): boolean => broker >= NGINX;
 const titleOf = (broker: number): string =>
   isProxy(broker) ? (broker === NGINX ? 'nginx' : 'nginx that spreads calls') : `broker ${broker}`;
 
-export const WHOLE: Extent = { brokers: [1, 2, 3, NGINX, SPREADING_NGINX], messages: 10_000 };
-/** For `npm cit`, which must be over soon. */
-export const QUICK: Extent = { brokers: [1], messages: 1_000 };
+/** What clients connect to. */
+const BROKERS = [1, 2, 3, NGINX, SPREADING_NGINX];
+/** Messages of each scenario that sends many, through all brokers together. */
+const MESSAGES = 10_000;
 
 const LEADER = 2;
 const PAUSE_MS = 100;
@@ -86,10 +79,7 @@ async function untilNone(what: string, missing: () => readonly string[]): Promis
 }
 
 /** What RocketMQ's clients must be able to do, through each broker. */
-export function describeClient(
-  { driver: command, example, isEncrypted, without = [] }: Client,
-  { brokers, messages }: Extent = WHOLE,
-): void {
+export function describeClient({ driver: command, example, isEncrypted, without = [] }: Client): void {
   vi.setConfig({ maxConcurrency: MAX_SCENARIOS, testTimeout: TEST_MS, hookTimeout: TEST_MS });
   let cluster: TestCluster;
   let driver: Driver;
@@ -106,12 +96,12 @@ export function describeClient(
 
   beforeAll(async () => {
     cluster = await TestCluster.start(SETTINGS);
-    for (const proxy of brokers.filter(isProxy))
+    for (const proxy of BROKERS.filter(isProxy))
       proxies.set(proxy, await Nginx.start([1, 2, 3].map(endpointOf), proxy === SPREADING_NGINX));
     driver = new Driver(command);
     const admin = cluster.client().admin();
     await admin.createTopic('orders');
-    for (const broker of brokers) {
+    for (const broker of BROKERS) {
       // With one queue, messages arrive in their order: what was filtered out is missing before what follows.
       for (const topic of NORMAL) await admin.createTopic(named(topic, broker), { queues: topic === 'many' ? 4 : 1 });
       for (const topic of ORDERED) await admin.createTopic(named(topic, broker), { queues: 4, messageType: 'fifo' });
@@ -175,15 +165,15 @@ export function describeClient(
     await Promise.all(consumers.map(([topic, kind]) => stop(`${topic}-${kind}`)));
     expect(await complaintsOf(cluster)).toEqual([]);
   };
-  if (brokers.length > 1) test('healthy traffic leaves no refusal, warning or finding', isQuiet);
+  test('healthy traffic leaves no refusal, warning or finding', isQuiet);
 
   // The next two tests run alone: they would take the cores from the other scenarios.
-  test(`${messages} messages arrive, each once`, async () => {
-    const expected = numbers(messages);
-    const shares = brokers.map(async (broker, at) => {
+  test(`${MESSAGES} messages arrive, each once`, async () => {
+    const expected = numbers(MESSAGES);
+    const shares = BROKERS.map(async (broker, at) => {
       const { send, consume, stop } = through(broker);
       const received = await consume('many');
-      const share = expected.filter((_, number) => number % brokers.length === at).map((body) => ({ body }));
+      const share = expected.filter((_, number) => number % BROKERS.length === at).map((body) => ({ body }));
       await send('many', share, SENDERS);
       await until('all arrive', () => received.length >= share.length, WAIT_MS);
       await stop('many');
@@ -194,10 +184,10 @@ export function describeClient(
   });
 
   test('the program in the guide works', async () => {
-    expect(await runExample(example, endpointOf(brokers[0] as number))).toBe('hello\n');
+    expect(await runExample(example, endpointOf(1))).toBe('hello\n');
   });
 
-  describe.concurrent.each(brokers.map((broker) => [titleOf(broker), broker] as const))('through %s', (_title, broker) => {
+  describe.concurrent.each(BROKERS.map((broker) => [titleOf(broker), broker] as const))('through %s', (_title, broker) => {
     const { send, consume, stop, recall, consumeLetters } = through(broker);
 
     test('a message arrives with all its fields', async () => {
@@ -325,20 +315,20 @@ export function describeClient(
     });
   });
 
-  test(`the leader is killed: none of ${messages} acknowledged messages is lost, and every feature keeps its promise`, async () => {
+  test(`the leader is killed: none of ${MESSAGES} acknowledged messages is lost, and every feature keeps its promise`, async () => {
     await cluster.lead(LEADER);
     let isOver = false;
     // A send that is repeated after the kill of its broker may be stored twice, and a recall removes only one of the copies.
     const usesLeader = (broker: number): boolean => broker === LEADER || isProxy(broker);
     const canRecall = (broker: number): boolean => !usesLeader(broker) && !without.includes('recall');
-    const loads = await Promise.all(brokers.map((broker) => MixedLoad.start(through(broker), canRecall(broker))));
+    const loads = await Promise.all(BROKERS.map((broker) => MixedLoad.start(through(broker), canRecall(broker))));
     const running = loads.map((load) => load.run(() => isOver));
-    const clients = brokers.map(async (broker) => {
+    const clients = BROKERS.map(async (broker) => {
       const { trySend, consume } = through(broker);
       const received = await consume('kill');
       const acknowledged: string[] = [];
       const errors: Sent[] = [];
-      for (let round = 0; !isOver || acknowledged.length < messages / brokers.length; round++) {
+      for (let round = 0; !isOver || acknowledged.length < MESSAGES / BROKERS.length; round++) {
         const list = numbers(50).map((number) => ({ body: `${round}-${number}` }));
         const sent = await trySend('kill', list, 10);
         const failed = failures(sent);
@@ -348,23 +338,23 @@ export function describeClient(
       }
       return { broker, received, acknowledged, errors };
     });
-    await until('messages arrive', () => brokers.every((broker) => driver.received(named('kill', broker)).length > 100), WAIT_MS);
+    await until('messages arrive', () => BROKERS.every((broker) => driver.received(named('kill', broker)).length > 100), WAIT_MS);
     await until('every feature is in use', () => loads.every((load) => load.rounds > 0), WAIT_MS);
     await cluster.local.kill(LEADER);
     await cluster.local.waitLeader();
     await cluster.local.restart(LEADER);
     // Such a client opens the stream for checks again only every 5 minutes. Any producer of the topic can answer.
-    if (without.includes('checks after restart') && brokers.includes(LEADER))
+    if (without.includes('checks after restart'))
       await driver.ask({
         do: 'produce',
         client: 'checker',
-        endpoints: endpointOf(brokers[0] as number),
-        topics: brokers.filter(usesLeader).map((broker) => named(MIXED_TOPIC, broker)),
+        endpoints: endpointOf(1),
+        topics: BROKERS.filter(usesLeader).map((broker) => named(MIXED_TOPIC, broker)),
       });
-    const before = brokers.map((broker) => driver.received(named('kill', broker)).length);
+    const before = BROKERS.map((broker) => driver.received(named('kill', broker)).length);
     await until(
       'more arrive',
-      () => brokers.every((broker, at) => driver.received(named('kill', broker)).length > (before[at] ?? 0)),
+      () => BROKERS.every((broker, at) => driver.received(named('kill', broker)).length > (before[at] ?? 0)),
       WAIT_MS,
     );
     isOver = true;
@@ -405,7 +395,7 @@ export function describeClient(
       await Promise.all([stop(name), stop(`${name}-letters`)]);
     }
   };
-  if (IS_FULL && brokers.length > 1) test('messages whose handlers fail while a majority is frozen end as dead letters', survivesOutage);
+  test('messages whose handlers fail while a majority is frozen end as dead letters', survivesOutage);
 
   const failsOver = async (): Promise<void> => {
     const endpoints = [1, 2, 3].map(endpointOf).join(';');
@@ -424,6 +414,5 @@ export function describeClient(
       await cluster.local.restart(down);
     }
   };
-  if (brokers.length > 1 && !without.includes('addresses'))
-    test('a client with several addresses uses the brokers that are left', failsOver);
+  if (!without.includes('addresses')) test('a client with several addresses uses the brokers that are left', failsOver);
 }

@@ -1,12 +1,12 @@
-/** removeAll(), as an application sees it. `LEDGERMQ_JOB_SEEDS=200` runs more seeds. */
+/** removeAll(), as an application sees it. `TEST_SEEDS=1-200` runs more seeds. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Removals } from '../../../src/broker/jobs/removal/removals.ts';
 import { type JobQueue, LedgerError, NonRetryableError, type RemoveAllOptions } from '../../../src/index.ts';
 import { Prng } from '../../sim/prng.ts';
-import { IS_FULL } from '../../tools/tiers.ts';
+import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
-const SEEDS = Number(process.env['LEDGERMQ_JOB_SEEDS'] ?? (IS_FULL ? 200 : 6));
+const SEEDS = seedsOr(seedsFrom(1, 6));
 const HOUR_MS = 3_600_000;
 const QUIET = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, onError: () => {} };
 
@@ -89,7 +89,7 @@ test('a missing or empty filter removes nothing, and a broker group that is down
     expect([first.failed.map(({ brokerName }) => brokerName), first.removed + second.removed]).toEqual([['b'], 20]);
   }));
 
-test.each(Array.from({ length: SEEDS }, (_, i) => i + 1))('beside workers, each job either runs or is removed, seed %i', (seed) =>
+test.each(SEEDS)('beside workers, each job either runs or is removed, seed %i', (seed) =>
   simulate(seed, seed % 2 === 0 ? ['a'] : ['a', 'b'], async (cluster) => {
     const prng = new Prng(seed);
     const queue = await queueOf(cluster);

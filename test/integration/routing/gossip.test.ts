@@ -4,7 +4,6 @@ import { encodeBroker } from '../../../src/routing/record-codec.ts';
 import type { HostPort, TopicRecord } from '../../../src/routing/records.ts';
 import { DEAD_RETENTION_MS } from '../../../src/routing/retirement.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
-import { IS_FULL } from '../../tools/tiers.ts';
 import { cluster, Node, PORT, percentile, settle, World } from '../../unit/routing/world.ts';
 
 const sum = (nodes: readonly Node[], count: 'deaths' | 'suspicions' | 'conflicts'): number =>
@@ -109,31 +108,28 @@ describe('gossip among 30 brokers', () => {
     expect(percentile(took.silent, 0.99)).toBeLessThanOrEqual(10_000);
   });
 
-  test.each([IS_FULL ? 60 : 10])(
-    'no false death in %i minutes: half with a fifth of the datagrams lost, half with event loops that stand still for 2 s',
-    (minutes) => {
-      // Encryption would take another minute of a busy machine.
-      const { world, nodes } = live(30, 20, 0, SIGNING_LEVEL);
-      for (let elapsedMs = 0; elapsedMs < minutes * 60_000; elapsedMs += 5_000) {
-        // One after the other: a whole hour of each takes a minute of a busy machine.
-        world.loss = elapsedMs < minutes * 30_000 ? 0.2 : 0;
-        if (world.loss === 0) nodes[world.random.u32() % 30]?.stall(2_000);
-        world.run(5_000);
-      }
-      expect(sum(nodes, 'suspicions')).toBeGreaterThan(0);
-      expect(sum(nodes, 'deaths')).toBe(0);
-      expect(nodes.every((node) => node.routing.gossip.liveCount === 30)).toBe(true);
-      expect(sum(nodes, 'conflicts')).toBe(0);
-      // Idle gossip is small: bytes a broker and second, over the whole time.
-      expect(world.bytes / 30 / (minutes * 60)).toBeLessThan(4_000);
-    },
-    300_000,
-  );
+  test('no false death in an hour: half with a fifth of the datagrams lost, half with event loops that stand still for 2 s', () => {
+    const minutes = 60;
+    // Encryption would take another minute of a busy machine.
+    const { world, nodes } = live(30, 20, 0, SIGNING_LEVEL);
+    for (let elapsedMs = 0; elapsedMs < minutes * 60_000; elapsedMs += 5_000) {
+      // One after the other: a whole hour of each takes a minute of a busy machine.
+      world.loss = elapsedMs < minutes * 30_000 ? 0.2 : 0;
+      if (world.loss === 0) nodes[world.random.u32() % 30]?.stall(2_000);
+      world.run(5_000);
+    }
+    expect(sum(nodes, 'suspicions')).toBeGreaterThan(0);
+    expect(sum(nodes, 'deaths')).toBe(0);
+    expect(nodes.every((node) => node.routing.gossip.liveCount === 30)).toBe(true);
+    expect(sum(nodes, 'conflicts')).toBe(0);
+    // Idle gossip is small: bytes a broker and second, over the whole time.
+    expect(world.bytes / 30 / (minutes * 60)).toBeLessThan(4_000);
+  });
 });
 
 describe('gossip at the bounds', () => {
-  test.each([IS_FULL ? 300 : 100])('%i brokers find each other, and a change among them is known by all', (count) => {
-    const { world, nodes } = live(count, 21);
+  test('300 brokers find each other, and a change among them is known by all', () => {
+    const { world, nodes } = live(300, 21);
     const [first] = nodes as [Node];
     first.routing.publishBroker({ term: 99 });
     const known = (node: Node): boolean => node === first || node.routing.gossip.members.get('g00/1')?.record.term === 99;

@@ -236,7 +236,7 @@ describe('flush modes and faults of all replicas at once', () => {
     );
     // Otherwise the power loss has not hit any unflushed data, and the test proves nothing.
     expect(lostMessages).toBeGreaterThan(0);
-  }, 60_000);
+  });
 
   test('asynchronous flush, kill -9 of all: nothing is lost', async () => {
     for (const seed of SEEDS.slice(0, 1)) {
@@ -246,7 +246,7 @@ describe('flush modes and faults of all replicas at once', () => {
       const found = await group.readAll(group.replicas);
       expect(group.acked.filter(({ body }) => !found.has(body))).toEqual([]);
     }
-  }, 60_000);
+  });
 
   test('synchronous flush, power loss of all: nothing is lost, and nobody has to decide anything', async () => {
     for (const seed of SEEDS.slice(0, 1)) {
@@ -258,7 +258,7 @@ describe('flush modes and faults of all replicas at once', () => {
       expect(group.running).toHaveLength(3);
       expect(group.acked.filter(({ body }) => !found.has(body))).toEqual([]);
     }
-  }, 60_000);
+  });
 
   test('leader-only acknowledgements, kill -9 of the leader: the newest alone are lost, those that no follower had synced', async () => {
     const lostMs: number[] = [];
@@ -284,5 +284,5 @@ describe('flush modes and faults of all replicas at once', () => {
     expect(lostMessages).toBeGreaterThan(0);
     // This mode guarantees no bound. But with healthy disks and links, a majority has all older messages.
     expect(Math.max(...lostMs)).toBeLessThan(1_000);
-  }, 60_000);
+  });
 });

@@ -133,5 +133,4 @@ test.each(seedsOr([1, 2, 3]))(
     expect(group.firstOffset).toBeGreaterThan(acked.length / 2);
     expect(group.carriedBytes).toBeGreaterThan(0);
   },
-  60_000,
 );

@@ -51,57 +51,53 @@ function watchWork(note: (work: string) => void): (() => void)[] {
   ];
 }
 
-test.each(RUNS)(
-  'a replica that is woken before its timer finds no work, seed %i with %s',
-  async (seed, faults) => {
-    const early: string[] = [];
-    let wakeUps = 0;
-    let isEarly = false;
-    // A replica starts within an event of its own process, whose clock was therefore the last to be read.
-    let clock: Clock;
-    const known = new WeakSet<Ticker>();
-    const wakeLater = (ticker: Ticker, own: Clock): void => {
-      own.setTimer(TICK_MS, () => {
-        isEarly = ticker.nextMs > own.monotonicMs() + TICK_MS;
-        if (isEarly) {
-          wakeUps++;
-          ticker.tick();
-        }
-        isEarly = false;
-        wakeLater(ticker, own);
-      });
-    };
-    const undos = [
-      ...watchWork((work) => isEarly && early.push(work)),
-      patch(
-        SimClock.prototype,
-        'monotonicMs',
-        (original) =>
-          function (this: SimClock) {
-            clock = this;
-            return original.call(this);
-          },
-      ),
-      patch(
-        Ticker.prototype,
-        'tick',
-        (original) =>
-          function (this: Ticker) {
-            original.call(this);
-            if (!known.has(this)) wakeLater(this, clock);
-            known.add(this);
-          },
-      ),
-    ];
-    const { failure } = await trySeed(seed, startBroker, undefined, faults).finally(() => {
-      for (const undo of undos) undo();
+test.each(RUNS)('a replica that is woken before its timer finds no work, seed %i with %s', async (seed, faults) => {
+  const early: string[] = [];
+  let wakeUps = 0;
+  let isEarly = false;
+  // A replica starts within an event of its own process, whose clock was therefore the last to be read.
+  let clock: Clock;
+  const known = new WeakSet<Ticker>();
+  const wakeLater = (ticker: Ticker, own: Clock): void => {
+    own.setTimer(TICK_MS, () => {
+      isEarly = ticker.nextMs > own.monotonicMs() + TICK_MS;
+      if (isEarly) {
+        wakeUps++;
+        ticker.tick();
+      }
+      isEarly = false;
+      wakeLater(ticker, own);
     });
-    expect(failure).toBeNull();
-    expect(early).toEqual([]);
-    expect(wakeUps).toBeGreaterThan(100);
-  },
-  120_000,
-);
+  };
+  const undos = [
+    ...watchWork((work) => isEarly && early.push(work)),
+    patch(
+      SimClock.prototype,
+      'monotonicMs',
+      (original) =>
+        function (this: SimClock) {
+          clock = this;
+          return original.call(this);
+        },
+    ),
+    patch(
+      Ticker.prototype,
+      'tick',
+      (original) =>
+        function (this: Ticker) {
+          original.call(this);
+          if (!known.has(this)) wakeLater(this, clock);
+          known.add(this);
+        },
+    ),
+  ];
+  const { failure } = await trySeed(seed, startBroker, undefined, faults).finally(() => {
+    for (const undo of undos) undo();
+  });
+  expect(failure).toBeNull();
+  expect(early).toEqual([]);
+  expect(wakeUps).toBeGreaterThan(100);
+});
 
 /** The simulated clock stands still within an event. This one advances at each reading, as a real one does. */
 const startWithRestlessClock: StartBroker = (io, ...more) => {
@@ -120,10 +116,6 @@ const startWithRestlessClock: StartBroker = (io, ...more) => {
   return startBroker({ ...io, clock: restless }, ...more);
 };
 
-test.each(RUNS)(
-  'all checks hold when the clock advances between two readings, seed %i with %s',
-  async (seed, faults) => {
-    expect((await trySeed(seed, startWithRestlessClock, undefined, faults)).failure).toBeNull();
-  },
-  120_000,
-);
+test.each(RUNS)('all checks hold when the clock advances between two readings, seed %i with %s', async (seed, faults) => {
+  expect((await trySeed(seed, startWithRestlessClock, undefined, faults)).failure).toBeNull();
+});

@@ -5,15 +5,11 @@ import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 /** Consecutive seeds take the kinds of runs in rotation. */
 const SEEDS = Number(process.env['LEDGERMQ_DISK_SEEDS'] ?? KINDS);
 
-test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed), 120_000);
+test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed));
 
-test.each([1.3, 1.5])('a slow worker leads out of disks that have %f segments free', (free) => workInReserve(2, free), 120_000);
+test.each([1.3, 1.5])('a slow worker leads out of disks that have %f segments free', (free) => workInReserve(2, free));
 
-test(
-  'sends go on beside a backlog whose copies are larger than its compressed segments',
-  () => keepWithinRule(6, 1, IMPORTS.text),
-  120_000,
-);
+test('sends go on beside a backlog whose copies are larger than its compressed segments', () => keepWithinRule(6, 1, IMPORTS.text));
 
 test.each([0, 1, 2])('a peak right after the start leaves small disks their reserve (large disk: %i)', async (large) => {
   const volumes = [8, 8, 8].with(large, 20);

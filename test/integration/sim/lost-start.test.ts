@@ -47,7 +47,7 @@ test('a leader that has lost its oldest segment deletes nothing that the others 
   world.start('r1', HOSTS);
   await world.untilWhole(HOSTS);
   expect(first()).toBeLessThan(SEGMENT_BYTES);
-}, 60_000);
+});
 
 test('the survivor of `raft recover` gives that segment up', async () => {
   const world = await withLostSegment();
@@ -55,4 +55,4 @@ test('the survivor of `raft recover` gives that segment up', async () => {
   world.start('r1', HOSTS);
   await world.until('the segment is given up', () => (world.servers.get('r1')?.stateMachine?.startPosition() ?? 0) > 0);
   expect(stateOf(world).drops.all()).toMatchObject([{ group: 'workers', messages: firstJob(world) }]);
-}, 60_000);
+});

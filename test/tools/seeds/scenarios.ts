@@ -4,6 +4,7 @@ import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { JsonTestResults } from 'vitest/node';
+import { readReport } from '../suites/outcome.ts';
 
 export const ROOT = resolve(import.meta.dirname, '../../..');
 /** Its seeds are those of `npm run sim`. */
@@ -55,14 +56,6 @@ export async function runScenario({ path, kind }: Scenario, seeds: readonly numb
     throw new Error(`${path} gave no result for its seeds ${seeds.join()} (exit code ${code})\n${Buffer.concat(await errors).toString()}`);
   } finally {
     rmSync(directory, { recursive: true, force: true });
-  }
-}
-
-function readReport(file: string): JsonTestResults | null {
-  try {
-    return JSON.parse(readFileSync(file, 'utf8')) as JsonTestResults;
-  } catch {
-    return null;
   }
 }
 

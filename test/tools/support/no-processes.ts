@@ -1,7 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { afterAll, expect } from 'vitest';
 
-// Loaded before each file of the tier `unit`.
+// Loaded before each file of the project `unit` in vitest.config.ts.
 let started = 0;
 const count = (): void => void started++;
 subscribe('child_process', count);

@@ -1,7 +1,6 @@
 import { cpSync } from 'node:fs';
 import { expect } from 'vitest';
 import { VERSION } from '../../../../src/base/version.ts';
-import { IS_FULL } from '../../../tools/tiers.ts';
 import { Load } from './load.ts';
 import { editOverlay, fitOverlay, patchSets } from './overlay.ts';
 import { runbook } from './runbook.ts';
@@ -37,7 +36,6 @@ export class Operations {
       await relayed.stop();
       return measured;
     });
-    if (!IS_FULL) return;
     site.scenario('replace a volume', () => this.#replaceVolume('ledgermq-a-1'));
     site.scenario('scale from three replicas to five, and back', () => this.#scale());
     site.scenario('replace the StatefulSet around its pods, for larger volumes', () => this.#replaceSet());

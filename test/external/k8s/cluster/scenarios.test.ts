@@ -1,5 +1,4 @@
 import { beforeAll, describe } from 'vitest';
-import { IS_FULL } from '../../../tools/tiers.ts';
 import { ROOT } from '../tools.ts';
 import { backupAndRestore } from './backup.ts';
 import { badUpgrade, firstRelease, lateRollback, secureRelease } from './helm.ts';
@@ -25,16 +24,15 @@ describe('on Kubernetes', () => {
 
   describe('side by side', () => {
     sequence('operations', () => operations.onPods());
-    if (IS_FULL) sequence('secrets', () => securedLater(new Site('secrets').use()));
+    sequence('secrets', () => securedLater(new Site('secrets').use()));
     sequence('subchart', () => subchart(new Site('subchart').use()));
     sequence('recovery', () => {
       backupAndRestore();
       describe('a bad upgrade', () => badUpgrade(new Site('rollback').use()));
-      if (IS_FULL) describe('a late rollback', () => lateRollback(new Site('late-rollback').use()));
+      describe('a late rollback', () => lateRollback(new Site('late-rollback').use()));
     });
     sequence('installations', () => {
       describe('Helm', () => firstRelease(new Site('helm').use()));
-      if (!IS_FULL) return;
       describe('Helm with security', () => secureRelease(new Site('helm-secure').use()));
       describe('secure', () => {
         const site = new Site('secure').use();
@@ -45,7 +43,6 @@ describe('on Kubernetes', () => {
     });
   });
 
-  if (!IS_FULL) return;
   describe('alone', () => {
     twoSites();
     operations.onNodes();

@@ -47,7 +47,7 @@ test('raft recover accepts a log that ends before its newest snapshot, and a kil
     group.kill(1);
   }
   expect(group.leader).not.toBeNull();
-}, 60_000);
+});
 
 /** Index of the newest snapshot on the replica's disk. */
 function newestSnapshot(group: Group, id: number): number {
@@ -85,7 +85,7 @@ test('after raft recover, a snapshot of lost entries is gone: the replica restar
   expect(group.acknowledged).toBeGreaterThan(acknowledged);
   await group.rest();
   group.expectIdentical();
-}, 60_000);
+});
 
 test('all replicas have lost the same end: they restart together when their logs have passed the old snapshots', async () => {
   const ids = [1, 2, 3];
@@ -106,4 +106,4 @@ test('all replicas have lost the same end: they restart together when their logs
   expect(group.acknowledged).toBeGreaterThan(acknowledged);
   await group.rest();
   group.expectIdentical();
-}, 60_000);
+});

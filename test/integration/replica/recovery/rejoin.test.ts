@@ -225,7 +225,7 @@ describe('a replica whose directory cannot be relied upon rejoins as a new repli
       expect(group.disk(3).paths(`/data/set-aside/${former}/commitlog`).length, `${afterMs} ms`).toBeGreaterThan(0);
       if (afterMs % 4 === 0) await expectVotersAgain(group, 3);
     }
-  }, 60_000);
+  });
 });
 
 describe('the group has another log than a replica has committed', () => {

@@ -127,7 +127,7 @@ describe('repair of the log', () => {
       }),
       { numRuns: 8 },
     );
-  }, 60_000);
+  });
 
   test('a group that is damaged on all replicas: the replica stops, and writes nothing', async () => {
     const [own, two, three] = await Promise.all([replica(8), replica(8), replica(8)]);

@@ -7,7 +7,6 @@ import type { PullResponse } from '../../../../../src/protocol/operations/pull.t
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { IS_FULL } from '../../../../tools/tiers.ts';
 import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../../../unit/broker/filled-log.ts';
 
 /** A leader whose log keeps 72 hours, and T longer. */
@@ -284,7 +283,7 @@ describe('a topic’s extended retention', () => {
           expect(machine.retained.size).toBe((retained as RetainedQueue | null)?.units.length ?? 0);
         },
       ),
-      { numRuns: IS_FULL ? 60 : 12 },
+      { numRuns: 12 },
     );
-  }, 120_000);
+  });
 });

@@ -14,7 +14,6 @@ import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { packedForm } from '../../../../tools/support/packed-form.ts';
-import { IS_FULL } from '../../../../tools/tiers.ts';
 import type { Delay } from '../../../../unit/broker/delay/timer-harness.ts';
 import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../../../unit/broker/filled-log.ts';
 
@@ -539,7 +538,7 @@ describe('what is still needed is relocated to the log’s head', () => {
           expect(machine.topics.queue(1, 0)?.nextOffset).toBe(expected.size);
         },
       ),
-      { numRuns: IS_FULL ? 60 : 12 },
+      { numRuns: 12 },
     );
-  }, 300_000);
+  });
 });

@@ -1,0 +1,26 @@
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** Remembers between runs which checks have passed: a file for each, with its number of tests. */
+export class PassedChecks {
+  readonly #directory: string;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+    mkdirSync(directory, { recursive: true });
+  }
+
+  /** @returns 0 if the check has not passed */
+  countOf(name: string): number {
+    const file = this.#fileOf(name);
+    return existsSync(file) ? Number(readFileSync(file, 'utf8')) : 0;
+  }
+
+  add(name: string, count: number): void {
+    writeFileSync(this.#fileOf(name), String(count));
+  }
+
+  #fileOf(name: string): string {
+    return join(this.#directory, encodeURIComponent(name));
+  }
+}
