@@ -646,7 +646,7 @@ export function metricsReference(): string {
     '',
     '## Deprecated names',
     '',
-    'The page shows the same series under these names, too. The next release drops them.',
+    'The page shows the same series under these names, too. They stay, so that existing queries keep working.',
     '',
     '| deprecated | use |',
     '| --- | --- |',
