@@ -46,6 +46,7 @@ export interface Reading {
   /** Jobs behind a failed or slow job of their ordering key. */
   readonly blocked: number;
   readonly heldBy: QueueHealth['heldBy'];
+  readonly hasLimit: boolean;
   /** New jobs can pass a backlog, by fairness between keys or by priority. */
   readonly hasLanes: boolean;
   readonly pause: Pause | null;
@@ -83,6 +84,7 @@ export function* readQueue({ context, pops }: HealthSources, group: GroupState, 
     attempts,
     workers: pops.registry.of(group.name).filter(readsTopic),
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
+    hasLimit: share !== undefined,
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
     pause,
   };

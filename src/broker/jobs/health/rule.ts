@@ -56,6 +56,13 @@ export function holdOf({ sample, pause }: Reading, earlier: readonly Sample[]): 
   return isHeld && sample.ready + sample.held > first.ready + first.held ? 'limited' : null;
 }
 
+/** The hold that a queue can have, by a single reading. */
+export function possibleHoldOf({ unfinished, pause, hasLimit }: Reading): 'paused' | 'limited' | null {
+  if (unfinished === 0) return null;
+  if (pause !== null) return 'paused';
+  return hasLimit ? 'limited' : null;
+}
+
 /** In a quiet queue, a new leader would need minutes to see a streak again. So it goes on until a job is finished. */
 export function assumeStreak({ attempts, sample }: Reading, kind: Trouble): void {
   const streak = kind === 'failing' ? attempts.failures : kind === 'postponed' ? attempts.postponements : null;

@@ -6,6 +6,7 @@ import type { DelayedCount, DelayedCounts } from '../../diagnosis/delayed-counts
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
 import { type HealthSources, jobTopicsOf, readQueue, type Sample } from './reading.ts';
+import { possibleHoldOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';
 import { lastKnownTrouble } from './verdict.ts';
 import { HealthWatch, type WatchedQueue } from './watch.ts';
@@ -46,7 +47,7 @@ export class HealthService {
         const { unfinished, inProgress, dependent, heldBy } = now;
         const retrying = now.sample.retrying + now.dueRetries;
         const row = state.troubles.rows.get(queueKeyOf(topic.id, group.name));
-        const lastKnown = lastKnownTrouble(row, heldBy === 'pause', Math.floor(replica.logTimeMs()));
+        const lastKnown = lastKnownTrouble(row, possibleHoldOf(now), Math.floor(replica.logTimeMs()));
         queues.push({
           group: group.name,
           topic: topic.name,

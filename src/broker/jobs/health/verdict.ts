@@ -37,10 +37,13 @@ export function inheritedVerdict(row: TroubleRow | undefined): Verdict {
   };
 }
 
-/** The trouble as it would be now, if nothing has changed since its row was written. */
-export function lastKnownTrouble(row: TroubleRow | undefined, isPaused: boolean, nowMs: number): Verdict['trouble'] {
+/**
+ * The trouble as it would be now, if nothing has changed since its row was written.
+ * @param hold the result of possibleHoldOf(). A row outlasts its hold by some readings, and does not say which kind that was
+ */
+export function lastKnownTrouble(row: TroubleRow | undefined, hold: Trouble | null, nowMs: number): Verdict['trouble'] {
   const before = inheritedVerdict(row);
-  return nextVerdict(before, { fault: before.fault?.kind ?? null, hold: before.hold && (isPaused ? 'paused' : 'limited') }, nowMs).trouble;
+  return nextVerdict(before, { fault: before.fault?.kind ?? null, hold: before.hold && hold }, nowMs).trouble;
 }
 
 /** @returns null if the next leader needs to know nothing */

@@ -189,6 +189,21 @@ test('jobs in a pause without an end are in trouble after half an hour, whoever 
   expect(await queue.during(MINUTE, () => queue.fill(1))).toEqual([]);
 });
 
+test('a new leader does not call a queue limited whose long pause has just ended', async () => {
+  const queue = new Queue();
+  queue.ask(queue.session(), Op.groupPause, { group: 'g', forMs: 0 });
+  queue.fill(1);
+  expect(await queue.during(31 * MINUTE)).toEqual(['paused']);
+  queue.elect();
+  expect((await queue.report())?.trouble?.kind).toBe('paused');
+
+  queue.ask(queue.session(), Op.groupResume, { group: 'g' });
+  expect((await queue.report())?.trouble).toBeUndefined();
+  await queue.work(['finish']);
+  queue.limitRate(60);
+  expect((await queue.report())?.trouble).toBeUndefined();
+});
+
 test('a limited queue is in trouble when it has grown for half an hour', async () => {
   const queue = new Queue();
   queue.limitRate(6);
