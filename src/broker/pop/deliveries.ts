@@ -7,6 +7,7 @@ import type { ReadResult } from '../pull/pull-result.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 import type { QueueState } from '../topics/state.ts';
+import { inOrder } from './by-key/pop-order.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { OpenPop } from './open-pop.ts';
 import { type Done, type Part, RETRY, type Refusal, refusal } from './outcome.ts';
@@ -14,7 +15,7 @@ import { commandOf, type Take } from './plans.ts';
 import { placeOf } from './pop-queue.ts';
 import { bytesOf, maxBytesOf, type PopReads, rangeIn } from './pop-reads.ts';
 import type { PopReceipts } from './pop-receipts.ts';
-import type { Runnable } from './runnable.ts';
+import { type Runnable, runnableIn } from './runnable.ts';
 
 interface Parts {
   readonly context: BrokerContext;
@@ -151,7 +152,7 @@ export class PopDeliveries {
         endAt(from);
       };
       const add = (read: ReadResult): void => {
-        parts.push(partOf(next, read));
+        parts.push(partOf(next, read, given.length === 1 ? this.#rateOf(pop, next, read) : null));
         maxBytes -= bytesOf(read);
         endAt(read.nextOffset);
       };
@@ -159,6 +160,27 @@ export class PopDeliveries {
       else reads.read(pop, queue, { ...rangeIn(checkpoint, from, to), maxBytes }, failed, add);
     };
     readFrom(0);
+  }
+
+  /**
+   * The `rate` of a repeated answer, as of the time of its delivery. Without it, the consumer would run messages that were too near their
+   * expiry to be charged.
+   */
+  #rateOf({ asked }: OpenPop, { queue, checkpoint }: Given, read: ReadResult): PopResponse['rate'] | null {
+    const { context, reads } = this.#parts;
+    const { group, topic, skipsExpired } = asked;
+    const controls = context.state.controls.of(group);
+    const share = controls?.limits.get(topic);
+    if (share === undefined || skipsExpired !== true) return null;
+
+    const { ordered } = inOrder(asked, controls?.settings.order, context.state.featureLevel);
+    const hasKeyRate = !ordered && (context.state.controls.keyLimit(group, queue.topic)?.messages ?? 0) > 0;
+    if (!share.hasRate && !hasKeyRate) return null;
+
+    const filter = { ...reads.filterOf(asked), group, removed: context.state.pop.removed.of(placeOf(group, queue)) };
+    const left = checkpoint.offsetsLeft().filter((offset) => offset < read.nextOffset);
+    const { offsets, expired } = runnableIn(read, left, filter, Number.POSITIVE_INFINITY, checkpoint.delivery.sinceMs);
+    return { costMs: share.hasRate ? Math.ceil(offsets.length * share.intervalMs) : 0, expired };
   }
 }
 

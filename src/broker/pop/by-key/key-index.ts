@@ -341,7 +341,8 @@ export class KeyIndex implements QueueWatcher {
     for (const offset of checkpoint.offsetsLeft()) {
       const job = this.#jobs.get(offset);
       const key = job?.key ?? this.#leaveLine(offset);
-      if (job?.state === 'chosen' && checkpoint.isHeld && !this.#exempt.has(job)) this.#rates.charge(job.key, checkpoint.delivery.sinceMs);
+      if (job?.state === 'chosen' && delivers(checkpoint, job) && !this.#exempt.has(job))
+        this.#rates.charge(job.key, checkpoint.delivery.sinceMs);
       if (key !== undefined) this.#settle(key, offset, checkpoint);
       else if (!this.#unreadStarted.has(offset)) this.#unreadStarted.add(offset, offset + 1);
     }
@@ -426,6 +427,11 @@ export class KeyIndex implements QueueWatcher {
     list?.add(key);
     if (offersRetry) this.#retrying.add(key);
   }
+}
+
+/** A late renewal also places a chosen job. It has the time of the earlier delivery, and a charge at that time would empty the bucket. */
+function delivers({ isHeld, delivery }: Checkpoint, chosen: Job): boolean {
+  return isHeld && delivery.sinceMs >= (chosen.checkpoint?.invisibleUntilMs ?? 0);
 }
 
 function invisibleState({ isHeld, delivery: { phase } }: Checkpoint): JobState {

@@ -385,6 +385,32 @@ describe('rate of a key', () => {
     expect(await broker.takeAll()).toHaveLength(1);
   });
 
+  test('grants no second burst if a late renewal overtakes the next delivery of its job', async () => {
+    const broker = new FairBroker().store('aaaaa').fair({ messages: 20 });
+    const [{ queueId, checkpoint }] = (await broker.take(1)) as [Job];
+    broker.pass(INVISIBLE_MS - 1);
+    expect(await broker.take(1)).toHaveLength(1);
+    broker.pass(1);
+    const renewal = { queueId, checkpoint, offsets: [0], invisibleMs: INVISIBLE_MS, consumer: 1, isHeard: true, ageMs: 0 };
+    broker.request(broker.worker, Op.popRenew, { ...PLACE, ...renewal });
+    expect(await broker.takeAll()).toMatchObject([{ offset: 2 }]);
+  });
+
+  test.each([
+    ['its key', { perKey: { concurrency: 0, messages: 20, perMs: 1_000 } }, 0],
+    ['its group', { messages: 20, perKey: { concurrency: 0, messages: 0, perMs: 1_000 } }, 50],
+  ])('a repeated pop names a job that was too near its expiry to count for %s', async (_, limit, costMs) => {
+    const broker = new FairBroker();
+    broker.store('a', 0, [[Property.expiresAtMs, String(broker.replica.logTimeMs() + 1_000)]]).store('a');
+    broker.ask(broker.worker, Op.groupFairLimit, { group: 'g', limit: { ...UNLIMITED, ...limit } });
+    await broker.readKeys();
+    broker.pass(950);
+    for (const session of [broker.worker, broker.session()]) {
+      const id = broker.beginPop(session, { skipsExpired: true }, { client: 77, number: 1, open: 1 });
+      expect(await broker.answer(session, id)).toMatchObject({ count: 2, rate: { costMs, expired: [0] } });
+    }
+  });
+
   test('is not used by expired jobs', async () => {
     const broker = new FairBroker().store('aa', 0, [[Property.expiresAtMs, '1']]);
     broker.store('aa').fair({ messages: 1 });
