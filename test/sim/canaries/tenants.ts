@@ -1,6 +1,7 @@
 import { LimitShare } from '../../../src/broker/controls/limit-share.ts';
 import { Key, NO_KEY } from '../../../src/broker/pop/by-key/key.ts';
 import { KeyIndex } from '../../../src/broker/pop/by-key/key-index.ts';
+import { PoppedDelivery } from '../../../src/client/pop/popped-delivery.ts';
 import type { TopicLimit } from '../../../src/protocol/operations/group-controls.ts';
 import { type Canary, patch, patchGetter } from './canary.ts';
 
@@ -35,6 +36,21 @@ export const TENANT_CANARIES: readonly Canary[] = [
     workloads: ['tenants'],
     faults: ['transfer'],
     plant: () => patch(LimitShare, 'exhausted', () => (limit: TopicLimit) => new LimitShare(limit)),
+  },
+  {
+    name: 'a job that its handler gives back is refunded to its key',
+    breaks: "each job that a handler sees counts towards its key's rate",
+    caughtBy: ['over key rate'],
+    workloads: ['tenants'],
+    plant: () =>
+      patch(
+        PoppedDelivery.prototype,
+        'giveBack',
+        (original) =>
+          function (this: PoppedDelivery, invisibleMs?: number) {
+            return this.isChanged ? original.call(this, invisibleMs) : PoppedDelivery.giveBackAll([this], invisibleMs, true);
+          },
+      ),
   },
   {
     name: 'a back-off holds only its own job',

@@ -1,6 +1,6 @@
 /** Reads the deliveries of fair groups from the log of one broker group. It shares no code with the leader's index of keys. */
 import type { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
-import { type Command, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
+import { type Command, type CommandOf, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { TopicState } from '../../../src/broker/topics/state.ts';
 import { findMessageProperty } from '../../../src/protocol/batch-keys.ts';
@@ -11,8 +11,8 @@ import { type AppliedEntry, EntryType } from '../../../src/replica/types.ts';
 const FIRST_DELIVERIES: readonly string[] = ['popTake', 'popTakeMany', 'popPick'];
 const RETRIES: readonly string[] = ['popRevive', 'popRescue', 'popRescueSome'];
 const RESETS: readonly string[] = ['groupResetOffset', 'popForget'];
-/** Marks the jobs that have a time to live. */
-export const MAY_EXPIRE = 'mayExpire';
+/** Under a rate, the end of a job's life counts as expired: this fraction, and at most this time. */
+const END_OF_LIFE = { fraction: 0.1, maxMs: 100 } as const;
 
 /** An unfinished job before the group's cursor. */
 export interface Job {
@@ -20,7 +20,8 @@ export interface Job {
   readonly offset: number;
   /** With its queue, since only there it names one line of jobs. null: the job has no key, or no watched replica has stored it. */
   readonly key: string | null;
-  readonly mayExpire: boolean;
+  /** The log time from which the leader may treat it as expired; Infinity: never. */
+  readonly expiresFromMs: number;
   /** null: it was never delivered. */
   readonly checkpoint: Checkpoint | null;
 }
@@ -35,10 +36,12 @@ export interface Step {
   readonly isTrimmed: boolean;
   /** The entry delivers jobs again. */
   readonly isRetry: boolean;
+  /** The entry delivers jobs that the leader has chosen by their keys. */
+  readonly isByKey: boolean;
   readonly jobs: readonly Job[];
   /** Those that the entry has delivered. */
   readonly delivered: readonly Job[];
-  /** Those that the entry has returned, except by a back-off. */
+  /** The jobs that the entry has returned, except by a back-off. Includes deleted ones, since they are refunded, too. */
   readonly returned: readonly Job[];
 }
 
@@ -52,7 +55,7 @@ export class FairLog {
   readonly #fail: (error: unknown) => void;
   readonly #watched = new WeakSet<BrokerStateMachine>();
   /** By queue id, then by offset. */
-  readonly #sent: Pick<Job, 'key' | 'mayExpire'>[][] = [];
+  readonly #sent: Pick<Job, 'key' | 'expiresFromMs'>[][] = [];
   #judgedIndex = 0;
 
   /** @param judges by group; each gets the commands that name its group */
@@ -84,13 +87,24 @@ export class FairLog {
     };
   }
 
-  #stored({ queueId, body }: AppliedEntry, from: number, to: number): void {
+  #stored({ queueId, body, logTimeMs }: AppliedEntry, from: number, to: number): void {
     this.#sent[queueId] ??= [];
     for (let offset = from; offset < to; offset++) {
       const key = findMessageProperty(body, offset - from, Property.shardingKey);
-      const mayExpire = findMessageProperty(body, offset - from, MAY_EXPIRE) !== null;
-      this.#sent[queueId][offset] = { key: key && `${Buffer.from(key)} in queue ${queueId}`, mayExpire };
+      const expiry = findMessageProperty(body, offset - from, Property.expiresAtMs);
+      const expiresAtMs = expiry === null ? Number.POSITIVE_INFINITY : Number(Buffer.from(expiry).toString());
+      const expiresFromMs = expiresAtMs - Math.min(END_OF_LIFE.fraction * (expiresAtMs - logTimeMs), END_OF_LIFE.maxMs);
+      this.#sent[queueId][offset] = { key: key && `${Buffer.from(key)} in queue ${queueId}`, expiresFromMs };
     }
+  }
+
+  #job(queueId: number, offset: number, checkpoint: Checkpoint | null): Job {
+    return { queueId, offset, key: null, expiresFromMs: 0, ...this.#sent[queueId]?.[offset], checkpoint };
+  }
+
+  #returned(state: BrokerStateMachine, entry: AppliedEntry, { group, topicId, queueId }: CommandOf<'popReturn'>): Job[] {
+    const checkpoint = state.pop.queue(group, topicId, queueId)?.checkpoints.get(state.tokens.of(entry.index));
+    return checkpoint?.offsetsLeft().map((offset) => this.#job(queueId, offset, checkpoint)) ?? [];
   }
 
   #judge(state: BrokerStateMachine, topic: TopicState, entry: AppliedEntry, command: PlainCommand): void {
@@ -102,21 +116,34 @@ export class FairLog {
       const open: Job[] = [];
       for (let offset = Math.max(minOffset, popped?.doneOffset() ?? 0); popped !== undefined && offset < popped.cursor; offset++) {
         const checkpoint = popped.waiting.has(offset) ? null : popped.checkpointWith(offset);
-        if (checkpoint !== undefined)
-          open.push({ queueId, offset, key: null, mayExpire: false, ...this.#sent[queueId]?.[offset], checkpoint });
+        if (checkpoint !== undefined) open.push(this.#job(queueId, offset, checkpoint));
       }
       return open;
     });
     const isRetry = RETRIES.includes(command.type);
     const token = isRetry || FIRST_DELIVERIES.includes(command.type) ? state.tokens.of(entry.index) : null;
     const delivered = jobs.filter(({ checkpoint }) => checkpoint?.id === token);
-    const returned = command.type === 'popReturn' ? jobs.filter(({ checkpoint }) => checkpoint?.id === state.tokens.of(entry.index)) : [];
+    const returned = command.type === 'popReturn' ? this.#returned(state, entry, command) : [];
     const limit = state.controls.of(group)?.limits.get(topic.name)?.limit.perKey;
     const isTrimmed = topic.queues.some(
       ({ queueId, minOffset }) => (state.pop.queue(group, topic.id, queueId)?.doneOffset() ?? minOffset) < minOffset,
     );
-    judge({ entry, isTrimmed, limit, isReset: RESETS.includes(command.type), isRetry, jobs, delivered, returned });
+    judge({
+      entry,
+      isTrimmed,
+      limit,
+      isReset: RESETS.includes(command.type),
+      isRetry,
+      isByKey: isByKey(command),
+      jobs,
+      delivered,
+      returned,
+    });
   }
+}
+
+function isByKey(command: PlainCommand): boolean {
+  return command.type === 'popTakeMany' ? command.takes.length === 0 : command.type === 'popPick' || command.type === 'popRescueSome';
 }
 
 function plainCommands(command: Command): PlainCommand[] {

@@ -6,7 +6,7 @@ import type { SendResult } from '../../../src/client/types.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { Stage } from '../actors.ts';
-import { FairLog, type Judge, MAY_EXPIRE } from '../checkers/fair-log.ts';
+import { FairLog, type Judge } from '../checkers/fair-log.ts';
 import { KeyFairnessChecker } from '../checkers/key-fairness.ts';
 import { KeyLimitsChecker } from '../checkers/key-limits.ts';
 import { Prng } from '../prng.ts';
@@ -37,24 +37,35 @@ class TenantsReferee {
   readonly stored = new Map<string, SendResult>();
   /** Group and id of the jobs that were handled, have expired, or may have been removed. */
   readonly ended = new Set<string>();
+  readonly #limits = new Map<string, KeyLimitsChecker>();
   readonly #logs = new Map<string, FairLog>();
   #error: unknown = null;
   stage: Stage | null = null;
 
   constructor(brokerNames: readonly string[]) {
     for (const brokerName of brokerNames) {
-      const [limits, fairness] = [new KeyLimitsChecker(INVISIBLE_MS), new KeyFairnessChecker()];
+      const [limits, fairness] = [new KeyLimitsChecker(), new KeyFairnessChecker()];
       const judges = new Map<string, Judge>([
         [LIMITED, (step) => limits.judge(step)],
         [FAIR, (step) => fairness.judge(step)],
       ]);
       this.fairness.set(brokerName, fairness);
+      this.#limits.set(brokerName, limits);
       this.#logs.set(brokerName, new FairLog(TOPIC, judges, (error) => (this.#error ??= error)));
     }
   }
 
   watch(brokerName: string, state: BrokerStateMachine): void {
     this.#logs.get(brokerName)?.watch(state);
+  }
+
+  /** Does not throw, because the worker would take a violation for a failure of its handler. */
+  began({ brokerName, receipt }: PoppedMessage): void {
+    try {
+      this.#limits.get(brokerName)?.began(receipt);
+    } catch (error) {
+      this.#error ??= error;
+    }
   }
 
   unfinished(retained: Retained): string | null {
@@ -86,7 +97,7 @@ async function produce(io: Io, stage: Stage, referee: TenantsReferee): Promise<v
     for (let burst = orderingKey === FLOOD ? 25 : prng.pick([1, 8]); burst > 0; burst--) {
       const fields = {
         ...(orderingKey !== undefined && { orderingKey }),
-        ...(prng.chance(0.15) && { ttlMs: prng.between(1, 3_000), properties: { [MAY_EXPIRE]: 'yes' } }),
+        ...(prng.chance(0.15) && { ttlMs: prng.between(1, 3_000) }),
       };
       producer
         .send({ topic: TOPIC, body: 'x', ...fields })
@@ -113,13 +124,24 @@ async function work(io: Io, stage: Stage, referee: TenantsReferee): Promise<void
     onError: () => {},
     onExpired: end,
     handler: async (job) => {
+      referee.began(job);
+      // Only renewals keep the place of such a job.
+      if (stage.open && job.orderingKey === FLOOD && prng.chance(0.1)) await sleep(io, 2 * INVISIBLE_MS);
       await sleep(io, prng.exponential(!stage.open ? 2 : job.orderingKey === FLOOD ? 500 : 50));
       if (stage.open && (job.orderingKey === DOWN || prng.chance(0.05))) throw new Error('the handler fails');
       if (stage.open && job.orderingKey === BUSY && prng.chance(0.2)) await job.backOff(prng.between(1, 3_000), { only: 'key' });
+      else if (stage.open && prng.chance(0.15)) await job.giveBack(prng.pick([0, 300]));
       else end(job);
     },
   });
   await insist(io, () => worker.start());
+  // A worker returns the jobs of a waiting pop unstarted if it is paused, or if another broker group has filled its handlers.
+  while (stage.open) {
+    await sleep(io, prng.exponential(1_000));
+    worker.pause();
+    await sleep(io, prng.between(1, 400));
+    worker.resume();
+  }
   await new Promise<void>(() => {});
 }
 
