@@ -1,5 +1,6 @@
 import { startBroker } from './broker-process.ts';
 import { ACCOUNT_CANARIES } from './canaries/account.ts';
+import { APPLICATION_CANARIES } from './canaries/application.ts';
 import { ARCHIVE_CANARIES } from './canaries/archive.ts';
 import { BROKER_CANARIES } from './canaries/broker.ts';
 import { BY_KEY_CANARIES } from './canaries/by-key.ts';
@@ -93,6 +94,7 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   ACCOUNT_CANARIES,
   ARCHIVE_CANARIES,
   STANDBY_CANARIES,
+  APPLICATION_CANARIES,
   CHECKER_CANARIES,
   VERDICT_CANARIES,
 ];

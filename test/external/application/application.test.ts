@@ -1,30 +1,53 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { beforeAll, describe, test } from 'vitest';
-import { IS_FULL } from '../../tools/tiers.ts';
-import type { Faults } from './faults.ts';
-import { FEATURES } from './features.ts';
-import { GENERAL, runApplication } from './run.ts';
+import { expect, test } from 'vitest';
+import { Application } from '../../application/application.ts';
+import { Director } from '../../application/director.ts';
+import { playsOf } from '../../application/play.ts';
+import { DESERTED } from '../../application/queues.ts';
+import { PATIENCE_MS } from '../../application/times.ts';
+import { Prng } from '../../sim/prng.ts';
+import { REAL_FEATURES } from './features.ts';
+import { incidentsOf } from './incidents.ts';
+import { Production } from './production.ts';
+import { Workers } from './workers.ts';
 
-const SEED = Number(process.env['LEDGERMQ_APPLICATION_SEED'] ?? 1);
-const SERIES = Number(process.env['LEDGERMQ_APPLICATION_SERIES'] ?? (IS_FULL ? 4 : 1));
-const STORE = IS_FULL ? 's3' : 'directory';
-const SERIES_TIMEOUT_MS = 20 * 60_000;
+async function queuesInTrouble(production: Production): Promise<string[]> {
+  const { stdout } = await production.cli('cluster', 'check', '--json');
+  const behind: { group: string; trouble?: { kind: string } }[] = JSON.parse(stdout).groupsBehind;
+  return behind.map(({ group, trouble }) => `${group} ${trouble?.kind}`);
+}
 
-describe(`a whole application in production, with seed ${SEED}`, () => {
-  const log = (text: string): void => void process.stdout.write(`${text}\n`);
-  let faults: Faults;
+async function run(directory: string): Promise<void> {
+  const crash = Promise.withResolvers<never>();
+  const onCrash = (text: string): void => crash.reject(new Error(text));
+  await using production = await Production.start(directory, onCrash);
+  const { setup, cluster } = production;
+  expect(await production.applyDefinitions()).toMatchObject({ exit: 0 });
+  expect(await production.cli('send', DESERTED, '--body', 'x')).toMatchObject({ exit: 0 });
 
-  beforeAll(async () => {
-    const directory = mkdtempSync(join(tmpdir(), 'ledgermq-application-'));
-    log(`After a fault, the journal and the brokers' logs stay in ${directory}`);
-    faults = await runApplication({ directory, seed: SEED, series: SERIES, store: STORE, log });
-    if (faults.isEmpty) rmSync(directory, { recursive: true });
-  }, SERIES * SERIES_TIMEOUT_MS);
+  using workers = new Workers(setup, onCrash);
+  await using application = new Application(setup);
+  const random = new Prng(1);
+  const plays = await playsOf(application, REAL_FEATURES, random);
+  const director = new Director(application, plays, random, (text) => console.log(`${Math.round(setup.nowMs())}: ${text}`));
+  const story = async (): Promise<void> => {
+    await workers.start();
+    await director.workThrough(incidentsOf(cluster, workers));
+    await director.untilQueuesAreEmpty();
+    await director.lookUpJobs();
+    await expect.poll(() => queuesInTrouble(production), { timeout: PATIENCE_MS, interval: 3_000 }).toEqual([`${DESERTED} noWorker`]);
+    await workers.stop();
+    await director.audit();
+    expect((await production.applyDefinitions()).stdout).toBe('no changes\n');
+  };
+  await Promise.race([story(), crash.promise]);
+}
 
-  for (const promise of [...Object.values(GENERAL), ...FEATURES.map((feature) => feature.promise)])
-    test(promise, () => {
-      if (faults.of(promise).length > 0) throw new Error(faults.of(promise).join('\n\n'));
-    });
+test('the whole application keeps its promises with TLS, users, HTTP and a database, behind nginx', { timeout: 20 * 60_000 }, async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'ledgermq-application-'));
+  console.log(`After a fault, the journal and the brokers' logs stay in ${directory}`);
+  await run(directory);
+  rmSync(directory, { recursive: true });
 });

@@ -1,48 +1,15 @@
-import type { Feature } from './feature.ts';
-import { bulks } from './features/bulks.ts';
-import { database } from './features/database.ts';
-import { deadLetters } from './features/dead-letters.ts';
-import { delays } from './features/delays.ts';
-import { earlyRetries } from './features/early-retries.ts';
-import { expiry } from './features/expiry.ts';
-import { floods } from './features/floods.ts';
-import { flows } from './features/flows.ts';
-import { http } from './features/http.ts';
-import { independence } from './features/independence.ts';
-import { keyRates } from './features/key-rates.ts';
-import { limits } from './features/limits.ts';
-import { longBatches } from './features/long-batches.ts';
-import { order } from './features/order.ts';
-import { postponing } from './features/postponing.ts';
-import { priorities } from './features/priorities.ts';
-import { removal } from './features/removal.ts';
-import { replies } from './features/replies.ts';
-import { retries } from './features/retries.ts';
-import { schedules } from './features/schedules.ts';
-import { tenants } from './features/tenants.ts';
-import { uniqueKeys } from './features/unique-keys.ts';
+import type { Feature } from '../../application/feature.ts';
+import { bulks } from '../../application/features/bulks.ts';
+import { database } from '../../application/features/database.ts';
+import { deadLetters } from '../../application/features/dead-letters.ts';
+import { earlyRetries } from '../../application/features/early-retries.ts';
+import { flows } from '../../application/features/flows.ts';
+import { order } from '../../application/features/order.ts';
+import { replies } from '../../application/features/replies.ts';
+import { schedules } from '../../application/features/schedules.ts';
+import { http } from './http.ts';
 
-export const FEATURES: readonly Feature[] = [
-  bulks,
-  database,
-  deadLetters,
-  delays,
-  earlyRetries,
-  expiry,
-  floods,
-  flows,
-  http,
-  independence,
-  keyRates,
-  limits,
-  longBatches,
-  order,
-  postponing,
-  priorities,
-  removal,
-  replies,
-  retries,
-  schedules,
-  tenants,
-  uniqueKeys,
-];
+/** None of these judges a rate or a share, which crowded cores would distort. */
+export const REAL_FEATURES: readonly Feature[] = [bulks, database, deadLetters, earlyRetries, flows, http, order, replies, schedules].map(
+  (feature) => ({ ...feature, pauseMs: 5_000 }),
+);

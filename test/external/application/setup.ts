@@ -1,38 +1,42 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { LedgerClient } from '../../../src/index.ts';
-import type { User } from './definitions.ts';
+import { nodeIo } from '../../../src/io/node/io.ts';
+import type { User } from '../../application/definitions.ts';
+import type { Setup } from '../../application/setup.ts';
+import { PATIENCE_MS } from '../../application/times.ts';
+import { JournalFile } from './journal.ts';
 
-/** What all processes of the application share: their addresses, and a directory that stands for their secrets and their database. */
-export class Setup {
+/** Real processes share the address of nginx, and a directory with their secrets, flags and journal. */
+export class RealSetup implements Setup {
   readonly directory: string;
-  /** Of the nginx of each site, comma-separated. */
   readonly endpoint: string;
-  /** The one name for HTTP, which the operator moves to the site that serves. */
-  httpEndpoint: string;
+  readonly journal: JournalFile;
+  readonly clock = nodeIo().clock;
+  /** The worker's is what the guide gives for a grace period of two minutes. */
+  readonly timeouts = { producer: { deliveryTimeoutMs: PATIENCE_MS }, worker: { releaseTimeoutMs: 40_000 } };
+  readonly flags = {
+    add: (name: string) => writeFileSync(this.path(`flags/${name}`), ''),
+    has: (name: string) => existsSync(this.path(`flags/${name}`)),
+  };
 
   constructor(directory: string, endpoint: string) {
     this.directory = directory;
     this.endpoint = endpoint;
-    this.httpEndpoint = endpoint.split(',')[0] as string;
+    this.journal = new JournalFile(this.path('journal'));
   }
 
   path(file: string): string {
     return join(this.directory, file);
   }
 
-  /** The client uses only the addresses of nginx, as if the brokers were in another network. */
+  nowMs(): number {
+    return Number(process.hrtime.bigint()) / 1e6;
+  }
+
+  /** The client uses only the address of nginx, as if the brokers were in another network. */
   connect(user: User): LedgerClient {
     const credentials = { user, password: readFileSync(this.path(`${user}.password`), 'utf8') };
     return new LedgerClient({ endpoints: this.endpoint, relay: 'always', tls: { ca: this.path('ca.crt') }, credentials, logger: false });
-  }
-
-  /** Tells handlers that something has happened, such as the repair of a job's cause of failure. */
-  setFlag(name: string): void {
-    writeFileSync(this.path(`flags/${name}`), '');
-  }
-
-  hasFlag(name: string): boolean {
-    return existsSync(this.path(`flags/${name}`));
   }
 }

@@ -2,34 +2,29 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { QUEUES, type Queue } from './queues.ts';
-import type { Setup } from './setup.ts';
-import { PATIENCE_MS } from './stage.ts';
+import { PATIENCE_MS } from '../../application/times.ts';
+import type { RealSetup } from './setup.ts';
 
-const USUAL = QUEUES.filter(({ hasLongJobs }) => !hasLongJobs);
-const LONG = QUEUES.filter(({ hasLongJobs }) => hasLongJobs);
-
-/** The worker processes: two that are deployed again and again, and one for long jobs. */
+/** Two worker processes. */
 export class Workers implements Disposable {
-  readonly #setup: Setup;
+  readonly #setup: RealSetup;
   readonly #onCrash: (text: string) => void;
   readonly #running = new Set<ChildProcess>();
-  readonly #usual: ChildProcess[] = [];
 
-  constructor(setup: Setup, onCrash: (text: string) => void) {
+  constructor(setup: RealSetup, onCrash: (text: string) => void) {
     this.#setup = setup;
     this.#onCrash = onCrash;
   }
 
   async start(): Promise<void> {
-    const [, ...usual] = await Promise.all([LONG, USUAL, USUAL].map((queues) => this.#start(queues)));
-    this.#usual.push(...usual);
+    await Promise.all([this.#start(), this.#start()]);
   }
 
   /** Starts a process, and then stops the oldest, as a rolling deployment does. */
   async deploy(): Promise<void> {
-    this.#usual.push(await this.#start(USUAL));
-    await this.#stop(this.#usual.shift() as ChildProcess);
+    const [oldest] = this.#running;
+    await this.#start();
+    await this.#stop(oldest as ChildProcess);
   }
 
   /** Resolves when each process has reached the leaders of all broker groups. */
@@ -49,8 +44,8 @@ export class Workers implements Disposable {
     for (const worker of this.#running) worker.kill('SIGKILL');
   }
 
-  async #start(queues: readonly Queue[]): Promise<ChildProcess> {
-    const args = [this.#setup.directory, this.#setup.endpoint, ...queues.map(({ name }) => name)];
+  async #start(): Promise<void> {
+    const args = [this.#setup.directory, this.#setup.endpoint];
     const worker = fork(join(import.meta.dirname, 'worker.ts'), args, { execArgv: [] });
     this.#running.add(worker);
     const ended = once(worker, 'exit').then(([code, signal]) => {
@@ -59,7 +54,6 @@ export class Workers implements Disposable {
     });
     await Promise.race([once(worker, 'message', { signal: AbortSignal.timeout(PATIENCE_MS) }), ended]);
     assert.ok(this.#running.has(worker), 'a worker did not start');
-    return worker;
   }
 
   async #stop(worker: ChildProcess): Promise<void> {

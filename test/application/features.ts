@@ -1,0 +1,48 @@
+import type { Feature } from './feature.ts';
+import { backlogs } from './features/backlogs.ts';
+import { bulks } from './features/bulks.ts';
+import { database } from './features/database.ts';
+import { deadLetters } from './features/dead-letters.ts';
+import { delays } from './features/delays.ts';
+import { earlyRetries } from './features/early-retries.ts';
+import { expiry } from './features/expiry.ts';
+import { floods } from './features/floods.ts';
+import { flows } from './features/flows.ts';
+import { independence } from './features/independence.ts';
+import { keyRates } from './features/key-rates.ts';
+import { limits } from './features/limits.ts';
+import { longBatches } from './features/long-batches.ts';
+import { order } from './features/order.ts';
+import { postponing } from './features/postponing.ts';
+import { priorities } from './features/priorities.ts';
+import { removal } from './features/removal.ts';
+import { replies } from './features/replies.ts';
+import { retries } from './features/retries.ts';
+import { schedules } from './features/schedules.ts';
+import { tenants } from './features/tenants.ts';
+import { uniqueKeys } from './features/unique-keys.ts';
+
+export const FEATURES: readonly Feature[] = [
+  backlogs,
+  bulks,
+  database,
+  deadLetters,
+  delays,
+  earlyRetries,
+  expiry,
+  floods,
+  flows,
+  independence,
+  keyRates,
+  limits,
+  longBatches,
+  order,
+  postponing,
+  priorities,
+  removal,
+  replies,
+  retries,
+  schedules,
+  tenants,
+  uniqueKeys,
+];

@@ -1,0 +1,26 @@
+import { countOf } from '../account.ts';
+import { assertNone } from '../audits.ts';
+import type { Feature } from '../feature.ts';
+import { SHARED } from '../queues.ts';
+import { HOUR_MS } from '../times.ts';
+
+const TTL_MS = 2_000;
+
+export const expiry: Feature<{ readonly isPostponed: boolean }> = {
+  name: 'expiry',
+  promise: 'no attempt begins after the time to live',
+  queues: SHARED,
+  async round(stage) {
+    const lasting = await stage.add({ isPostponed: false }, { ttlMs: HOUR_MS });
+    const expiring = await stage.add({ isPostponed: true }, { ttlMs: TTL_MS });
+    expiring.fate = 'expired';
+    await stage.untilRun('finished', lasting);
+    await stage.untilState(expiring, 'expired', 'finished');
+  },
+  async handle(job, { noteReturn }) {
+    if (!job.data.isPostponed) return;
+    noteReturn();
+    await job.giveBack(TTL_MS + 500);
+  },
+  audit: (jobs) => assertNone(jobs, 'began after their time to live', (job) => job.fate === 'expired' && countOf(job, 'returned') > 1),
+};

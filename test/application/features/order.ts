@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict';
+import { mostAtOnce, runsOf } from '../account.ts';
+import type { Feature } from '../feature.ts';
+
+export const order: Feature<{ readonly failsOnce: boolean }> = {
+  name: 'order',
+  promise: 'with order by key, the jobs of a key run one at a time, in the order of the calls',
+  queues: ['tracking'],
+  async round(stage) {
+    const add = (_: unknown, at: number) => stage.add({ failsOnce: stage.random.chance(0.1) }, { orderingKey: `parcel-${at % 3}` });
+    const jobs = await Promise.all(Array.from({ length: 15 }, add));
+    await stage.untilRun('finished', ...jobs);
+    for (const ofKey of Map.groupBy(jobs, ({ key }) => key).values()) {
+      const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
+      assert.deepEqual(
+        places,
+        places.toSorted((a, b) => a - b),
+      );
+    }
+  },
+  handle({ data, attempts }) {
+    if (data.failsOnce && attempts === 0) throw new Error('the carrier is down');
+  },
+  audit(jobs) {
+    for (const [key, ofKey] of Map.groupBy(jobs, ({ key }) => key))
+      if (key !== undefined) assert.ok(mostAtOnce(ofKey) <= 1, `jobs of ${key} ran at the same time`);
+  },
+};

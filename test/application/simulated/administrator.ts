@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import { groupsOf } from '../../../src/client/admin/every-group.ts';
+import { homeOf } from '../../../src/client/admin/topic-home.ts';
+import { entryOf } from '../../../src/client/admin/users.ts';
+import type { ClientCore } from '../../../src/client/client-core.ts';
+import { registerWorkers } from '../../../src/client/jobs/register-workers.ts';
+import { openCore } from '../../../src/client/open-core.ts';
+import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import type { Pages } from '../../../src/dashboard/api/pages.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { Query } from '../../../src/dashboard/rows.ts';
+import { sourcesOf } from '../../../src/dashboard/sources.ts';
+import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { SUPER_USER } from '../../sim/logins.ts';
+import { DEFINITIONS } from '../definitions.ts';
+import { BROKER_GROUPS, DESERTED } from '../queues.ts';
+
+/** Does the work of `definitions apply` and `cluster check`. The commands themselves need real time. */
+export class Administrator implements AsyncDisposable {
+  readonly #client: LedgerClient;
+  readonly #core: ClientCore;
+
+  constructor(options: ClientOptions) {
+    this.#client = new LedgerClient(options);
+    this.#core = openCore(options, 'administrator');
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#core.close();
+    return this.#client.close();
+  }
+
+  async define(): Promise<void> {
+    const admin = this.#client.admin();
+    for (const { name, queues, priorities } of DEFINITIONS.topics) {
+      const isJobQueue = DEFINITIONS.jobQueues.some(({ topic }) => topic === name);
+      const places = isJobQueue && queues === undefined ? [homeOf(name, BROKER_GROUPS)] : BROKER_GROUPS;
+      await admin.createTopic(name, { ...(priorities && { priorities }), ...(queues && { queues: queues['a'] as number }) }, places);
+      if (isJobQueue) await registerWorkers(groupsOf(this.#core), places, { topic: name, group: name }, this.#core.requestTimeoutMs);
+    }
+    for (const { group, topic, ...limit } of DEFINITIONS.groupLimits) await admin.limitGroup(group, topic, limit);
+
+    // users().create() derives its keys in a thread, whose answer would come at another event in each run.
+    for (const { name, permissions } of DEFINITIONS.users) {
+      const user = { ...SUPER_USER, name, type: 'normal', permissions: permissions.map(entryOf) } as const;
+      for (const brokerName of BROKER_GROUPS) await this.#core.askLeader(brokerName, Op.userPut, { user, kept: [], keptFrom: '' });
+    }
+    await this.#client.jobs(DESERTED).add('x');
+  }
+
+  /** No message was dropped, and the only queue in trouble is the one without a worker. */
+  async check(): Promise<void> {
+    assert.deepEqual((await this.#client.admin().drops()).drops, []);
+
+    const sources = sourcesOf(clusterOf(this.#core, []));
+    await sources.backlogs.complete((await sources.lists.groups.get()).value.groups.values());
+    const { toWatch } = (await answerPage(sources, 'overview', new Query(new URLSearchParams()))) as Pages['overview'];
+    const troubles = toWatch.flatMap(({ group, trouble }) => (trouble ? `${group} ${trouble.kind}` : []));
+    assert.deepEqual(troubles, [`${DESERTED} noWorker`]);
+  }
+}

@@ -1,0 +1,56 @@
+import assert from 'node:assert/strict';
+import { SITES } from '../../sim/standby/two-sites.ts';
+import { BROKER_GROUPS } from '../queues.ts';
+import { DAY_MS, DAYS } from '../times.ts';
+import { type Scene, untilWhole } from './scene.ts';
+
+/** Longer than the time between two passes of retention. */
+const MORNING_MS = 12_000;
+/** By then, the brokers know the end of the last handler. */
+const IDLE_MS = 3_000;
+
+/** The last index of each broker group's log. */
+export const logEnds = ({ production }: Scene): number[] =>
+  BROKER_GROUPS.map((brokerName) => production.leaderOf(brokerName).server.recovered?.log.lastIndex as number);
+
+export function untilIdle({ application, production }: Scene): Promise<void> {
+  return application.until(
+    () => 'all handlers to end',
+    () => production.nowMs > application.account.idleSinceMs + IDLE_MS,
+  );
+}
+
+/** Each morning, retention and the due jobs have their turn. All machines sleep through the rest, so no job may be in progress. */
+export async function passDays(scene: Scene): Promise<void> {
+  const { production, application, log } = scene;
+  for (let day = 1; day <= DAYS; day++) {
+    production.sites.suspend(DAY_MS);
+    await application.sleep(0);
+    log(`day ${day} has passed`);
+    await application.sleep(MORNING_MS);
+    await untilWhole(scene);
+    await untilIdle(scene);
+  }
+}
+
+/** @param ends an earlier result of logEnds() */
+export function assertTrimmed({ production: { sites, serving } }: Scene, ends: readonly number[]): void {
+  for (const [at, brokerName] of BROKER_GROUPS.entries()) {
+    for (const host of sites.hosts(serving, [brokerName])) {
+      const firstIndex = sites.servers.get(host)?.recovered?.log.firstIndex as number;
+      assert.ok(firstIndex > (ends[at] as number), `${host} still has the entries from ${firstIndex} to ${ends[at]}`);
+    }
+  }
+}
+
+/** Afterwards, no cache of a broker or worker has anything that retention has deleted. */
+export async function restartEverything(scene: Scene): Promise<void> {
+  const { production, workers, log } = scene;
+  const hosts = SITES.flatMap((site) => production.sites.hosts(site));
+  log('all brokers and workers are restarted');
+  await workers.stop();
+  for (const host of hosts) production.sites.kill(host, 'power');
+  for (const host of hosts) production.sites.start(host);
+  await untilWhole(scene);
+  await workers.start();
+}

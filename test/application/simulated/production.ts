@@ -1,0 +1,67 @@
+import assert from 'node:assert/strict';
+import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
+import type { Io } from '../../../src/io/io.ts';
+import type { Server } from '../../../src/server.ts';
+import { accessWithLogins, CREDENTIALS, SUPER_USER } from '../../sim/logins.ts';
+import { otherOf, SITES, type SiteName, TwoSites } from '../../sim/standby/two-sites.ts';
+import type { Entry } from '../journal.ts';
+import { BROKER_GROUPS } from '../queues.ts';
+import type { Setup } from '../setup.ts';
+
+/**
+ * The settings that the manual gives for logins and for a standby. TwoSites also makes segments and caches small, so that a few jobs fill
+ * them. Everything else has its default.
+ */
+const SETTINGS = { clientAccess: 'enforce', peerSecret: 'the secret of all simulated brokers', archiveIntervalMs: 1_000 } as const;
+
+/** Three broker groups of three replicas with logins, and a standby that is built alike. */
+export class Production implements Disposable {
+  readonly sites: TwoSites;
+  serving: SiteName = 'east';
+  readonly #isRelayed: boolean;
+  readonly #flags = new Set<string>();
+  readonly #unread: Entry[] = [];
+
+  constructor(seed: number) {
+    const server = (io: Io) => ({ access: accessWithLogins(io, SUPER_USER), limits: {} });
+    this.sites = new TwoSites(seed, { groups: BROKER_GROUPS, config: SETTINGS, server });
+    this.#isRelayed = seed % 3 === 0;
+  }
+
+  [Symbol.dispose](): void {
+    this.sites[Symbol.dispose]();
+  }
+
+  get standby(): SiteName {
+    return otherOf(this.serving);
+  }
+
+  get nowMs(): number {
+    return this.sites.scheduler.nowUs / 1_000;
+  }
+
+  leaderOf(brokerName: string): { readonly host: string; readonly server: Server } {
+    const leader = this.sites.leader(this.serving, brokerName);
+    const [host, server] = [...this.sites.servers].find(([, each]) => each === leader) ?? assert.fail(`${brokerName} has no leader`);
+    return { host, server };
+  }
+
+  /**
+   * Clients know one replica of each broker group at both sites. With one seed in three they reach no others, as behind a proxy. An
+   * incident then also takes away brokers that relay connections to other groups.
+   */
+  clientOptions(io: Io, user: string): ClientOptions {
+    const endpoints = SITES.flatMap((site) => BROKER_GROUPS.map((brokerName, at) => `ws://${site}-${brokerName}${at + 1}:7460`));
+    return { endpoints, credentials: { ...CREDENTIALS, user }, logger: false, io, ...(this.#isRelayed && { relay: 'always' }) };
+  }
+
+  setupOf(io: Io): Setup {
+    return {
+      clock: io.clock,
+      flags: this.#flags,
+      journal: { append: (entry) => this.#unread.push(entry), newEntries: () => this.#unread.splice(0) },
+      nowMs: () => this.nowMs,
+      connect: (user) => new LedgerClient(this.clientOptions(io, user)),
+    };
+  }
+}

@@ -1,0 +1,106 @@
+/** The whole application in simulated time. The seed decides everything, so a run can be repeated exactly. */
+import type { Io } from '../../../src/io/io.ts';
+import { ADMIN } from '../../../src/protocol/access/user.ts';
+import { Application } from '../application.ts';
+import { Director } from '../director.ts';
+import type { Feature } from '../feature.ts';
+import { FEATURES } from '../features.ts';
+import { playsOf } from '../play.ts';
+import { BROKER_GROUPS } from '../queues.ts';
+import type { Rewind } from '../streams/audits.ts';
+import { streamPlays, untilRead } from '../streams/plays.ts';
+import { ACCOUNTING, READERS } from '../streams/readers.ts';
+import { Administrator } from './administrator.ts';
+import { assertTrimmed, logEnds, passDays, restartEverything, untilIdle } from './days.ts';
+import { absentGroup, cutOffWorkers, deployment, freeze, killedLeader, maintenance, promotion } from './incidents.ts';
+import { Production } from './production.ts';
+import type { Scene } from './scene.ts';
+import { Workers } from './workers.ts';
+
+/** Work under half of the incidents, days with trims, a restart, and work under the other half. */
+async function wholeStory(scene: Scene): Promise<void> {
+  const { production, application, director, random } = scene;
+  const incidents = random.shuffle([
+    ...BROKER_GROUPS.map((brokerName) => killedLeader(scene, brokerName)),
+    absentGroup(scene, random.pick(BROKER_GROUPS)),
+    maintenance(scene, random.pick(BROKER_GROUPS)),
+    cutOffWorkers(scene),
+    freeze(scene),
+  ]);
+  const inBothHalves = [deployment(scene), promotion(scene)];
+  const unpaused = READERS.filter((reader) => reader !== ACCOUNTING);
+
+  const afterDays = await director.beforeDays();
+  const oldEntries = logEnds(scene);
+  const firstDayMs = production.nowMs;
+  await director.workThrough([...inBothHalves, ...incidents.slice(0, 4)]);
+  await untilRead(application, unpaused);
+  await untilIdle(scene);
+  await director.lookUpJobs(firstDayMs);
+
+  await passDays(scene);
+  assertTrimmed(scene, oldEntries);
+  await restartEverything(scene);
+
+  const lastDayMs = production.nowMs;
+  await afterDays();
+  await director.workThrough([...inBothHalves, ...incidents.slice(4)]);
+  await director.untilQueuesAreEmpty();
+  await director.lookUpJobs(lastDayMs);
+}
+
+export interface RunOptions {
+  /** Default: all. */
+  readonly features?: readonly Feature[];
+  /** What happens between the start of the workers and the final checks. */
+  readonly story?: (scene: Scene) => Promise<void>;
+}
+
+/**
+ * @returns the times of the incidents
+ * @throws Violation, or the error of a process. Its message ends with those times
+ */
+export async function simulateApplication(seed: number, { features = FEATURES, story = wholeStory }: RunOptions = {}): Promise<string> {
+  using production = new Production(seed);
+  const { sites } = production;
+  const timeline: string[] = [];
+  const log = (text: string): void => void timeline.push(`${Math.round(production.nowMs)}: ${text}`);
+  try {
+    await sites.install();
+    await sites.runProgram('web', async (io) => {
+      const scene = await begin(production, io, features, log);
+      await story(scene);
+      await end(scene, io);
+    });
+  } catch (error) {
+    log('the run has failed');
+    (error as Error).message += `\n${timeline.join('\n')}`;
+    throw error;
+  }
+  return timeline.join('\n');
+}
+
+async function begin(production: Production, io: Io, features: readonly Feature[], log: Scene['log']): Promise<Scene> {
+  await using administrator = new Administrator(production.clientOptions(io, ADMIN));
+  await administrator.define();
+  const workers = new Workers(production, features);
+  await workers.start();
+
+  const random = production.sites.prng.fork();
+  const application = new Application(production.setupOf(io));
+  const rewinds: Rewind[] = [];
+  const plays = [...(await playsOf(application, features, random)), ...streamPlays(application, rewinds, random)];
+  return { production, workers, application, director: new Director(application, plays, random.fork(), log), rewinds, random, log };
+}
+
+async function end(scene: Scene, io: Io): Promise<void> {
+  const { production, workers, application, director } = scene;
+  await director.untilQueuesAreEmpty();
+  await untilRead(application);
+  await untilIdle(scene);
+  await using administrator = new Administrator(production.clientOptions(io, ADMIN));
+  await administrator.check();
+
+  await workers.stop();
+  await director.audit();
+}

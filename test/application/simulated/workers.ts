@@ -1,0 +1,57 @@
+import type { Io } from '../../../src/io/io.ts';
+import type { Feature } from '../feature.ts';
+import { QUEUES } from '../queues.ts';
+import { startReaders } from '../streams/readers.ts';
+import { Worker } from '../worker.ts';
+import type { Production } from './production.ts';
+
+/** The workers' processes: two that are deployed again and again, and two lasting ones for long jobs. */
+export class Workers {
+  readonly #production: Production;
+  readonly #features: readonly Feature[];
+  /** By name, which is also their host. The oldest comes first. */
+  readonly #running = new Map<string, Worker>();
+  #deployed = 0;
+
+  constructor(production: Production, features: readonly Feature[]) {
+    this.#production = production;
+    this.#features = features;
+  }
+
+  /** The oldest worker of a kind. */
+  hostOf(kind: 'deployed' | 'lasting'): string {
+    return [...this.#running.keys()].find((name) => name.startsWith(kind)) as string;
+  }
+
+  async start(): Promise<void> {
+    await Promise.all(['lasting-1', 'lasting-2', this.#nextName(), this.#nextName()].map((name) => this.#start(name)));
+  }
+
+  /** Starts a process, and then stops the oldest, as a rolling deployment does. */
+  async deploy(): Promise<void> {
+    await this.#start(this.#nextName());
+    await this.#stop(this.hostOf('deployed'));
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#running.keys()].map((name) => this.#stop(name)));
+  }
+
+  #nextName(): string {
+    return `deployed-${++this.#deployed}`;
+  }
+
+  async #start(name: string): Promise<void> {
+    const io = await new Promise<Io>((resolve) => this.#production.sites.machine(name).start(resolve));
+    const worker = new Worker(this.#production.setupOf(io), name, this.#features);
+    this.#running.set(name, worker);
+    const queues = QUEUES.filter(({ hasLongJobs = false }) => hasLongJobs === name.startsWith('lasting'));
+    await Promise.all([startReaders(worker), ...queues.map((queue) => worker.work(queue))]);
+  }
+
+  async #stop(name: string): Promise<void> {
+    await this.#running.get(name)?.client.close();
+    this.#running.delete(name);
+    this.#production.sites.kill(name);
+  }
+}

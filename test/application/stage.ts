@@ -1,0 +1,106 @@
+import type { AddOptions, JobQueue, JobState, NewJob } from '../../src/index.ts';
+import type { Prng } from '../sim/prng.ts';
+import { describeJob, type Job } from './account.ts';
+import type { Application } from './application.ts';
+import type { Outcome } from './journal.ts';
+import { QUEUES, type Queue } from './queues.ts';
+
+const TENANTS = 20;
+
+/** The same for all jobs of a bulk, or by their position in it. */
+type ForEach<T> = T | ((at: number) => T);
+const valueAt = <T extends object>(given: ForEach<T>, at: number): T => (typeof given === 'function' ? given(at) : given);
+
+/** One feature in one queue. It adds jobs through the account, and waits for what the workers do with them. */
+export class Stage<Data extends object = object> {
+  readonly application: Application;
+  readonly queue: Queue;
+  readonly tag: string;
+  readonly random: Prng;
+  /** The queue as the web server sees it. */
+  readonly web: JobQueue<object>;
+  readonly #operator: JobQueue;
+
+  constructor(application: Application, queue: Queue, tag: string, random: Prng) {
+    this.application = application;
+    this.queue = queue;
+    this.tag = tag;
+    this.random = random;
+    const { timeouts } = application.setup;
+    const options = timeouts && { producer: timeouts.producer };
+    this.web = application.web.jobs(queue.topic, options) as JobQueue<object>;
+    this.#operator = application.operator.jobs(queue.name, options);
+  }
+
+  /** All jobs of the queue, also those of other features. */
+  get jobs(): Job[] {
+    return this.application.account.jobsOf(this.queue.name);
+  }
+
+  /** The same feature in the other queue of this kind. */
+  twin(): Stage<Data> {
+    const twin = QUEUES.find((queue) => queue.kind === this.queue.kind && queue !== this.queue) as Queue;
+    return new Stage(this.application, twin, this.tag, this.random);
+  }
+
+  /** A name that no other job, key or flag has. */
+  unique(): string {
+    return this.application.unique(`${this.queue.name}-${this.tag}`);
+  }
+
+  /** Enters a job into the account, just before it is sent. By default it belongs to one of this feature's tenants. */
+  prepare(data: Data, given: AddOptions = {}): { readonly job: Job; readonly message: NewJob<object> } {
+    const { account, setup } = this.application;
+    const tenant = this.queue.priorities === undefined ? { orderingKey: `${this.tag}-${this.random.between(1, TENANTS)}` } : {};
+    const options: AddOptions = { tag: this.tag, ...tenant, ...given };
+    const job = account.open({
+      id: this.unique(),
+      queue: this.queue.name,
+      tag: this.tag,
+      key: options.orderingKey,
+      addedMs: setup.nowMs(),
+    });
+    return { job, message: { ...options, body: { ...data, id: job.id } } };
+  }
+
+  /** For a duplicate, the fate is `unstored`, and `msgId` is that of the job that has the key. */
+  add(data: Data, given: AddOptions = {}): Promise<Job> {
+    return this.application.send(async () => {
+      const { job, message } = this.prepare(data, given);
+      const { body, ...options } = message;
+      const { msgId, brokerName, duplicate } = await this.web.add(body, options);
+      return Object.assign(job, { msgId, brokerName }, duplicate === true && { fate: 'unstored' });
+    });
+  }
+
+  addMany(count: number, data: ForEach<Data>, options: ForEach<AddOptions> = {}): Promise<Job[]> {
+    return this.application.send(async () => {
+      const all = Array.from({ length: count }, (_, at) => this.prepare(valueAt(data, at), valueAt(options, at)));
+      const results = await this.web.addMany(all.map(({ message }) => message));
+      return all.map(({ job }, at) => Object.assign(job, { msgId: results[at]?.msgId, brokerName: results[at]?.brokerName }));
+    });
+  }
+
+  /** Makes a call as the operator, and repeats it as Application.repeat() does. */
+  operate<T>(call: (queue: JobQueue, isRepeated: boolean) => Promise<T>): Promise<T> {
+    return this.application.repeat((isRepeated) => call(this.#operator, isRepeated));
+  }
+
+  untilRun(outcome: Outcome, ...jobs: readonly Job[]): Promise<void> {
+    return this.application.untilRun(outcome, jobs);
+  }
+
+  /** Waits until the cluster reports one of these states. It hears of a handler's end a moment after the account. */
+  async untilState(job: Job, ...states: readonly JobState['state'][]): Promise<JobState> {
+    let found: JobState | null = null;
+    await this.application.until(
+      () => `${states.join(' or ')}, but ${describeJob(job)} is ${JSON.stringify(found)}`,
+      async () => {
+        found = await this.operate((queue) => queue.state(job.msgId as string));
+        return found !== null && states.includes(found.state);
+      },
+      500,
+    );
+    return found as unknown as JobState;
+  }
+}

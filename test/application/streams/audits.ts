@@ -1,0 +1,34 @@
+import type { Job, Run } from '../account.ts';
+import { assertNone } from '../audits.ts';
+
+/**
+ * How long a finished message can stay uncommitted: the consumer and the broker each collect commits for 100 ms, and an earlier message of
+ * its queue may take 30 ms longer.
+ */
+const COMMIT_MS = 250;
+
+/** An incident after which consumers begin again at their committed offsets, as docs/guarantees.md says. */
+export interface Rewind {
+  readonly beganMs: number;
+  readonly endedMs: number;
+  concerns(run: Run): boolean;
+}
+
+/** A finished message comes again only if a rewind has kept its commit from the brokers. */
+export function onlyUncommittedAreRepeated(events: readonly Job[], rewinds: readonly Rewind[]): void {
+  const isUncommitted = (run: Run): boolean =>
+    rewinds.some(({ beganMs, endedMs, concerns }) => concerns(run) && run.endedMs > beganMs - COMMIT_MS && run.beganMs < endedMs);
+  assertNone(events, 'were repeated', ({ runs }) => runs.slice(0, -1).some((run) => run.outcome !== 'failed' && !isUncommitted(run)));
+}
+
+/** No message begins before the previous one of its key has finished. @param events in the order of their sends */
+export function keysKeepTheirOrder(events: readonly Job[]): void {
+  const stored = events.filter(({ fate }) => fate === 'finished');
+  for (const ofKey of Map.groupBy(stored, ({ key }) => key).values()) {
+    assertNone(ofKey.slice(1), 'overtook the previous one of their key', (event) => {
+      const { runs } = ofKey[ofKey.indexOf(event) - 1] as Job;
+      const finishedAt = runs.find(({ outcome }) => outcome === 'finished')?.endedAt ?? Infinity;
+      return event.runs.some(({ beganAt }) => beganAt < finishedAt);
+    });
+  }
+}

@@ -1,0 +1,105 @@
+/** What the web server and the operator do with the stream of orders. */
+import assert from 'node:assert/strict';
+import type { Message } from '../../../src/index.ts';
+import type { Prng } from '../../sim/prng.ts';
+import { type Job, runsOf } from '../account.ts';
+import type { Application } from '../application.ts';
+import { eachJobMeetsItsFate } from '../audits.ts';
+import type { Play } from '../play.ts';
+import { keysKeepTheirOrder, onlyUncommittedAreRepeated, type Rewind } from './audits.ts';
+import { ACCOUNTING, ORDERS, type OrderEvent, READERS } from './readers.ts';
+
+const CUSTOMERS = 8;
+
+type Decision = 'commit' | 'rollback';
+
+/** @param rewinds grows during the run */
+export const streamPlays = (application: Application, rewinds: readonly Rewind[], random: Prng): Play[] => [
+  events(application, rewinds, random.fork()),
+  transactions(application, random.fork()),
+];
+
+/** Enters an event into the account, with a copy for each reader. */
+function prepare(application: Application, key: string, failsOnce = false): { readonly copies: Job[]; readonly message: Message } {
+  const { account, setup } = application;
+  const body: OrderEvent = { id: application.unique(ORDERS), failsOnce };
+  const copies = READERS.map(({ name }) => account.open({ id: body.id, queue: name, tag: '', key, addedMs: setup.nowMs() }));
+  return { copies, message: { topic: ORDERS, orderingKey: key, body } };
+}
+
+/** Waits until these readers have finished all stored events. */
+export function untilRead(application: Application, readers = READERS): Promise<void> {
+  const stored = readers.flatMap(({ name }) => application.account.jobsOf(name)).filter(({ fate }) => fate === 'finished');
+  return application.untilRun('finished', stored);
+}
+
+/** A round does not wait for the readers, so that events also arrive while a reader is cut off or deployed. */
+function events(application: Application, rewinds: readonly Rewind[], random: Prng): Play {
+  const { account, web, operator } = application;
+  const producer = web.producer();
+  return {
+    promise: 'each reader of a stream gets each event, in order if it asks for that, and repeats only uncommitted ones',
+    where: ORDERS,
+    pauseMs: 1_500,
+    async round() {
+      const key = `customer-${random.between(1, CUSTOMERS)}`;
+      const send = () => producer.send(prepare(application, key, random.chance(0.05)).message);
+      await application.send(() => Promise.all(Array.from({ length: random.between(1, 3) }, send)));
+    },
+    async beforeDays() {
+      await operator.admin().pauseGroup(ACCOUNTING.group);
+      return async () => {
+        assert.equal(runsOf(account.jobsOf(ACCOUNTING.name)).length, 0, 'the paused group has run');
+        await operator.admin().resumeGroup(ACCOUNTING.group);
+        await untilRead(application, [ACCOUNTING]);
+      };
+    },
+    audit() {
+      for (const { name, kind } of READERS) {
+        const copies = account.jobsOf(name);
+        eachJobMeetsItsFate(copies);
+        // A broadcasting consumer has its offsets in its own memory.
+        onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds);
+        if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(copies);
+      }
+    },
+  };
+}
+
+function transactions(application: Application, random: Prng): Play {
+  /** The application's database, by the id of the message. */
+  const decisions = new Map<string, Decision>();
+  const producer = application.web.transactionProducer({
+    group: 'payments',
+    checkLocalTransaction: ({ msgId }) => decisions.get(msgId) ?? 'unknown',
+  });
+
+  function decide(msgId: string, copies: readonly Job[], decision: Decision): void {
+    application.account.update();
+    assert.equal(runsOf(copies).length, 0, `${msgId} was delivered before its transaction had ended`);
+    decisions.set(msgId, decision);
+    if (decision === 'commit') for (const copy of copies) copy.fate = 'finished';
+  }
+
+  /** @param isReported false: the broker must ask for the decision */
+  function pay(decision: Decision, isReported: boolean): Promise<void> {
+    return application.send(async () => {
+      const { copies, message } = prepare(application, application.unique('payment'));
+      for (const copy of copies) copy.fate = 'unstored';
+      await producer.sendInTransaction(message, async ({ msgId }) => {
+        await application.sleep(random.between(0, 500));
+        decide(msgId, copies, decision);
+        return isReported ? decision : 'unknown';
+      });
+    });
+  }
+
+  return {
+    promise: "readers get a transaction's event exactly if it commits",
+    where: ORDERS,
+    pauseMs: 15_000,
+    async round() {
+      await Promise.all([pay('commit', true), pay('commit', false), pay('rollback', true), pay('rollback', false)]);
+    },
+  };
+}
