@@ -46,6 +46,7 @@ export interface Reading {
   /** Jobs behind a failed or slow job of their ordering key. */
   readonly blocked: number;
   readonly heldBy: QueueHealth['heldBy'];
+  /** The group or its keys have a rate or a concurrency. */
   readonly hasLimit: boolean;
   /** New jobs can pass a backlog, by fairness between keys or by priority. */
   readonly hasLanes: boolean;
@@ -84,7 +85,7 @@ export function* readQueue({ context, pops }: HealthSources, group: GroupState, 
     attempts,
     workers: pops.registry.of(group.name).filter(readsTopic),
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
-    hasLimit: share !== undefined,
+    hasLimit: [share?.limit, share?.limit.perKey].some((limit) => limit !== undefined && limit.messages + limit.concurrency > 0),
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
     pause,
   };

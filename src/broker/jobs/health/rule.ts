@@ -57,10 +57,10 @@ export function holdOf({ sample, pause }: Reading, earlier: readonly Sample[]): 
 }
 
 /** The hold that a queue can have, by a single reading. */
-export function possibleHoldOf({ unfinished, pause, hasLimit }: Reading): 'paused' | 'limited' | null {
-  if (unfinished === 0) return null;
-  if (pause !== null) return 'paused';
-  return hasLimit ? 'limited' : null;
+export function possibleHoldOf(now: Reading): 'paused' | 'limited' | null {
+  const { sample, pause, hasLimit } = now;
+  if (pause !== null && !pause.isBackOff) return holdOf(now, []);
+  return sample.held > 0 || (hasLimit && sample.ready > 0) ? 'limited' : null;
 }
 
 /** In a quiet queue, a new leader would need minutes to see a streak again. So it goes on until a job is finished. */

@@ -189,19 +189,27 @@ test('jobs in a pause without an end are in trouble after half an hour, whoever 
   expect(await queue.during(MINUTE, () => queue.fill(1))).toEqual([]);
 });
 
-test('a new leader does not call a queue limited whose long pause has just ended', async () => {
+test('before its first reading, a new leader reports only a hold that the queue can still have', async () => {
   const queue = new Queue();
+  const reported = async () => (await queue.report())?.trouble?.kind;
   queue.ask(queue.session(), Op.groupPause, { group: 'g', forMs: 0 });
   queue.fill(1);
   expect(await queue.during(31 * MINUTE)).toEqual(['paused']);
   queue.elect();
-  expect((await queue.report())?.trouble?.kind).toBe('paused');
+  expect(await reported()).toBe('paused');
+
+  queue.ask(queue.session(), Op.groupPause, { group: 'g', forMs: HOUR });
+  expect(await reported()).toBeUndefined();
+  queue.ask(queue.session(), Op.groupResume, { group: 'g' });
+  expect(await reported()).toBeUndefined();
+  queue.ask(queue.worker, Op.groupBackOff, { group: 'g', forMs: HOUR });
+  expect(await reported()).toBe('limited');
 
   queue.ask(queue.session(), Op.groupResume, { group: 'g' });
-  expect((await queue.report())?.trouble).toBeUndefined();
-  await queue.work(['finish']);
   queue.limitRate(60);
-  expect((await queue.report())?.trouble).toBeUndefined();
+  expect(await reported()).toBe('limited');
+  await queue.work(['finish']);
+  expect(await reported()).toBeUndefined();
 });
 
 test('a limited queue is in trouble when it has grown for half an hour', async () => {
