@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import type { Entry, Journal, Outcome } from './journal.ts';
 
 /** One call of a handler. */
@@ -76,8 +77,10 @@ export class Account {
   }
 
   #begin({ run: name, id, queue, tag, worker, brokerName, attempt, atMs }: Entry & { readonly event: 'began' }): void {
+    const known = this.#jobs.get(queue)?.get(id);
     // The brokers add the jobs of schedules.
-    const job = this.#jobs.get(queue)?.get(id) ?? this.open({ id, queue, tag, key: undefined, addedMs: -Infinity });
+    assert.ok(known !== undefined || tag === 'schedule', `${worker} got ${id}, which was never added to ${queue}`);
+    const job = known ?? this.open({ id, queue, tag, key: undefined, addedMs: -Infinity });
     const span = { beganMs: atMs, endedMs: Infinity, beganAt: this.#position, endedAt: Infinity };
     const run: Run = { job, worker, brokerName, attempt, ...span, outcome: null };
     job.runs.push(run);

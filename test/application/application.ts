@@ -6,6 +6,9 @@ import type { Outcome } from './journal.ts';
 import type { Setup } from './setup.ts';
 import { PATIENCE_MS } from './times.ts';
 
+/** After an outage, a client may wait for 1 s before it connects, and a worker for 5 s before it asks for jobs. */
+const RECOVERY_MS = 6_000;
+
 /** The web server and the operator. They run in the test's own process, and all features share them. */
 export class Application implements AsyncDisposable {
   readonly setup: Setup;
@@ -15,6 +18,7 @@ export class Application implements AsyncDisposable {
   readonly #sends = new Set<Promise<unknown>>();
   #maintenance: Promise<void> | null = null;
   #lastAlone: Promise<unknown> = Promise.resolve();
+  #recoveredMs = 0;
   #names = 0;
   #isClosed = false;
 
@@ -42,8 +46,25 @@ export class Application implements AsyncDisposable {
     assert.ok(!this.#isClosed, 'the run has ended');
   }
 
-  /** Each incident runs in here, and so does a measurement that no incident may disturb. */
-  alone<T>(work: () => Promise<T>): Promise<T> {
+  /** Incidents run in here, one at a time. */
+  disturb(incident: () => Promise<void>): Promise<void> {
+    return this.#alone(async () => {
+      this.#recoveredMs = Infinity;
+      await incident().finally(() => (this.#recoveredMs = this.setup.nowMs() + RECOVERY_MS));
+    });
+  }
+
+  /** Runs `work` between two incidents, when all clients have recovered from the first. */
+  calmly<T>(work: () => Promise<T>): Promise<T> {
+    return this.#alone(() => this.sleep(Math.max(0, this.#recoveredMs - this.setup.nowMs())).then(work));
+  }
+
+  /** Whether a call that began then had a reason to time out. Real processes always have one, because they wait for cores. */
+  wasDisturbedSince(beganMs: number): boolean {
+    return beganMs < this.#recoveredMs || this.setup.timeouts !== undefined;
+  }
+
+  #alone<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#lastAlone.then(work);
     this.#lastAlone = result.catch(() => undefined);
     return result;
@@ -65,19 +86,20 @@ export class Application implements AsyncDisposable {
   }
 
   /**
-   * Repeats a call while brokers do not answer. A refusal is a fault.
+   * Repeats a call that an incident has kept from the brokers. Any other error is a fault.
    * @param call gets whether an earlier call may have done the work
    */
   async repeat<T>(call: (isRepeated: boolean) => Promise<T>): Promise<T> {
     const untilMs = this.setup.nowMs() + PATIENCE_MS;
     for (let isRepeated = false; ; isRepeated = true) {
+      const beganMs = this.setup.nowMs();
       try {
         const result = await call(isRepeated);
         const [missed] = (result as { failed?: readonly { error: LedgerError }[] } | null)?.failed ?? [];
         if (missed !== undefined) throw missed.error;
         return result;
       } catch (error) {
-        if (!isOutage(error) || this.setup.nowMs() > untilMs) throw error;
+        if (!isOutage(error) || !this.wasDisturbedSince(beganMs) || beganMs > untilMs) throw error;
         await this.sleep(500);
       }
     }

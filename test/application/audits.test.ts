@@ -58,6 +58,7 @@ describe('the audits of streams', () => {
   test('refuse an event that begins before the previous one of its key has finished', () => {
     expect(() => keysKeepTheirOrder(jobsOf('1 finished 0 2', '1 finished 3 4'))).not.toThrow();
     expect(() => keysKeepTheirOrder(jobsOf('1 finished 0 2', '1 finished 1 4'))).toThrow('overtook');
+    expect(() => keysKeepTheirOrder(jobsOf('1 finished 0 2; 1 finished 5 6', '1 finished 3 4'))).toThrow('overtook');
     expect(() => keysKeepTheirOrder(jobsOf('1 failed 0 2; 2 finished 5 6', '1 finished 3 4'))).toThrow('overtook');
   });
 });

@@ -27,14 +27,15 @@ interface Topic {
   readonly priorities?: number | undefined;
 }
 
+const inEachGroup = (queues: number) => Object.fromEntries(BROKER_GROUPS.map((brokerName) => [brokerName, queues]));
+
 function topicOf({ name, isSpread, priorities }: Queue): Topic {
-  const queues = isSpread ? Object.fromEntries(BROKER_GROUPS.map((brokerName) => [brokerName, priorities ?? 4])) : undefined;
-  return { name, queues, priorities };
+  return { name, queues: isSpread ? inEachGroup(priorities ?? 4) : undefined, priorities };
 }
 
 /** The file for `ledgermq definitions apply`. */
 export const DEFINITIONS = {
-  topics: [...QUEUES.map(topicOf), ...[...replies, ORDERS, DESERTED].map((name): Topic => ({ name }))],
+  topics: [...QUEUES.map(topicOf), ...[...replies, ORDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) }))],
   jobQueues: [...names, DESERTED].map((topic) => ({ topic })),
   groupLimits: QUEUES.flatMap(({ name, isSpread, limit }) =>
     limit === undefined ? [] : { group: name, topic: name, ...limit(isSpread ? BROKER_GROUPS.length : 1) },

@@ -9,9 +9,9 @@ import type { Application } from './application.ts';
 import { eachJobMeetsItsFate, noJobIsRepeated, onlyFailuresUseAttempts, workersAreNotRefused } from './audits.ts';
 import { statesAgree, untilEmpty } from './cluster-checks.ts';
 import type { AfterDays } from './feature.ts';
-import { keeping, type Play } from './play.ts';
 import { QUEUES } from './queues.ts';
 import { Stage } from './stage.ts';
+import { checkPromise, type Workload } from './workload.ts';
 
 /** The promises that belong to no feature. */
 export const GENERAL = {
@@ -30,31 +30,31 @@ export interface Incident {
 
 export class Director {
   readonly #application: Application;
-  readonly #plays: readonly Play[];
+  readonly #workloads: readonly Workload[];
   readonly #random: Prng;
   readonly #log: (text: string) => void;
 
-  constructor(application: Application, plays: readonly Play[], random: Prng, log: (text: string) => void) {
+  constructor(application: Application, workloads: readonly Workload[], random: Prng, log: (text: string) => void) {
     this.#application = application;
-    this.#plays = plays;
+    this.#workloads = workloads;
     this.#random = random;
     this.#log = log;
   }
 
-  /** All plays repeat their rounds until the incidents are over. The seed decides their order, and the pauses between them. */
+  /** All workloads repeat their rounds until the incidents are over. The seed decides their order, and the pauses between them. */
   async workThrough(incidents: readonly Incident[]): Promise<void> {
     const happening = this.#cause(incidents, this.#random.fork());
-    await Promise.all([happening, this.#eachPlay((play) => this.#repeatRounds(play, happening, this.#random.fork()))]);
+    await Promise.all([happening, this.#eachWorkload((workload) => this.#repeatRounds(workload, happening, this.#random.fork()))]);
     await this.#auditRuns();
   }
 
   async whileGroupIsAway(brokerName: string): Promise<void> {
-    await this.#eachPlay((play) => play.whileGroupIsAway?.(brokerName));
+    await this.#eachWorkload((workload) => workload.whileGroupIsAway?.(brokerName));
   }
 
   async beforeDays(): Promise<AfterDays> {
-    const afterwards = new Map(await this.#eachPlay(async (play) => [play, await play.beforeDays?.()] as const));
-    return async () => void (await this.#eachPlay((play) => afterwards.get(play)?.()));
+    const afterwards = new Map(await this.#eachWorkload(async (workload) => [workload, await workload.beforeDays?.()] as const));
+    return async () => void (await this.#eachWorkload((workload) => afterwards.get(workload)?.()));
   }
 
   untilQueuesAreEmpty(): Promise<void> {
@@ -74,8 +74,8 @@ export class Director {
     const { account } = this.#application;
     await this.#auditRuns();
     await this.#eachQueue(GENERAL.once, ({ jobs }) => eachJobMeetsItsFate(jobs));
-    await this.#eachPlay((play) => play.audit?.());
-    await keeping({ promise: GENERAL.healthy, where: 'workers' }, () => workersAreNotRefused(account));
+    await this.#eachWorkload((workload) => workload.audit?.());
+    await checkPromise({ promise: GENERAL.healthy, where: 'workers' }, () => workersAreNotRefused(account));
     this.#log(`${QUEUES.flatMap(({ name }) => account.jobsOf(name)).length} jobs have ended`);
   }
 
@@ -90,9 +90,9 @@ export class Director {
     const application = this.#application;
     for (const { title, happen } of random.shuffle(incidents)) {
       await application.sleep(random.between(3_000, 9_000));
-      await application.alone(async () => {
+      await application.disturb(async () => {
         this.#log(title);
-        await keeping({ promise: GENERAL.recovers, where: title }, happen);
+        await checkPromise({ promise: GENERAL.recovers, where: title }, happen);
         this.#log('that is over');
       });
       await this.#auditRuns();
@@ -100,20 +100,20 @@ export class Director {
   }
 
   /** There is at least one round, and each is completed. */
-  async #repeatRounds(play: Play, happening: Promise<void>, random: Prng): Promise<void> {
+  async #repeatRounds(workload: Workload, happening: Promise<void>, random: Prng): Promise<void> {
     const over = happening.then(() => true);
     const isOverWithin = (mostMs: number) => within(this.#application.setup.clock, random.between(0, mostMs), over);
-    await isOverWithin(play.pauseMs);
-    do await play.round();
-    while (!(await isOverWithin(2 * play.pauseMs)));
+    await isOverWithin(workload.pauseMs);
+    do await workload.round();
+    while (!(await isOverWithin(2 * workload.pauseMs)));
   }
 
-  #eachPlay<T>(work: (play: Play) => T | Promise<T>): Promise<T[]> {
-    return Promise.all(this.#plays.map((play) => keeping(play, () => work(play))));
+  #eachWorkload<T>(work: (workload: Workload) => T | Promise<T>): Promise<T[]> {
+    return Promise.all(this.#workloads.map((workload) => checkPromise(workload, () => work(workload))));
   }
 
   async #eachQueue(promise: string, check: (stage: Stage) => unknown): Promise<void> {
     const stages = QUEUES.map((queue) => new Stage(this.#application, queue, '', this.#random.fork()));
-    await Promise.all(stages.map((stage) => keeping({ promise, where: stage.queue.name }, () => check(stage))));
+    await Promise.all(stages.map((stage) => checkPromise({ promise, where: stage.queue.name }, () => check(stage))));
   }
 }

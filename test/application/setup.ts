@@ -1,3 +1,4 @@
+import type { DatabaseSync } from 'node:sqlite';
 import type { LedgerClient, ProducerOptions, WorkOptions } from '../../src/index.ts';
 import type { Clock } from '../../src/io/clock.ts';
 import type { User } from './definitions.ts';
@@ -17,4 +18,5 @@ export interface Setup {
   /** A monotonic time that is the same in all processes. */
   nowMs(): number;
   connect(user: User): LedgerClient;
+  createDatabase(name: string): DatabaseSync;
 }

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { DatabaseSync } from 'node:sqlite';
 import { SqliteOutcomes } from '../../../src/index.ts';
 import type { Job } from '../account.ts';
 import type { Feature } from '../feature.ts';
@@ -10,12 +9,11 @@ export const database: Feature = {
   queues: ['mails', 'hooks'],
   async round(stage) {
     const { setup, web } = stage.application;
-    using orders = new DatabaseSync(':memory:');
-    // The store asks SQLite for the time, which must be that of the brokers.
-    orders.function('strftime', { varargs: true }, () => Math.floor(setup.clock.wallMs() / 1_000));
+    const group = stage.unique();
+    using orders = setup.createDatabase(group);
     orders.exec('CREATE TABLE orders (id TEXT PRIMARY KEY)');
     const store = new SqliteOutcomes(orders, { clock: setup.clock });
-    await using producer = web.databaseProducer({ ...setup.timeouts?.producer, group: stage.unique(), store });
+    await using producer = web.databaseProducer({ ...setup.timeouts?.producer, group, store });
 
     const jobs: Job[] = [];
     for (const isDeclined of [true, false, false]) {
@@ -26,10 +24,15 @@ export const database: Feature = {
           if (isDeclined) throw new Error('the card is declined');
         }),
       );
-      // During an outage, the broker's check can come before the answer to the send. The transaction then must not commit.
-      await sent.catch((error: Error) => assert.match(String(error), isDeclined ? /declined|DEADLINE_EXCEEDED/ : /DEADLINE_EXCEEDED/));
-      if (orders.prepare('SELECT 1 FROM orders WHERE id = ?').get(job.id) === undefined) job.fate = 'unstored';
-      else jobs.push(job);
+      await sent.catch((error: Error) => {
+        // During an outage, the broker's check can come before the answer to the send. The transaction then must not commit.
+        const isLate = /DEADLINE_EXCEEDED/.test(error.message) && stage.application.wasDisturbedSince(job.addedMs);
+        if (!isLate) assert.match(error.message, /declined/);
+        job.fate = 'unstored';
+      });
+      const isSaved = orders.prepare('SELECT 1 FROM orders WHERE id = ?').get(job.id) !== undefined;
+      assert.equal(isSaved, job.fate === 'finished');
+      if (isSaved) jobs.push(job);
     }
     // The producer stays open meanwhile, because it may have to answer a check.
     await stage.untilRun('finished', ...jobs);

@@ -6,8 +6,8 @@ import type { Stage } from '../stage.ts';
 
 const FLOOD_JOBS = 72;
 const MEASURED_JOBS = 18;
-/** Equal shares give 1. */
-const MAX_RATIO = 2;
+/** Of both workers. They may all have begun jobs of the flood just before the other tenant's arrive. */
+const HANDLERS = 12;
 
 /** In a spread queue, it is in another broker group than the flood, so that the workers have to share their handlers. */
 async function keyOfOtherTenant(stage: Stage, { brokerName }: Job): Promise<string> {
@@ -17,8 +17,8 @@ async function keyOfOtherTenant(stage: Stage, { brokerName }: Job): Promise<stri
   }
 }
 
-/** How many jobs of the flood begin for each job of another tenant, while both have a backlog. */
-async function floodRatio(stage: Stage, flood: readonly Job[], orderingKey: string): Promise<number> {
+/** How many jobs of the flood begin until another tenant has begun MEASURED_JOBS. */
+async function shareOfFlood(stage: Stage, flood: readonly Job[], orderingKey: string): Promise<number> {
   const small = await stage.addMany(2 * MEASURED_JOBS, {}, { orderingKey });
   await stage.application.until(
     () => `jobs of ${orderingKey} to begin`,
@@ -26,7 +26,7 @@ async function floodRatio(stage: Stage, flood: readonly Job[], orderingKey: stri
   );
   const fromMs = small[0]?.addedMs as number;
   const toMs = runsOf(small)[MEASURED_JOBS - 1]?.beganMs as number;
-  return runsOf(flood).filter(({ beganMs }) => beganMs > fromMs && beganMs < toMs).length / MEASURED_JOBS;
+  return runsOf(flood).filter(({ beganMs }) => beganMs > fromMs && beganMs < toMs).length;
 }
 
 async function removeFlood(stage: Stage, flood: readonly Job[], orderingKey: string): Promise<void> {
@@ -58,11 +58,11 @@ export const floods: Feature = {
     const otherKey = await keyOfOtherTenant(stage, flood[0] as Job);
 
     // A broker group that is away rightly loses its share to the others.
-    const ratio = await stage.application.alone(async () => {
+    const share = await stage.application.calmly(async () => {
       flood.push(...(await stage.addMany(FLOOD_JOBS, {}, { orderingKey })));
-      return floodRatio(stage, flood, otherKey);
+      return shareOfFlood(stage, flood, otherKey);
     });
-    assert.ok(ratio <= MAX_RATIO, `the flood began ${ratio} jobs for each of another tenant`);
+    assert.ok(share <= MEASURED_JOBS + HANDLERS, `the flood began ${share} jobs for ${MEASURED_JOBS} of another tenant`);
 
     await removeFlood(stage, flood, orderingKey);
     await stage.operate((queue) => queue.fair(false));

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
+import { assertNone } from '../audits.ts';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
 import type { Stage } from '../stage.ts';
-import { DAY_MS, DAYS } from '../times.ts';
+import { CLOCKS_MS, DAY_MS, DAYS } from '../times.ts';
 
 /** The id of a job is `NAME@INTERVAL@DUE`. */
 function occurrenceOf(id: string): { readonly name: string; readonly everyMs: number; readonly dueMs: number } {
@@ -23,14 +24,18 @@ async function setSchedule(stage: Stage, everyMs: number, jobs: number): Promise
   // Every process sets it at its start.
   for (let process = 0; process < 2; process++) await stage.operate((queue) => queue.setSchedule(name, schedule));
 
-  const begun = (): number => stage.jobs.filter(({ id }) => id.startsWith(`${name}@`)).length;
+  const begun = () => stage.jobs.filter(({ id }) => id.startsWith(`${name}@`));
   return async () => {
     await stage.application.until(
-      async () => `${jobs} jobs of ${name}, of which ${begun()} have begun: ${await describe(stage, name)}`,
-      () => begun() >= jobs,
+      async () => `${jobs} jobs of ${name}, of which ${begun().length} have begun: ${await describe(stage, name)}`,
+      () => begun().length >= jobs,
       2_000,
     );
     assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.removeSchedule(name)) || isRepeated));
+
+    const { setup } = stage.application;
+    const offsetMs = setup.nowMs() - setup.clock.wallMs() - CLOCKS_MS;
+    assertNone(begun(), 'were early', ({ id, runs }) => runs.some(({ beganMs }) => beganMs < occurrenceOf(id).dueMs + offsetMs));
   };
 }
 

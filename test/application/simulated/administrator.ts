@@ -11,8 +11,10 @@ import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { Query } from '../../../src/dashboard/rows.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
+import { HEALTH_STEP_MS } from '../../../src/protocol/operations/job-health.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { SUPER_USER } from '../../sim/logins.ts';
+import type { Application } from '../application.ts';
 import { DEFINITIONS } from '../definitions.ts';
 import { BROKER_GROUPS, DESERTED } from '../queues.ts';
 
@@ -49,14 +51,36 @@ export class Administrator implements AsyncDisposable {
     await this.#client.jobs(DESERTED).add('x');
   }
 
-  /** No message was dropped, and the only queue in trouble is the one without a worker. */
-  async check(): Promise<void> {
+  /** Topics, limits and users as the cluster has them. Fairness is left out, because the operator changes it. */
+  async definitions(): Promise<string[]> {
+    const admin = this.#client.admin();
+    const topics = (await admin.topics()).map(({ topic, placement }) => [topic, placement]);
+    const limits = (await admin.groupControls()).groups
+      .flatMap(({ limits }) => limits)
+      .map(({ topic, messages, perMs, concurrency, perKey }) => [topic, messages, perMs, concurrency, perKey]);
+    const { users } = await admin.users().list();
+    return [...topics, ...limits, ...users].map((definition) => JSON.stringify(definition)).sort();
+  }
+
+  /** The definitions are still these, no message was dropped, and the only queue in trouble is the one without a worker. */
+  async check(definitions: readonly string[], application: Application): Promise<void> {
+    assert.deepEqual(await this.definitions(), definitions);
     assert.deepEqual((await this.#client.admin().drops()).drops, []);
 
+    // Five failures in a row, which features cause on purpose, are a trouble for two minutes.
+    const isFailing = (trouble: string): boolean => trouble.includes(' failing');
+    await application.until(
+      async () => `the end of: ${await this.#troubles()}`,
+      async () => !(await this.#troubles()).some(isFailing),
+      HEALTH_STEP_MS,
+    );
+    assert.deepEqual(await this.#troubles(), [`${DESERTED} noWorker`]);
+  }
+
+  async #troubles(): Promise<string[]> {
     const sources = sourcesOf(clusterOf(this.#core, []));
     await sources.backlogs.complete((await sources.lists.groups.get()).value.groups.values());
     const { toWatch } = (await answerPage(sources, 'overview', new Query(new URLSearchParams()))) as Pages['overview'];
-    const troubles = toWatch.flatMap(({ group, trouble }) => (trouble ? `${group} ${trouble.kind}` : []));
-    assert.deepEqual(troubles, [`${DESERTED} noWorker`]);
+    return toWatch.flatMap(({ group, trouble }) => (trouble ? `${group} ${trouble.kind}` : []));
   }
 }

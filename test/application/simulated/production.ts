@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
 import type { Io } from '../../../src/io/io.ts';
 import type { Server } from '../../../src/server.ts';
@@ -62,6 +63,12 @@ export class Production implements Disposable {
       journal: { append: (entry) => this.#unread.push(entry), newEntries: () => this.#unread.splice(0) },
       nowMs: () => this.nowMs,
       connect: (user) => new LedgerClient(this.clientOptions(io, user)),
+      createDatabase() {
+        const database = new DatabaseSync(':memory:');
+        // The store of outcomes asks SQLite for the time, which must be the simulated one.
+        database.function('strftime', { varargs: true }, () => Math.floor(io.clock.wallMs() / 1_000));
+        return database;
+      },
     };
   }
 }

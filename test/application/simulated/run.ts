@@ -1,15 +1,16 @@
 /** The whole application in simulated time. The seed decides everything, so a run can be repeated exactly. */
 import type { Io } from '../../../src/io/io.ts';
 import { ADMIN } from '../../../src/protocol/access/user.ts';
+import { HEALTH_STEP_MS } from '../../../src/protocol/operations/job-health.ts';
 import { Application } from '../application.ts';
 import { Director } from '../director.ts';
 import type { Feature } from '../feature.ts';
 import { FEATURES } from '../features.ts';
-import { playsOf } from '../play.ts';
 import { BROKER_GROUPS } from '../queues.ts';
 import type { Rewind } from '../streams/audits.ts';
-import { streamPlays, untilRead } from '../streams/plays.ts';
 import { ACCOUNTING, READERS } from '../streams/readers.ts';
+import { streamWorkloads, untilRead } from '../streams/workloads.ts';
+import { workloadsOf } from '../workload.ts';
 import { Administrator } from './administrator.ts';
 import { assertTrimmed, logEnds, passDays, restartEverything, untilIdle } from './days.ts';
 import { absentGroup, cutOffWorkers, deployment, freeze, killedLeader, maintenance, promotion } from './incidents.ts';
@@ -40,7 +41,7 @@ async function wholeStory(scene: Scene): Promise<void> {
 
   await passDays(scene);
   assertTrimmed(scene, oldEntries);
-  await restartEverything(scene);
+  await application.disturb(() => restartEverything(scene));
 
   const lastDayMs = production.nowMs;
   await afterDays();
@@ -57,7 +58,7 @@ export interface RunOptions {
 }
 
 /**
- * @returns the times of the incidents
+ * @returns the times of the incidents, and a hash of the run
  * @throws Violation, or the error of a process. Its message ends with those times
  */
 export async function simulateApplication(seed: number, { features = FEATURES, story = wholeStory }: RunOptions = {}): Promise<string> {
@@ -68,39 +69,45 @@ export async function simulateApplication(seed: number, { features = FEATURES, s
   try {
     await sites.install();
     await sites.runProgram('web', async (io) => {
+      const administer = async <T>(work: (administrator: Administrator) => Promise<T>): Promise<T> => {
+        await using administrator = new Administrator(production.clientOptions(io, ADMIN));
+        return await work(administrator);
+      };
+      await administer((administrator) => administrator.define());
+      const definitions = await administer((administrator) => administrator.definitions());
       const scene = await begin(production, io, features, log);
+
       await story(scene);
-      await end(scene, io);
+
+      await untilSettled(scene);
+      await administer((administrator) => administrator.check(definitions, scene.application));
+      await scene.workers.stop();
+      await scene.director.audit();
     });
   } catch (error) {
     log('the run has failed');
     (error as Error).message += `\n${timeline.join('\n')}`;
     throw error;
   }
+  log(`the hash of all events is ${sites.scheduler.trace.hash()}`);
   return timeline.join('\n');
 }
 
 async function begin(production: Production, io: Io, features: readonly Feature[], log: Scene['log']): Promise<Scene> {
-  await using administrator = new Administrator(production.clientOptions(io, ADMIN));
-  await administrator.define();
   const workers = new Workers(production, features);
   await workers.start();
 
   const random = production.sites.prng.fork();
   const application = new Application(production.setupOf(io));
   const rewinds: Rewind[] = [];
-  const plays = [...(await playsOf(application, features, random)), ...streamPlays(application, rewinds, random)];
-  return { production, workers, application, director: new Director(application, plays, random.fork(), log), rewinds, random, log };
+  const workloads = [...(await workloadsOf(application, features, random)), ...streamWorkloads(application, rewinds, random)];
+  return { production, workers, application, director: new Director(application, workloads, random.fork(), log), rewinds, random, log };
 }
 
-async function end(scene: Scene, io: Io): Promise<void> {
-  const { production, workers, application, director } = scene;
-  await director.untilQueuesAreEmpty();
-  await untilRead(application);
+async function untilSettled(scene: Scene): Promise<void> {
+  await scene.director.untilQueuesAreEmpty();
+  await untilRead(scene.application);
+  // The leaders' next reading of the queues' health finds them empty.
+  await scene.application.sleep(HEALTH_STEP_MS);
   await untilIdle(scene);
-  await using administrator = new Administrator(production.clientOptions(io, ADMIN));
-  await administrator.check();
-
-  await workers.stop();
-  await director.audit();
 }

@@ -21,14 +21,17 @@ export function onlyUncommittedAreRepeated(events: readonly Job[], rewinds: read
   assertNone(events, 'were repeated', ({ runs }) => runs.slice(0, -1).some((run) => run.outcome !== 'failed' && !isUncommitted(run)));
 }
 
-/** No message begins before the previous one of its key has finished. @param events in the order of their sends */
+/**
+ * No message begins before the previous one of its key has finished. That holds for their first runs, and for their last ones.
+ * @param events in the order of their sends
+ */
 export function keysKeepTheirOrder(events: readonly Job[]): void {
   const stored = events.filter(({ fate }) => fate === 'finished');
   for (const ofKey of Map.groupBy(stored, ({ key }) => key).values()) {
     assertNone(ofKey.slice(1), 'overtook the previous one of their key', (event) => {
       const { runs } = ofKey[ofKey.indexOf(event) - 1] as Job;
-      const finishedAt = runs.find(({ outcome }) => outcome === 'finished')?.endedAt ?? Infinity;
-      return event.runs.some(({ beganAt }) => beganAt < finishedAt);
+      const finished = runs.filter(({ outcome }) => outcome === 'finished');
+      return [0, -1].some((at) => (event.runs.at(at)?.beganAt ?? Infinity) < (finished.at(at)?.endedAt ?? Infinity));
     });
   }
 }

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Application } from '../../application/application.ts';
 import { Director } from '../../application/director.ts';
-import { playsOf } from '../../application/play.ts';
 import { DESERTED } from '../../application/queues.ts';
 import { PATIENCE_MS } from '../../application/times.ts';
+import { workloadsOf } from '../../application/workload.ts';
 import { Prng } from '../../sim/prng.ts';
 import { REAL_FEATURES } from './features.ts';
 import { incidentsOf } from './incidents.ts';
@@ -30,8 +30,8 @@ async function run(directory: string): Promise<void> {
   using workers = new Workers(setup, onCrash);
   await using application = new Application(setup);
   const random = new Prng(1);
-  const plays = await playsOf(application, REAL_FEATURES, random);
-  const director = new Director(application, plays, random, (text) => console.log(`${Math.round(setup.nowMs())}: ${text}`));
+  const workloads = await workloadsOf(application, REAL_FEATURES, random);
+  const director = new Director(application, workloads, random, (text) => console.log(`${Math.round(setup.nowMs())}: ${text}`));
   const story = async (): Promise<void> => {
     await workers.start();
     await director.workThrough(incidentsOf(cluster, workers));

@@ -1,5 +1,6 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { LedgerClient } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import type { User } from '../../application/definitions.ts';
@@ -32,6 +33,10 @@ export class RealSetup implements Setup {
 
   nowMs(): number {
     return Number(process.hrtime.bigint()) / 1e6;
+  }
+
+  createDatabase(name: string): DatabaseSync {
+    return new DatabaseSync(this.path(`${name}.db`));
   }
 
   /** The client uses only the address of nginx, as if the brokers were in another network. */

@@ -1,5 +1,8 @@
-import { test } from 'vitest';
-import { simulateApplication } from '../../application/simulated/run.ts';
+import { expect, test } from 'vitest';
+import { database } from '../../application/features/database.ts';
+import { flows } from '../../application/features/flows.ts';
+import { promotion } from '../../application/simulated/incidents.ts';
+import { type RunOptions, simulateApplication } from '../../application/simulated/run.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 
 test.for(seedsOr([1, 3]))(
@@ -9,3 +12,8 @@ test.for(seedsOr([1, 3]))(
     await simulateApplication(seed);
   },
 );
+
+test('a run of the application can be repeated exactly', { timeout: 600_000 }, async () => {
+  const short: RunOptions = { features: [database, flows], story: (scene) => scene.director.workThrough([promotion(scene)]) };
+  expect(await simulateApplication(1, short)).toBe(await simulateApplication(1, short));
+});

@@ -9,7 +9,7 @@ import { Stage } from './stage.ts';
 const DEFAULT_PAUSE_MS = 30_000;
 
 /** One feature in one queue, or in a stream. Feature describes the members. */
-export interface Play {
+export interface Workload {
   readonly promise: string;
   /** The queue or topic. */
   readonly where: string;
@@ -21,7 +21,7 @@ export interface Play {
 }
 
 /** @throws Violation of this promise, for any error of `work` */
-export async function keeping<T>({ promise, where }: Pick<Play, 'promise' | 'where'>, work: () => T | Promise<T>): Promise<T> {
+export async function checkPromise<T>({ promise, where }: Pick<Workload, 'promise' | 'where'>, work: () => T | Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
@@ -29,13 +29,13 @@ export async function keeping<T>({ promise, where }: Pick<Play, 'promise' | 'whe
   }
 }
 
-export async function playsOf(application: Application, features: readonly Feature[], random: Prng): Promise<Play[]> {
-  const plays: Play[] = [];
+export async function workloadsOf(application: Application, features: readonly Feature[], random: Prng): Promise<Workload[]> {
+  const workloads: Workload[] = [];
   for (const feature of features) {
     for (const queue of queuesOf(feature, random)) {
       const brokerNames = await brokerNamesOf(application, queue);
       const stage = new Stage(application, queue, feature.name, random.fork());
-      plays.push({
+      workloads.push({
         promise: feature.promise,
         where: queue.name,
         pauseMs: feature.pauseMs ?? DEFAULT_PAUSE_MS,
@@ -46,7 +46,7 @@ export async function playsOf(application: Application, features: readonly Featu
       });
     }
   }
-  return plays;
+  return workloads;
 }
 
 /** The seed chooses a spread queue and another one. Many short runs find more than a few that have every combination. */

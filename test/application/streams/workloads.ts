@@ -1,11 +1,10 @@
 /** What the web server and the operator do with the stream of orders. */
 import assert from 'node:assert/strict';
-import type { Message } from '../../../src/index.ts';
 import type { Prng } from '../../sim/prng.ts';
 import { type Job, runsOf } from '../account.ts';
 import type { Application } from '../application.ts';
 import { eachJobMeetsItsFate } from '../audits.ts';
-import type { Play } from '../play.ts';
+import type { Workload } from '../workload.ts';
 import { keysKeepTheirOrder, onlyUncommittedAreRepeated, type Rewind } from './audits.ts';
 import { ACCOUNTING, ORDERS, type OrderEvent, READERS } from './readers.ts';
 
@@ -14,13 +13,13 @@ const CUSTOMERS = 8;
 type Decision = 'commit' | 'rollback';
 
 /** @param rewinds grows during the run */
-export const streamPlays = (application: Application, rewinds: readonly Rewind[], random: Prng): Play[] => [
+export const streamWorkloads = (application: Application, rewinds: readonly Rewind[], random: Prng): Workload[] => [
   events(application, rewinds, random.fork()),
   transactions(application, random.fork()),
 ];
 
 /** Enters an event into the account, with a copy for each reader. */
-function prepare(application: Application, key: string, failsOnce = false): { readonly copies: Job[]; readonly message: Message } {
+function prepare(application: Application, key: string, failsOnce = false) {
   const { account, setup } = application;
   const body: OrderEvent = { id: application.unique(ORDERS), failsOnce };
   const copies = READERS.map(({ name }) => account.open({ id: body.id, queue: name, tag: '', key, addedMs: setup.nowMs() }));
@@ -34,7 +33,7 @@ export function untilRead(application: Application, readers = READERS): Promise<
 }
 
 /** A round does not wait for the readers, so that events also arrive while a reader is cut off or deployed. */
-function events(application: Application, rewinds: readonly Rewind[], random: Prng): Play {
+function events(application: Application, rewinds: readonly Rewind[], random: Prng): Workload {
   const { account, web, operator } = application;
   const producer = web.producer();
   return {
@@ -47,9 +46,12 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
       await application.send(() => Promise.all(Array.from({ length: random.between(1, 3) }, send)));
     },
     async beforeDays() {
+      // Retention deletes these, so the readers must continue in queues that have lost their beginning.
+      for (let customer = 1; customer <= CUSTOMERS; customer++) await producer.send(prepare(application, `customer-${customer}`).message);
+      await untilRead(application);
       await operator.admin().pauseGroup(ACCOUNTING.group);
       return async () => {
-        assert.equal(runsOf(account.jobsOf(ACCOUNTING.name)).length, 0, 'the paused group has run');
+        assert.equal(runsOf(account.jobsOf(ACCOUNTING.name)).length, CUSTOMERS, 'the paused group has run');
         await operator.admin().resumeGroup(ACCOUNTING.group);
         await untilRead(application, [ACCOUNTING]);
       };
@@ -66,7 +68,7 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
   };
 }
 
-function transactions(application: Application, random: Prng): Play {
+function transactions(application: Application, random: Prng): Workload {
   /** The application's database, by the id of the message. */
   const decisions = new Map<string, Decision>();
   const producer = application.web.transactionProducer({
