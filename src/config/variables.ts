@@ -1,7 +1,7 @@
 import { nearestName } from '../base/nearest.ts';
 
 const PREFIX = 'LEDGERMQ_';
-/** Variables that the program reads, but that are not settings of a broker. LEDGERMQ_CI is set where this project's own tests run. */
+/** Variables that the program reads, but that are not settings of a broker. LEDGERMQ_CI has no effect, and is only accepted. */
 const OTHER_VARIABLES = [
   'LEDGERMQ_ENDPOINT',
   'LEDGERMQ_CONTEXT',

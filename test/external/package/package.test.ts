@@ -12,7 +12,6 @@ import { VERSION } from '../../../src/base/version.ts';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { authority } from '../../tools/support/certificates.ts';
-import { IS_FULL } from '../../tools/tiers.ts';
 import { NEST_VERSIONS, nestProject, startInstance, suffixOf } from './nest.ts';
 import { BOTH_WAYS, JEST_TEST, LOADED_FILES, ROUND_TRIP, STACK, TYPED } from './programs.ts';
 import { Project, type Started, TIMEOUT_MS } from './projects.ts';
@@ -266,7 +265,7 @@ describe('the installed command line', () => {
 });
 
 describe.concurrent('NestJS', () => {
-  test.each(IS_FULL ? NEST_VERSIONS : NEST_VERSIONS.slice(-1))(
+  test.each(NEST_VERSIONS)(
     '$core: two instances share the jobs, and one finishes its job after SIGTERM',
     { timeout: TIMEOUT_MS },
     async (version) => {

@@ -21,6 +21,7 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/client', ['client', 'examples', 'messaging', 'cluster', 'package', 'stores', 'simulator-seeds']],
   ['src/client/admin', ['client', 'cli', 'messaging', 'browser']],
   ['src/client/jobs', ['client', 'gateway', 'examples', 'stores', 'job-seeds', 'application-seeds']],
+  ['src/client/pop', ['client', 'gateway', 'examples', 'messaging', 'stores', 'simulator-seeds', 'job-seeds', 'application-seeds']],
   ['src/config', ['server', 'cli', 'upgrades']],
   ['src/config.ts', ['server', 'cli']],
   ['src/dashboard', ['server', 'prometheus', 'browser']],

@@ -81,7 +81,7 @@ export const OTHERS = {
   storage: { tests: e2e('bounds', 'compression', 'flush', 'repair', 'storage') },
   upgrades: { tests: integration('upgrade/rolling-upgrade.test.ts', 'upgrade/securing.test.ts') },
   tools: { tests: integration('tools') },
-  package: { tests: external('package'), testCommand: ['env', 'LEDGERMQ_FULL=1', 'npm', 'test', '--'] },
+  package: { tests: external('package') },
   stores: {
     tests: external('stores'),
     packages: ['redis-server', 'postgresql'],
