@@ -12,7 +12,7 @@ export interface MetricDefinition {
   readonly help: string;
   /** Upper bounds of a histogram, ascending; +Inf is implied. */
   readonly buckets?: readonly number[];
-  /** A deprecated name. The page also shows the series under this name for one release, so that dashboards can be migrated. */
+  /** A deprecated name. The page also shows the series under this name, so that existing dashboards keep working. */
   readonly deprecatedName?: string;
 }
 

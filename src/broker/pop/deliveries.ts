@@ -163,8 +163,8 @@ export class PopDeliveries {
   }
 
   /**
-   * The `rate` of a repeated answer, as of the time of its delivery. Without it, the consumer would run messages that were too near their
-   * expiry to be charged.
+   * The `rate` of a repeated answer, which has one queue if there is a rate. Without it, the consumer would run messages that were too near
+   * their expiry to be charged when they were first delivered.
    */
   #rateOf({ asked }: OpenPop, { queue, checkpoint }: Given, read: ReadResult): PopResponse['rate'] | null {
     const { context, reads } = this.#parts;

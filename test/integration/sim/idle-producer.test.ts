@@ -16,7 +16,7 @@ test('a producer that the brokers have forgotten stores its next message once, a
     const producer = client.producer();
     await client.admin().createTopic('orders', { queues: 1 });
     await producer.send({ topic: 'orders', body: 'Friday' });
-    world.suspend(2 * StateLimits.producerExpiryMs);
+    world.suspend(1.01 * StateLimits.producerExpiryMs);
     await sleep(io.clock, 0);
     await sleep(io.clock, 10_000);
     // Producers expire with the next entry.

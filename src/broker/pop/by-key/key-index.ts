@@ -429,7 +429,7 @@ export class KeyIndex implements QueueWatcher {
   }
 }
 
-/** A late renewal also places a chosen job. It has the time of the earlier delivery, and a charge at that time would empty the bucket. */
+/** A late renewal also places a chosen job. It has the time of the earlier delivery, and a charge at that time would grant a second burst. */
 function delivers({ isHeld, delivery }: Checkpoint, chosen: Job): boolean {
   return isHeld && delivery.sinceMs >= (chosen.checkpoint?.invisibleUntilMs ?? 0);
 }
