@@ -160,7 +160,7 @@ export class LogClock {
     const slew = Math.max(-MAX_SLEW * elapsed, Math.min(MAX_SLEW * elapsed, error));
     if (error <= CORRECTION_MS) {
       this.#behindSinceMs = null;
-      return error < -CORRECTION_MS ? (CATCH_UP_RATE - 1) * elapsed : slew;
+      return error < -CORRECTION_MS ? Math.max(error, (CATCH_UP_RATE - 1) * elapsed) : slew;
     }
     this.#behindSinceMs ??= monotonic;
     if (monotonic - this.#behindSinceMs < SETTLED_MS) return slew;

@@ -130,6 +130,15 @@ describe('log time', () => {
     expect(log.nowMs()).toBeGreaterThanOrEqual(clock.wallMs());
   });
 
+  test('clocks that are set back while the leader is frozen cost log time no more than that difference', () => {
+    const clock = handClock(10 * HOUR_MS);
+    const log = new LogClock(clock);
+    log.lead(0);
+    clock.jump(-2_000);
+    clock.advance(HOUR_MS);
+    expect(log.nowMs()).toBe(clock.wallMs());
+  });
+
   test('two clocks that disagree move nothing while a leader leads', () => {
     const clock = handClock(10_000_000);
     const log = new LogClock(clock);
