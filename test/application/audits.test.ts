@@ -50,6 +50,8 @@ describe('the audits of streams', () => {
 
   test('accept a repetition only if a rewind has met its commit', () => {
     expect(() => repeat('1 finished 899 900')).not.toThrow();
+    expect(() => repeat('1 failed 899 900; 1 finished 6000 6001')).not.toThrow();
+    expect(() => repeat('1 failed 699 700; 1 finished 6000 6001')).toThrow('repeated');
     expect(() => repeat('1 finished 899 900', false)).toThrow('repeated');
     expect(() => repeat('1 finished 699 700')).toThrow('repeated');
     expect(() => repeat('1 finished 5001 5002')).toThrow('repeated');

@@ -1,4 +1,4 @@
-import type { Job, Run } from '../account.ts';
+import { countOf, type Job, type Run } from '../account.ts';
 import { assertNone } from '../audits.ts';
 
 /**
@@ -14,11 +14,15 @@ export interface Rewind {
   concerns(run: Run): boolean;
 }
 
-/** A finished message comes again only if a rewind has kept its commit from the brokers. */
+/**
+ * A message comes again once for each failure, and once for each run whose commit a rewind has kept from the brokers. One run can be both:
+ * its retry is stored, and its offset is not.
+ */
 export function onlyUncommittedAreRepeated(events: readonly Job[], rewinds: readonly Rewind[]): void {
   const isUncommitted = (run: Run): boolean =>
     rewinds.some(({ beganMs, endedMs, concerns }) => concerns(run) && run.endedMs > beganMs - COMMIT_MS && run.beganMs < endedMs);
-  assertNone(events, 'were repeated', ({ runs }) => runs.slice(0, -1).some((run) => run.outcome !== 'failed' && !isUncommitted(run)));
+  const allowedRuns = (event: Job): number => 1 + countOf(event, 'failed') + event.runs.slice(0, -1).filter(isUncommitted).length;
+  assertNone(events, 'were repeated', (event) => event.runs.length > allowedRuns(event));
 }
 
 /**
