@@ -44,6 +44,8 @@ const RELEASES = [
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;
+/** It needs two sends within a second, so it runs after the others, with a broker that is warm and idle. */
+const HASTY = 'order-timeout.ts';
 
 /** A copy of the package. Files below it reach the build as `ledgermq`, through the `exports` of its package.json. */
 let built: Project;
@@ -83,16 +85,19 @@ describe.each(RELEASES)('the release $name', ({ name, changed }) => {
 
   test('its examples print the same lines', { timeout: TIMEOUT_MS }, async () => {
     await using broker = await startTestBroker();
-    const files = globSync(built.path(name, 'examples', '*.ts')).values();
+    const files = globSync(built.path(name, 'examples', '*.ts'))
+      .filter((file) => basename(file) !== HASTY)
+      .values();
     const lines: string[] = [];
-    const runRest = async (): Promise<void> => {
-      for (const file of files) {
+    const run = async (rest: Iterable<string>): Promise<void> => {
+      for (const file of rest) {
         const { stdout } = await built.run(process.execPath, [file], { LEDGERMQ_ENDPOINT: broker.endpoint, REDIS_URL: redis.path });
         const text = VARYING.test(basename(file)) ? stdout.replace(/((?<= )-)?\d+(\.\d+)?/g, 'N') : stdout;
         for (const line of text.trimEnd().split('\n')) lines.push(`${basename(file, '.ts')}: ${line}\n`);
       }
     };
-    await Promise.all(Array.from({ length: EXAMPLES_AT_ONCE }, runRest));
+    await Promise.all(Array.from({ length: EXAMPLES_AT_ONCE }, () => run(files)));
+    await run([built.path(name, 'examples', HASTY)]);
     await expect(lines.sort((a, b) => (a < b ? -1 : 1)).join('')).toMatchFileSnapshot(`releases/${name}.txt`);
   });
 });

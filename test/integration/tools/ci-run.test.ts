@@ -85,6 +85,14 @@ describe('npm run affected', () => {
     expect(listed('HEAD~')).toBe('cli\nbackup\nkubernetes\n');
   });
 
+  test('leaves out what only the other branch has changed', () => {
+    checkout.write('compose.yaml');
+    checkout.commit();
+    checkout.git('branch', 'ahead');
+    checkout.git('reset', '--hard', 'HEAD~');
+    expect(listed('ahead')).toBe('');
+  });
+
   test('sees both names of a renamed file', () => {
     checkout.write('src/archive/one.ts');
     checkout.commit();

@@ -13,9 +13,12 @@ export function commitOf(name: string): string | null {
   }
 }
 
-/** The files that differ from the commit, including uncommitted and untracked ones. A renamed file counts with both names. */
+/**
+ * The files that have changed here since this branch left the commit's history, including uncommitted and untracked ones. A renamed file
+ * counts with both names.
+ */
 export function changedSince(commit: string): string[] {
-  const tracked = git('diff', '--name-only', '--no-renames', '-z', commit, '--');
+  const tracked = git('diff', '--name-only', '--no-renames', '-z', '--merge-base', commit, '--');
   const untracked = git('ls-files', '--others', '--exclude-standard', '-z');
   return (tracked + untracked).split('\0').filter((file) => file !== '');
 }

@@ -1,6 +1,6 @@
 import { innermost, suiteOf } from './files.ts';
 import { testsImporting } from './imports.ts';
-import { OTHERS, type OtherName } from './suites.ts';
+import { OTHERS, type OtherName, SUITES } from './suites.ts';
 
 const ROCKETMQ = ['rocketmq-grpc', 'rocketmq-remoting'] as const;
 
@@ -11,9 +11,10 @@ const ROCKETMQ = ['rocketmq-grpc', 'rocketmq-remoting'] as const;
 export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/archive', ['backup']],
   ['src/base', ['foundations', 'log', 'client', 'messaging']],
-  ['src/broker', ['client', 'gateway', 'server', 'messaging', 'simulator-seeds']],
+  ['src/broker', ['client', 'gateway', 'server', 'messaging', 'planted-bugs', 'simulator-seeds']],
   ['src/broker/jobs', ['client', 'gateway', 'cli', 'browser', 'job-seeds', 'application-seeds']],
-  ['src/broker/pop', ['client', 'gateway', 'messaging', 'simulator-seeds', 'job-seeds', 'application-seeds']],
+  ['src/broker/jobs/health', ['server', 'prometheus', 'browser']],
+  ['src/broker/pop', ['client', 'gateway', 'messaging', 'planted-bugs', 'simulator-seeds', 'job-seeds', 'application-seeds']],
   ['src/broker/retention', ['storage', 'volumes', 'simulator-seeds', 'disk-seeds', 'application-seeds']],
   ['src/broker/settings', ['server', 'cli', 'upgrades']],
   ['src/broker/state', ['server', 'messaging', 'storage', 'upgrades', 'backup', 'simulator-seeds']],
@@ -71,12 +72,12 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   // These suites use the files without importing them.
   ['.ci', ['tools']],
   ['vitest.config.ts', ['tools']],
-  ['test/application', ['application-seeds']],
   ['test/external/k8s/cluster.sh', ['kubernetes']],
   ['test/external/k8s/released.Dockerfile', ['kubernetes']],
   ['test/external/rocketmq-clients/install.sh', ROCKETMQ],
   ['test/integration/upgrade/builds', ['upgrades']],
   ['test/jepsen-lite', ['chaos-harness']],
+  ['test/jepsen-lite/checkers', ['chaos-harness', 'chaos']],
   ['test/jepsen-lite/faults', ['chaos-harness', 'chaos']],
   ['test/jepsen-lite/workloads', ['chaos-harness', 'chaos']],
   ['test/sim', ['planted-bugs', 'simulator-seeds']],
@@ -84,12 +85,14 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['test/tools/suites', ['tools']],
 ]);
 
-/** A test file needs only its suite. A helper or fixture needs its row, its folder's suite, and the suites whose tests import it. */
+/** A test file needs the suites that run it. A helper or fixture needs its row, its folder's suite, and the suites whose tests import it. */
 export function neededFor(changed: readonly string[]): OtherName[] {
   const files = changed.filter((file) => !/^test\/.*\.md$/.test(file));
   const byRows = files.filter((file) => !file.endsWith('.test.ts')).flatMap((file) => innermost(NEEDED, file) ?? []);
   const ofTests = files.filter((file) => file.startsWith('test/'));
-  const byTests = [...ofTests, ...testsImporting(ofTests)].map(suiteOf);
+  const tests = [...ofTests, ...testsImporting(ofTests)];
+  const byTests = tests.map(suiteOf);
+  const runsMoreSeeds = (name: OtherName) => SUITES[name].checks?.some(({ command }) => command.some((word) => tests.includes(word)));
 
-  return (Object.keys(OTHERS) as OtherName[]).filter((name) => byRows.includes(name) || byTests.includes(name));
+  return (Object.keys(OTHERS) as OtherName[]).filter((name) => byRows.includes(name) || byTests.includes(name) || runsMoreSeeds(name));
 }

@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { passedDirectory } from './git.ts';
 
 /** Remembers between runs which checks have passed: a file for each, with its number of tests. */
 export class PassedChecks {
@@ -16,8 +17,9 @@ export class PassedChecks {
     return existsSync(file) ? Number(readFileSync(file, 'utf8')) : 0;
   }
 
+  /** Does nothing if the files have changed during the run: the check then says nothing about the commit. */
   add(name: string, count: number): void {
-    writeFileSync(this.#fileOf(name), String(count));
+    if (passedDirectory() === this.#directory) writeFileSync(this.#fileOf(name), String(count));
   }
 
   #fileOf(name: string): string {

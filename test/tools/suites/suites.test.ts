@@ -64,6 +64,7 @@ describe('the table of needed suites', () => {
     ['prose needs nothing', ['docs/glossary.md', 'test/sim/README.md'], []],
     ['a test needs its suite', ['test/integration/e2e/flush.test.ts'], ['storage']],
     ['a test of the gate needs nothing more', ['test/integration/e2e/failover.test.ts', 'test/sim/io.test.ts'], []],
+    ['a seeded test needs its further seeds', ['test/integration/jobs/combinations.test.ts'], ['job-seeds']],
     ['a fixture needs the suite of its folder', ['test/external/stores/orms/schema.prisma'], ['stores']],
     ['a helper needs the suites that import it, also indirectly', ['test/external/k8s/objects.ts'], ['cli', 'kubernetes']],
   ])('%s', (_, changed, needed) => {

@@ -11,7 +11,7 @@ const SILENT = { info: () => undefined, warn: () => undefined, error: () => unde
 let broker: TestBroker;
 let gateway: RocketMqGateway;
 let native: LedgerClient;
-let options: { endpoints: string; namespace: string; logger: never };
+let options: { endpoints: string; namespace: string; requestTimeout: number; logger: never };
 const errors: unknown[] = [];
 
 beforeAll(async () => {
@@ -28,7 +28,7 @@ beforeAll(async () => {
   };
   gateway = await RocketMqGateway.listen({ ...settings, endpoints: [broker.endpoint] }, io, (error) => errors.push(error));
   native = new LedgerClient({ endpoints: broker.endpoint });
-  options = { endpoints: `127.0.0.1:${port}`, namespace: '', logger: SILENT as never };
+  options = { endpoints: `127.0.0.1:${port}`, namespace: '', requestTimeout: 60_000, logger: SILENT as never };
 });
 
 afterAll(async () => {
