@@ -59,7 +59,7 @@ export class Administrator implements AsyncDisposable {
       .flatMap(({ limits }) => limits)
       .map(({ topic, messages, perMs, concurrency, perKey }) => [topic, messages, perMs, concurrency, perKey]);
     const { users } = await admin.users().list();
-    return [...topics, ...limits, ...users].map((definition) => JSON.stringify(definition)).sort();
+    return [...topics, ...limits, ...users].map((definition) => JSON.stringify(definition)).sort((a, b) => a.localeCompare(b));
   }
 
   /** The definitions are still these, no message was dropped, and the only queue in trouble is the one without a worker. */

@@ -107,7 +107,7 @@ async function begin(production: Production, io: Io, features: readonly Feature[
 async function untilSettled(scene: Scene): Promise<void> {
   await scene.director.untilQueuesAreEmpty();
   await untilRead(scene.application);
-  // The leaders' next reading of the queues' health finds them empty.
-  await scene.application.sleep(HEALTH_STEP_MS);
+  // A leader that was just elected needs two readings to judge the health of a queue.
+  await scene.application.sleep(2 * HEALTH_STEP_MS);
   await untilIdle(scene);
 }
