@@ -43,7 +43,7 @@ export function makeStandbyReplica(host: Host): StandbyReplica {
   });
 }
 
-/** Older releases refuse a standby replica's directory, so it may have the files of every level. */
+/** Releases without standbys refuse a standby replica's directory, so it may have the files of all levels up to LevelOf.standby. */
 async function openFiles(host: Host): Promise<OpenFiles> {
   const { derived, stateMachine } = await openState(host);
   try {

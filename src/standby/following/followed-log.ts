@@ -126,6 +126,7 @@ export class FollowedLog {
     const ids = (vote: boolean): number[] =>
       members.filter(({ incarnation }) => vote === (incarnation !== '')).map(({ replicaId }) => replicaId);
     const entries = [
+      // Not the newest level: replicas of different releases must write the same bytes.
       [EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: LevelOf.standby })],
       [EntryType.command, encodeCommand({ type: 'promoted', generation, isSuspended })],
       [EntryType.membership, encodeMembership({ voters: ids(true), learners: [], outgoing: null, members, replacing: ids(false), epoch })],

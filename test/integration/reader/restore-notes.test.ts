@@ -1,6 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
 import { NodeDisk } from '../../../src/io/node/disk.ts';
 import { cli, type Ran } from '../../unit/cli/run.ts';
 import { SecureBroker } from './secure-broker.ts';
@@ -30,9 +31,9 @@ async function restore(usedMib: number): Promise<Ran> {
 
 test('a restore says which feature level the group will have', async () => {
   const { stdout, stderr } = await restore(740);
-  expect(stderr).toMatch(/will have feature level 11.*older releases cannot run it/);
+  expect(stderr).toMatch(new RegExp(`will have feature level ${NEWEST_FEATURE_LEVEL}.*older releases cannot run it`));
   expect(stderr).not.toContain('% full');
-  expect(JSON.parse(stdout)).toMatchObject({ featureLevel: 11 });
+  expect(JSON.parse(stdout)).toMatchObject({ featureLevel: NEWEST_FEATURE_LEVEL });
 });
 
 test('a restore warns of a disk from which retention would delete messages at once', async () => {
