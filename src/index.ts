@@ -78,9 +78,9 @@ export type {
 export type { PendingTransaction } from './client/admin/transaction-admin.ts';
 export type { Explanation, Question, User } from './client/admin/user-records.ts';
 export type { NewUser, PasswordOptions, PermissionEntry, UserAdmin, UserChange, UserOutcome } from './client/admin/users.ts';
+export { HANDLER_DURATION_BUCKETS_MS } from './client/attempts/handler-timings.ts';
 export { Consumer } from './client/consuming/consumer.ts';
 export { FileOffsetStore } from './client/consuming/file-offset-store.ts';
-export { HANDLER_DURATION_BUCKETS_MS } from './client/consuming/handler-timings.ts';
 export type { OffsetOwner, OffsetStore, StoredOffset, StoredQueue } from './client/consuming/offset-store.ts';
 export { PullConsumer } from './client/consuming/pull-consumer.ts';
 export type { PostgresClient, PostgresOptions, PostgresPool } from './client/databases/postgres.ts';

@@ -1,8 +1,8 @@
 import type { Clock } from '../io/clock.ts';
 import { asLedgerError, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { checkUserProperties, type PropertyList } from '../protocol/properties.ts';
-import { abandonmentOf } from './consuming/abandonment.ts';
-import { failureOf } from './consuming/handler-result.ts';
+import { abandonmentOf } from './attempts/abandonment.ts';
+import { failureOf } from './attempts/verdict.ts';
 import type { ReceivedMessage } from './message.ts';
 import {
   type OpenTelemetryApi,

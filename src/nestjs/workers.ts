@@ -1,6 +1,6 @@
 import type { ScheduleDefinition } from '../client/admin/schedule-types.ts';
-import { abandonmentOf } from '../client/consuming/abandonment.ts';
-import { isPromiseLike } from '../client/consuming/handler-result.ts';
+import { abandonmentOf } from '../client/attempts/abandonment.ts';
+import { isPromiseLike } from '../client/attempts/verdict.ts';
 import type { LedgerClient } from '../client/ledger-client.ts';
 import { withDefaults } from '../client/options.ts';
 import type { PopConsumer } from '../client/pop/pop-consumer.ts';

@@ -21,7 +21,7 @@ const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false, isSuspe
 /**
  * Counts the owners of a queue that died while the group's offset stood still. A death alone blames no message: the member had several
  * queues and handlers, or was simply killed. So the next owners run messages alone, and report each one first
- * (src/client/consuming/isolation.ts). A count is void once the offset has moved.
+ * (src/client/consuming/delivery/isolation.ts). A count is void once the offset has moved.
  */
 export class DeathCounts implements StateTable {
   readonly name = 'deaths';

@@ -1,6 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkGroupName, checkUserGroupName } from '../../protocol/names.ts';
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
+import { retryBackoffOf } from '../attempts/retry-backoff.ts';
 import type { BackoffOptions } from '../backoff.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { CONSUMER_OPTIONS } from '../options/consumer-fields.ts';
@@ -11,7 +12,6 @@ import { broadcastGroupOf } from './broker-offset-store.ts';
 import type { GroupShare } from './group-session.ts';
 import { filterHash, type MessageFilter } from './message-filter.ts';
 import type { OffsetStore } from './offset-store.ts';
-import { retryBackoffOf } from './retry-backoff.ts';
 import { filtersByTopic, typedTopicsOf } from './subscriptions.ts';
 
 const INSTANCE_NAME = /^[A-Za-z0-9_-]{1,64}$/;

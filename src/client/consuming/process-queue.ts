@@ -1,7 +1,7 @@
 import { Arrival } from '../arrival.ts';
+import { CallSignals, type HandlerContext } from '../attempts/call-signals.ts';
 import type { ReceivedBatch, ReceivedMessage } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
-import { CallSignals, type HandlerContext } from './call-signals.ts';
 import { type MessageFilter, wanted } from './message-filter.ts';
 
 const FIRST_PULL_BYTES = 64 * 1024;

@@ -1,5 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
-import { unlessAborted } from '../consuming/abandonment.ts';
+import { unlessAborted } from '../attempts/abandonment.ts';
 import { textOrNone, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { thrownText } from '../thrown.ts';

@@ -3,7 +3,7 @@ import type { Clock } from '../../io/clock.ts';
 import { nodeIo } from '../../io/node/io.ts';
 import { sleep } from '../../io/waits.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { isPromiseLike } from '../consuming/handler-result.ts';
+import { isPromiseLike } from '../attempts/verdict.ts';
 import { amount, asGiven, refused, textOrNone, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { thrownText } from '../thrown.ts';

@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { failureOf } from '../attempts/verdict.ts';
 import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
-import { failureOf } from '../consuming/handler-result.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { callable, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';

@@ -1,6 +1,6 @@
-import { abandonmentOf } from '../consuming/abandonment.ts';
+import { abandonmentOf } from '../attempts/abandonment.ts';
+import { failureOf, isPromiseLike } from '../attempts/verdict.ts';
 import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
-import { failureOf, isPromiseLike } from '../consuming/handler-result.ts';
 import { type NoPromise, refuseAsync } from '../databases/sqlite.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { callable, withMethods } from '../options/field.ts';

@@ -1,8 +1,8 @@
 import { ALLOCATE_STRATEGIES } from '../../protocol/allocate-strategies.ts';
 import { MAX_RETRY_DELAY_MS } from '../../protocol/operations/retries.ts';
+import { MAX_RETRY_BACKOFF_MS } from '../attempts/retry-backoff.ts';
 import { MAX_SUSPEND_MS, MIN_SUSPEND_MS } from '../consuming/failed-messages.ts';
 import type { OffsetStore } from '../consuming/offset-store.ts';
-import { MAX_RETRY_BACKOFF_MS } from '../consuming/retry-backoff.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { CommonConsumerOptions, ConsumerOptions } from '../options.ts';
 import { TOPIC } from '../typed/typed-topic.ts';

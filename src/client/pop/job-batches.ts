@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { abandonmentOf } from '../consuming/abandonment.ts';
+import { abandonmentOf } from '../attempts/abandonment.ts';
 import type { Expiry } from '../consuming/expiry.ts';
 import type { HandlerResult, JobContext } from '../types.ts';
 import type { JobBatchHandler, PopSettings } from './pop-settings.ts';

@@ -1,10 +1,10 @@
 import type { Clock, Timer } from '../../io/clock.ts';
-import { CallSignals } from '../consuming/call-signals.ts';
-import { ConsumeTimeouts, timedOut, type WatchedCall } from '../consuming/consume-timeouts.ts';
+import { CallSignals } from '../attempts/call-signals.ts';
+import { ConsumeTimeouts, timedOut, type WatchedCall } from '../attempts/consume-timeouts.ts';
+import { type HandlerCall, HandlerTimings } from '../attempts/handler-timings.ts';
+import { RateLimit } from '../attempts/rate-limit.ts';
+import { failureOf, isPromiseLike } from '../attempts/verdict.ts';
 import type { Expiry } from '../consuming/expiry.ts';
-import { failureOf, isPromiseLike } from '../consuming/handler-result.ts';
-import { type HandlerCall, HandlerTimings } from '../consuming/handler-timings.ts';
-import { RateLimit } from '../consuming/rate-limit.ts';
 import type { ClientIo } from '../link.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { Handler, HandlerStatistics } from '../types.ts';

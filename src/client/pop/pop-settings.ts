@@ -1,9 +1,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
 import { MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
+import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../attempts/retry-backoff.ts';
 import type { BackoffOptions } from '../backoff.ts';
 import type { MessageFilter } from '../consuming/message-filter.ts';
-import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../consuming/retry-backoff.ts';
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES, FIRST_OR_LAST } from '../options/consumer-fields.ts';

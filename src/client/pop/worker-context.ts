@@ -1,4 +1,4 @@
-import { type CallSignals, HandlerContext } from '../consuming/call-signals.ts';
+import { type CallSignals, HandlerContext } from '../attempts/call-signals.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { JobContext } from '../types.ts';
 

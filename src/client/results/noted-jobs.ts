@@ -1,9 +1,9 @@
 /** The worker's side of `keepResult` and `after`. */
 import type { LedgerError } from '../../protocol/errors.ts';
 import { Property } from '../../protocol/properties.ts';
+import { failureOf } from '../attempts/verdict.ts';
 import type { ClientCore } from '../client-core.ts';
 import { failedAttempt } from '../consuming/failed-messages.ts';
-import { failureOf } from '../consuming/handler-result.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import type { PopSettings } from '../pop/pop-settings.ts';

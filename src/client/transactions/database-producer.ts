@@ -1,7 +1,7 @@
 import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import { TRANSACTION_WAIT_MS, type TransactionOutcome } from '../../protocol/operations/transactions.ts';
+import { isPromiseLike } from '../attempts/verdict.ts';
 import type { ClientCore } from '../client-core.ts';
-import { isPromiseLike } from '../consuming/handler-result.ts';
 import { type NoPromise, refuseAsync } from '../databases/sqlite.ts';
 import { JobQueue } from '../jobs/job-queue.ts';
 import type { NewTaggedJob, TaggedJobQueue } from '../jobs/tagged-queue.ts';

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import type { Consumer } from '../../../src/client/consuming/consumer.ts';
 import { consumerSettings } from '../../../src/client/consuming/consumer-settings.ts';
-import { HandlerRunner } from '../../../src/client/consuming/handler-runner.ts';
+import { HandlerRunner } from '../../../src/client/consuming/delivery/handler-runner.ts';
 import { ProcessQueue } from '../../../src/client/consuming/process-queue.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { ReceivedBatch } from '../../../src/client/message.ts';

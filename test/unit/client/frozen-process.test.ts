@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { ConsumeTimeouts } from '../../../src/client/consuming/consume-timeouts.ts';
+import { ConsumeTimeouts } from '../../../src/client/attempts/consume-timeouts.ts';
 import { DeadlineTimer } from '../../../src/client/deadline-timer.ts';
 import { CLIENT_DEFAULTS } from '../../../src/client/options.ts';
 import type { LedgerError } from '../../../src/protocol/errors.ts';

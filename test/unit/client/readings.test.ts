@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
+import { failureOf } from '../../../src/client/attempts/verdict.ts';
 import { consumerSettings } from '../../../src/client/consuming/consumer-settings.ts';
-import { failureOf } from '../../../src/client/consuming/handler-result.ts';
 import { messageFilter } from '../../../src/client/consuming/message-filter.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { producerSettings } from '../../../src/client/producing/producer-settings.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
+import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler-runner.ts';
 import type { FailedMessages, FailureSeams } from '../../../../src/client/consuming/failed-messages.ts';
-import { HandlerRunner } from '../../../../src/client/consuming/handler-runner.ts';
 import { messageFilter } from '../../../../src/client/consuming/message-filter.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';

@@ -1,9 +1,9 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { describe, expect, test } from 'vitest';
+import { HANDLER_DURATION_BUCKETS_MS } from '../../../../src/client/attempts/handler-timings.ts';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
+import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler-runner.ts';
 import type { FailedMessages, FailureSeams } from '../../../../src/client/consuming/failed-messages.ts';
-import { HandlerRunner } from '../../../../src/client/consuming/handler-runner.ts';
-import { HANDLER_DURATION_BUCKETS_MS } from '../../../../src/client/consuming/handler-timings.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
-import { HandlerRunner, type MessageLoop } from '../../../../src/client/consuming/handler-runner.ts';
+import { HandlerRunner, type MessageLoop } from '../../../../src/client/consuming/delivery/handler-runner.ts';
 import { Pauses } from '../../../../src/client/consuming/pauses.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';

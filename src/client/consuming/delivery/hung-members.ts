@@ -1,6 +1,6 @@
-import { LedgerError } from '../../protocol/errors.ts';
-import { CONSUMER_DIED } from '../../protocol/operations/retries.ts';
-import type { ReceivedMessage } from '../message.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import { CONSUMER_DIED } from '../../../protocol/operations/retries.ts';
+import type { ReceivedMessage } from '../../message.ts';
 
 /** Number of consecutive owners that must hang at a message before it is blamed: a single one may have had another reason. */
 const MAX_SILENT_OWNERS = 2;

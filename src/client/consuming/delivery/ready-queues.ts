@@ -1,4 +1,4 @@
-import type { ProcessQueue } from './process-queue.ts';
+import type { ProcessQueue } from '../process-queue.ts';
 
 interface Topic {
   /** Its listed queues, in round-robin order. */

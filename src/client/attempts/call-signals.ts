@@ -1,10 +1,10 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { NO_FURTHER_ATTEMPT, type RetryRequest, retryAtLevel } from '../consuming/failed-messages.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { refused } from '../options/field.ts';
 import type { ConsumeContext } from '../types.ts';
 import { abandon } from './abandonment.ts';
-import { NO_FURTHER_ATTEMPT, type RetryRequest, retryAtLevel } from './failed-messages.ts';
 import { MAX_RETRY_BACKOFF_MS } from './retry-backoff.ts';
 
 /**

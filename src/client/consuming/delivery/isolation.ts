@@ -1,7 +1,7 @@
-import type { Timer } from '../../io/clock.ts';
-import type { AssignedQueue } from '../../protocol/operations/groups.ts';
-import type { ClientCore } from '../client-core.ts';
-import type { ProcessQueue } from './process-queue.ts';
+import type { Timer } from '../../../io/clock.ts';
+import type { AssignedQueue } from '../../../protocol/operations/groups.ts';
+import type { ClientCore } from '../../client-core.ts';
+import type { ProcessQueue } from '../process-queue.ts';
 
 /** A single death may have any cause, and must not slow the next owner down. */
 const DEATHS_OF_SUSPECT = 2;

@@ -1,18 +1,19 @@
-import type { Timer } from '../../io/clock.ts';
-import { LedgerError } from '../../protocol/errors.ts';
-import { retryDelayOf } from '../../protocol/operations/group-controls.ts';
-import { CONSUMER_DIED, MAX_SENT_BACK } from '../../protocol/operations/retries.ts';
-import { backoffMs } from '../backoff.ts';
-import type { ClientIo } from '../link.ts';
-import type { ReceivedMessage } from '../message.ts';
-import { bodyErrorOf } from '../recipient.ts';
-import type { HandlerStatistics } from '../types.ts';
-import { type Attempt, attemptAt, doneCount, mostAttempts, without } from './attempt.ts';
-import { ByQueue } from './by-queue.ts';
-import { HandlerContext } from './call-signals.ts';
-import { ConsumeTimeouts, timedOut } from './consume-timeouts.ts';
-import type { ConsumerSettings } from './consumer-settings.ts';
-import type { Expiry } from './expiry.ts';
+import type { Timer } from '../../../io/clock.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import { retryDelayOf } from '../../../protocol/operations/group-controls.ts';
+import { CONSUMER_DIED, MAX_SENT_BACK } from '../../../protocol/operations/retries.ts';
+import { HandlerContext } from '../../attempts/call-signals.ts';
+import { ConsumeTimeouts, timedOut } from '../../attempts/consume-timeouts.ts';
+import { HandlerTimings } from '../../attempts/handler-timings.ts';
+import { RateLimit } from '../../attempts/rate-limit.ts';
+import { failureOf, isPromiseLike } from '../../attempts/verdict.ts';
+import { backoffMs } from '../../backoff.ts';
+import type { ClientIo } from '../../link.ts';
+import type { ReceivedMessage } from '../../message.ts';
+import { bodyErrorOf } from '../../recipient.ts';
+import type { HandlerStatistics } from '../../types.ts';
+import type { ConsumerSettings } from '../consumer-settings.ts';
+import type { Expiry } from '../expiry.ts';
 import {
   type FailedMessages,
   type FailureSeams,
@@ -23,13 +24,12 @@ import {
   retryAtLevel,
   suspendedMs,
   type TakeFailed,
-} from './failed-messages.ts';
-import { failureOf, isPromiseLike } from './handler-result.ts';
-import { HandlerTimings } from './handler-timings.ts';
+} from '../failed-messages.ts';
+import { Pauses } from '../pauses.ts';
+import type { ProcessQueue } from '../process-queue.ts';
+import { type Attempt, attemptAt, doneCount, mostAttempts, without } from './attempt.ts';
+import { ByQueue } from './by-queue.ts';
 import { blocked, countHung, countKilled, levelAfterHanging, PAUSE_AFTER_DEATH_MS } from './hung-members.ts';
-import { Pauses } from './pauses.ts';
-import type { ProcessQueue } from './process-queue.ts';
-import { RateLimit } from './rate-limit.ts';
 import { ReadyQueues } from './ready-queues.ts';
 
 /** Maximum number of synchronous handler calls before the event loop serves sockets and heartbeats. */

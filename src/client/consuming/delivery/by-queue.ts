@@ -1,4 +1,4 @@
-import type { ProcessQueue } from './process-queue.ts';
+import type { ProcessQueue } from '../process-queue.ts';
 
 /** Things that wait, in order of arrival within each queue. Those of a lost queue are dropped: its next owner has the messages. */
 export class ByQueue<T> {

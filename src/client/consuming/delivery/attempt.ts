@@ -1,8 +1,8 @@
-import type { ReceivedMessage } from '../message.ts';
-import type { HandlerContext } from './call-signals.ts';
-import type { WatchedCall } from './consume-timeouts.ts';
-import type { HandlerCall } from './handler-timings.ts';
-import type { ProcessQueue } from './process-queue.ts';
+import type { HandlerContext } from '../../attempts/call-signals.ts';
+import type { WatchedCall } from '../../attempts/consume-timeouts.ts';
+import type { HandlerCall } from '../../attempts/handler-timings.ts';
+import type { ReceivedMessage } from '../../message.ts';
+import type { ProcessQueue } from '../process-queue.ts';
 
 /** One handler call, running or planned, with its messages. */
 export interface Attempt extends HandlerCall, WatchedCall {

@@ -1,4 +1,4 @@
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../../message.ts';
 import type { HandlerRunner, MessageLoop } from './handler-runner.ts';
 
 const SETTLED = Promise.resolve();
