@@ -2,7 +2,7 @@ import type { Clock } from '../io/clock.ts';
 import { asLedgerError, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { checkUserProperties, type PropertyList } from '../protocol/properties.ts';
 import { abandonmentOf } from './attempts/abandonment.ts';
-import { failureOf } from './attempts/verdict.ts';
+import { firstFailureIn } from './attempts/verdict.ts';
 import type { ReceivedMessage } from './message.ts';
 import {
   type OpenTelemetryApi,
@@ -15,6 +15,7 @@ import {
   STATUS_ERROR,
 } from './open-telemetry.ts';
 import { text } from './options/field.ts';
+import { isPromiseLike } from './promise-like.ts';
 import { thrownText } from './thrown.ts';
 import { extracted, injected } from './trace-context.ts';
 import type { ConsumeContext, Handler, HandlerResult, Message, SendResult } from './types.ts';
@@ -95,12 +96,13 @@ export class Tracing {
   }
 
   /** Wraps a handler so that each call is a `process` span. */
-  traced(handler: Handler<readonly ReceivedMessage[]>, group: string): Handler<readonly ReceivedMessage[]> {
+  traced(handler: Handler<readonly ReceivedMessage[]>, group: string, hasBatches = false): Handler<readonly ReceivedMessage[]> {
     return (messages, context) => {
       // A pop consumer also passes on damaged messages, whose trace context and size cannot be read.
       if (messages[0]?.decodable === false) return handler(messages, context);
       const { span, active } = this.#process(messages, group, context.reconsumeTimes);
-      return this.#during(span, () => this.#api.context.with(active, () => handler(messages, context)), context);
+      const work = (): HandlerResult => this.#api.context.with(active, () => handler(messages, context));
+      return this.#during(span, work, context, hasBatches ? messages.length : null);
     };
   }
 
@@ -147,7 +149,7 @@ export class Tracing {
     return scope;
   }
 
-  #during(span: OtelSpan, work: () => HandlerResult, context: ConsumeContext): HandlerResult {
+  #during(span: OtelSpan, work: () => HandlerResult, context: ConsumeContext, batchSize: number | null): HandlerResult {
     let outcome: HandlerResult;
     try {
       outcome = work();
@@ -156,7 +158,7 @@ export class Tracing {
       throw error;
     }
     if (!isPromiseLike(outcome)) {
-      endAs(span, outcome, context);
+      endAs(span, outcome, context, batchSize);
       return outcome;
     }
     // A span is exported when it ends, which a handler that hangs would prevent.
@@ -164,7 +166,7 @@ export class Tracing {
     abandonment.addEventListener('abort', () => fail(span, abandonment.reason));
     return outcome.then(
       (returned) => {
-        if (!abandonment.aborted) endAs(span, returned, context);
+        if (!abandonment.aborted) endAs(span, returned, context, batchSize);
         return returned;
       },
       (error: unknown) => {
@@ -271,10 +273,10 @@ function end(span: OtelSpan, { ackIndex }: ConsumeContext): void {
 }
 
 /** Ends the span according to the returned value: a handler can also report a failure without throwing. */
-function endAs(span: OtelSpan, returned: unknown, context: ConsumeContext): void {
-  const failure = failureOf(returned);
+function endAs(span: OtelSpan, returned: unknown, context: ConsumeContext, batchSize: number | null): void {
+  const failure = firstFailureIn(returned, batchSize);
   if (failure === null) end(span, context);
-  else fail(span, failure);
+  else fail(span, failure.reason);
 }
 
 function fail(span: OtelSpan, error: unknown): void {
@@ -283,8 +285,4 @@ function fail(span: OtelSpan, error: unknown): void {
   span.recordException?.(error instanceof Error ? error : thrownText(error));
   span.setStatus({ code: STATUS_ERROR, message: error instanceof Error ? error.message : thrownText(error) });
   span.end();
-}
-
-function isPromiseLike(value: unknown): value is Promise<void> {
-  return typeof value === 'object' && value !== null && 'then' in value;
 }

@@ -103,7 +103,7 @@ export class HandlerContext implements ConsumeContext {
     };
     const isNumber = (number: number): boolean => !Number.isNaN(number);
     const { ackIndex = null, delayLevelWhenNextConsume: level, suspendCurrentQueueTimeMillis: suspendMs = null } = this;
-    if (ackIndex !== null) this.ackIndex = read('ackIndex', ackIndex, isNumber, -1);
+    this.ackIndex = ackIndex === null ? null : read('ackIndex', ackIndex, isNumber, -1);
     if (suspendMs !== null) this.suspendCurrentQueueTimeMillis = read('suspendCurrentQueueTimeMillis', suspendMs, isNumber, null);
     const { retryDelayMs = null } = this;
     const isDelay = (number: number): boolean => number >= 0 && number <= MAX_RETRY_BACKOFF_MS;

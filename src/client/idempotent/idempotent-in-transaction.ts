@@ -1,10 +1,11 @@
 import { abandonmentOf } from '../attempts/abandonment.ts';
-import { failureOf, isPromiseLike } from '../attempts/verdict.ts';
+import { failureOf } from '../attempts/verdict.ts';
 import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
 import { type NoPromise, refuseAsync } from '../databases/sqlite.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { callable, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import { isPromiseLike } from '../promise-like.ts';
 import type { ConsumeContext } from '../types.ts';
 import { byMessageId, checkedKey, type IdempotenceKey, isRefused, type TransactionalMarkStore } from './marks.ts';
 

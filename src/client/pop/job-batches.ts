@@ -1,45 +1,63 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { abandonmentOf } from '../attempts/abandonment.ts';
+import { batchLimit, partsOf } from '../attempts/batch-parts.ts';
+import { ConsumeTimeouts, timedOut, type WatchedCall } from '../attempts/consume-timeouts.ts';
+import { type Ending, isUnmatchedList, judgeBatch, returned, threw } from '../attempts/verdict.ts';
 import type { Expiry } from '../consuming/expiry.ts';
 import type { HandlerResult, JobContext } from '../types.ts';
 import type { JobBatchHandler, PopSettings } from './pop-settings.ts';
 import type { PoppedMessage } from './popped-message.ts';
+import { maxAttemptsOf } from './tag-options.ts';
+import type { WorkerContext } from './worker-context.ts';
 
-/** A job whose call waits for the result of its batch. */
-interface Entry extends PromiseWithResolvers<unknown> {
+/** A job whose call waits for the verdict of its batch. */
+interface Entry {
   readonly job: PoppedMessage;
-  readonly context: JobContext;
+  readonly fencingToken: number;
+  readonly resolve: (value: unknown) => void;
 }
 
-type Result = PromiseSettledResult<unknown>;
+/** One call of the batchHandler. */
+interface Batch extends WatchedCall {
+  readonly entries: readonly Entry[];
+  readonly context: WorkerContext;
+}
+
+export interface JobBatchPorts {
+  readonly handler: JobBatchHandler;
+  readonly expiry: Expiry;
+  /** A context whose signals follow the worker's close(). */
+  newContext(job: PoppedMessage, fencingToken: number): WorkerContext;
+  /** The worker may run so many calls of add() at once. */
+  onCapacity(jobs: number): void;
+}
 
 /**
  * Gathers the jobs of a worker for its batchHandler. To the worker, each job is a call of its own that lasts until its batch has ended.
- * So renewals, timeouts, retries and dead letters work as for any job.
+ * So renewals, retries and dead letters work as for any job. The context and the time limit belong to the batch.
  *
- * The worker runs at most `capacity` such calls: the jobs of the running batches, and a full batch for each free handler. So a gathered
- * job never waits for a handler, only for further jobs.
+ * The worker adds a full batch for each free handler. So jobs wait for a handler only if their batch was split.
  */
 export class JobBatches {
   readonly #clock: Clock;
-  readonly #settings: Pick<PopSettings, 'batchSize' | 'batchWaitMs'>;
-  readonly #handler: JobBatchHandler;
-  readonly #expiry: Expiry;
-  readonly #onCapacity: (jobs: number) => void;
-  readonly #running = new Set<readonly Entry[]>();
-  #runningJobs = 0;
+  readonly #settings: PopSettings;
+  readonly #ports: JobBatchPorts;
+  readonly #timeouts: ConsumeTimeouts<Batch>;
   #gathered: Entry[] = [];
   #timer: Timer | null = null;
+  /** Parts of split batches that wait for a handler. */
+  #parts: Entry[][] = [];
+  readonly #running = new Set<Batch>();
+  /** Number of jobs in `#parts` and `#running`. */
+  #batchedJobs = 0;
   #concurrency: number;
 
-  constructor(clock: Clock, settings: PopSettings, handler: JobBatchHandler, expiry: Expiry, onCapacity: (jobs: number) => void) {
+  constructor(clock: Clock, settings: PopSettings, ports: JobBatchPorts) {
     this.#clock = clock;
     this.#settings = settings;
-    this.#handler = handler;
-    this.#expiry = expiry;
-    this.#onCapacity = onCapacity;
+    this.#ports = ports;
     this.#concurrency = settings.concurrency;
+    this.#timeouts = new ConsumeTimeouts(clock, settings.consumeTimeoutMs, (batch) => this.#timedOut(batch));
   }
 
   /** Maximum number of batches that run at the same time. */
@@ -49,36 +67,55 @@ export class JobBatches {
 
   setConcurrency(concurrency: number): void {
     this.#concurrency = concurrency;
-    this.#changed();
+    this.#start();
   }
 
   /** The handler of a single job. */
-  add(job: PoppedMessage, context: JobContext): HandlerResult {
-    const entry = { job, context, ...Promise.withResolvers() };
-    if (this.#gathered.push(entry) >= this.#settings.batchSize) this.#run(this.#take());
-    else this.#timer ??= this.#clock.setTimer(this.#settings.batchWaitMs, () => this.#run(this.#take()));
-    return entry.promise;
+  add(job: PoppedMessage, { fencingToken }: JobContext): HandlerResult {
+    const { promise, resolve } = Promise.withResolvers();
+    if (this.#gathered.push({ job, fencingToken, resolve }) >= this.#settings.batchSize) this.#endGathering();
+    else this.#timer ??= this.#clock.setTimer(this.#settings.batchWaitMs, () => this.#endGathering());
+    return promise;
   }
 
-  /** Returns the gathered jobs of some topics, without counting an attempt. */
+  /** Returns the jobs of some topics that no handler has started, without counting an attempt. */
   giveBack(isReturned: (topic: string) => boolean): void {
-    const returned = this.#gathered.filter(({ job }) => isReturned(job.queue.topic));
-    this.#gathered = this.#gathered.filter(({ job }) => !isReturned(job.queue.topic));
+    const stays = ({ job }: Entry): boolean => !isReturned(job.queue.topic);
+    const batched = this.#parts.flat().filter((entry) => !stays(entry));
+    const gathered = this.#gathered.filter((entry) => !stays(entry));
+
+    this.#parts = this.#parts.map((part) => part.filter(stays)).filter((part) => part.length > 0);
+    this.#batchedJobs -= batched.length;
+    this.#gathered = this.#gathered.filter(stays);
     if (this.#gathered.length === 0) this.#clearTimer();
-    for (const { job, resolve } of returned) resolve(job.giveBack());
+
+    for (const { job, resolve } of [...batched, ...gathered]) resolve(job.isHeld ? job.returnUnstarted() : undefined);
+    this.#start();
   }
 
-  /** Leaves out the jobs that have expired, or have lost their reservation, while they waited for the others. */
-  #take(): Entry[] {
-    this.#clearTimer();
-    const batch: Entry[] = [];
-    for (const entry of this.#gathered.splice(0)) {
-      const { job, resolve } = entry;
-      if (job.settlement !== null) resolve(undefined);
-      else if (this.#expiry.skips(job)) resolve(job.skip());
-      else batch.push(entry);
+  /** The worker has lost this job. Its batch goes on for the others, and is aborted when it has none left. */
+  lost(job: PoppedMessage, error: LedgerError): void {
+    for (const { entries, context } of this.#running) {
+      if (!entries.some((entry) => entry.job.isHeld) && entries.some((entry) => entry.job === job)) context.abort(error);
     }
-    return batch;
+  }
+
+  /** After close(): the worker no longer waits for the batches that still run. */
+  abandon(): void {
+    this.#timeouts.close();
+    for (const { context } of this.#running) context.abandon();
+  }
+
+  #endGathering(): void {
+    this.#clearTimer();
+    const { batchSize } = this.#settings;
+    const limitOf = ({ job }: Entry): number => batchLimit(batchSize, job.attempts + 1, maxAttemptsOf(this.#settings, job));
+
+    // Retries arrive among other jobs, and must not split those. The jobs of one batch have no order that could break.
+    const entries = this.#gathered.splice(0).sort((a, b) => limitOf(b) - limitOf(a));
+    this.#batchedJobs += entries.length;
+    this.#parts.push(...partsOf(entries, batchSize, limitOf));
+    this.#start();
   }
 
   #clearTimer(): void {
@@ -86,71 +123,61 @@ export class JobBatches {
     this.#timer = null;
   }
 
-  /** The batch gets the context of its first job, whose time is over first. */
-  #run(batch: readonly Entry[]): void {
-    const context = batch[0]?.context;
-    if (context === undefined) return;
+  #start(): void {
+    while (this.#running.size < this.#concurrency && this.#parts.length > 0) {
+      const part = this.#parts.shift() as Entry[];
+      const entries = part.filter((entry) => !this.#dropIfOver(entry));
+      this.#batchedJobs -= part.length - entries.length;
+      if (entries.length > 0) void this.#run(entries);
+    }
+
+    const freeHandlers = Math.max(0, this.#concurrency - this.#running.size);
+    this.#ports.onCapacity(this.#batchedJobs + freeHandlers * this.#settings.batchSize);
+  }
+
+  /** Ends the call of a job that has expired, or has lost its reservation, while it waited. @returns whether it has */
+  #dropIfOver({ job, resolve }: Entry): boolean {
+    if (job.isHeld && !this.#ports.expiry.skips(job)) return false;
+    resolve(job.isHeld ? job.skip() : undefined);
+    return true;
+  }
+
+  async #run(entries: readonly Entry[]): Promise<void> {
+    const first = entries[0] as Entry;
+    const jobs = entries.map(({ job }) => job);
+    const batch: Batch = { entries, context: this.#ports.newContext(first.job, first.fencingToken), watchedMs: 0 };
     this.#running.add(batch);
-    this.#runningJobs += batch.length;
-    this.#changed();
-    // A handler that never ends must not keep its place.
-    abandonmentOf(context).addEventListener('abort', () => this.#ended(batch));
-    const call = async (): Promise<readonly Result[]> =>
-      resultsOf(
-        await this.#handler(
-          batch.map(({ job }) => job),
-          context,
-        ),
-        batch.length,
-      );
-    void call()
-      .catch((reason: unknown) => batch.map((): Result => ({ status: 'rejected', reason })))
-      .then((results) => {
-        settle(batch, results, context);
-        this.#ended(batch);
-      });
+    this.#timeouts.watch(batch);
+
+    const call = async (): Promise<unknown> => this.#ports.handler(jobs, batch.context);
+    const ending = await call().then(returned, threw);
+
+    this.#timeouts.forget(batch);
+    batch.context.end();
+    this.#conclude(batch, ending);
   }
 
-  #ended(batch: readonly Entry[]): void {
+  /** The handler may never end, so it loses its place. */
+  #timedOut(batch: Batch): void {
+    const error = timedOut(this.#settings.consumeTimeoutMs);
+    batch.context.abandon(error);
+    this.#conclude(batch, threw(error));
+  }
+
+  #conclude(batch: Batch, ending: Ending): void {
     if (!this.#running.delete(batch)) return;
-    this.#runningJobs -= batch.length;
-    this.#changed();
+    const { entries, context } = batch;
+    const verdicts = judgeBatch(ending, entries.length, context, this.#settings.onError);
+    for (const [index, { resolve }] of entries.entries()) resolve(verdicts[index]);
+    if (ending.status === 'fulfilled' && verdicts[0]?.retry === null) this.#reportMissingResults(entries, ending.value);
+
+    this.#batchedJobs -= entries.length;
+    this.#start();
   }
 
-  #changed(): void {
-    this.#onCapacity(this.#runningJobs + Math.max(0, this.#concurrency - this.#running.size) * this.#settings.batchSize);
+  #reportMissingResults(entries: readonly Entry[], value: unknown): void {
+    if (!isUnmatchedList(value, entries.length) || !entries.some(({ job }) => job.isHeld && job.keepsResult)) return;
+    const cause = `batchHandler returned ${value.length} results for a batch of ${entries.length}, so its jobs have no result`;
+    this.#settings.onError(new LedgerError('BAD_REQUEST', `${cause}: return one for each job, in their order`));
   }
-}
-
-/** @param asked the context as the handler has left it. Its wishes apply to each job */
-function settle(batch: readonly Entry[], results: readonly Result[], asked: JobContext): void {
-  const { ackIndex, retryDelayMs, delayLevelWhenNextConsume, suspendCurrentQueueTimeMillis } = asked;
-  for (const [i, { context, resolve, reject }] of batch.entries()) {
-    Object.assign(context, { retryDelayMs, delayLevelWhenNextConsume, suspendCurrentQueueTimeMillis });
-    const result = results[i] as Result;
-    const isAcked = (ackIndex ?? null) === null ? null : i <= Number(ackIndex);
-    context.ackIndex = isAcked === false ? -1 : null;
-    if (result.status === 'fulfilled') resolve(result.value);
-    else if (isAcked === true) resolve(undefined);
-    else reject(result.reason);
-  }
-}
-
-/** A list from Promise.allSettled() has a result for each job. Any other value is the result of all. */
-function resultsOf(returned: unknown, jobs: number): readonly Result[] {
-  const results: readonly Result[] = Array.isArray(returned) && returned.every(isResult) ? returned : [];
-  if (results.length === jobs) return results;
-  // A list of another length is about other work. It matters only if it has a failure, which no job can be blamed for.
-  if (results.every(({ status }) => status === 'fulfilled'))
-    return Array.from({ length: jobs }, () => ({ status: 'fulfilled', value: returned }));
-  throw new LedgerError(
-    'BAD_REQUEST',
-    `batchHandler returned ${results.length} results for ${jobs} jobs: return one for each, in their order`,
-  );
-}
-
-/** Strict, because a handler may return rows of its own that have a `status`. */
-function isResult(value: unknown): value is Result {
-  if (typeof value !== 'object' || value === null || !('status' in value) || Object.keys(value).length !== 2) return false;
-  return value.status === 'fulfilled' ? 'value' in value : value.status === 'rejected' && 'reason' in value;
 }

@@ -1,6 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ControlsPush } from '../../protocol/operations/group-controls.ts';
 import type { PopConsumerKind } from '../../protocol/operations/pops.ts';
+import { awaitingElements } from '../attempts/verdict.ts';
 import { closingFor, waitedFor } from '../callbacks.ts';
 import type { ClientCore } from '../client-core.ts';
 import { errorReporter, withErrorReports } from '../consuming/error-reports.ts';
@@ -11,15 +12,22 @@ import { Pauses, type Topics } from '../consuming/pauses.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { guarded } from '../notify.ts';
 import { bodyErrorOf, guardedOnError, Recipient } from '../recipient.ts';
-import { NotedJobs } from '../results/noted-jobs.ts';
 import { ReceiptNotes } from '../results/receipt-notes.ts';
+import { WaitingJobs } from '../results/waiting-jobs.ts';
 import type { ErrorListener, Handler, HandlerStatistics, JobContext } from '../types.ts';
 import { JobBatches } from './job-batches.ts';
 import { Patience } from './patience.ts';
 import { PopFetcher } from './pop-fetcher.ts';
 import { PopHandlers } from './pop-handlers.ts';
 import { PopRotation } from './pop-rotation.ts';
-import { type JobHandler, POP_CONSUMER_OPTIONS, type PopConsumerOptions, type PopSettings, popSettings } from './pop-settings.ts';
+import {
+  type JobBatchHandler,
+  type JobHandler,
+  POP_CONSUMER_OPTIONS,
+  type PopConsumerOptions,
+  type PopSettings,
+  popSettings,
+} from './pop-settings.ts';
 import { PopSource } from './pop-source.ts';
 import type { PoppedMessage } from './popped-message.ts';
 import { byTag } from './tag-handlers.ts';
@@ -73,16 +81,14 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     const { group, batchHandler } = settings;
     this.#patience = new Patience(clock, settings.reservedMs);
     this.#expiry = new Expiry(core, group, settings.onExpired);
-    const setCapacity = (jobs: number): void => this.#handlers.setConcurrency(jobs);
-    this.#batches =
-      batchHandler === undefined ? null : new JobBatches(clock, settings, waitedFor(core, this, batchHandler), this.#expiry, setCapacity);
-    const noted = new NotedJobs(core, this.#settings);
+    this.#batches = batchHandler === undefined ? null : this.#newBatches(batchHandler);
+    const waiting = new WaitingJobs(core, this.#settings);
     const handler = this.#jobHandler();
     this.#hasHandler = handler !== undefined;
     const plain: Handler<readonly ReceivedMessage[]> = (messages, context) =>
       handler?.(messages[0] as PoppedMessage, context as JobContext);
     const traced = core.tracing?.traced(plain, group) ?? plain;
-    this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, noted.around(traced)), this.#expiry);
+    this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, waiting.around(traced)), this.#expiry);
     this.#fetcher = new PopFetcher(core, this.#settings, this.#handlers, {
       pop: (source, maxMessages, waitMs) => this.#pop(source, maxMessages, waitMs, 'handler'),
       isPaused: (topic) => this.#pauses.has(topic),
@@ -90,12 +96,22 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#rotation = new PopRotation(core, {
       pop: async (source, maxMessages, waitMs) => {
         const popped = await this.#pop(source, maxMessages, waitMs, 'manual');
-        return popped && noted.runnable(settings.typedTopics === null ? popped : await this.#withoutInvalid(popped));
+        return popped && waiting.runnable(settings.typedTopics === null ? popped : await this.#withoutInvalid(popped));
       },
       isClosed: () => this.#closed,
       onError: this.#onError,
     });
+    this.#handlers.onLost = (job, error) => this.#batches?.lost(job, error);
     this.#batches?.setConcurrency(settings.concurrency);
+  }
+
+  #newBatches(batchHandler: JobBatchHandler): JobBatches {
+    return new JobBatches(this.#core.io.clock, this.#settings, {
+      handler: waitedFor(this.#core, this, awaitingElements(batchHandler)),
+      expiry: this.#expiry,
+      newContext: (job, fencingToken) => this.#handlers.newContext(job, fencingToken),
+      onCapacity: (jobs) => this.#handlers.setConcurrency(jobs),
+    });
   }
 
   /** The tag comes before the schema: a job of a later release may have a body that this one does not know. */
@@ -205,6 +221,7 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     if (this.#asked.size > 0) await this.#awaitSlowPops(releaseMs);
     await this.#core.within(this.#handlers.idle(), Math.max(0, releaseMs - clock.monotonicMs()));
     this.#patience.end();
+    this.#batches?.abandon();
     this.#handlers.abandon();
     await this.#handlers.idle();
     await Promise.all(this.#allSources().flatMap(({ receipts }) => [receipts.acks.settled(), receipts.notes?.settled()]));

@@ -1,15 +1,17 @@
 import type { Clock, Timer } from '../../io/clock.ts';
+import type { LedgerError } from '../../protocol/errors.ts';
 import { CallSignals } from '../attempts/call-signals.ts';
 import { ConsumeTimeouts, timedOut, type WatchedCall } from '../attempts/consume-timeouts.ts';
 import { type HandlerCall, HandlerTimings } from '../attempts/handler-timings.ts';
 import { RateLimit } from '../attempts/rate-limit.ts';
-import { failureOf, isPromiseLike } from '../attempts/verdict.ts';
+import { type Ending, judge, returned, threw, type Verdict } from '../attempts/verdict.ts';
 import type { Expiry } from '../consuming/expiry.ts';
 import type { ClientIo } from '../link.ts';
 import type { ReceivedMessage } from '../message.ts';
+import { isPromiseLike } from '../promise-like.ts';
 import type { Handler, HandlerStatistics } from '../types.ts';
 import { AHEAD_MS, FetchAhead } from './fetch-ahead.ts';
-import { type CallResult, PopOutcomes } from './pop-outcomes.ts';
+import { PopOutcomes, withKeptResult } from './pop-outcomes.ts';
 import type { PopSettings } from './pop-settings.ts';
 import type { PoppedMessage } from './popped-message.ts';
 import { Renewal } from './renewal.ts';
@@ -24,7 +26,6 @@ const HOLD_OF_INVISIBLE = 1 / 3;
 const MAX_CALLS_PER_TURN = 256;
 /** Maximum duration of such a turn. */
 const MAX_TURN_MS = 50;
-const SUCCESS: CallResult = { failed: false, error: null };
 
 /** The messages that one pop got from one queue. */
 interface Haul {
@@ -64,6 +65,8 @@ interface Call extends HandlerCall, WatchedCall {
 export class PopHandlers {
   /** Called when `wanted` may have grown. */
   onRoom: () => void = () => undefined;
+  /** Called when the reservation of a message has expired, or the message was removed. */
+  onLost: (popped: PoppedMessage, error: LedgerError) => void = () => undefined;
   readonly #clock: Clock;
   readonly #settings: PopSettings;
   readonly #handler: Handler<readonly ReceivedMessage[]>;
@@ -73,7 +76,7 @@ export class PopHandlers {
   readonly #signals = new CallSignals();
   readonly #closings = new CallSignals();
   readonly #timings: HandlerTimings;
-  /** By their duration: tags can have their own. */
+  /** By their duration: tags can have their own. Empty with a batchHandler, whose time limit applies to each batch. */
   readonly #timeouts = new Map<number, ConsumeTimeouts<Call>>();
   /** null: no rate limit. */
   readonly #rate: RateLimit | null;
@@ -107,7 +110,7 @@ export class PopHandlers {
     this.#ahead = new FetchAhead(invisibleMs);
     this.#outcomes = new PopOutcomes(random, settings, () => this.#notifyIdle());
     this.#timings = new HandlerTimings(clock, settings);
-    for (const { consumeTimeoutMs: ms } of [settings, ...ofTags.values()])
+    for (const { consumeTimeoutMs: ms } of settings.batchHandler === undefined ? [settings, ...ofTags.values()] : [])
       this.#timeouts.set(ms, new ConsumeTimeouts(clock, ms, (call) => this.#timedOut(call, ms)));
     this.#rate = maxMessagesPerSecond === 0 ? null : new RateLimit(clock, maxMessagesPerSecond, () => this.#start());
   }
@@ -266,6 +269,13 @@ export class PopHandlers {
     this.#notifyIdle();
   }
 
+  /** The context of a call that begins. */
+  newContext({ queue, attempts }: PoppedMessage, fencingToken: number): WorkerContext {
+    const context = new WorkerContext(this.#settings.group, queue, this.#signals, this.#closings);
+    context.begin(attempts, fencingToken);
+    return context;
+  }
+
   /** Starts handlers while some are free and messages wait. */
   #start(): void {
     if (this.#isStarting) return;
@@ -332,8 +342,7 @@ export class PopHandlers {
   }
 
   #handle(haul: Haul, popped: PoppedMessage): void {
-    const context = new WorkerContext(this.#settings.group, popped.queue, this.#signals, this.#closings);
-    context.begin(popped.attempts, haul.fencingToken);
+    const context = this.newContext(popped, haul.fencingToken);
     popped.delivery.extendsFromMs = this.#settings.invisibleMs;
     const call: Call = { haul, popped, context, queue: popped, messages: [popped], startedMs: 0, notified: false, watchedMs: 0 };
     this.#running++;
@@ -343,30 +352,35 @@ export class PopHandlers {
     try {
       outcome = this.#handler(call.messages, context);
     } catch (error) {
-      this.#ended(call, { failed: true, error });
+      this.#ended(call, threw(error));
       return;
     }
     if (!isPromiseLike(outcome)) {
-      this.#ended(call, resultOf(outcome));
+      this.#ended(call, returned(outcome));
       return;
     }
     this.#timings.running(call);
     this.#limitTime(call);
     outcome.then(
-      (returned) => this.#ended(call, resultOf(returned)),
-      (error: unknown) => this.#ended(call, { failed: true, error }),
+      (value) => this.#ended(call, returned(value)),
+      (error: unknown) => this.#ended(call, threw(error)),
     );
   }
 
-  #ended(call: Call, result: CallResult): void {
-    const counts = call.haul.running.has(call);
-    this.#timings.end(call, result.failed || !counts);
+  #ended(call: Call, ending: Ending): void {
+    const verdict = call.haul.running.has(call) ? this.#judge(call, ending) : null;
+    this.#timings.end(call, verdict?.failure !== null);
     this.#timeoutsOf(call)?.forget(call);
     call.context.end();
-    if (!counts) return;
+    if (verdict === null) return;
+
     const { endedMs } = this.#timings;
     this.#ahead.finished(endedMs - call.startedMs, endedMs);
-    this.#settle(call, result);
+    this.#settle(call, verdict);
+  }
+
+  #judge({ popped, context }: Call, ending: Ending): Verdict {
+    return withKeptResult(popped, judge(ending, context, this.#settings.onError));
   }
 
   /** The time limit begins behind the look at earlier jobs. Otherwise an outage of their broker group would use up this job's attempts. */
@@ -389,12 +403,12 @@ export class PopHandlers {
   #timedOut(call: Call, timeoutMs: number): void {
     const error = timedOut(timeoutMs);
     call.context.abandon(error);
-    this.#settle(call, { failed: true, error });
+    this.#settle(call, this.#judge(call, threw(error)));
   }
 
-  #settle(call: Call, result: CallResult): void {
+  #settle(call: Call, verdict: Verdict): void {
     const { haul } = call;
-    const delayMs = this.#outcomes.settle(call.popped, call.context, result, this.#closed);
+    const delayMs = this.#outcomes.settle(call.popped, verdict, this.#closed);
     if (this.#settings.ordered && haul.waiting.length > 0) {
       if (delayMs === null) this.#ready.unshift(haul);
       // The messages behind one that comes again must not overtake it.
@@ -440,6 +454,7 @@ export class PopHandlers {
       worker: () => (this.#closed ? 'closing' : 'open'),
       onLost: (popped, error) => {
         for (const call of haul.running) if (call.popped === popped) call.context.abort(error);
+        this.onLost(popped, error);
       },
       onError: this.#settings.onError,
     });
@@ -464,9 +479,4 @@ export class PopHandlers {
     this.#idle.resolve();
     this.#idle = null;
   }
-}
-
-function resultOf(returned: unknown): CallResult {
-  const error = failureOf(returned);
-  return error === null ? SUCCESS : { failed: true, error };
 }

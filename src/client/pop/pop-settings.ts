@@ -37,8 +37,8 @@ export type TagHandlers<Data = unknown, Reply = unknown> = Readonly<
   Record<string, JobHandler<Data, Reply> | (TagOptions & { readonly handler: JobHandler<Data, Reply> })>
 >;
 /**
- * Handles several jobs. All succeed if it returns, and all fail if it throws. For single results, return `Promise.allSettled()` with one
- * promise for each job. The context is that of the first job.
+ * Handles several jobs. All succeed if it returns, and all fail if it throws. A returned list with one element for each job, such as that
+ * of `Promise.all()` or `Promise.allSettled()`, gives each job its own result or error.
  */
 export type JobBatchHandler<Data = unknown, Reply = unknown> = (
   jobs: readonly PoppedMessage<Data, Reply>[],
@@ -216,7 +216,4 @@ function checkHandlers(given: PopConsumerOptions): void {
   const batchOption = (['batchSize', 'batchWaitMs'] as const).find((name) => given[name] !== undefined);
   if (given.batchHandler === undefined && batchOption !== undefined)
     throw new LedgerError('BAD_REQUEST', `${batchOption} needs a batchHandler`);
-  const { batchWaitMs = POP_CONSUMER_DEFAULTS.batchWaitMs, consumeTimeoutMs = 0 } = given;
-  if (given.batchHandler !== undefined && consumeTimeoutMs > 0 && batchWaitMs >= consumeTimeoutMs)
-    throw refused('batchWaitMs', `less than consumeTimeoutMs (${consumeTimeoutMs}), which includes it`, batchWaitMs);
 }

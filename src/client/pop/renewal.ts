@@ -91,14 +91,14 @@ export class Renewal {
   #lose(messages: readonly PoppedMessage[]): void {
     for (const popped of this.#stillHeld(messages)) {
       const error = popped.delivery.expiredError();
-      popped.settlement = { isDone: false, answered: Promise.resolve() };
+      popped.lose();
       this.#ports.onLost(popped, error);
       this.#ports.onError(error);
     }
   }
 
   #held(): PoppedMessage[] {
-    return this.#ports.held().filter(({ settlement }) => settlement === null);
+    return this.#ports.held().filter(({ isHeld }) => isHeld);
   }
 
   #stillHeld(messages: readonly PoppedMessage[]): PoppedMessage[] {

@@ -4,6 +4,7 @@ import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES } from '../options/consum
 import { callable, type Field, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { CommonConsumerOptions } from '../options.ts';
+import type { PoppedMessage } from './popped-message.ts';
 
 /** The options of a worker that one tag can have by itself. */
 export type TagOptions = Pick<
@@ -38,10 +39,13 @@ export const TAG_HANDLER: Field = {
 /** The name of a job's handler: its tag, or without one the name of its schedule. */
 export const handlerNameOf = (job: ReceivedMessage): string | undefined => job.tag ?? job.schedule?.name;
 
-export function attemptSettingsOf(
-  worker: AttemptSettings & { readonly ofTags: ReadonlyMap<string, AttemptSettings> },
-  job: ReceivedMessage,
-): AttemptSettings {
+type WorkerSettings = AttemptSettings & { readonly ofTags: ReadonlyMap<string, AttemptSettings> };
+
+export function attemptSettingsOf(worker: WorkerSettings, job: ReceivedMessage): AttemptSettings {
   if (worker.ofTags.size === 0 || !job.hasSoundProperties) return worker;
   return worker.ofTags.get(handlerNameOf(job) ?? '') ?? worker;
 }
+
+/** The setting of the group overrides the options. */
+export const maxAttemptsOf = (worker: WorkerSettings, job: PoppedMessage): number =>
+  job.delivery.controls?.maxAttempts ?? attemptSettingsOf(worker, job).maxAttempts;

@@ -1,6 +1,5 @@
 import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import { TRANSACTION_WAIT_MS, type TransactionOutcome } from '../../protocol/operations/transactions.ts';
-import { isPromiseLike } from '../attempts/verdict.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type NoPromise, refuseAsync } from '../databases/sqlite.ts';
 import { JobQueue } from '../jobs/job-queue.ts';
@@ -10,6 +9,7 @@ import { guarded } from '../notify.ts';
 import { callable, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { PRODUCER_DEFAULTS } from '../options.ts';
+import { isPromiseLike } from '../promise-like.ts';
 import { addedJobOf, type ResultOptions } from '../results/result-options.ts';
 import type { AddedJob } from '../results/types.ts';
 import { thrownText } from '../thrown.ts';

@@ -36,6 +36,7 @@ export const GATE = {
   simulated: {
     tests: integration(
       'sim',
+      'handlers',
       'jobs',
       'broker',
       'replica',

@@ -1,14 +1,12 @@
-/** The worker's side of `keepResult` and `after`. */
+/** The worker's side of `after`. */
 import type { LedgerError } from '../../protocol/errors.ts';
 import { Property } from '../../protocol/properties.ts';
-import { failureOf } from '../attempts/verdict.ts';
 import type { ClientCore } from '../client-core.ts';
 import { failedAttempt } from '../consuming/failed-messages.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import type { PopSettings } from '../pop/pop-settings.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
-import { thrownText } from '../thrown.ts';
 import type { ErrorListener, Handler, HandlerResult, JobContext } from '../types.ts';
 import { type EarlierJob, isAfterFor } from './after-list.ts';
 import { EarlierJobs } from './earlier-jobs.ts';
@@ -20,8 +18,8 @@ const DELAY = { shareOfAge: 1 / 20, minMs: 100, maxMs: 30_000 } as const;
 /** Called with one job. */
 type CallHandler = Handler<readonly ReceivedMessage[]>;
 
-/** Holds back the jobs that wait for others, and keeps the results of a handler. */
-export class NotedJobs {
+/** Holds back the jobs that wait for others. */
+export class WaitingJobs {
   readonly #core: ClientCore;
   readonly #group: string;
   readonly #isByKey: boolean;
@@ -38,30 +36,17 @@ export class NotedJobs {
   around(handler: CallHandler): CallHandler {
     return (messages, context) => {
       const job = messages[0] as PoppedMessage;
-      const isNoted = job.keepsResult || this.#afterOf(job) !== undefined;
-      return isNoted ? this.#run(() => handler(messages, context), job, context as JobContext) : handler(messages, context);
+      const waits = this.#afterOf(job) !== undefined;
+      return waits ? this.#run(() => handler(messages, context), job, context as JobContext) : handler(messages, context);
     };
   }
 
   async #run(call: () => HandlerResult, job: PoppedMessage, context: JobContext): Promise<unknown> {
-    if (this.#afterOf(job) !== undefined) {
-      job.look = this.#mayRun(job);
-      if (!(await job.look)) return undefined;
-      // The worker may have begun to close during the look, or have lost the job.
-      if (context.closing.aborted || context.signal.aborted) return job.settlement === null ? job.giveBack() : undefined;
-    }
-    if (!job.keepsResult) return call();
-    // For a handler that acknowledges by `ackIndex`, and throws.
-    job.delivery.result = { id: job.msgId, json: '' };
-    const returned: unknown = await call();
-    if (job.settlement !== null || failureOf(returned) !== null) return returned;
-    try {
-      job.keepResult(returned);
-    } catch (cause) {
-      // Another attempt would repeat the handler's effects, and fail again.
-      throw new NonRetryableError(thrownText(cause), { cause });
-    }
-    return returned;
+    job.look = this.#mayRun(job);
+    if (!(await job.look)) return undefined;
+    // The worker may have begun to close during the look, or have lost the job.
+    if (context.closing.aborted || context.signal.aborted) return job.isHeld ? job.giveBack() : undefined;
+    return call();
   }
 
   /** For pop(). Returns the jobs that must wait, and makes dead letters of those that can never run. @returns the others */

@@ -1,0 +1,129 @@
+import { describe, expect, test } from 'vitest';
+import type { JobQueue, LedgerError, PoppedMessage } from '../../../src/index.ts';
+import { type Cluster, simulate } from '../jobs/cluster.ts';
+
+const QUIET = { onError: () => {} };
+const numbered = (count: number) => Array.from({ length: count }, (_, i) => ({ body: `${i}`, keepResult: true }));
+const withQueue = (run: (jobs: JobQueue, cluster: Cluster) => Promise<void>) =>
+  simulate(1, ['a'], async (cluster) => {
+    const client = cluster.client();
+    await client.admin().createTopic('T', { queues: 4 });
+    await run(client.jobs('T'), cluster);
+  });
+
+describe('the results of a batch that returns', () => {
+  const link = async (job: PoppedMessage) => `link ${job.text()}`;
+  const OWN = ['link 0', 'link 1', 'link 2'];
+  const NONE = [undefined, undefined, undefined];
+
+  test.each<[string, (batch: readonly PoppedMessage[]) => unknown, unknown[]]>([
+    ['Promise.all()', (batch) => Promise.all(batch.map(link)), OWN],
+    ['Promise.allSettled()', (batch) => Promise.allSettled(batch.map(link)), OWN],
+    ['a list of promises', (batch) => batch.map(link), OWN],
+    ['a list of lists', (batch) => batch.map((job) => [job.text()]), [['0'], ['1'], ['2']]],
+    ['too few values', (batch) => Promise.all(batch.slice(1).map(link)), NONE],
+    ['too few settled values', (batch) => Promise.allSettled(batch.slice(1).map(link)), NONE],
+    ['one value', () => 'stored', ['stored', 'stored', 'stored']],
+  ])('%s', (_, batchHandler, results) =>
+    withQueue(async (jobs) => {
+      const errors: string[] = [];
+      const added = await jobs.addMany(numbered(3));
+      await jobs.work({ batchHandler, onError: (error) => errors.push(String(error)) });
+
+      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
+      expect(outcomes.map(({ state, result }) => [state, result])).toEqual(results.map((result) => ['finished', result]));
+      expect(errors).toEqual(results === NONE ? [expect.stringContaining('2 results for a batch of 3')] : []);
+    }),
+  );
+});
+
+test('the signal of a batch is aborted when its last job is removed, and not at its first', () =>
+  withQueue(async (jobs, { sleep }) => {
+    const begun = Promise.withResolvers<{ batch: readonly PoppedMessage[]; signal: AbortSignal }>();
+    await jobs.addMany(numbered(3));
+    await jobs.work({ ...QUIET, batchHandler: (batch, { signal }) => new Promise(() => begun.resolve({ batch, signal })) });
+    const { batch, signal } = await begun.promise;
+
+    const aborted: boolean[] = [];
+    for (const { msgId } of batch) {
+      await jobs.remove(msgId, { force: true });
+      await sleep(15_000);
+      aborted.push(signal.aborted);
+    }
+    expect(aborted).toEqual([false, false, true]);
+  }));
+
+describe('the parts of a split batch', () => {
+  /** The batch fails once, so each job makes its last attempt alone. */
+  async function startSplitting(jobs: JobQueue, work: () => Promise<void>) {
+    await jobs.addMany(numbered(10));
+    return jobs.work({
+      ...QUIET,
+      concurrency: 2,
+      maxAttempts: 2,
+      retryJitter: false,
+      consumeTimeoutMs: 60_000,
+      batchHandler: (_, { attempt }) => (attempt === 1 ? 'FAILURE' : work()),
+    });
+  }
+
+  test('keep to the concurrency, and their time limit begins with their call', () =>
+    withQueue(async (jobs, { sleep }) => {
+      const calls = { all: 0, running: 0, most: 0 };
+      await startSplitting(jobs, async () => {
+        calls.all++;
+        calls.most = Math.max(calls.most, ++calls.running);
+        await sleep(40_000);
+        calls.running--;
+      });
+
+      await jobs.idle({ timeoutMs: 300_000 });
+      expect(calls).toEqual({ all: 10, running: 0, most: 2 });
+      expect((await jobs.counts()).deadLetter).toBe(0);
+    }));
+
+  test('go to another worker at close(), and lose no attempt', () =>
+    withQueue(async (jobs, { sleep }) => {
+      const worker = await startSplitting(jobs, () => sleep(3_000));
+      await sleep(2_500);
+      await worker.close();
+
+      const attempts: number[] = [];
+      await jobs.work((_, { attempt }) => void attempts.push(attempt));
+      await jobs.idle({ timeoutMs: 5_000 });
+      expect(attempts).toEqual(Array(8).fill(2));
+    }));
+});
+
+describe.each(['handler', 'batchHandler'])('setProgress() in a %s', (kind) => {
+  describe.each([true, false])('that has reported before: %s', (hasReported) => {
+    test.each(['its time limit', 'close()', 'giveBack()'])('rejects after %s, and stores nothing', (end) =>
+      withQueue(async (jobs, { sleep }) => {
+        const late = Promise.withResolvers<string>();
+        const handler = async (job: PoppedMessage) => {
+          if (hasReported) await job.setProgress('early');
+          if (end === 'giveBack()') await job.giveBack(60_000);
+          await sleep(10_000);
+          void job.setProgress('not awaited');
+          late.resolve(await job.setProgress('late').then(String, ({ code }: LedgerError) => code));
+        };
+        const options = {
+          ...QUIET,
+          consumeTimeoutMs: end === 'its time limit' ? 5_000 : 0,
+          retryBackoffBaseMs: 60_000,
+          retryJitter: false,
+        };
+        const { msgId } = await jobs.add('report');
+        const worker = await (kind === 'handler'
+          ? jobs.work(handler, options)
+          : jobs.work({ ...options, batchHandler: (batch) => Promise.all(batch.map(handler)) }));
+        await sleep(1_000);
+        if (end === 'close()') await worker.close();
+
+        expect(await late.promise).toBe('RECEIPT_EXPIRED');
+        await sleep(1_000);
+        expect((await jobs.state(msgId))?.progress).toBe(hasReported ? 'early' : undefined);
+      }),
+    );
+  });
+});
