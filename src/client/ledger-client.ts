@@ -214,6 +214,8 @@ export class LedgerClient {
    * checkLocalTransaction calls it, it resolves immediately and continues after that function has returned.
    */
   close(): Promise<void> {
+    // A repeated call may come from a loop for which the first one waits. Its consumer must learn of that.
+    if (this.#closing !== null) void Promise.allSettled([...this.#consumers].map((consumer) => consumer.close()));
     this.#closing ??= outsideCallbacks(() => this.#close());
     return closingFor(this.#core, this.#closing);
   }

@@ -2,6 +2,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { checkGroupName, checkUserGroupName } from '../../protocol/names.ts';
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
 import { retryBackoffOf } from '../attempts/retry-backoff.ts';
+import { awaitingElements } from '../attempts/verdict.ts';
 import type { BackoffOptions } from '../backoff.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { CONSUMER_OPTIONS } from '../options/consumer-fields.ts';
@@ -41,7 +42,9 @@ export interface ConsumerSettings {
   readonly handler: Handler<readonly ReceivedMessage[]> | null;
   readonly concurrency: number;
   readonly ordered: boolean;
-  readonly consumeMessageBatchMaxSize: number;
+  /** The program has given a batchHandler. */
+  readonly hasBatches: boolean;
+  readonly batchSize: number;
   readonly pullBatchSize: number;
   readonly pullBatchBytes: number;
   readonly pullWaitMs: number;
@@ -79,10 +82,7 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
   const given = CONSUMER_OPTIONS.read(options);
   checkUserGroupName(given.group);
   const filters = filtersByTopic(given, given.onError ?? warn);
-  const { handler, batchHandler } = given;
-  if (handler !== undefined && batchHandler !== undefined) throw new LedgerError('BAD_REQUEST', 'give handler or batchHandler, not both');
   const settings = withDefaults(CONSUMER_DEFAULTS, given);
-  const batchSize = given.consumeMessageBatchMaxSize ?? given.consumerMessageBatchMaxSize ?? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize;
   const { sessionTimeoutMs } = settings;
   // Three heartbeats per session: two may be late before it expires.
   const heartbeatIntervalMs = given.heartbeatIntervalMs ?? Math.min(CONSUMER_DEFAULTS.heartbeatIntervalMs, sessionTimeoutMs / 3);
@@ -102,13 +102,24 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
     broadcasting: settings.messageModel === 'broadcasting',
     ...retryDelaysOf(given),
     instanceName: instanceNameOf(given),
-    handler: batchHandler ?? (handler === undefined ? null : (messages, context) => handler(messages[0] as never, context)),
-    consumeMessageBatchMaxSize: handler === undefined ? batchSize : 1,
+    ...handlerOf(given),
     maxReconsumeTimes: maxReconsumeTimesOf(given),
     groupSettings: {},
     onError: given.onError ?? warn,
     onSlowHandler: given.onSlowHandler ?? (() => {}),
   };
+}
+
+function handlerOf(given: ConsumerOptions): Pick<ConsumerSettings, 'handler' | 'hasBatches' | 'batchSize'> {
+  const { handler, batchHandler } = given;
+  if (batchHandler === undefined) {
+    const single: ConsumerSettings['handler'] = handler ? (messages, context) => handler(messages[0] as never, context) : null;
+    return { handler: single, hasBatches: false, batchSize: 1 };
+  }
+  if (handler !== undefined) throw new LedgerError('BAD_REQUEST', 'give handler or batchHandler, not both');
+
+  const batchSize = given.consumeMessageBatchMaxSize ?? given.consumerMessageBatchMaxSize ?? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize;
+  return { handler: awaitingElements(batchHandler as Handler<readonly ReceivedMessage[]>), hasBatches: true, batchSize };
 }
 
 function retryDelaysOf(given: ConsumerOptions): Pick<ConsumerSettings, 'retryBackoff' | 'inPlaceBackoff'> {

@@ -17,6 +17,7 @@ import { BrokerOffsetStore } from './broker-offset-store.ts';
 import { type ConsumerSettings, consumerSettings } from './consumer-settings.ts';
 import { HandlerRunner } from './delivery/handler-runner.ts';
 import { Isolation } from './delivery/isolation.ts';
+import { excuseCallers } from './delivery/loop-bodies.ts';
 import { MessageIterator } from './delivery/message-iterator.ts';
 import { withErrorReports } from './error-reports.ts';
 import { Expiry } from './expiry.ts';
@@ -81,7 +82,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
   constructor(core: ClientCore, options: ConsumerOptions, number: number) {
     this.#core = core;
     const settings = consumerSettings(options, core.warnings.of(`consumer group ${options?.group}`));
-    const handler = settings.handler && core.tracing !== null ? core.tracing.traced(settings.handler, settings.group) : settings.handler;
+    const handler = settings.handler && (core.tracing?.traced(settings.handler, settings.group, settings.hasBatches) ?? settings.handler);
     const onError = withErrorReports(core, settings.group, guardedOnError(core, settings.onError));
     const recipient = new Recipient(core, settings.typedTopics, onError);
     this.#settings = {
@@ -209,12 +210,13 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
   }
 
   /**
-   * Stops receiving, aborts context.signal, waits for running handlers (up to releaseTimeoutMs), commits the processed messages and
-   * leaves the group. Safe to repeat. If a handler of this consumer calls it, it resolves immediately and continues after the handler has
-   * returned.
+   * Stops receiving, aborts context.signal, waits for running handlers and loops (up to releaseTimeoutMs), commits the processed
+   * messages and leaves the group. Safe to repeat. If a handler of this consumer calls it, it resolves immediately and continues after the
+   * handler has returned. If a loop calls it, it does not wait for that loop.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
+    excuseCallers(this.#runner.loops);
     return closingFor(this, this.#closing);
   }
 
@@ -229,7 +231,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     const { tracing } = this.#core;
     const processing = tracing === null ? null : (message: ReceivedMessage) => tracing.processing(message, this.#settings.group);
     const iterator: AsyncIterator<ReceivedMessage> = new MessageIterator(
-      this.#runner,
+      this.#runner.loops,
       () => (this.#begun ? null : this.#begin()),
       processing,
     );
@@ -278,7 +280,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     }
     for (const queue of queues) queue.abort();
     const { releaseTimeoutMs } = this.#settings;
-    if (this.#settings.handler !== null) await this.#core.within(Promise.all(queues.map((queue) => queue.idle())), releaseTimeoutMs);
+    await this.#core.within(Promise.all(queues.map((queue) => queue.idle())), releaseTimeoutMs);
     // Commit and leave share one deadline: without a leader neither is answered, and the session expires by itself.
     const { clock } = this.#core.io;
     const deadlineAt = clock.monotonicMs() + releaseTimeoutMs;

@@ -161,15 +161,6 @@ export class ProcessQueue {
     return messages;
   }
 
-  takeOne(): ReceivedMessage | null {
-    const message = this.#ready[this.#readyHead];
-    if (message === undefined) return null;
-    this.#readyHead += 1;
-    this.#start(message);
-    this.#compact();
-    return message;
-  }
-
   #start(message: ReceivedMessage): void {
     message.place = this.#firstPlace + this.#started.length;
     this.#started.push(message);

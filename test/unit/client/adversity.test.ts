@@ -280,7 +280,7 @@ describe('consumer', () => {
     queue.add(new ReceivedBatch(makeBatch({ count: 600 }), AT, 0, 1));
     runner.offer(queue);
     let taken = 0;
-    while (!(runner.next({ held: [] }) instanceof Promise)) taken += 1;
+    while (!(runner.loops.next({ held: [] }) instanceof Promise)) taken += 1;
     expect(taken).toBe(256);
   });
 
@@ -303,7 +303,7 @@ describe('consumer', () => {
       queue.add(new ReceivedBatch(makeBatch({ count: 600 }), AT, 0, 1));
       runner.offer(queue);
       deferred.shift()?.();
-      if (work === 'loop') while (!(runner.next({ held: [] }) instanceof Promise)) busy();
+      if (work === 'loop') while (!(runner.loops.next({ held: [] }) instanceof Promise)) busy();
       // Another turn is scheduled for the remaining messages.
       expect(deferred.length).toBeGreaterThan(0);
       return calls;

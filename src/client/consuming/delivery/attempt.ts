@@ -1,43 +1,22 @@
-import type { HandlerContext } from '../../attempts/call-signals.ts';
-import type { WatchedCall } from '../../attempts/consume-timeouts.ts';
-import type { HandlerCall } from '../../attempts/handler-timings.ts';
 import type { ReceivedMessage } from '../../message.ts';
 import type { ProcessQueue } from '../process-queue.ts';
 
-/** One handler call, running or planned, with its messages. */
-export interface Attempt extends HandlerCall, WatchedCall {
+/** Messages of one queue that go to the program together, in offset order. There is at least one. */
+export interface Attempt {
   readonly queue: ProcessQueue;
+  readonly messages: readonly ReceivedMessage[];
   /** Failed attempts of this process so far. */
   readonly failures: number;
-  /** The part of `messages` that is neither processed nor sent back. */
-  undone: readonly ReceivedMessage[];
-  /** null until the handler is called. */
-  context: HandlerContext | null;
-  /** The sending back of its messages, after the handler exceeded consumeTimeoutMs; null if it did not. */
-  late: Promise<void> | null;
-  ended: boolean;
+  /** It is a part of a split batch, and is not split again before it has failed. */
+  readonly isPart: boolean;
 }
 
-export const attemptAt = (queue: ProcessQueue, messages: readonly ReceivedMessage[], failures: number): Attempt => ({
+export const attemptAt = (queue: ProcessQueue, messages: readonly ReceivedMessage[], failures = 0): Attempt => ({
   queue,
   messages,
-  undone: messages,
-  context: null,
   failures,
-  startedMs: 0,
-  notified: false,
-  watchedMs: 0,
-  late: null,
-  ended: false,
+  isPart: false,
 });
-
-/** Number of undone messages that the handler acknowledged. @param unsaid whether all count as processed if ackIndex is not set */
-export function doneCount({ messages, undone, context }: Attempt, unsaid: boolean): number {
-  const ackIndex = context?.ackIndex ?? null;
-  if (ackIndex === null) return unsaid ? undone.length : 0;
-  const last = messages[Math.min(ackIndex, messages.length - 1)];
-  return last === undefined ? 0 : undone.filter(({ offset }) => offset <= last.offset).length;
-}
 
 /** Highest number of failed attempts of any of the messages. */
 export function mostAttempts(messages: readonly ReceivedMessage[]): number {

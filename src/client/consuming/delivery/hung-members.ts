@@ -29,10 +29,3 @@ export function countKilled(message: ReceivedMessage, killedOwners: number): Err
   message.reconsumeTimes += killedOwners;
   return new Error(`message ${message.msgId} ran alone when ${CONSUMER_DIED}: its handler ends the process`);
 }
-
-/** Error for a handler that blocked the process past the session timeout: the queue has moved, and its new owner repeats the message. */
-export function blocked(message: ReceivedMessage | undefined, tookMs: number, sessionTimeoutMs: number): LedgerError {
-  const took = `blocked the process for ${(tookMs / 1_000).toFixed(1)} s, longer than sessionTimeoutMs ${sessionTimeoutMs}`;
-  const text = `the handler of message ${message?.msgId} ${took}: the message is delivered again. Move this work to a worker thread`;
-  return new LedgerError('DEADLINE_EXCEEDED', text);
-}

@@ -1,5 +1,6 @@
 import type { ReceivedMessage } from '../../message.ts';
-import type { HandlerRunner, MessageLoop } from './handler-runner.ts';
+import { enter, isInside, type LoopBody } from './loop-bodies.ts';
+import type { Loops, MessageLoop } from './loops.ts';
 
 const SETTLED = Promise.resolve();
 
@@ -9,10 +10,11 @@ const SETTLED = Promise.resolve();
  * several open calls can process that many messages at a time.
  */
 export class MessageIterator implements AsyncIterator<ReceivedMessage> {
-  readonly #runner: HandlerRunner;
+  readonly #loops: Loops;
   readonly #begin: () => Promise<void> | null;
   readonly #processing: ((message: ReceivedMessage) => () => void) | null;
   readonly #loop: MessageLoop = { held: [] };
+  readonly #body: LoopBody;
   /** Number of held messages, from the oldest on, that the caller has received. */
   #seen = 0;
   /** Tracing callbacks, one for each unacknowledged message, to call when its processing ends. */
@@ -26,8 +28,9 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
    * @param begin starts the consumer; returns null when it has started
    * @param processing called for each delivered message; null: no tracing
    */
-  constructor(runner: HandlerRunner, begin: () => Promise<void> | null, processing: ((message: ReceivedMessage) => () => void) | null) {
-    this.#runner = runner;
+  constructor(loops: Loops, begin: () => Promise<void> | null, processing: ((message: ReceivedMessage) => () => void) | null) {
+    this.#loops = loops;
+    this.#body = { loops, loop: this.#loop };
     this.#begin = begin;
     this.#processing = processing;
   }
@@ -37,27 +40,41 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
     const beginning = this.#begin();
     if (beginning !== null) await beginning;
     if (this.#left) return { done: true, value: undefined };
-    const next = this.#runner.next(this.#loop);
+    const next = this.#loops.next(this.#loop);
     const message = next instanceof Promise ? await next : next;
     // The loop was left meanwhile, and the message was returned with the others.
     if (message === null || this.#left) return { done: true, value: undefined };
     if (this.#processing !== null) this.#ends.push(this.#processing(message));
     // Counts the message just before the caller's await continues. A next() call before that must not acknowledge it.
     void SETTLED.then(this.#saw);
-    return { done: false, value: message };
+    return isInside(this.#body) ? { done: false, value: message } : entering(this.#body, message);
   }
 
   async return(): Promise<IteratorResult<ReceivedMessage>> {
     this.#left = true;
     this.#seen = 0;
-    this.#runner.leave(this.#loop);
+    this.#loops.leave(this.#loop);
     for (const end of this.#ends.splice(0)) end();
     return { done: true, value: undefined };
   }
 
   #acknowledge(): void {
     this.#seen -= 1;
-    this.#runner.acknowledge(this.#loop.held.shift() as ReceivedMessage);
+    this.#loops.acknowledge(this.#loop);
     this.#ends.shift()?.();
   }
+}
+
+/**
+ * A result that marks its reader as the body of the loop. next() itself cannot do that: its first call shares its context with the code
+ * that has started the loop, and that code's close() must wait.
+ */
+function entering(body: LoopBody, message: ReceivedMessage): IteratorResult<ReceivedMessage> {
+  return {
+    done: false,
+    get value(): ReceivedMessage {
+      enter(body);
+      return message;
+    },
+  };
 }

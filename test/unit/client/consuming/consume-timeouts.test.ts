@@ -209,7 +209,7 @@ describe('what cannot be decoded', () => {
           return failed.messages;
         };
         const { clock, queue, errors, runner } = bench(handler === undefined ? {} : { handler }, { sendBack }, bytes, filter);
-        if (handler === undefined) void runner.next({ held: [] });
+        if (handler === undefined) void runner.loops.next({ held: [] });
         await clock.run(10);
         expect(given).toMatchObject([{ delayLevel: -1, attempts: 1 }]);
         expect(given[0]?.messages.map(({ offset }) => offset).slice(0, 3)).toEqual(filter === 'a' ? [0, 2, 4] : [0, 1, 2]);
@@ -223,11 +223,12 @@ describe('what cannot be decoded', () => {
   test('nor does a loop meet it; while nobody takes it, its offset stays', async () => {
     let taking = false;
     const { clock, queue, runner } = bench({}, { sendBack: ({ messages }) => (taking ? messages : []) }, mixed());
-    const first = (await runner.next({ held: [] })) as ReceivedMessage;
-    runner.acknowledge(first);
-    const next = (await runner.next({ held: [] })) as ReceivedMessage;
+    const loop = { held: [] };
+    const first = (await runner.loops.next(loop)) as ReceivedMessage;
+    runner.loops.acknowledge(loop);
+    const next = (await runner.loops.next(loop)) as ReceivedMessage;
     expect([first.offset, next.offset]).toEqual([0, 2]);
-    runner.acknowledge(next);
+    runner.loops.acknowledge(loop);
     await clock.run(1_000);
     expect(queue.doneOffset).toBe(1);
     taking = true;

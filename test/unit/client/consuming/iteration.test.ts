@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { Consumer } from '../../../../src/client/consuming/consumer.ts';
 import type { ReceivedMessage } from '../../../../src/client/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
@@ -16,7 +16,7 @@ async function setup(count: number, options: Partial<ConsumerOptions> = {}) {
   for (const body of numbered(count)) void producer.send({ topic: 't', body });
   await group.clock.run(50);
   const consumer: Consumer = client.consumer({ group: 'cg', topics: ['t'], ...options });
-  return { group, consumer, committed: () => group.committed.get(0) ?? 0 };
+  return { group, client, consumer, committed: () => group.committed.get(0) ?? 0 };
 }
 const textOf = ({ value }: IteratorResult<ReceivedMessage>): string | undefined => value?.text();
 
@@ -90,5 +90,47 @@ describe('iteration', () => {
       await group.clock.run(2_000);
       expect((await failed).map(({ status }) => status)).toEqual(['rejected', 'rejected']);
     }
+  });
+});
+
+describe.each(['consumer', 'client'] as const)('close() of the %s', (closed) => {
+  test('waits for the step of a loop that its caller has started, and commits it', async () => {
+    const { group, committed, ...parts } = await setup(3);
+    const step = Promise.withResolvers<void>();
+    const loop = async () => {
+      for await (const _ of parts.consumer) await step.promise;
+    };
+    void loop();
+    await group.clock.run(100);
+
+    const onClosed = vi.fn();
+    void parts[closed].close().then(onClosed);
+    await group.clock.run(3_000);
+    expect(onClosed).not.toHaveBeenCalled();
+
+    step.resolve();
+    await group.clock.run(500);
+    expect([onClosed.mock.calls.length, committed()]).toEqual([1, 1]);
+  });
+
+  test.each([false, true])('does not wait for a loop that awaits it (closing already: %s)', async (isClosing) => {
+    const { group, committed, ...parts } = await setup(3, { releaseTimeoutMs: 60_000 });
+    const step = Promise.withResolvers<void>();
+    const onClosed = vi.fn();
+    const loop = async () => {
+      for await (const { offset } of parts.consumer) {
+        if (offset === 0) continue;
+        await step.promise;
+        await parts[closed].close();
+        onClosed(committed());
+      }
+    };
+    void loop();
+    await group.clock.run(50);
+
+    if (isClosing) void parts[closed].close();
+    step.resolve();
+    await group.clock.run(500);
+    expect(onClosed.mock.calls).toEqual([[1]]);
   });
 });

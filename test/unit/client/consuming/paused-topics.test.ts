@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
-import { HandlerRunner, type MessageLoop } from '../../../../src/client/consuming/delivery/handler-runner.ts';
+import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler-runner.ts';
+import type { MessageLoop } from '../../../../src/client/consuming/delivery/loops.ts';
 import { Pauses } from '../../../../src/client/consuming/pauses.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
@@ -33,11 +34,11 @@ function runnerWithRetries(options: Partial<ConsumerOptions> = {}) {
     const loop: MessageLoop = { held: [] };
     const offsets: number[] = [];
     while (offsets.length < count) {
-      const next = runner.next(loop);
+      const next = runner.loops.next(loop);
       if (next instanceof Promise) await clock.run(100);
       const message = (await next) as ReceivedMessage;
       offsets.push(message.offset);
-      runner.acknowledge(message);
+      runner.loops.acknowledge(loop);
     }
     return offsets;
   };

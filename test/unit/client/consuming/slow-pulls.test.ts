@@ -58,7 +58,7 @@ test.each([
   const router = { leader: () => line, replica: () => null, term: () => 1, suspect: () => {}, onChange: () => () => true };
   let taken = 0;
   const arrived = (queue: ProcessQueue): void => {
-    for (let message = queue.takeOne(); message !== null; message = queue.takeOne()) {
+    for (const message of queue.take(queue.readyCount)) {
       taken += message.sizeBytes;
       queue.finish(message);
       fetcher.changed(queue);

@@ -1,0 +1,127 @@
+import { LedgerError } from '../../../protocol/errors.ts';
+import { CONSUMER_DIED, MAX_SENT_BACK } from '../../../protocol/operations/retries.ts';
+import type { ReceivedMessage } from '../../message.ts';
+import { bodyErrorOf } from '../../recipient.ts';
+import type { ConsumerSettings } from '../consumer-settings.ts';
+import type { Expiry } from '../expiry.ts';
+import { NO_FURTHER_ATTEMPT, retryAtLevel } from '../failed-messages.ts';
+import type { Pauses } from '../pauses.ts';
+import { type Attempt, attemptAt, without } from './attempt.ts';
+import { countHung, countKilled, levelAfterHanging, PAUSE_AFTER_DEATH_MS } from './hung-members.ts';
+import { countAttempt, type Outcomes } from './outcomes.ts';
+import type { WaitingAttempts } from './waiting-attempts.ts';
+
+export interface AdmissionPorts {
+  readonly pauses: Pauses;
+  /** undefined: no message expires. */
+  readonly expiry: Pick<Expiry, 'skips'> | undefined;
+  readonly waiting: WaitingAttempts;
+  readonly outcomes: Outcomes;
+}
+
+/**
+ * The checks before each attempt, for handlers and loops alike. Each one deals with the messages that must not reach the program now,
+ * and returns the rest, or null if none is left.
+ */
+export class Admission {
+  readonly #settings: ConsumerSettings;
+  readonly #ports: AdmissionPorts;
+
+  constructor(settings: ConsumerSettings, ports: AdmissionPorts) {
+    this.#settings = settings;
+    this.#ports = ports;
+  }
+
+  admit(attempt: Attempt): Attempt | null {
+    let rest = this.#unpaused(attempt);
+    rest &&= this.#unexpired(rest);
+    rest &&= this.#decodable(rest);
+    rest &&= this.#valid(rest);
+    rest &&= this.#harmless(rest);
+    return rest;
+  }
+
+  /** Sets messages of paused topics aside. */
+  #unpaused(attempt: Attempt): Attempt | null {
+    const { pauses, waiting } = this.#ports;
+    if (!pauses.isAny) return attempt;
+
+    const paused = attempt.messages.filter(({ topic }) => pauses.has(topic));
+    if (paused.length > 0) waiting.addPaused({ ...attempt, messages: paused });
+    return restOf(attempt, paused);
+  }
+
+  /** Finishes the expired messages. */
+  #unexpired(attempt: Attempt): Attempt | null {
+    let expired: ReceivedMessage[] | null = null;
+    for (const message of attempt.messages) {
+      if (this.#ports.expiry?.skips(message) !== true) continue;
+      expired ??= [];
+      expired.push(message);
+    }
+    if (expired === null) return attempt;
+
+    this.#ports.outcomes.finish(attempt.queue, expired);
+    return restOf(attempt, expired);
+  }
+
+  /** Sends undecodable messages to the dead letters. */
+  #decodable(attempt: Attempt): Attempt | null {
+    if (attempt.messages.every(({ decodable }) => decodable)) return attempt;
+
+    const damaged = attempt.messages.filter(({ decodable }) => !decodable);
+    // A damaged compressed batch loses up to 65,535 messages at once: send them back in full requests, not one by one.
+    const messages = [...damaged, ...attempt.queue.takeUndecodable(MAX_SENT_BACK - 1)];
+    this.#giveUp({ ...attempt, messages }, new LedgerError('CORRUPT_BATCH', `cannot decode message ${messages[0]?.msgId}`));
+    return restOf(attempt, damaged);
+  }
+
+  /** Sends messages that do not match their schema to the dead letters, each with its own reason. */
+  #valid(attempt: Attempt): Attempt | null {
+    if (this.#settings.typedTopics === null) return attempt;
+
+    const invalid = attempt.messages.filter((message) => {
+      const error = bodyErrorOf(message);
+      if (error !== null) this.#giveUp({ ...attempt, messages: [message] }, error);
+      return error !== null;
+    });
+    return restOf(attempt, invalid);
+  }
+
+  /** Previous owners hung or died at the first message: sends it back after too many attempts. */
+  #harmless(attempt: Attempt): Attempt | null {
+    const { queue, messages, failures } = attempt;
+    if (!queue.hasUncountedAttempts(messages)) return attempt;
+
+    const { silentOwners, killedOwners } = queue;
+    queue.silentOwners = 0;
+    queue.killedOwners = 0;
+    const first = messages[0] as ReceivedMessage;
+    const isKiller = killedOwners > 0;
+    const error = isKiller
+      ? countKilled(first, killedOwners + silentOwners)
+      : countHung(first, silentOwners, this.#settings.maxReconsumeTimes);
+    if (error === null) return attempt;
+
+    const retry =
+      isKiller && this.#settings.ordered ? { ...retryAtLevel(0), delayMs: PAUSE_AFTER_DEATH_MS } : retryAtLevel(levelAfterHanging(first));
+    const failed = attemptAt(queue, [first], failures + silentOwners + killedOwners);
+    this.#ports.outcomes.report(failed, retry, error);
+    this.#ports.outcomes.fail(failed, retry, isKiller ? CONSUMER_DIED : error);
+    return restOf(attempt, [first]);
+  }
+
+  /** Counts a failed last attempt, without a call of the handler. */
+  #giveUp({ queue, messages, failures }: Attempt, error: Error): void {
+    const failed = attemptAt(queue, messages, failures + 1);
+    const retry = retryAtLevel(NO_FURTHER_ATTEMPT);
+    countAttempt(messages, 1);
+    this.#ports.outcomes.report(failed, retry, error);
+    this.#ports.outcomes.fail(failed, retry, error);
+  }
+}
+
+function restOf(attempt: Attempt, taken: readonly ReceivedMessage[]): Attempt | null {
+  if (taken.length === 0) return attempt;
+  return taken.length === attempt.messages.length ? null : { ...attempt, messages: without(attempt.messages, taken) };
+}

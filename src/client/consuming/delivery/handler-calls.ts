@@ -1,0 +1,173 @@
+import type { Clock } from '../../../io/clock.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import { HandlerContext } from '../../attempts/call-signals.ts';
+import { ConsumeTimeouts, timedOut, type WatchedCall } from '../../attempts/consume-timeouts.ts';
+import { type HandlerCall, HandlerTimings } from '../../attempts/handler-timings.ts';
+import { type Ending, judge, judgeBatch, returned, threw, type Verdict } from '../../attempts/verdict.ts';
+import type { ReceivedMessage } from '../../message.ts';
+import { isPromiseLike } from '../../promise-like.ts';
+import type { ConsumerSettings } from '../consumer-settings.ts';
+import type { ProcessQueue } from '../process-queue.ts';
+import { type Attempt, without } from './attempt.ts';
+import type { Outcomes } from './outcomes.ts';
+
+interface Call extends HandlerCall, WatchedCall {
+  readonly context: HandlerContext;
+  /** Has the messages whose outcome is open: all of them, until the call runs out of time. */
+  attempt: Attempt;
+  /** The send-back after the time limit; null if there is none. */
+  late: Promise<void> | null;
+  hasEnded: boolean;
+}
+
+/** Calls a stream's handler, limits its time, and passes the verdicts on. */
+export class HandlerCalls {
+  readonly timings: HandlerTimings;
+  readonly #clock: Clock;
+  readonly #settings: ConsumerSettings;
+  readonly #outcomes: Outcomes;
+  readonly #onCount: (queue: ProcessQueue, change: 1 | -1) => void;
+  readonly #timeouts: ConsumeTimeouts<Call>;
+  readonly #running = new Set<Call>();
+
+  /** @param onCount called when a call of the queue begins or ceases to count as running */
+  constructor(clock: Clock, settings: ConsumerSettings, outcomes: Outcomes, onCount: (queue: ProcessQueue, change: 1 | -1) => void) {
+    this.#clock = clock;
+    this.#settings = settings;
+    this.#outcomes = outcomes;
+    this.#onCount = onCount;
+    this.timings = new HandlerTimings(clock, settings);
+    this.#timeouts = new ConsumeTimeouts(clock, outcomes.canSendBack ? settings.consumeTimeoutMs : 0, (call) => this.#timedOut(call));
+  }
+
+  /** Number of asynchronous calls that count towards the concurrency. */
+  get running(): number {
+    return this.#running.size;
+  }
+
+  start(attempt: Attempt): void {
+    const call = this.#begin(attempt);
+    const ending = this.#invoke(call);
+    if (ending.status === 'rejected' || !isPromiseLike(ending.value)) {
+      this.#ended(call, ending);
+      this.#reportIfBlocked(call, this.timings.endedMs);
+      return;
+    }
+
+    this.#reportIfBlocked(call, this.#clock.monotonicMs());
+    this.#running.add(call);
+    this.#onCount(attempt.queue, 1);
+    this.timings.running(call);
+    if (!this.#settings.ordered) this.#timeouts.watch(call);
+
+    ending.value.then(
+      (value) => this.#promiseSettled(call, returned(value)),
+      (error: unknown) => this.#promiseSettled(call, threw(error)),
+    );
+  }
+
+  close(): void {
+    this.timings.close();
+    this.#timeouts.close();
+  }
+
+  /** After close(): the consumer no longer waits for the handlers that still run. */
+  abandon(): void {
+    for (const { context } of this.#running) context.abandon();
+  }
+
+  /** Reuses the context of the queue's last finished call, so that synchronous handlers allocate none. */
+  #begin(attempt: Attempt): Call {
+    const { queue, messages } = attempt;
+    const context = queue.spareContext ?? new HandlerContext(this.#settings.group, queue.queue, queue.signals);
+    queue.spareContext = null;
+    context.begin(messages[0]?.reconsumeTimes ?? 0, queue.epoch);
+
+    const call: Call = { queue, messages, context, attempt, late: null, hasEnded: false, startedMs: 0, notified: false, watchedMs: 0 };
+    this.timings.begin(call);
+    return call;
+  }
+
+  #invoke({ messages, context }: Call): Ending {
+    try {
+      return returned(this.#settings.handler?.(messages, context));
+    } catch (error) {
+      return threw(error);
+    }
+  }
+
+  #promiseSettled(call: Call, ending: Ending): void {
+    call.hasEnded = true;
+    this.#uncount(call);
+    this.#timeouts.forget(call);
+    if (call.late === null) {
+      this.#ended(call, ending);
+      return;
+    }
+
+    this.timings.end(call, true);
+    call.context.end();
+    // Messages that were sent back belong to a later attempt, whatever this ending is. For the others it still counts.
+    void call.late.then(() => this.#outcomes.settle(call.attempt, this.#judge(call, ending)));
+  }
+
+  #ended(call: Call, ending: Ending): void {
+    const { attempt, context } = call;
+    const verdicts = this.#judge(call, ending);
+    this.timings.end(call, verdicts.some(hasError));
+
+    context.end();
+    attempt.queue.spareContext = context;
+    this.#outcomes.settle(attempt, verdicts);
+  }
+
+  /** @returns a verdict for each message whose outcome is open */
+  #judge({ messages, context, attempt }: Call, ending: Ending): Verdict[] {
+    const { hasBatches, onError } = this.#settings;
+    const verdicts = hasBatches ? judgeBatch(ending, messages.length, context, onError) : [judge(ending, context, onError)];
+    if (attempt.messages === messages) return verdicts;
+
+    const open = new Set(attempt.messages);
+    return verdicts.filter((_, index) => open.has(messages[index] as ReceivedMessage));
+  }
+
+  /** The handler may never end, so it no longer counts. Otherwise each attempt at one such message would block another handler. */
+  #timedOut(call: Call): void {
+    const { queue, messages } = call.attempt;
+    const error = timedOut(this.#settings.consumeTimeoutMs);
+    call.context.abandon(error);
+    this.#uncount(call);
+    if (queue.state === 'lost') return;
+
+    const verdicts = this.#judge(call, threw(error));
+    const acknowledged = messages.filter((_, index) => verdicts[index]?.retry === null);
+    call.attempt = { ...call.attempt, messages: without(messages, acknowledged) };
+    this.#outcomes.finish(queue, acknowledged);
+
+    const retry = verdicts.at(-1)?.retry ?? null;
+    if (retry === null) return;
+    call.late = this.#outcomes.sendBackLate(call.attempt, retry, error, (kept) => {
+      call.attempt = { ...call.attempt, messages: kept };
+      if (kept.length === 0 || call.hasEnded) return;
+      // They are sent back again after another consumeTimeoutMs.
+      call.late = null;
+      this.#timeouts.watch(call);
+    });
+  }
+
+  #uncount(call: Call): void {
+    if (this.#running.delete(call)) this.#onCount(call.attempt.queue, -1);
+  }
+
+  /** After the session timeout, the queue has moved, and its new owner repeats the message. */
+  #reportIfBlocked({ messages, startedMs }: Call, nowMs: number): void {
+    const { sessionTimeoutMs, onError } = this.#settings;
+    if (nowMs - startedMs < sessionTimeoutMs) return;
+
+    const took = `blocked the process for ${((nowMs - startedMs) / 1_000).toFixed(1)} s, longer than sessionTimeoutMs ${sessionTimeoutMs}`;
+    const text = `the handler of message ${messages[0]?.msgId} ${took}: the message is delivered again. Move this work to a worker thread`;
+    onError(new LedgerError('DEADLINE_EXCEEDED', text));
+  }
+}
+
+const hasError = ({ failure }: Verdict): boolean => failure !== null;

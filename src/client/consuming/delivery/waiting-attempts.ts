@@ -1,0 +1,114 @@
+import type { Clock, Timer } from '../../../io/clock.ts';
+import type { ConsumerSettings } from '../consumer-settings.ts';
+import type { ProcessQueue } from '../process-queue.ts';
+import type { Attempt } from './attempt.ts';
+import { ByQueue } from './by-queue.ts';
+
+/**
+ * Attempts that wait in this process: retries in place, parts of split batches, and messages of paused topics. Their messages count as
+ * resting, so the queue can be released without them. Its committed offset stays before them, and its next owner gets them again.
+ */
+export class WaitingAttempts {
+  readonly #clock: Clock;
+  readonly #settings: Pick<ConsumerSettings, 'ordered'>;
+  readonly #onDue: () => void;
+  readonly #due: Attempt[] = [];
+  readonly #timers = new Set<Timer>();
+  /** Set aside so that the group's retry queue continues for the other topics. */
+  readonly #paused = new ByQueue<Attempt>();
+  /** They came due while their queue was being revoked. */
+  readonly #shelved = new WeakMap<ProcessQueue, Attempt[]>();
+  /** They came due behind an unfinished message of an ordered queue. By their first offset. */
+  readonly #blocked = new WeakMap<ProcessQueue, Map<number, Attempt>>();
+  #isClosed = false;
+
+  constructor(clock: Clock, settings: Pick<ConsumerSettings, 'ordered'>, onDue: () => void) {
+    this.#clock = clock;
+    this.#settings = settings;
+    this.#onDue = onDue;
+  }
+
+  get hasDue(): boolean {
+    return this.#due.length > 0;
+  }
+
+  /** Adds an attempt that waits only for a handler. */
+  add(attempt: Attempt): void {
+    attempt.queue.rest(attempt.messages);
+    this.#makeDue(attempt);
+  }
+
+  addAfter(attempt: Attempt, delayMs: number): void {
+    attempt.queue.rest(attempt.messages);
+    if (this.#isClosed) return;
+
+    const timer = this.#clock.setTimer(delayMs, () => {
+      this.#timers.delete(timer);
+      this.#makeDue(attempt);
+    });
+    this.#timers.add(timer);
+  }
+
+  /** Adds an attempt that waits for resume(). */
+  addPaused(attempt: Attempt): void {
+    attempt.queue.rest(attempt.messages);
+    this.#paused.add(attempt.queue, attempt);
+  }
+
+  resume(): void {
+    for (const attempt of this.#paused.takeAll()) this.#makeDue(attempt);
+  }
+
+  /** The revocation was cancelled. Without these attempts, the queue's committed offset would never advance. */
+  kept(queue: ProcessQueue): void {
+    for (const attempt of this.#shelved.get(queue) ?? []) this.#makeDue(attempt);
+    this.#shelved.delete(queue);
+  }
+
+  /** Messages of the queue have finished. */
+  advanced(queue: ProcessQueue): void {
+    const blocked = this.#blocked.get(queue);
+    const next = blocked?.get(queue.doneOffset);
+    if (next === undefined) return;
+    blocked?.delete(queue.doneOffset);
+    this.#makeDue(next);
+  }
+
+  /** @returns the next attempt for a handler; null if none may start */
+  take(): Attempt | null {
+    for (let attempt = this.#due.shift(); attempt !== undefined; attempt = this.#due.shift()) {
+      const { queue, messages } = attempt;
+      const offset = messages[0]?.offset as number;
+      if (queue.state === 'lost') continue;
+
+      if (queue.state === 'revoking') entryOf(this.#shelved, queue, []).push(attempt);
+      else if (this.#settings.ordered && offset > queue.doneOffset) entryOf(this.#blocked, queue, new Map()).set(offset, attempt);
+      else {
+        queue.due(messages);
+        return attempt;
+      }
+    }
+    return null;
+  }
+
+  /** For loops, which keep the order and wait for a revocation themselves. The messages still rest. */
+  takeAll(): Attempt[] {
+    return this.#due.splice(0);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const timer of this.#timers) this.#clock.clearTimer(timer);
+    this.#timers.clear();
+  }
+
+  #makeDue(attempt: Attempt): void {
+    this.#due.push(attempt);
+    this.#onDue();
+  }
+}
+
+function entryOf<T>(byQueue: WeakMap<ProcessQueue, T>, queue: ProcessQueue, empty: NoInfer<T>): T {
+  if (!byQueue.has(queue)) byQueue.set(queue, empty);
+  return byQueue.get(queue) as T;
+}

@@ -1,0 +1,83 @@
+/** Every kind of consumer behind one interface, so that one handler can run on all of them. */
+import type { ConsumeContext, LedgerClient, ReceivedMessage, TypedTopic } from '../../../src/index.ts';
+
+export type Call = (messages: readonly ReceivedMessage[], context: ConsumeContext) => unknown;
+export type Trait = 'worker' | 'stream' | 'single' | 'batch' | 'loop' | 'ordered' | 'broadcasting';
+
+export interface Kind {
+  /** Also that of its topic and group. */
+  readonly name: string;
+  readonly traits: readonly Trait[];
+  start(client: LedgerClient, topic: TypedTopic, call: Call, options: object): Promise<{ close(): Promise<void> }>;
+}
+
+export const BATCH_SIZE = 8;
+
+const single = (call: Call) => (message: ReceivedMessage, context: ConsumeContext) => call([message], context);
+
+function worker(name: string, shape: 'single' | 'batch', own = {}): Kind {
+  return {
+    name,
+    traits: ['worker', shape],
+    start: (client, topic, call, options) =>
+      shape === 'single'
+        ? client.jobs(topic).work(single(call), { ...options, ...own })
+        : client.jobs(topic).work({ ...options, ...own, batchSize: BATCH_SIZE, batchHandler: call }),
+  };
+}
+
+function popConsumer(name: string, own = {}): Kind {
+  return {
+    name,
+    traits: ['worker', 'single'],
+    async start(client, topic, call, options) {
+      const consumer = client.popConsumer({ ...options, ...own, topic, group: name, handler: single(call) });
+      await consumer.start();
+      return consumer;
+    },
+  };
+}
+
+function stream(shape: 'single' | 'batch' | 'loop', mode?: 'ordered' | 'broadcasting'): Kind {
+  const name = `${mode ?? 'concurrent'}-${shape}`;
+  const broadcasting = { messageModel: 'broadcasting', offsetStore: 'broker', instanceName: 'one' } as const;
+  const own = {
+    group: name,
+    consumeFromWhere: 'first',
+    ordered: mode === 'ordered',
+    ...(mode === 'broadcasting' && broadcasting),
+  } as const;
+  return {
+    name,
+    traits: mode === undefined ? ['stream', shape] : ['stream', shape, mode],
+    async start(client, topic, call, options) {
+      const handlers = {
+        single: { handler: single(call) },
+        batch: { batchHandler: call, consumeMessageBatchMaxSize: BATCH_SIZE },
+        loop: {},
+      };
+      const consumer = client.consumer({ ...options, ...own, ...handlers[shape], topic });
+      await consumer.start();
+
+      // As in a program that enters its loop again after an exception. A loop has no context.
+      const loop = async (): Promise<void> => {
+        try {
+          for await (const message of consumer) await call([message], {} as ConsumeContext);
+        } catch {
+          return loop();
+        }
+      };
+      if (shape === 'loop') void loop();
+      return consumer;
+    },
+  };
+}
+
+export const KINDS: readonly Kind[] = [
+  worker('worker', 'single'),
+  worker('worker-by-key', 'single', { ordered: 'key' }),
+  worker('worker-batch', 'batch'),
+  popConsumer('pop'),
+  popConsumer('pop-by-queue', { ordered: true }),
+  ...(['single', 'batch', 'loop'] as const).flatMap((shape) => [stream(shape), stream(shape, 'ordered'), stream(shape, 'broadcasting')]),
+];
