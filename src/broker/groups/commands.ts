@@ -111,7 +111,7 @@ export const GROUP_COMMANDS = {
   groupExpire: command(7, LevelOf.base, expiryFields),
   /**
    * Like groupExpire, for a member whose connection was open all the time. Its process hangs, perhaps because of the messages that it was
-   * handling.
+   * handling. Leaders propose it only at level 7, but logs of releases up to 0.5.0 have it at all later levels.
    */
   groupSilence: command(150, LevelOf.hangCounts, expiryFields),
   /** The owner runs nothing but the message at the committed offset. If it dies there, that message is the cause. */

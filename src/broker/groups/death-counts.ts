@@ -19,7 +19,7 @@ const MAX_COUNTS = 10_000;
 const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false, isSuspect: false };
 
 /**
- * Counts the owners of a queue that died while the group's offset stood still. A death alone blames no message: the member had several
+ * Counts the owners of a queue that died or hung while the group's offset stood still. A death alone blames no message: the member had several
  * queues and handlers, or was simply killed. So the next owners run messages alone, and report each one first
  * (src/client/consuming/delivery/isolation.ts). A count is void once the offset has moved.
  */

@@ -402,7 +402,9 @@ export class GroupService implements Lifecycle {
   #expired(membership: Membership): void {
     const { group, member, joinIndex } = membership;
     this.#context.metrics.event('group member expired', { group, member });
-    const hangs = membership.session?.closed === false && this.#context.state.featureLevel >= LevelOf.hangCounts;
+    const { featureLevel } = this.#context.state;
+    // A hang count blames the next message of each queue. A death count blames only one that ran alone, so it serves for hangs, too.
+    const hangs = membership.session?.closed === false && featureLevel >= LevelOf.hangCounts && featureLevel < LevelOf.deathCounts;
     this.#commands.propose({ type: hangs ? 'groupSilence' : 'groupExpire', group, member, joinIndex }, (error) => {
       const same = this.#memberships.get(group)?.get(member) === membership;
       if (error !== null && same && membership.slot < 0) this.#context.deadlines.set(membership, RETRY_MS);

@@ -96,10 +96,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     this.#pauses = new Pauses(settings.filters.keys());
     this.#controls = new MemberControls(this.#settings);
     const fetched: FetcherEvents = {
-      arrived: (queue) => {
-        this.#isolation.arrived(queue);
-        this.#runner.offer(queue);
-      },
+      arrived: (queue) => this.#runner.offer(queue),
       ownershipRefused: (queue) => this.#ownershipRejected(queue),
       endLost: (queue, maxOffset) => this.#endLost(queue, maxOffset),
       failed: (error) => this.#settings.onError(error),
@@ -119,6 +116,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
       : { sendBack: sendBack.retry, onAttemptsExhausted: sendBack.deadLetter };
     const events = {
       finished: (queue: ProcessQueue) => this.#finished(queue),
+      lacksAllowance: (queue: ProcessQueue) => this.#isolation.wanted(queue),
       expiry: new Expiry(core, settings.group, settings.onExpired),
     };
     this.#runner = new HandlerRunner(core.io, this.#settings, events, seams, this.#pauses);
@@ -132,11 +130,10 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     this.#committer = this.#broadcast ?? committer;
     this.#isolation = new Isolation(core, {
       queues: this.#queues,
-      concurrency: () => this.concurrency,
+      runner: this.#runner,
       commit: (queue) => committer.commitNow(queue),
       report: ({ queue: { brokerName, topic, queueId }, epoch, doneOffset: offset }) =>
         core.askLeader(brokerName, Op.groupIsolate, { group, member: this.#member, topic, queueId, epoch, offset }),
-      offer: (queue) => this.#runner.offer(queue),
     });
   }
 
@@ -430,7 +427,6 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     }
     if (known !== undefined) this.#lose(key, known);
     const queue = new ProcessQueue({ topic, brokerName, queueId }, this.#settings.filters.get(topic) ?? null, epoch, committedOffset);
-    queue.silentOwners = assigned.silentOwners ?? 0;
     this.#queues.set(key, queue);
     this.#isolation.assigned(queue, assigned);
     const isPlaced = this.#sessions.get(brokerName)?.placed === true && !LEAVE_QUEUES.has(this.#settings.share.strategy);

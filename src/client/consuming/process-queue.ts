@@ -20,9 +20,7 @@ export class ProcessQueue {
   epoch: number;
   /** revoking: no new handler starts. lost: another member may own it. */
   state: 'active' | 'revoking' | 'lost' = 'active';
-  /** Number of consecutive owners that hung before they finished the message at `assignedOffset`; 0 once the runner has counted them. */
-  silentOwners = 0;
-  /** The same for owners that died, if that message is known to be the cause. */
+  /** Number of owners that died or hung, if the message at `assignedOffset` is the cause; 0 once they count as its attempts. */
   killedOwners = 0;
   /** Number of messages that may still be given to handlers; finite only during an isolation. */
   allowance = Number.POSITIVE_INFINITY;
@@ -66,6 +64,10 @@ export class ProcessQueue {
   get readyCount(): number {
     return this.#ready.length - this.#readyHead;
   }
+  /** The first message that no handler has started. */
+  get next(): ReceivedMessage | undefined {
+    return this.#ready[this.#readyHead];
+  }
   /** Whether a further message may be given to a handler. */
   get mayStart(): boolean {
     return this.state === 'active' && this.readyCount > 0 && this.allowance > 0;
@@ -94,14 +96,6 @@ export class ProcessQueue {
   /** All messages below this offset are processed; −1 when the start offset is not known yet. */
   get doneOffset(): number {
     return this.#started[this.#startedHead]?.offset ?? this.#resumeOffset();
-  }
-
-  /**
-   * Whether earlier owners have made attempts at the first of these messages that they could not report. If their message is deleted,
-   * expired, filtered out or invalid by now, the next one must not get the blame.
-   */
-  hasUncountedAttempts(messages: readonly ReceivedMessage[]): boolean {
-    return this.silentOwners + this.killedOwners > 0 && messages[0]?.offset === this.assignedOffset;
   }
 
   /**
@@ -249,8 +243,7 @@ export class ProcessQueue {
   }
 
   #resumeOffset(): number {
-    const ready = this.#ready[this.#readyHead];
-    return ready !== undefined ? ready.offset : this.nextOffset;
+    return this.next?.offset ?? this.nextOffset;
   }
 
   /** Removes the consumed head of an array when it is more than half of it, so each message is copied at most once on average. */

@@ -107,6 +107,8 @@ export class ScriptedGroup {
   holdsPulls = true;
   /** Releases get no response, as if they were still in flight. */
   swallowReleases = false;
+  /** false: as at feature level 1, which has no retries. true: the messages never come again. */
+  takesSendBacks = false;
   /** Answers to requests about transactions: a body, or an error. undefined: UNKNOWN_OPERATION. */
   transactions: (request: Request) => object | ErrorCode | undefined = () => undefined;
   /** Number of requests that were rejected because the replica is not the leader. */
@@ -260,6 +262,11 @@ export class ScriptedGroup {
         for (const { queueId, offset } of request.body.queues) this.committed.set(queueId, offset);
         connection.send(encodeResponse(Op.groupRelease, requestId, {}));
         return;
+      case Op.sendBack: {
+        const taken = { errors: request.body.messages.map(() => 0) };
+        connection.send(this.takesSendBacks ? encodeResponse(Op.sendBack, requestId, taken) : encodeRefusal(requestId, 'FEATURE_LEVEL'));
+        return;
+      }
       case Op.groupIsolate:
         connection.send(encodeResponse(Op.groupIsolate, requestId, {}));
         return;
@@ -299,10 +306,6 @@ export class ScriptedGroup {
         );
         return;
       }
-      case Op.sendBack:
-        // As a group at feature level 1, which has no retries.
-        connection.send(encodeRefusal(requestId, 'FEATURE_LEVEL'));
-        return;
       default:
         connection.send(encodeRefusal(requestId, 'UNKNOWN_OPERATION'));
         return;

@@ -4,12 +4,16 @@ import type { ReceivedMessage } from '../../message.ts';
 import { bodyErrorOf } from '../../recipient.ts';
 import type { ConsumerSettings } from '../consumer-settings.ts';
 import type { Expiry } from '../expiry.ts';
-import { NO_FURTHER_ATTEMPT, retryAtLevel } from '../failed-messages.ts';
+import { NO_FURTHER_ATTEMPT, type RetryRequest, retryAtLevel } from '../failed-messages.ts';
 import type { Pauses } from '../pauses.ts';
 import { type Attempt, attemptAt, without } from './attempt.ts';
-import { countHung, countKilled, levelAfterHanging, PAUSE_AFTER_DEATH_MS } from './hung-members.ts';
 import { countAttempt, type Outcomes } from './outcomes.ts';
 import type { WaitingAttempts } from './waiting-attempts.ts';
+
+/** Plus the failed attempts. Each death stops the queue for a while, so this is one level more than after an ordinary failure. */
+const LEVEL_AFTER_DEATH = 3;
+/** An ordered queue waits at a message that stops its process, so that the other queues can continue. */
+const PAUSE_AFTER_DEATH: RetryRequest = { ...retryAtLevel(0), delayMs: 60_000 };
 
 export interface AdmissionPorts {
   readonly pauses: Pauses;
@@ -88,26 +92,21 @@ export class Admission {
     return restOf(attempt, invalid);
   }
 
-  /** Previous owners hung or died at the first message: sends it back after too many attempts. */
+  /** A message that has stopped earlier owners would stop this one, too. Their attempts count as failed, since they could not report them. */
   #harmless(attempt: Attempt): Attempt | null {
     const { queue, messages, failures } = attempt;
-    if (!queue.hasUncountedAttempts(messages)) return attempt;
-
-    const { silentOwners, killedOwners } = queue;
-    queue.silentOwners = 0;
-    queue.killedOwners = 0;
     const first = messages[0] as ReceivedMessage;
-    const isKiller = killedOwners > 0;
-    const error = isKiller
-      ? countKilled(first, killedOwners + silentOwners)
-      : countHung(first, silentOwners, this.#settings.maxReconsumeTimes);
-    if (error === null) return attempt;
+    const { killedOwners } = queue;
+    // If their message is deleted, expired, filtered out or invalid by now, the next one must not get the blame.
+    if (killedOwners === 0 || first.offset !== queue.assignedOffset) return attempt;
 
-    const retry =
-      isKiller && this.#settings.ordered ? { ...retryAtLevel(0), delayMs: PAUSE_AFTER_DEATH_MS } : retryAtLevel(levelAfterHanging(first));
-    const failed = attemptAt(queue, [first], failures + silentOwners + killedOwners);
-    this.#ports.outcomes.report(failed, retry, error);
-    this.#ports.outcomes.fail(failed, retry, isKiller ? CONSUMER_DIED : error);
+    queue.killedOwners = 0;
+    first.reconsumeTimes += killedOwners;
+    const failed = attemptAt(queue, [first], failures + killedOwners);
+    const retry = this.#settings.ordered ? PAUSE_AFTER_DEATH : retryAtLevel(LEVEL_AFTER_DEATH + first.reconsumeTimes);
+    const cause = 'its handler ends the process, or blocks it for longer than the session timeout';
+    this.#ports.outcomes.report(failed, retry, new Error(`message ${first.msgId} ran alone when ${CONSUMER_DIED}: ${cause}`));
+    this.#ports.outcomes.fail(failed, retry, CONSUMER_DIED);
     return restOf(attempt, [first]);
   }
 

@@ -33,6 +33,8 @@ const MAX_TURN_MS = 50;
 export interface HandlerRunnerEvents {
   /** Messages are processed, or were dropped because the queue is lost. */
   finished(queue: ProcessQueue, messages: readonly ReceivedMessage[]): void;
+  /** A message of the queue would start now if an isolation allowed it. */
+  lacksAllowance?(queue: ProcessQueue): void;
   /** Asked before each attempt. Default: no message expires. */
   readonly expiry?: Pick<Expiry, 'skips'>;
 }
@@ -123,6 +125,19 @@ export class HandlerRunner {
   kept(queue: ProcessQueue): void {
     this.#waiting.kept(queue);
     this.offer(queue);
+  }
+
+  /** Whether the queue's next message would reach the program at once, if no other message ran. */
+  wouldStart(queue: ProcessQueue): boolean {
+    const isAskedFor = this.#settings.handler !== null || this.loops.isAnyWaiting;
+    // A message of the retry queue has a topic of its own.
+    return isAskedFor && this.#hasUnpaused(queue) && !this.#pauses.has(queue.next?.topic ?? '') && this.#isAllowed();
+  }
+
+  /** While they are held, no waiting attempt starts. */
+  holdRetries(areHeld: boolean): void {
+    this.#waiting.areHeld = areHeld;
+    if (!areHeld) this.#schedule();
   }
 
   close(): void {
@@ -223,12 +238,17 @@ export class HandlerRunner {
     for (let queue = this.#ready.take(); queue !== null; queue = this.#ready.take()) {
       const isBusy = this.#settings.ordered && queue.startedCount > 0;
       if (!isBusy && this.#mayStart(queue)) return queue;
+      if (queue.allowance === 0 && this.#hasUnpaused(queue)) this.#events.lacksAllowance?.(queue);
     }
     return null;
   }
 
   #mayStart(queue: ProcessQueue): boolean {
     return queue.mayStart && !this.#pauses.has(queue.queue.topic);
+  }
+
+  #hasUnpaused(queue: ProcessQueue): boolean {
+    return queue.readyCount > 0 && !this.#pauses.has(queue.queue.topic);
   }
 
   /** @returns the admitted ones of the queue's next messages; null if there are none */

@@ -46,6 +46,10 @@ export class Loops {
     this.#ports = ports;
   }
 
+  get isAnyWaiting(): boolean {
+    return this.#waiters.length > 0;
+  }
+
   /** @returns the next message, which is added to `loop.held`; null when the consumer closes, or the loop was left */
   next(loop: MessageLoop): ReceivedMessage | null | Promise<ReceivedMessage | null> {
     if (this.#isClosed) return null;
@@ -100,7 +104,7 @@ export class Loops {
 
   #takeAgain(loop: MessageLoop): Attempt | null {
     if (this.#ports.waiting.hasDue) this.#collectDue();
-    if (this.#again.isEmpty) return null;
+    if (this.#again.isEmpty || this.#ports.waiting.areHeld) return null;
 
     const mayServe = (queue: ProcessQueue): boolean => this.#mayHave(loop, queue);
     for (let attempt = this.#again.take(mayServe); attempt !== null; attempt = this.#again.take(mayServe)) {

@@ -9,6 +9,8 @@ import { ByQueue } from './by-queue.ts';
  * resting, so the queue can be released without them. Its committed offset stays before them, and its next owner gets them again.
  */
 export class WaitingAttempts {
+  /** None may start now, because another message runs alone. */
+  areHeld = false;
   readonly #clock: Clock;
   readonly #settings: Pick<ConsumerSettings, 'ordered'>;
   readonly #onDue: () => void;
@@ -76,6 +78,7 @@ export class WaitingAttempts {
 
   /** @returns the next attempt for a handler; null if none may start */
   take(): Attempt | null {
+    if (this.areHeld) return null;
     for (let attempt = this.#due.shift(); attempt !== undefined; attempt = this.#due.shift()) {
       const { queue, messages } = attempt;
       const offset = messages[0]?.offset as number;

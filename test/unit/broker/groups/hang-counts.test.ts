@@ -52,6 +52,19 @@ describe('members that hang at a message', () => {
     expect(owned(broker, 'c')?.silentOwners).toBeUndefined();
   });
 
+  test('count as dead from level 8 on, so that only a message that ran alone is blamed', () => {
+    const broker = start(FEATURE_LEVELS.v8);
+    owned(broker, 'a');
+    expire(broker);
+    const session = broker.session();
+    const { silentOwners, deadOwners, isCause, epoch } = owned(broker, 'b', session) as AssignedQueue;
+    expect([silentOwners, deadOwners, isCause]).toEqual([undefined, 1, undefined]);
+
+    broker.ask(session, Op.groupIsolate, { group: 'g', member: 'b', topic: 'T', queueId: 0, epoch, offset: 0 });
+    expire(broker);
+    expect(owned(broker, 'c')).toMatchObject({ deadOwners: 2, isCause: true });
+  });
+
   test('are not those whose connection closed, and nothing is written below the level that knows of them', () => {
     const crashed = start(FEATURE_LEVELS.v7);
     const session = crashed.session();

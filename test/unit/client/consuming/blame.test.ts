@@ -33,7 +33,7 @@ async function takeOver(kind: string, owners: object, options: object, { minOffs
 describe.each(['handler', 'loop'])('with a %s', (kind) => {
   describe.each([
     ['died', { deadOwners: 3, isCause: true }],
-    ['hung', { silentOwners: 2 }],
+    ['hung', { silentOwners: 3 }],
   ])('the message behind one at which owners %s is not blamed', (_, owners) => {
     // It begins at the committed offset, so it is blamed if it stops this owner, too.
     const unblamed = { runs: [{ reconsumeTimes: 0, committed: 1 }], isSentBack: false };
@@ -57,7 +57,7 @@ describe.each(['handler', 'loop'])('with a %s', (kind) => {
   });
 });
 
-test('after a hang, a loop that begins late still commits the first message before it gets the second', async () => {
-  const { runs } = await takeOver('loop', { silentOwners: 1 }, {}, { loopAfterMs: 11_000 });
-  expect(runs).toMatchObject([{ reconsumeTimes: 1 }, { reconsumeTimes: 0, committed: 1 }]);
+test('after two deaths, a loop that begins late still commits the first message before it gets the second', async () => {
+  const { runs } = await takeOver('loop', { deadOwners: 2 }, {}, { loopAfterMs: 11_000 });
+  expect(runs).toMatchObject([{ reconsumeTimes: 0 }, { reconsumeTimes: 0, committed: 1 }]);
 });

@@ -27,8 +27,15 @@ async function takeOver(deaths: readonly Partial<AssignedQueue>[], count: number
     await new Promise<void>((resolve) => group.clock.setTimer(HANDLER_MS, resolve));
     running--;
   };
-  void client.consumer({ group: 'cg', topics: ['t'], handler, onError: () => {}, ...options }).start();
-  return { clock: group.clock, begun, sentBack: () => bodiesOf<RequestBody<'sendBack'>>(Op.sendBack) };
+  const consumer = client.consumer({ group: 'cg', topics: ['t'], handler, onError: () => {}, ...options });
+  void consumer.start();
+  return {
+    clock: group.clock,
+    consumer,
+    begun,
+    reports: () => bodiesOf(Op.groupIsolate).length,
+    sentBack: () => bodiesOf<RequestBody<'sendBack'>>(Op.sendBack),
+  };
 }
 
 test('after one death, the next owner runs as usual', async () => {
@@ -50,9 +57,9 @@ test('a suspect runs alone after a single death', async () => {
 });
 
 test('other queues wait until the suspect has no more messages', async () => {
-  const { clock, begun } = await takeOver([{}, { deadOwners: 2 }], 2);
+  const { clock, begun } = await takeOver([{ deadOwners: 2 }, {}], 2);
   await clock.run(2_000);
-  expect(begun).toEqual(['1/0 alone', '1/1 alone', '0/0', '0/1']);
+  expect(begun).toEqual(['0/0 alone', '0/1 alone', '1/0', '1/1']);
 });
 
 test('an isolation ends after ten seconds', async () => {
@@ -76,4 +83,44 @@ test('in order, its queue waits for a minute while the others continue', async (
   expect(begun).toEqual(['1/0', '1/1']);
   await clock.run(15_000);
   expect(begun.slice(2).map((name) => name.slice(0, 3))).toEqual(['0/0', '0/1']);
+});
+
+test('a suspect waits for the handlers that run already', async () => {
+  const { clock, begun } = await takeOver([{}, { deadOwners: 2 }], 1);
+  await clock.run(2_000);
+  expect(begun).toEqual(['0/0', '1/0 alone']);
+});
+
+test('a paused consumer reports no message, and runs the suspects alone when it resumes', async () => {
+  const { clock, consumer, begun, reports } = await takeOver([{ deadOwners: 2 }, {}], 2);
+  consumer.pause();
+  await clock.run(30_000);
+  expect(reports()).toBe(0);
+
+  consumer.resume();
+  await clock.run(2_000);
+  expect(begun.filter((name) => name.startsWith('0'))).toEqual(['0/0 alone', '0/1 alone']);
+});
+
+test.each(['a pause', 'the rate limit'])('a message that must wait for %s is not reported', async (cause) => {
+  const { clock, consumer, begun, reports } = await takeOver([{ deadOwners: 2 }, {}], 2, {
+    maxMessagesPerSecond: cause === 'a pause' ? 0 : 0.1,
+  });
+  await clock.run(HANDLER_MS / 2);
+  if (cause === 'a pause') consumer.pause();
+  await clock.run(5_000);
+  expect([begun, reports()]).toEqual([['0/0 alone'], 1]);
+});
+
+test('no retry in place starts while another message runs alone', async () => {
+  const calls: number[] = [];
+  const slow = Promise.withResolvers<void>();
+  const handler: ConsumerOptions['handler'] = ({ queueId }) => calls.push(queueId) && (queueId === 0 ? 'FAILURE' : slow.promise);
+  const { clock } = await takeOver([{ deadOwners: 2 }, { deadOwners: 2 }], 1, { ordered: true, handler });
+  await clock.run(5_000);
+  expect(calls).toEqual([0, 1]);
+
+  slow.resolve();
+  await clock.run(500);
+  expect(calls).toEqual([0, 1, 0]);
 });

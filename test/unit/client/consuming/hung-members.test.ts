@@ -7,6 +7,7 @@ import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 async function consumed(silentOwners: number, block: (group: ScriptedGroup) => void = () => {}) {
   const group = new ScriptedGroup();
+  group.takesSendBacks = true;
   const queue = { topic: 't', queueId: 0, committedOffset: 0, epoch: 1, silentOwners };
   group.assignment = { group: 'cg', member: '', epoch: 1, queues: [queue], revoking: [] };
   const client = group.client();
@@ -30,11 +31,11 @@ async function consumed(silentOwners: number, block: (group: ScriptedGroup) => v
   return { seen, errors, asked };
 }
 
-describe('a message at which members hung', () => {
-  test('once: the attempt counts', async () => {
-    expect(await consumed(1)).toEqual({
+describe('a message at which members hung, as older brokers report it', () => {
+  test.each([1, 2])('%i times: it loses no attempt, because it has not run alone', async (hangs) => {
+    expect(await consumed(hangs)).toEqual({
       seen: [
-        ['heavy', 1],
+        ['heavy', 0],
         ['next', 0],
       ],
       errors: [],
@@ -42,11 +43,11 @@ describe('a message at which members hung', () => {
     });
   });
 
-  test('twice in a row: it is sent back, and the queue goes on', async () => {
-    const { seen, errors, asked } = await consumed(2);
+  test('three times: it is sent back, and the queue goes on', async () => {
+    const { seen, errors, asked } = await consumed(3);
     expect(seen).toEqual([['next', 0]]);
-    expect(asked[0]).toEqual([{ offset: 0, delayLevel: 5, delayMs: 0, attempts: 2 }]);
-    expect(errors[0]).toMatch('2 members in a row stopped responding at message');
+    expect(asked[0]).toEqual([{ offset: 0, delayLevel: 6, delayMs: 0, attempts: 3 }]);
+    expect(errors[0]).toMatch('blocks it for longer than the session timeout');
   });
 
   test('the member that hung says so when it is back', async () => {
@@ -63,6 +64,7 @@ describe('the next owner of a queue at which members hung', () => {
   /** @returns for each message that began, the highest offset that had been committed by then */
   async function takeOver(silentOwners: number, count: number, options: Partial<ConsumerOptions> = {}) {
     const group = new ScriptedGroup();
+    group.takesSendBacks = true;
     const queues = [{ topic: 't', queueId: 0, committedOffset: 0, epoch: 1, silentOwners }];
     group.assignment = { group: 'cg', member: '', epoch: 1, queues, revoking: [] };
     const client = group.client();
@@ -84,25 +86,16 @@ describe('the next owner of a queue at which members hung', () => {
   test.each(['handler', 'loop'])(
     'commits before each of the first messages, so that the next hang names the right one (%s)',
     async (kind) => {
-      const { group, begun, begin, consumer, loop } = await takeOver(1, 400);
+      const { group, begun, begin, consumer, loop } = await takeOver(2, 40);
       void (kind === 'loop' ? loop() : consumer({ handler: begin }).start());
       await group.clock.run(2_000);
-      expect(begun.size).toBe(400);
-      for (const [offset, committed] of begun) expect(offset - committed).toBeLessThanOrEqual(Math.floor(offset / 16));
+      expect(begun.size).toBe(40);
+      for (const [offset, committed] of begun) expect(committed).toBe(offset);
     },
   );
 
-  test('uses all handlers again after a few seconds, even if the first one never ends', async () => {
-    const { group, begun, begin, consumer } = await takeOver(1, 40);
-    void consumer({ handler: (message) => new Promise<void>(() => begin(message)) }).start();
-    await group.clock.run(4_000);
-    expect(begun.size).toBe(1);
-    await group.clock.run(2_000);
-    expect(begun.size).toBe(20);
-  });
-
   test('sends the message back in a loop, too', async () => {
-    const { group, begun, loop } = await takeOver(2, 2);
+    const { group, begun, loop } = await takeOver(3, 2);
     void loop();
     await group.clock.run(300);
     expect([...begun.keys()]).toEqual([1]);
@@ -110,9 +103,9 @@ describe('the next owner of a queue at which members hung', () => {
   });
 
   test('skips nothing in an ordered loop', async () => {
-    const { group, begun, loop } = await takeOver(2, 2, { ordered: true });
+    const { group, begun, loop } = await takeOver(3, 2, { ordered: true });
     void loop();
-    await group.clock.run(2_000);
+    await group.clock.run(62_000);
     expect([...begun.keys()]).toEqual([0, 1]);
   });
 });
