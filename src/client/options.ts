@@ -296,9 +296,20 @@ export const COMMON_CONSUMER_DEFAULTS = {
 export interface ConsumerOptions<T extends TypedTopic = never> extends CommonConsumerOptions<T> {
   /** Called with each message. Without a handler, iterate over the consumer with `for await`. */
   readonly handler?: HandlerOption<ReceivedMessage<DataOf<T>, ReplyBodyOf<T>>>;
-  /** Instead of `handler`: called with up to consumeMessageBatchMaxSize messages of one queue. */
+  /** Instead of `handler`: called with up to `batchSize` messages of one queue. A list from `Promise.allSettled()` fails single ones. */
   readonly batchHandler?: HandlerOption<readonly ReceivedMessage<DataOf<T>, ReplyBodyOf<T>>[]>;
-  /** Maximum number of messages in one call of batchHandler, 1…65535. Default 1. */
+  /** Maximum number of messages in one call of batchHandler, 1…65535. Default 1, or 100 with batchWaitMs. */
+  readonly batchSize?: number;
+  /** How long the first message of a batch waits for more of its queue, up to 1 min. Default 0. */
+  readonly batchWaitMs?: number;
+  /** Called with queues that this consumer has got. Their messages wait until it has ended. */
+  readonly onAssigned?: (queues: readonly MessageQueue[]) => unknown;
+  /**
+   * Called with queues that this consumer gives up, also at close(), after their handlers. Their next owner waits for it, within
+   * releaseTimeoutMs. With `isLost`, it is too late for that: another consumer may have them already.
+   */
+  readonly onRevoked?: (queues: readonly MessageQueue[], how: { readonly isLost: boolean }) => unknown;
+  /** RocketMQ's name for batchSize. */
   readonly consumeMessageBatchMaxSize?: number;
   /** RocketMQ's older spelling of consumeMessageBatchMaxSize. */
   readonly consumerMessageBatchMaxSize?: number;

@@ -244,7 +244,7 @@ export interface HandlerStatistics {
 }
 
 /**
- * Any value. A promise is awaited. Other values are ignored, except RocketMQ's results for a failure: `RECONSUME_LATER`,
+ * Any value. A promise is awaited. The attempt has succeeded, unless the value is one of RocketMQ's results for a failure: `RECONSUME_LATER`,
  * `SUSPEND_CURRENT_QUEUE_A_MOMENT`, `FAILURE`. Unlike `unknown`, this type lets a handler's `new Promise()` be resolved without a value.
  */
 export type HandlerResult = Promise<void> | NonNullable<unknown> | null | undefined | void;
@@ -254,7 +254,7 @@ export type Handler<M = ReceivedMessage> = (message: M, context: ConsumeContext)
 export type HandlerOption<M> = Handler<M> & ((message: M, context: ConsumeContext) => void);
 /** A Handler without a result, for programs that wrap one in a function of type `Promise<void>`. */
 export type MessageHandler = (message: ReceivedMessage, context: ConsumeContext) => Promise<void> | void;
-/** The same for up to consumeMessageBatchMaxSize messages of one queue, in offset order. */
+/** The same for up to `batchSize` messages of one queue, in offset order. */
 export type BatchHandler = (messages: readonly ReceivedMessage[], context: ConsumeContext) => Promise<void> | void;
 
 /** Results of RocketMQ's listeners. With the last three, the attempt fails; an error that you throw also gives the reason. */

@@ -17,6 +17,8 @@ import { filtersByTopic, typedTopicsOf } from './subscriptions.ts';
 
 const INSTANCE_NAME = /^[A-Za-z0-9_-]{1,64}$/;
 const DEFAULT_RECONSUME_TIMES = 16;
+/** As for workers. With RocketMQ's default of 1, batchWaitMs would have no effect. */
+const WAITING_BATCH_SIZE = 100;
 const IN_PLACE_BACKOFF = { baseMs: 1_000, capMs: 16_000 } as const;
 /** Two ways to set the delays of retries: that of both kinds of consumer, and RocketMQ's. */
 const COMMON_DELAYS = ['retryBackoffBaseMs', 'retryBackoffCapMs', 'retryJitter'] as const;
@@ -35,7 +37,7 @@ export type StartPlace = 'first' | 'last' | 'young' | { readonly timeMs: number 
 export type OverriddenSettings = Pick<ConsumerSettings, 'ordered' | 'maxReconsumeTimes' | 'retryBackoff' | 'groupSettings'>;
 
 /** ConsumerOptions with every default filled in and checked. */
-export interface ConsumerSettings {
+export interface ConsumerSettings extends Pick<ConsumerOptions, 'onAssigned' | 'onRevoked'> {
   readonly group: string;
   readonly filters: ReadonlyMap<string, MessageFilter | null>;
   readonly typedTopics: TypedTopics;
@@ -45,6 +47,7 @@ export interface ConsumerSettings {
   /** The program has given a batchHandler. */
   readonly hasBatches: boolean;
   readonly batchSize: number;
+  readonly batchWaitMs: number;
   readonly pullBatchSize: number;
   readonly pullBatchBytes: number;
   readonly pullWaitMs: number;
@@ -110,16 +113,26 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
   };
 }
 
-function handlerOf(given: ConsumerOptions): Pick<ConsumerSettings, 'handler' | 'hasBatches' | 'batchSize'> {
-  const { handler, batchHandler } = given;
+function handlerOf(given: ConsumerOptions): Pick<ConsumerSettings, 'handler' | 'hasBatches' | 'batchSize' | 'batchWaitMs'> {
+  const { handler, batchHandler, batchWaitMs } = given;
   if (batchHandler === undefined) {
+    const batchOption = (['batchSize', 'batchWaitMs'] as const).find((name) => given[name] !== undefined);
+    if (batchOption !== undefined) throw new LedgerError('BAD_REQUEST', `${batchOption} needs a batchHandler`);
+
     const single: ConsumerSettings['handler'] = handler ? (messages, context) => handler(messages[0] as never, context) : null;
-    return { handler: single, hasBatches: false, batchSize: 1 };
+    return { handler: single, hasBatches: false, batchSize: 1, batchWaitMs: 0 };
   }
   if (handler !== undefined) throw new LedgerError('BAD_REQUEST', 'give handler or batchHandler, not both');
 
-  const batchSize = given.consumeMessageBatchMaxSize ?? given.consumerMessageBatchMaxSize ?? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize;
-  return { handler: awaitingElements(batchHandler as Handler<readonly ReceivedMessage[]>), hasBatches: true, batchSize };
+  const rocketmqSize = given.consumeMessageBatchMaxSize ?? given.consumerMessageBatchMaxSize;
+  if (given.batchSize !== undefined) mustFit(rocketmqSize, false, 'consumeMessageBatchMaxSize', 'batchSize: both set the size of a batch');
+  const defaultSize = batchWaitMs === undefined ? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize : WAITING_BATCH_SIZE;
+  return {
+    handler: awaitingElements(batchHandler as Handler<readonly ReceivedMessage[]>),
+    hasBatches: true,
+    batchSize: given.batchSize ?? rocketmqSize ?? defaultSize,
+    batchWaitMs: batchWaitMs ?? 0,
+  };
 }
 
 function retryDelaysOf(given: ConsumerOptions): Pick<ConsumerSettings, 'retryBackoff' | 'inPlaceBackoff'> {

@@ -29,6 +29,7 @@ import { tagNames } from './message-filter.ts';
 import { OffsetCommitter, type OffsetKeeper } from './offset-committer.ts';
 import { Pauses, type Topics } from './pauses.ts';
 import { ProcessQueue } from './process-queue.ts';
+import { QueueCallbacks } from './queue-callbacks.ts';
 import { SendBack } from './send-back.ts';
 import { StartPlaces } from './start-places.ts';
 
@@ -60,6 +61,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
   readonly #controls: MemberControls;
   readonly #committer: OffsetKeeper;
   readonly #isolation: Isolation;
+  readonly #callbacks: QueueCallbacks;
   /** null: clustering. */
   readonly #broadcast: BroadcastOffsets | null;
   #placementTimer: Timer | null = null;
@@ -95,6 +97,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     this.#member = `${core.clientId}@${number}-${core.io.random.u32().toString(36)}`;
     this.#pauses = new Pauses(settings.filters.keys());
     this.#controls = new MemberControls(this.#settings);
+    this.#callbacks = new QueueCallbacks(core, this.#settings, this);
     const fetched: FetcherEvents = {
       arrived: (queue) => this.#runner.offer(queue),
       ownershipRefused: (queue) => this.#ownershipRejected(queue),
@@ -117,6 +120,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     const events = {
       finished: (queue: ProcessQueue) => this.#finished(queue),
       lacksAllowance: (queue: ProcessQueue) => this.#isolation.wanted(queue),
+      isFull: (queue: ProcessQueue) => this.#fetcher.isFull(queue),
       expiry: new Expiry(core, settings.group, settings.onExpired),
     };
     this.#runner = new HandlerRunner(core.io, this.#settings, events, seams, this.#pauses);
@@ -277,9 +281,11 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     }
     for (const queue of queues) queue.abort();
     const { releaseTimeoutMs } = this.#settings;
-    await this.#core.within(Promise.all(queues.map((queue) => queue.idle())), releaseTimeoutMs);
-    // Commit and leave share one deadline: without a leader neither is answered, and the session expires by itself.
     const { clock } = this.#core.io;
+    const releaseAt = clock.monotonicMs() + releaseTimeoutMs;
+    await this.#core.within(Promise.all(queues.map((queue) => queue.idle())), releaseTimeoutMs);
+    await this.#announceRevoked(queues, releaseAt);
+    // Commit and leave share one deadline: without a leader neither is answered, and the session expires by itself.
     const deadlineAt = clock.monotonicMs() + releaseTimeoutMs;
     await this.#committer.close(releaseTimeoutMs);
     const leftMs = Math.max(1, deadlineAt - clock.monotonicMs());
@@ -429,11 +435,28 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     const queue = new ProcessQueue({ topic, brokerName, queueId }, this.#settings.filters.get(topic) ?? null, epoch, committedOffset);
     this.#queues.set(key, queue);
     this.#isolation.assigned(queue, assigned);
+    void this.#announceAssigned(queue);
     const isPlaced = this.#sessions.get(brokerName)?.placed === true && !LEAVE_QUEUES.has(this.#settings.share.strategy);
     // The broker group has set start offsets for all queues that existed then, so this queue was created later: read it from offset 0.
     if (committedOffset < 0 && isPlaced && typeof this.#settings.consumeFromWhere !== 'object') queue.nextOffset = 0;
     if (queue.nextOffset >= 0) this.#fetcher.add(queue);
     else void this.#findStart(queue, wasMade);
+  }
+
+  async #announceAssigned(queue: ProcessQueue): Promise<void> {
+    const announced = this.#callbacks.assigned(queue);
+    if (announced === null) return;
+
+    queue.isPrepared = false;
+    await announced;
+    queue.isPrepared = true;
+    this.#runner.offer(queue);
+  }
+
+  /** @param untilMs monotonic */
+  async #announceRevoked(queues: readonly ProcessQueue[], untilMs: number): Promise<void> {
+    const calls = queues.flatMap((queue) => this.#callbacks.revoked(queue) ?? []);
+    if (calls.length > 0) await this.#core.within(Promise.all(calls), Math.max(0, untilMs - this.#core.io.clock.monotonicMs()));
   }
 
   /** Broadcasting: a member owns every queue of a broker group as soon as that group knows the member. */
@@ -476,13 +499,17 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
   async #release(key: string, queue: ProcessQueue): Promise<void> {
     const { group, releaseTimeoutMs } = this.#settings;
     const { revocations } = queue;
+    const releaseAt = this.#core.io.clock.monotonicMs() + releaseTimeoutMs;
     // A missing start offset is determined first. Otherwise the next owner would look it up later, and `last` would skip messages.
     const placed = queue.nextOffset < 0 ? this.#places.find(queue, false) : null;
     await this.#core.within(Promise.all([queue.idle(), placed]), releaseTimeoutMs);
     // The queue was kept and then revoked again: the later revocation has its own wait.
     if (queue.revocations !== revocations) return;
     if (queue.state !== 'revoking' || this.#closing !== null || this.#queues.get(key) !== queue) return;
+    // From here on the queue cannot be kept, because the program drops its state.
     queue.released = true;
+    await this.#announceRevoked([queue], releaseAt);
+    if (this.#queues.get(key) !== queue) return;
     const { topic, brokerName, queueId } = queue.queue;
     const offset = queue.doneOffset;
     const request = { group, member: this.#member, queues: [{ topic, queueId, epoch: queue.epoch, offset }] };
@@ -533,6 +560,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     this.#fetcher.remove(queue);
     queue.lose();
     this.#fetcher.changed(queue);
+    void this.#callbacks.revoked(queue);
   }
 
   #finished(queue: ProcessQueue): void {

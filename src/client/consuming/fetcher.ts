@@ -144,6 +144,11 @@ export class Fetcher {
     if (isLost) this.#counted.delete(queue);
   }
 
+  /** Whether the queue gets no further messages until some are processed. */
+  isFull(queue: ProcessQueue): boolean {
+    return queue.heldMessages >= this.#settings.prefetchMessagesPerQueue || this.#capacityBytes(queue) <= 0;
+  }
+
   /** Pulls without the delay after a refusal: the reason for it may be gone. */
   retryNow(queue: ProcessQueue): void {
     this.#awake(queue);

@@ -20,6 +20,8 @@ export class ProcessQueue {
   epoch: number;
   /** revoking: no new handler starts. lost: another member may own it. */
   state: 'active' | 'revoking' | 'lost' = 'active';
+  /** false until the program's onAssigned has ended. */
+  isPrepared = true;
   /** Number of owners that died or hung, if the message at `assignedOffset` is the cause; 0 once they count as its attempts. */
   killedOwners = 0;
   /** Number of messages that may still be given to handlers; finite only during an isolation. */
@@ -28,7 +30,7 @@ export class ProcessQueue {
   onSpent: (() => void) | null = null;
   /** Number of times that the queue was revoked. */
   revocations = 0;
-  /** The release was sent: the broker may assign the queue to another member. */
+  /** The release is decided: the broker may assign the queue to another member. */
   released = false;
   /** Offset of the next pull; −1 until the start offset is known. */
   nextOffset: number;
@@ -70,7 +72,7 @@ export class ProcessQueue {
   }
   /** Whether a further message may be given to a handler. */
   get mayStart(): boolean {
-    return this.state === 'active' && this.readyCount > 0 && this.allowance > 0;
+    return this.state === 'active' && this.isPrepared && this.readyCount > 0 && this.allowance > 0;
   }
   get startedCount(): number {
     return this.#started.length - this.#startedHead;

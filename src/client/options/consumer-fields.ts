@@ -33,6 +33,9 @@ const MAX_CONSUME_BATCH = 65_535;
 /** Three hours, as in RocketMQ. */
 const MAX_CONSUME_TIMEOUT_MS = 3 * 3_600_000;
 
+/** A message that waits for its batch counts as backlog, and a job keeps its place under a limit. */
+export const MAX_BATCH_WAIT_MS = 60_000;
+
 export const QUEUE = new Shape<MessageQueue>(
   'queues',
   { topic: text, brokerName: text, queueId: whole(0, 0xffff) },
@@ -117,6 +120,10 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
     ...COMMON_CONSUMER_FIELDS,
     handler: callable(),
     batchHandler: callable(),
+    batchSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
+    batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
+    onAssigned: callable(),
+    onRevoked: callable(),
     consumeMessageBatchMaxSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     consumerMessageBatchMaxSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     // The protocol has 32 bits for these numbers. The broker applies its own limits.

@@ -6,7 +6,7 @@ import type { BackoffOptions } from '../backoff.ts';
 import type { MessageFilter } from '../consuming/message-filter.ts';
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
 import type { ReceivedMessage } from '../message.ts';
-import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES, FIRST_OR_LAST } from '../options/consumer-fields.ts';
+import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES, FIRST_OR_LAST, MAX_BATCH_WAIT_MS } from '../options/consumer-fields.ts';
 import { callable, type Field, flag, milliseconds, recordOf, refused, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { COMMON_CONSUMER_DEFAULTS, type CommonConsumerOptions, withDefaults } from '../options.ts';
@@ -24,9 +24,6 @@ const MAX_INVISIBLE_MS = 12 * 3_600_000;
  * whenever an outage begins.
  */
 const RENEWALS = 6;
-
-/** A gathered job counts as in progress, and keeps its place under a limit. */
-const MAX_BATCH_WAIT_MS = 60_000;
 
 /** Handles one job. The attempt fails if it throws or rejects. */
 export type JobHandler<Data = unknown, Reply = unknown> = (job: PoppedMessage<Data, Reply>, context: JobContext) => HandlerResult;

@@ -53,7 +53,7 @@ function stream(shape: 'single' | 'batch' | 'loop', mode?: 'ordered' | 'broadcas
     async start(client, topic, call, options) {
       const handlers = {
         single: { handler: single(call) },
-        batch: { batchHandler: call, consumeMessageBatchMaxSize: BATCH_SIZE },
+        batch: { batchHandler: call, batchSize: BATCH_SIZE },
         loop: {},
       };
       const consumer = client.consumer({ ...options, ...own, ...handlers[shape], topic });

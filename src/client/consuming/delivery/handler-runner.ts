@@ -19,6 +19,7 @@ import { Pauses } from '../pauses.ts';
 import type { ProcessQueue } from '../process-queue.ts';
 import { Admission } from './admission.ts';
 import { type Attempt, attemptAt, mostAttempts } from './attempt.ts';
+import { BatchWaits } from './batch-waits.ts';
 import { HandlerCalls } from './handler-calls.ts';
 import { Loops, type MessageLoop } from './loops.ts';
 import { Outcomes } from './outcomes.ts';
@@ -35,6 +36,8 @@ export interface HandlerRunnerEvents {
   finished(queue: ProcessQueue, messages: readonly ReceivedMessage[]): void;
   /** A message of the queue would start now if an isolation allowed it. */
   lacksAllowance?(queue: ProcessQueue): void;
+  /** Whether a prefetch limit has stopped the queue's pulls. Default: no. */
+  isFull?(queue: ProcessQueue): boolean;
   /** Asked before each attempt. Default: no message expires. */
   readonly expiry?: Pick<Expiry, 'skips'>;
 }
@@ -52,6 +55,7 @@ export class HandlerRunner {
   /** null: no rate limit. */
   readonly #rate: RateLimit | null;
   readonly #ready = new ReadyQueues();
+  readonly #batchWaits: BatchWaits;
   readonly #waiting: WaitingAttempts;
   readonly #admission: Admission;
   readonly #calls: HandlerCalls;
@@ -73,6 +77,10 @@ export class HandlerRunner {
     this.#concurrency = settings.concurrency;
     this.#turnBeganMs = clock.monotonicMs();
     this.#rate = settings.maxMessagesPerSecond === 0 ? null : new RateLimit(clock, settings.maxMessagesPerSecond, schedule);
+    this.#batchWaits = new BatchWaits(clock, settings, {
+      isFull: (queue) => events.isFull?.(queue) === true,
+      offer: (queue) => this.offer(queue),
+    });
 
     const waiting = new WaitingAttempts(clock, settings, schedule);
     const outcomes = new Outcomes(settings, { random, seams, waiting, finished: (queue, messages) => this.#finished(queue, messages) });
@@ -131,7 +139,7 @@ export class HandlerRunner {
   wouldStart(queue: ProcessQueue): boolean {
     const isAskedFor = this.#settings.handler !== null || this.loops.isAnyWaiting;
     // A message of the retry queue has a topic of its own.
-    return isAskedFor && this.#hasUnpaused(queue) && !this.#pauses.has(queue.next?.topic ?? '') && this.#isAllowed();
+    return isAskedFor && this.#hasDeliverable(queue) && !this.#pauses.has(queue.next?.topic ?? '') && this.#isAllowed();
   }
 
   /** While they are held, no waiting attempt starts. */
@@ -142,7 +150,7 @@ export class HandlerRunner {
 
   close(): void {
     this.#isClosed = true;
-    for (const part of [this.#rate, this.#waiting, this.#calls, this.#outcomes, this.loops]) part?.close();
+    for (const part of [this.#rate, this.#batchWaits, this.#waiting, this.#calls, this.#outcomes, this.loops]) part?.close();
   }
 
   /** After close(): the consumer no longer waits for the handlers that still run. */
@@ -200,9 +208,11 @@ export class HandlerRunner {
     }
   }
 
+  /** Under a rate limit, a batch has the messages that the rate allows now, or during batchWaitMs. The next one then waits longer. */
   #batchSize(): number {
-    const { batchSize } = this.#settings;
-    return this.#rate?.atMost(batchSize) ?? batchSize;
+    const { batchSize, batchWaitMs, maxMessagesPerSecond } = this.#settings;
+    if (this.#rate === null) return batchSize;
+    return Math.max(this.#rate.atMost(batchSize), Math.min(batchSize, Math.floor((maxMessagesPerSecond * batchWaitMs) / 1_000)));
   }
 
   /** Calls the handler. A batch whose messages have failed before is split, and its other parts wait. */
@@ -237,8 +247,8 @@ export class HandlerRunner {
   #nextQueue(): ProcessQueue | null {
     for (let queue = this.#ready.take(); queue !== null; queue = this.#ready.take()) {
       const isBusy = this.#settings.ordered && queue.startedCount > 0;
-      if (!isBusy && this.#mayStart(queue)) return queue;
-      if (queue.allowance === 0 && this.#hasUnpaused(queue)) this.#events.lacksAllowance?.(queue);
+      if (!isBusy && this.#mayStart(queue) && !this.#batchWaits.holdsBack(queue)) return queue;
+      if (queue.allowance === 0 && this.#hasDeliverable(queue)) this.#events.lacksAllowance?.(queue);
     }
     return null;
   }
@@ -247,8 +257,8 @@ export class HandlerRunner {
     return queue.mayStart && !this.#pauses.has(queue.queue.topic);
   }
 
-  #hasUnpaused(queue: ProcessQueue): boolean {
-    return queue.readyCount > 0 && !this.#pauses.has(queue.queue.topic);
+  #hasDeliverable(queue: ProcessQueue): boolean {
+    return queue.readyCount > 0 && queue.isPrepared && !this.#pauses.has(queue.queue.topic);
   }
 
   /** @returns the admitted ones of the queue's next messages; null if there are none */

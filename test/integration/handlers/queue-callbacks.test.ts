@@ -1,0 +1,94 @@
+import { expect, test } from 'vitest';
+import type { Consumer, ConsumerOptions, MessageQueue } from '../../../src/index.ts';
+import { type Cluster, simulate } from '../jobs/cluster.ts';
+
+interface Scene extends Cluster {
+  /** What has happened to each queue, without immediate repetitions. */
+  histories(): string[];
+  join(name: string, options?: Partial<ConsumerOptions>): Promise<Consumer>;
+}
+
+/** Two queues in each broker group have a backlog. Handlers and callbacks take a while. */
+const withStream = (brokerNames: readonly string[], run: (scene: Scene) => Promise<void>) =>
+  simulate(1, brokerNames, async (cluster) => {
+    const { client, sleep } = cluster;
+    const app = client();
+    await app.admin().createTopic('T', { queues: 2 });
+    const producer = app.producer();
+    const queues = await app.pullConsumer().queues('T');
+    await Promise.all(queues.map((queue) => producer.sendBatch(Array.from({ length: 500 }, () => ({ topic: 'T', queue, body: 'x' })))));
+
+    const events = new Map<string, string[]>();
+    const note = (event: string, { topic, brokerName, queueId }: MessageQueue) => {
+      const key = `${topic} ${brokerName} ${queueId}`;
+      if (events.get(key)?.at(-1) !== event) events.set(key, [...(events.get(key) ?? []), event]);
+    };
+    // An overlap shows, because each step is noted at its begin and at its end.
+    const step = async (event: string, own: readonly MessageQueue[], ms: number) => {
+      for (const queue of own) note(event, queue);
+      await sleep(ms);
+      for (const queue of own) note(event, queue);
+    };
+    const join = async (name: string, options = {}) => {
+      const consumer = client().consumer({
+        group: 'g',
+        topic: 'T',
+        ordered: true,
+        consumeFromWhere: 'first',
+        onAssigned: (own) => step(`${name} gets`, own, 700),
+        onRevoked: (own, { isLost }) => step(`${name} ${isLost ? 'loses' : 'gives'}`, own, 700),
+        handler: (_, { queue }) => step(`${name} runs`, [queue], 300),
+        ...options,
+      });
+      await consumer.start();
+      await sleep(8_000);
+      return consumer;
+    };
+    await run({ ...cluster, join, histories: () => [...events.values()].map((history) => history.join(', ')) });
+  });
+
+const X = 'x gets, x runs, x gives';
+
+test('each owner prepares a queue before its first message, and gives it up before the next owner gets it', () =>
+  withStream(['a', 'b', 'c'], async ({ join, sleep, histories }) => {
+    const x = await join('x');
+    const y = await join('y');
+    expect(histories().filter((history) => history.includes('y runs')).length).toBeGreaterThanOrEqual(3);
+
+    await x.close();
+    await sleep(5_000);
+    await y.close();
+    expect(histories()).toEqual(Array(6).fill(`${X}, y gets, y runs, y gives`));
+  }));
+
+test('a broadcasting consumer gets all queues', () =>
+  withStream(['a'], async ({ join, histories }) => {
+    await (await join('x', { messageModel: 'broadcasting' })).close();
+    expect(histories()).toEqual([X, X]);
+  }));
+
+test('the queues of a deleted topic are lost', () =>
+  withStream(['a'], async ({ client, join, sleep, histories }) => {
+    const x = await join('x', { handler: () => {}, onError: () => {} });
+    await client().admin().deleteTopic('T');
+    await sleep(10_000);
+    await x.close();
+    expect(histories()).toEqual(Array(2).fill('x gets, x loses'));
+  }));
+
+test('an onRevoked that never ends stops neither the handover nor later callbacks', () =>
+  withStream(['a'], async ({ join, sleep, histories }) => {
+    await join('x', { onRevoked: () => new Promise(() => {}) });
+    await (await join('y')).close();
+    await sleep(3_000);
+    expect(histories()).toContain('x gets, x runs, y gets, y runs, y gives, x gets, x runs');
+  }));
+
+test('the errors of both callbacks go to onError, and the consumer continues', () =>
+  withStream(['a'], async ({ join, histories }) => {
+    const errors: unknown[] = [];
+    const failing = (error: string) => () => Promise.reject(error);
+    const x = await join('x', { onAssigned: failing('first'), onRevoked: failing('second'), onError: (error) => errors.push(error) });
+    await x.close();
+    expect([...errors, ...histories()]).toEqual(['first', 'second', 'x runs', 'x runs']);
+  }));
