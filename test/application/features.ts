@@ -1,5 +1,6 @@
 import type { Feature } from './feature.ts';
 import { backlogs } from './features/backlogs.ts';
+import { batchResults } from './features/batch-results.ts';
 import { bulks } from './features/bulks.ts';
 import { database } from './features/database.ts';
 import { deadLetters } from './features/dead-letters.ts';
@@ -36,6 +37,7 @@ export const FEATURES: readonly Feature[] = [
   keyRates,
   limits,
   longBatches,
+  batchResults,
   order,
   postponing,
   priorities,

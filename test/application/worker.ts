@@ -44,13 +44,19 @@ export class Worker {
   }
 
   readonly #handleOne = async (job: PoppedMessage, context: JobContext): Promise<unknown> => {
-    const [result] = (await this.#handleBatch([job], context)) as [PromiseSettledResult<unknown>];
+    const [result] = (await this.#runAll([job], context)) as [PromiseSettledResult<unknown>];
     if (result.status === 'rejected') throw result.reason;
     return result.value;
   };
 
+  /** Returns a plain list if no job has failed, as Promise.all() does. */
+  readonly #handleBatch = async (jobs: readonly PoppedMessage[], context: JobContext): Promise<unknown[]> => {
+    const results = await this.#runAll(jobs, context);
+    return results.every((result) => result.status === 'fulfilled') ? results.map(({ value }) => value) : results;
+  };
+
   /** Runs the handlers of the jobs' features. All runs end with the last one, because the client reports a batch as a whole. */
-  readonly #handleBatch = async (jobs: readonly PoppedMessage[], context: JobContext): Promise<PromiseSettledResult<unknown>[]> => {
+  readonly #runAll = async (jobs: readonly PoppedMessage[], context: JobContext): Promise<PromiseSettledResult<unknown>[]> => {
     const begun = (jobs as readonly ReceivedJob[]).map((job) => ({ job, end: this.journal.begin(deliveryOf(job)) }));
     await this.takeAMoment();
     const results = await Promise.allSettled(

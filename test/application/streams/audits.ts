@@ -25,6 +25,15 @@ export function onlyUncommittedAreRepeated(events: readonly Job[], rewinds: read
   assertNone(events, 'were repeated', (event) => event.runs.length > allowedRuns(event));
 }
 
+/** The count of an ordered queue begins again at its next owner, so an attempt can also be lower. */
+export function noAttemptIsLost(events: readonly Job[]): void {
+  const failuresBefore = ({ runs }: Job, at: number): number => runs.slice(0, at).filter(({ outcome }) => outcome === 'failed').length;
+  assertNone(events, 'have lost an attempt', (event) => event.runs.some(({ attempt }, at) => attempt > 1 + failuresBefore(event, at)));
+}
+
+/** A failed batch has stored nothing, so only the other runs have an order. */
+export const withoutFailedRuns = (event: Job): Job => ({ ...event, runs: event.runs.filter(({ outcome }) => outcome !== 'failed') });
+
 /**
  * No message begins before the previous one of its key has finished. That holds for their first runs, and for their last ones.
  * @param events in the order of their sends

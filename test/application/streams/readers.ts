@@ -1,19 +1,20 @@
 /** The consumers of the stream of orders. Each reader must get every event. */
-import type { ConsumerOptions, ReceivedMessage } from '../../../src/index.ts';
+import type { ConsumerOptions, MessageQueue, ReceivedMessage } from '../../../src/index.ts';
+import type { Outcome } from '../journal.ts';
 import type { Worker } from '../worker.ts';
 
 export const ORDERS = 'orders';
 
 export interface OrderEvent {
   readonly id: string;
-  /** In each reader that retries. */
+  /** In each reader that retries. It fails an atomic batch until it comes alone. */
   readonly failsOnce: boolean;
 }
 
 export interface Reader {
   /** In the account. */
   readonly name: string;
-  readonly kind: 'ordered' | 'concurrent' | 'broadcasting' | 'loop';
+  readonly kind: 'ordered' | 'concurrent' | 'broadcasting' | 'loop' | 'settledBatches' | 'atomicBatches';
   readonly group: string;
   /** It runs in the workers whose name begins with this. */
   readonly workers: string;
@@ -26,7 +27,9 @@ export const READERS: readonly Reader[] = [
   ACCOUNTING,
   { name: 'billing', kind: 'ordered', group: 'billing', workers: 'deployed' },
   { name: 'search', kind: 'concurrent', group: 'search', workers: 'deployed' },
-  { name: 'history', kind: 'loop', group: 'history', workers: 'lasting' },
+  { name: 'history', kind: 'loop', group: 'history', workers: 'deployed' },
+  { name: 'mailer', kind: 'settledBatches', group: 'mailer', workers: 'deployed' },
+  { name: 'warehouse', kind: 'atomicBatches', group: 'warehouse', workers: 'deployed' },
   { name: 'cache-1', kind: 'broadcasting', group: 'caches', workers: 'lasting-1' },
   { name: 'cache-2', kind: 'broadcasting', group: 'caches', workers: 'lasting-2' },
 ];
@@ -36,6 +39,8 @@ const OPTIONS = {
   concurrent: {},
   broadcasting: { messageModel: 'broadcasting' },
   loop: {},
+  settledBatches: { batchSize: 10, batchWaitMs: 2_000 },
+  atomicBatches: { batchSize: 8, batchWaitMs: 2_000, ordered: true },
 } as const satisfies Record<Reader['kind'], Partial<ConsumerOptions>>;
 
 export async function startReaders(worker: Worker): Promise<void> {
@@ -44,26 +49,84 @@ export async function startReaders(worker: Worker): Promise<void> {
 
 async function start(worker: Worker, reader: Reader): Promise<void> {
   const options = { ...OPTIONS[reader.kind], topic: ORDERS, group: reader.group, onError: worker.journal.errorsOf(reader.name) };
-  const handler = (message: ReceivedMessage): Promise<void> => handle(worker, reader, message);
-  if (reader.kind !== 'loop') return void (await worker.client.consumer({ ...options, handler }).start());
+  const consumer = worker.client.consumer({ ...options, ...programOf(worker, reader) });
+  if (reader.kind !== 'loop') return consumer.start();
 
   const loop = async (): Promise<void> => {
-    for await (const message of worker.client.consumer(options)) await handler(message);
+    for await (const message of consumer) await handle(worker, reader, message);
   };
   // A rejection is unhandled, and so ends the run.
   void loop();
 }
 
-async function handle(worker: Worker, { name, kind }: Reader, message: ReceivedMessage): Promise<void> {
+function programOf(worker: Worker, reader: Reader): Partial<ConsumerOptions> {
+  const handler = (message: ReceivedMessage): Promise<void> => handle(worker, reader, message);
+  switch (reader.kind) {
+    case 'loop':
+      return {};
+    case 'settledBatches':
+      return { batchHandler: (messages) => Promise.allSettled(messages.map(handler)) };
+    case 'atomicBatches':
+      return { batchHandler: (messages) => insertAll(worker, reader, messages) };
+    case 'ordered':
+      return withStateOfQueues(worker, reader, handler);
+    default:
+      return { handler };
+  }
+}
+
+/** Loads a state for each queue that it gets, and drops it when the queue goes. */
+function withStateOfQueues(
+  worker: Worker,
+  { name }: Reader,
+  handler: (message: ReceivedMessage) => Promise<void>,
+): Partial<ConsumerOptions> {
+  const loaded = new Set<string>();
+  const keyOf = ({ brokerName, queueId }: MessageQueue): string => `${brokerName}/${queueId}`;
+  const expectLoaded = (queue: MessageQueue, isExpected: boolean): string => {
+    const key = keyOf(queue);
+    if (loaded.has(key) !== isExpected)
+      worker.journal.errorsOf(name)(new Error(`the state of ${key} is ${isExpected ? 'missing' : 'stale'}`));
+    return key;
+  };
+  return {
+    async onAssigned(queues) {
+      await worker.takeAMoment();
+      for (const queue of queues) loaded.add(expectLoaded(queue, false));
+    },
+    async onRevoked(queues) {
+      for (const queue of queues) loaded.delete(expectLoaded(queue, true));
+      await worker.takeAMoment();
+    },
+    handler(message, { queue }) {
+      expectLoaded(queue, true);
+      return handler(message);
+    },
+  };
+}
+
+function begin({ journal }: Worker, { name }: Reader, { data, brokerName, reconsumeTimes }: ReceivedMessage): (outcome: Outcome) => void {
+  return journal.begin({ id: (data as OrderEvent).id, queue: name, tag: '', brokerName, attempt: reconsumeTimes + 1 });
+}
+
+async function handle(worker: Worker, reader: Reader, message: ReceivedMessage): Promise<void> {
   const { id, failsOnce } = message.data as OrderEvent;
-  const end = worker.journal.begin({ id, queue: name, tag: '', brokerName: message.brokerName, attempt: message.reconsumeTimes + 1 });
+  const end = begin(worker, reader, message);
   await worker.takeAMoment();
 
   const { flags } = worker.setup;
-  const hasFailed = `${id}.${name}`;
-  const retries = kind === 'ordered' || kind === 'concurrent';
+  const hasFailed = `${id}.${reader.name}`;
+  const retries = reader.kind !== 'broadcasting' && reader.kind !== 'loop';
   if (!failsOnce || !retries || flags.has(hasFailed)) return end('finished');
   flags.add(hasFailed);
   end('failed');
   throw new Error('the database is down');
+}
+
+/** One statement stores all rows or none. So this reader gets on only if failed batches are split. */
+async function insertAll(worker: Worker, reader: Reader, messages: readonly ReceivedMessage[]): Promise<void> {
+  await worker.takeAMoment();
+  const isRefused = messages.length > 1 && messages.some(({ data }) => (data as OrderEvent).failsOnce);
+  for (const message of messages) begin(worker, reader, message)(isRefused ? 'failed' : 'finished');
+  if (isRefused) throw new Error('the statement is too large');
 }

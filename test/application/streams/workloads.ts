@@ -5,7 +5,7 @@ import { type Job, runsOf } from '../account.ts';
 import type { Application } from '../application.ts';
 import { eachJobMeetsItsFate } from '../audits.ts';
 import type { Workload } from '../workload.ts';
-import { keysKeepTheirOrder, onlyUncommittedAreRepeated, type Rewind } from './audits.ts';
+import { keysKeepTheirOrder, noAttemptIsLost, onlyUncommittedAreRepeated, type Rewind, withoutFailedRuns } from './audits.ts';
 import { ACCOUNTING, ORDERS, type OrderEvent, READERS } from './readers.ts';
 
 const CUSTOMERS = 8;
@@ -60,9 +60,11 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
       for (const { name, kind } of READERS) {
         const copies = account.jobsOf(name);
         eachJobMeetsItsFate(copies);
+        noAttemptIsLost(copies);
         // A broadcasting consumer has its offsets in its own memory.
         onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds);
         if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(copies);
+        if (kind === 'atomicBatches') keysKeepTheirOrder(copies.map(withoutFailedRuns));
       }
     },
   };
