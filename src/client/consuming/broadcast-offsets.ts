@@ -1,5 +1,6 @@
 import type { Timer } from '../../io/clock.ts';
 import type { ClientCore } from '../client-core.ts';
+import { BrokerOffsetStore } from './broker-offset-store.ts';
 import type { OffsetKeeper } from './offset-committer.ts';
 import type { OffsetOwner, OffsetStore, StoredOffset, StoredQueue } from './offset-store.ts';
 import type { ProcessQueue } from './process-queue.ts';
@@ -17,6 +18,8 @@ export class BroadcastOffsets implements OffsetKeeper {
   readonly #core: ClientCore;
   readonly #options: BroadcastOffsetsOptions;
   readonly #queues: ReadonlyMap<string, ProcessQueue>;
+  /** The first answer of hasReadTopicOf() stays, because a later one would see the offsets that this run has saved. */
+  readonly #readBefore = new Map<string, Promise<boolean>>();
   #timer: Timer | null = null;
   #busy: Promise<void> | null = null;
 
@@ -31,6 +34,28 @@ export class BroadcastOffsets implements OffsetKeeper {
     const { store, owner } = this.#options;
     if (store === null) return -1;
     return (await store.load(owner, [this.#stored(queue)]))[0] ?? -1;
+  }
+
+  /** Whether an earlier run of this member has stored offsets of the queue's topic. A queue without one was then added since. */
+  hasReadTopicOf(queue: ProcessQueue): Promise<boolean> {
+    const { topic, topicId, brokerName } = this.#stored(queue);
+    // Offsets at the brokers follow their topic into further broker groups. So no other one is asked, which might be away.
+    const isAtBrokers = this.#options.store instanceof BrokerOffsetStore;
+    const key = isAtBrokers ? `${brokerName}/${topic}` : topic;
+    const known = this.#readBefore.get(key);
+    if (known !== undefined) return known;
+
+    // A member saves all queues, even the empty ones. So the first queue of a broker group stands for the others.
+    const places = isAtBrokers ? [{ brokerName }] : (this.#core.router.topic(topic)?.route.placement ?? []);
+    const answer = this.#hasAnyOffset(places.map((place) => ({ topic, topicId, brokerName: place.brokerName, queueId: 0 })));
+    this.#readBefore.set(key, answer);
+    answer.catch(() => this.#readBefore.delete(key));
+    return answer;
+  }
+
+  async #hasAnyOffset(queues: readonly StoredQueue[]): Promise<boolean> {
+    const { store, owner } = this.#options;
+    return store !== null && (await store.load(owner, queues)).some((offset) => (offset ?? -1) >= 0);
   }
 
   start(): void {

@@ -126,7 +126,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     this.#runner = new HandlerRunner(core.io, this.#settings, events, seams, this.#pauses);
     const { group, commitIntervalMs } = this.#settings;
     this.#broadcast = settings.broadcasting ? broadcastOffsets(core, this.#settings, this.#queues) : null;
-    this.#places = new StartPlaces(core, this.#settings, async (queue) => (await this.#broadcast?.load(queue)) ?? -1);
+    this.#places = new StartPlaces(core, this.#settings, this.#broadcast);
     const committer = new OffsetCommitter(core, { group, member: this.#member, intervalMs: commitIntervalMs }, this.#queues, {
       ownershipRefused: (queue) => this.#ownershipRejected(queue),
       failed: (error) => this.#settings.onError(error),

@@ -2,6 +2,7 @@ import { isRetryTopic } from '../../protocol/names.ts';
 import type { GroupBegin } from '../../protocol/operations/groups.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
+import type { BroadcastOffsets } from './broadcast-offsets.ts';
 import type { ConsumerSettings } from './consumer-settings.ts';
 import type { ProcessQueue } from './process-queue.ts';
 
@@ -15,17 +16,17 @@ const RETRY_MS = 1_000;
 export class StartPlaces {
   readonly #core: ClientCore;
   readonly #settings: ConsumerSettings;
-  /** Loads the stored offset of a broadcasting member; −1 = none. */
-  readonly #load: (queue: ProcessQueue) => Promise<number>;
+  /** null: clustering. */
+  readonly #broadcast: BroadcastOffsets | null;
   #startedMs = 0;
   /** The first start offsets are known, or the wait for them ended: all messages sent from now on must be delivered. */
   #started = false;
   readonly #finding = new Map<ProcessQueue, Promise<void>>();
 
-  constructor(core: ClientCore, settings: ConsumerSettings, load: (queue: ProcessQueue) => Promise<number>) {
+  constructor(core: ClientCore, settings: ConsumerSettings, broadcast: BroadcastOffsets | null) {
     this.#core = core;
     this.#settings = settings;
-    this.#load = load;
+    this.#broadcast = broadcast;
   }
 
   /** Called when the consumer starts. */
@@ -65,12 +66,11 @@ export class StartPlaces {
   async #find(queue: ProcessQueue, wasMade: boolean): Promise<void> {
     const { sessionTimeoutMs, onError } = this.#settings;
     const { topic, brokerName, queueId } = queue.queue;
-    // Messages in the retry queue were delivered to the group and failed, so none is skipped.
-    const isWhole = isRetryTopic(topic) || (wasMade && typeof this.#settings.consumeFromWhere !== 'object');
     while (queue.state !== 'lost') {
-      const begin: GroupBegin = isWhole ? { from: 'first', timeMs: 0 } : this.wanted();
       try {
-        const stored = await this.#load(queue);
+        const stored = (await this.#broadcast?.load(queue)) ?? -1;
+        const isWhole = stored < 0 && (await this.#isReadWhole(queue, wasMade));
+        const begin: GroupBegin = isWhole ? { from: 'first', timeMs: 0 } : this.wanted();
         const request = { topic, queueId, timeMs: begin.timeMs, ...(begin.from === 'young' ? { young: true } : {}) };
         const { body } = await this.#core.askLeader(brokerName, Op.queueRange, request, sessionTimeoutMs);
         if (queue.nextOffset < 0) queue.nextOffset = stored >= 0 ? stored : placeIn(body, begin);
@@ -80,6 +80,15 @@ export class StartPlaces {
         await this.#core.sleep(RETRY_MS);
       }
     }
+  }
+
+  /** Whether a queue without an offset is read from its beginning. */
+  async #isReadWhole(queue: ProcessQueue, wasMade: boolean): Promise<boolean> {
+    const { consumeFromWhere: from } = this.#settings;
+    // Messages in the retry queue were delivered to the group and failed, so none is skipped.
+    if (isRetryTopic(queue.queue.topic)) return true;
+    if (wasMade) return typeof from !== 'object';
+    return from === 'last' && this.#broadcast !== null && this.#broadcast.hasReadTopicOf(queue);
   }
 }
 

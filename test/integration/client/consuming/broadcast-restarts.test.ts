@@ -1,0 +1,86 @@
+import { describe, expect, test } from 'vitest';
+import { type ConsumerOptions, FileOffsetStore } from '../../../../src/index.ts';
+import { type Cluster, simulate } from '../../jobs/cluster.ts';
+
+/** Long enough for reading everything, and for saving the offsets. */
+const RUN_MS = 30_000;
+
+/** A new client has the newest route. */
+async function send({ client }: Cluster, body: string, brokerName: string, queueId = 0, topic = 'prices'): Promise<void> {
+  await using sender = client();
+  await sender.producer().send({ topic, body, queue: { topic, brokerName, queueId } });
+}
+
+describe.each(['broker', 'file'])('a broadcasting consumer with its offsets in a %s', (kind) => {
+  /** Runs the consumer once. @returns the bodies that it got, sorted */
+  async function run(cluster: Cluster, options: Partial<ConsumerOptions> = {}, meanwhile = async () => {}): Promise<string[]> {
+    const seen: string[] = [];
+    await using client = cluster.client();
+    const consumer = client.consumer({
+      group: 'web',
+      topics: ['prices'],
+      messageModel: 'broadcasting',
+      instanceName: 'web-1',
+      offsetStore: kind === 'broker' ? 'broker' : new FileOffsetStore('/offsets', cluster.options.io.disk),
+      handler: (message) => void seen.push(message.text()),
+      ...options,
+    });
+    await consumer.start();
+    await meanwhile();
+    await cluster.sleep(RUN_MS);
+    return seen.sort((a, b) => a.localeCompare(b));
+  }
+
+  test('reads the queues and broker groups that were added while it was stopped, but not the past of a further topic', () =>
+    simulate(1, ['a', 'b'], async (cluster) => {
+      const admin = cluster.client().admin();
+      await admin.createTopic('prices', { queues: 1 }, ['a']);
+      await admin.createTopic('stock', { queues: 1 }, ['a']);
+      await send(cluster, 'before the first start', 'a');
+      expect(await run(cluster)).toEqual([]);
+
+      await admin.updateTopic('prices', { queues: 2 }, ['a', 'b']);
+      await send(cluster, 'old queue', 'a');
+      await send(cluster, 'added queue', 'a', 1);
+      await send(cluster, 'added group', 'b');
+      await send(cluster, 'further topic', 'a', 0, 'stock');
+
+      expect(await run(cluster, { topics: ['prices', 'stock'] })).toEqual(['added group', 'added queue', 'old queue']);
+      expect(await run(cluster)).toEqual([]);
+      expect(cluster.warnings).toEqual([]);
+    }));
+
+  test('begins at its time in an added queue, too', () =>
+    simulate(1, ['a'], async (cluster) => {
+      const admin = cluster.client().admin();
+      await admin.createTopic('prices', { queues: 1 });
+      await run(cluster);
+
+      await admin.updateTopic('prices', { queues: 2 });
+      await send(cluster, 'early', 'a', 1);
+      await cluster.sleep(2_000);
+      const timeMs = cluster.options.io.clock.wallMs() - 1_000;
+      await send(cluster, 'late', 'a', 1);
+
+      expect(await run(cluster, { consumeFromWhere: { timeMs } })).toEqual(['late']);
+    }));
+
+  test.each(['returns', 'stays away'])('gets only the new messages if a broker group is away at its first start, and %s', (end) =>
+    simulate(1, ['a', 'b'], async (cluster) => {
+      await cluster.client().admin().createTopic('prices', { queues: 1 });
+      for (const brokerName of ['a', 'b']) await send(cluster, 'old', brokerName);
+      await cluster.sleep(2_000);
+      cluster.kill('b');
+
+      const seen = await run(cluster, { sessionTimeoutMs: 2_000, heartbeatIntervalMs: 500 }, async () => {
+        await send(cluster, 'new at a', 'a');
+        if (end === 'stays away') return;
+        await cluster.sleep(RUN_MS);
+        cluster.start('b');
+        await send(cluster, 'new at b', 'b');
+      });
+
+      expect(seen).toEqual(end === 'returns' ? ['new at a', 'new at b'] : ['new at a']);
+    }),
+  );
+});
