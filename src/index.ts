@@ -114,7 +114,6 @@ export type {
   WorkOptions,
 } from './client/jobs/job-options.ts';
 export { JobQueue } from './client/jobs/job-queue.ts';
-export { PartlyAddedError } from './client/jobs/partly-added-error.ts';
 export type { KindHandler, KindHandlers, NewTaggedJob, TaggedJob, TaggedJobQueue } from './client/jobs/tagged-queue.ts';
 export { type ConnectOptions, LedgerClient } from './client/ledger-client.ts';
 export type { ReceivedMessage } from './client/message.ts';
@@ -144,6 +143,7 @@ export {
 } from './client/pop/pop-settings.ts';
 export { PoppedMessage } from './client/pop/popped-message.ts';
 export type { TagOptions } from './client/pop/tag-options.ts';
+export { PartlyAddedError, PartlySentError } from './client/producing/bulks/partial-errors.ts';
 export { Producer } from './client/producing/producer.ts';
 export { selectByOrderingKeyHash } from './client/producing/selector.ts';
 export type { RequestOptions } from './client/replies/requests.ts';

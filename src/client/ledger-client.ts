@@ -11,7 +11,6 @@ import { closingFor, outsideCallbacks } from './callbacks.ts';
 import type { ClientCore } from './client-core.ts';
 import { Consumer } from './consuming/consumer.ts';
 import { PullConsumer } from './consuming/pull-consumer.ts';
-import { AddOrder } from './jobs/add-order.ts';
 import type { JobBody, JobQueueOptions } from './jobs/job-options.ts';
 import { JobQueue, type JobQueuePorts } from './jobs/job-queue.ts';
 import { Registration } from './jobs/registration.ts';
@@ -96,7 +95,7 @@ export class LedgerClient {
     this.#jobPorts = {
       core: this.#core,
       admin: this.admin(),
-      order: new AddOrder(this.#core),
+      order: this.#producers.newOrder(),
       producer: (given) => (given === undefined ? jobProducer : this.producer(given)),
       registration: (names) => {
         const key = `${names.topic} ${names.group} ${names.consumeFromWhere}`;
@@ -154,7 +153,7 @@ export class LedgerClient {
    */
   producer(options: ProducerOptions = {}): Producer {
     this.#assertOpen();
-    return new Producer(this.#producers, this.#requests, options);
+    return new Producer(this.#producers, this.#requests, this.#core.warnings, options);
   }
 
   /** Creates a producer whose messages become visible only if a local transaction is committed. @throws LedgerError BAD_NAME */
@@ -224,9 +223,9 @@ export class LedgerClient {
     this.#state = this.#consumers.size > 0 ? 'draining' : 'closed';
     await Promise.all([...this.#consumers].map((consumer) => consumer.close()));
     this.#state = 'closed';
-    // Jobs that wait in a bulk or for their registration count as sends that have begun.
-    const { sendings } = this.#jobPorts.order;
-    if (sendings.length > 0) await Promise.all(sendings);
+    // Messages that wait in a bulk, and jobs that wait for their registration, count as sends that have begun.
+    const { sendings } = this.#producers;
+    if (sendings.size > 0) await Promise.all(sendings);
     const held = [...this.#registrations.values()].flatMap(({ releasing }) => releasing ?? []);
     if (held.length > 0) await Promise.all(held);
     this.#requests.close();

@@ -1,25 +1,12 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { Clock } from '../../io/clock.ts';
 import { DeadlineTimer } from '../deadline-timer.ts';
-import { isPlain } from '../options/shape.ts';
-import { withoutObject } from '../producing/message-checks.ts';
-import type { AnyMessage, Message } from '../types.ts';
 
 interface Held {
   /** Monotonic ms. */
   readonly deadlineMs: number;
   run(): void;
   reject(error: unknown): void;
-}
-
-/** Encodes a job that may have to wait, so that later changes of the caller's objects are not stored. @throws as producer.send() */
-export function copyOfJob(job: AnyMessage): Message {
-  const message = withoutObject(job);
-  const { keys, properties } = message;
-  if (keys === undefined && properties === undefined) return message;
-  // The producer refuses values of another kind.
-  const hasProperties = typeof properties === 'object' && properties !== null && isPlain(properties);
-  return { ...message, ...(Array.isArray(keys) && { keys: [...keys] }), ...(hasProperties && { properties: { ...properties } }) };
 }
 
 /** Calls that wait in order, each until its own deadline. */

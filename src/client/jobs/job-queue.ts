@@ -11,7 +11,9 @@ import { refused } from '../options/field.ts';
 import { PRODUCER_DEFAULTS } from '../options.ts';
 import type { PopConsumer } from '../pop/pop-consumer.ts';
 import type { JobHandler, PopConsumerOptions, TagHandlers } from '../pop/pop-settings.ts';
-import { withoutObject } from '../producing/message-checks.ts';
+import type { CallOrder, OrderedTarget } from '../producing/bulks/call-order.ts';
+import { PartlyAddedError } from '../producing/bulks/partial-errors.ts';
+import { copyOf, withoutObject } from '../producing/message-checks.ts';
 import type { Producer } from '../producing/producer.ts';
 import type { JobState } from '../results/job-state.ts';
 import { awaitOutcome, wantedJobOf } from '../results/outcome.ts';
@@ -19,10 +21,8 @@ import { addedJobOf, hasResultOptions, isNoted, withNoteProperties } from '../re
 import type { AddedJob, JobOutcome, WaitOptions } from '../results/types.ts';
 import { nameOf, TOPIC, type TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
-import type { AddOrder, AddTarget } from './add-order.ts';
 import { DeadJobs, type RetriedJobs, type RetryAllOptions } from './dead-jobs.ts';
 import { type FoundJob, findJob } from './found-job.ts';
-import { copyOfJob } from './held-calls.ts';
 import { untilIdle } from './idle.ts';
 import { warnOfIgnored, warnOfTopic } from './ignored-options.ts';
 import { addWithKey } from './job-keys.ts';
@@ -40,7 +40,6 @@ import {
   type WorkOptions,
   workerOptions,
 } from './job-options.ts';
-import { PartlyAddedError } from './partly-added-error.ts';
 import { changePause } from './queue-pause.ts';
 import type { QueueNames } from './register-workers.ts';
 import type { Registration } from './registration.ts';
@@ -51,7 +50,7 @@ const NO_OPTIONS = {};
 export interface JobQueuePorts {
   readonly core: ClientCore;
   readonly admin: Admin;
-  readonly order: AddOrder;
+  readonly order: CallOrder;
   /** Without options, all queues share one producer, and so their batches. */
   producer(options: JobQueueOptions['producer']): Producer;
   /** The same for all handles of a queue. */
@@ -78,7 +77,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   /** How long a call waits for a broker to register the queue. */
   readonly #timeoutMs: number;
   readonly #keepsResults: boolean;
-  readonly #target: AddTarget<AddOptions & { readonly body: unknown }>;
+  readonly #target: OrderedTarget<AddOptions & { readonly body: unknown }>;
 
   /** @internal @throws LedgerError BAD_NAME, BAD_REQUEST */
   constructor(ports: JobQueuePorts, topic: string | TypedTopic, options: JobQueueOptions) {
@@ -96,7 +95,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     this.#timeoutMs = producer?.deliveryTimeoutMs ?? PRODUCER_DEFAULTS.deliveryTimeoutMs;
     this.#keepsResults = keepResult;
     this.#target = {
-      topic: this.name,
+      words: { call: 'addMany()', item: 'job' },
+      topicOf: () => this.name,
       timeoutMs: this.#timeoutMs,
       hasSelector: producer?.messageQueueSelector !== undefined,
       encode: (job) => withoutObject({ ...job, topic: this.#topic, body: job.body } as AnyMessage),
@@ -113,7 +113,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
     if (options !== NO_OPTIONS) warnOfIgnored(this.#ports.core.warnings, this.name, options);
     const message = { ...options, topic: this.#topic, body } as AnyMessage & AddOptions;
-    return this.#ports.order.one(this.#target, message);
+    return this.#ports.order.holdsBack(this.#target, message) ? this.#storeLater(message) : this.#store(message);
   }
 
   /**
@@ -310,16 +310,21 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /** @internal Gives a job to another producer, once the queue is registered. @throws LedgerError BAD_REQUEST, INVALID_BODY */
   sendWith<T>(job: object, timeoutMs: number, send: (message: AnyMessage) => Promise<T>): Promise<T> {
-    const message = copyOfJob({ ...job, topic: this.#topic } as AnyMessage);
+    const message = copyOf({ ...job, topic: this.#topic } as AnyMessage);
     const noted = withNoteProperties(message, this.name, this.group, this.#keepsResults);
     const action = (): Promise<T> => send(noted);
     return isNoted(noted) ? this.#registration.afterMark(timeoutMs, action) : this.#registration.after(timeoutMs, action);
   }
 
+  async #storeLater(job: AnyMessage): Promise<AddedJob> {
+    const copy = copyOf(job);
+    return this.#ports.order.behind(this.#target, copy, () => this.#store(copy));
+  }
+
   #store(job: AnyMessage & AddOptions): Promise<AddedJob> {
     let message: AnyMessage & AddOptions;
     try {
-      message = copyOfJob(job);
+      message = copyOf(job);
       if (this.#keepsResults || hasResultOptions(job)) message = withNoteProperties(message, this.name, this.group, this.#keepsResults);
     } catch (error) {
       return Promise.reject(asLedgerError(error));

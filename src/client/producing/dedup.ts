@@ -47,7 +47,7 @@ export function sendOpOf(message: JobMessage): SendOp {
 }
 
 const WITHOUT_KEYS = {
-  batch: 'sendBatch(), which stores all messages or none: call send() for each; the calls of one turn travel together',
+  batch: 'sendBatch(), which stores all messages or none: use sendMany(), or call send() for each',
   oneWay: 'sendOneWay(), which gets no answer: use send()',
   request: 'request(), since a duplicate would get no reply: use send()',
   transaction: 'a transaction, whose rollback would not free the key: make the consumer idempotent instead',

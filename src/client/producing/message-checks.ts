@@ -5,8 +5,8 @@ import { checkKey, checkTag, checkUserProperties, type PropertyList } from '../.
 import type { BatchLimits } from '../../protocol/record-batch.ts';
 import { sameDeferral } from '../delay.ts';
 import { QUEUE } from '../options/consumer-fields.ts';
-import { asGiven, instant, list, milliseconds, recordOf, refused, text, whole } from '../options/field.ts';
-import { Shape } from '../options/shape.ts';
+import { asGiven, type Field, instant, list, milliseconds, recordOf, refused, text, whole } from '../options/field.ts';
+import { isPlain, Shape } from '../options/shape.ts';
 import { checkedJsonOf, saysItselfInJson } from '../typed/json-body.ts';
 import { isTypedTopic, TOPIC } from '../typed/typed-topic.ts';
 import type { AnyMessage, Message } from '../types.ts';
@@ -83,6 +83,16 @@ export const MESSAGE = new Shape<Message>(
   },
 );
 
+const LISTED_MESSAGE: Field<AnyMessage> = {
+  allowed: 'an object like { topic, body }',
+  read(value, name) {
+    if (typeof value !== 'object' || value === null) throw refused(name, LISTED_MESSAGE.allowed, value);
+    return value as AnyMessage;
+  },
+};
+/** The fields of each message are checked when it is sent. */
+export const MESSAGES: Field<readonly AnyMessage[]> = list(LISTED_MESSAGE, 'messages like { topic, body }');
+
 /** Must accept the same names as MESSAGE. These comparisons cost half as much as a lookup in a set. */
 function isField(name: string): boolean {
   switch (name) {
@@ -144,6 +154,16 @@ export function withoutObject(message: AnyMessage): Message {
   if (typeof body !== 'object' || body === null || body instanceof Uint8Array || isUint8Array(body)) return message as Message;
   if (!saysItselfInJson(body)) throw refused('body', MESSAGE.fields.body.allowed, body);
   return { ...message, topic, body: JSON.stringify(body) };
+}
+
+/** Encodes a message that may have to wait, so that later changes of the caller's objects are not stored. @throws as producer.send() */
+export function copyOf(given: AnyMessage): Message {
+  const message = withoutObject(given);
+  const { keys, properties } = message;
+  if (keys === undefined && properties === undefined) return message;
+  // The producer refuses values of another kind.
+  const hasProperties = typeof properties === 'object' && properties !== null && isPlain(properties);
+  return { ...message, ...(Array.isArray(keys) && { keys: [...keys] }), ...(hasProperties && { properties: { ...properties } }) };
 }
 
 /**

@@ -2,7 +2,7 @@ import { isPromise } from 'node:util/types';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { MessageQueue } from '../message-queue.ts';
-import type { Message, MessageQueueSelector } from '../types.ts';
+import type { AnyMessage, Message, MessageQueueSelector } from '../types.ts';
 import { queueOfDedupKey } from './dedup.ts';
 import type { PendingMessage } from './out-batch.ts';
 
@@ -22,6 +22,17 @@ export function wantedQueue(
   if (message.orderingKey === undefined && arg === undefined)
     return message.dedupKey === undefined ? null : queueOfDedupKey(queues, message.dedupKey);
   throw new LedgerError('BAD_REQUEST', 'messageQueueSelector returned no queue');
+}
+
+/** The field by which a later message of a batch asks for another queue than the first one; null if none does. */
+export function ignoredPlacement(batch: readonly AnyMessage[]): 'orderingKey' | 'queue' | null {
+  const { queue, orderingKey } = batch[0] ?? {};
+  // The messages are not checked yet.
+  for (const message of batch) {
+    if (message?.queue && (message.queue.brokerName !== queue?.brokerName || message.queue.queueId !== queue?.queueId)) return 'queue';
+    if (queue === undefined && (message?.orderingKey ?? orderingKey) !== orderingKey) return 'orderingKey';
+  }
+  return null;
 }
 
 /**

@@ -139,6 +139,10 @@ export class ProducerCore {
     return this.#buffer.idle;
   }
 
+  get isClosed(): boolean {
+    return this.#closed;
+  }
+
   /** Calls back once, as soon as all sends have settled. */
   whenIdle(callback: () => void): void {
     this.#buffer.whenIdle(callback);

@@ -4,6 +4,7 @@ import type { ProducerOptions } from '../options.ts';
 import type { Router } from '../router.ts';
 import type { Tracing } from '../tracing.ts';
 import type { MessageQueueSelector } from '../types.ts';
+import { CallOrder, type ClientBulks } from './bulks/call-order.ts';
 import { ProducerCore } from './producer-core.ts';
 import { type ProducerSettings, producerSettings } from './producer-settings.ts';
 
@@ -21,6 +22,7 @@ export class ProducerPool {
   readonly #router: Router;
   readonly #tracing: Tracing | null;
   readonly #buffers = new BufferPool();
+  readonly #bulks: ClientBulks = { weight: 0, sendings: new Set() };
   readonly #busy = new Set<ProducerCore>();
   /** In the order of their last use. */
   readonly #idle: { readonly core: ProducerCore; readonly sinceMs: number }[] = [];
@@ -36,6 +38,15 @@ export class ProducerPool {
   /** Number of cores. It grows only with the number of producers that send at the same time. */
   get size(): number {
     return this.#busy.size + this.#idle.length;
+  }
+
+  /** One for each call whose messages have not all reached a core yet. */
+  get sendings(): ReadonlySet<Promise<unknown>> {
+    return this.#bulks.sendings;
+  }
+
+  newOrder(): CallOrder {
+    return new CallOrder(this.#io.clock, this.#router, this.#bulks);
   }
 
   /**

@@ -1,13 +1,21 @@
+import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import type { PropertyList } from '../../protocol/properties.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { ProducerOptions } from '../options.ts';
 import type { AsRequest, RequestOptions, Requests } from '../replies/requests.ts';
-import type { ReplyDataOf, TypedTopic } from '../typed/typed-topic.ts';
+import { nameOf, type ReplyDataOf, type TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, Message, MessageQueueSelector, SendCallback, SendResult } from '../types.ts';
+import type { Warnings } from '../warnings.ts';
+import type { CallOrder, OrderedTarget } from './bulks/call-order.ts';
+import { PartlySentError } from './bulks/partial-errors.ts';
+import { copyOf, MESSAGES, withoutObject } from './message-checks.ts';
+import { ignoredPlacement } from './placement.ts';
 import type { ProducerCore } from './producer-core.ts';
 import type { ProducerPool } from './producer-pool.ts';
 import type { ProducerSettings } from './producer-settings.ts';
 import { selectByOrderingKeyHash } from './selector.ts';
+
+type Copies = [Message, ...Message[]];
 
 /**
  * Sends messages. Each is stored exactly once, in the order of the calls for each queue, or its promise rejects with a
@@ -20,6 +28,9 @@ import { selectByOrderingKeyHash } from './selector.ts';
 export class Producer {
   readonly #pool: ProducerPool;
   readonly #requests: Requests;
+  readonly #warnings: Warnings;
+  readonly #order: CallOrder;
+  readonly #target: OrderedTarget<AnyMessage>;
   readonly #settings: ProducerSettings;
   readonly #selector: MessageQueueSelector;
   /** null while all sends are settled. */
@@ -27,11 +38,21 @@ export class Producer {
   #closed = false;
 
   /** @internal @throws LedgerError BAD_REQUEST */
-  constructor(pool: ProducerPool, requests: Requests, options: ProducerOptions) {
+  constructor(pool: ProducerPool, requests: Requests, warnings: Warnings, options: ProducerOptions) {
     this.#requests = requests;
     this.#pool = pool;
     this.#settings = pool.settings(options);
     this.#selector = options.messageQueueSelector ?? selectByOrderingKeyHash;
+    this.#warnings = warnings;
+    this.#order = pool.newOrder();
+    this.#target = {
+      words: { call: 'sendMany()', item: 'message' },
+      timeoutMs: this.#settings.deliveryTimeoutMs,
+      hasSelector: this.#selector !== selectByOrderingKeyHash,
+      topicOf: ({ topic }) => nameOf(topic),
+      encode: withoutObject,
+      store: (message) => this.#continue((core) => core.send(message) as Promise<SendResult>),
+    };
   }
 
   /** Bytes of messages that are not settled yet. */
@@ -47,6 +68,8 @@ export class Producer {
    */
   send<T extends TypedTopic = never>(message: AnyMessage<T>, arg?: unknown): Promise<SendResult>;
   send<T extends TypedTopic = never>(message: AnyMessage<T>, argOrCallback?: unknown): Promise<SendResult> | undefined {
+    if (this.#mustWait(message, argOrCallback)) return this.#sendLater(message, argOrCallback);
+
     const core = this.#use();
     const sent = core.send(message, argOrCallback);
     this.#sent(core);
@@ -67,11 +90,29 @@ export class Producer {
   }
 
   /**
-   * Stores all messages or none of them, one after the other in one queue.
+   * Sends any number of messages like send(), each to the queue of its own key, and waits for all of them. They are sent as fast as the
+   * brokers store them, so do not change them until the call has settled.
+   * @returns their results, in the same order @throws PartlySentError
+   */
+  async sendMany<T extends TypedTopic = never>(messages: Iterable<AnyMessage<T>>): Promise<SendResult[]> {
+    if (this.#closed) throw new LedgerError('CLOSED');
+
+    const results = await this.#order.many(this.#target, MESSAGES.read(messages, 'messages'));
+    if (!results.every((result) => result.status === 'fulfilled')) throw new PartlySentError(results);
+    return results.map(({ value }) => value);
+  }
+
+  /**
+   * Stores all messages or none of them, one after the other in one queue. For messages with several ordering keys, use sendMany().
    * @param messages all with the same topic; the ordering key or queue of the first one determines the queue
    * @param arg passed to the messageQueueSelector
    */
   sendBatch<T extends TypedTopic = never>(messages: readonly AnyMessage<T>[], arg?: unknown): Promise<SendResult[]> {
+    if (Array.isArray(messages)) {
+      this.#warnOfIgnored(messages);
+      if (this.#mustWait(messages[0], arg)) return this.#later(messages, arg, (core, copies) => core.sendBatch(copies, arg));
+    }
+
     const core = this.#use();
     const sent = core.sendBatch(messages, arg);
     this.#sent(core);
@@ -94,18 +135,23 @@ export class Producer {
 
   /** @internal Sends a message with reserved properties. */
   sendWith(message: Message, properties: PropertyList): Promise<SendResult> {
+    const details = { properties, isHalf: false };
+    if (this.#mustWait(message, undefined)) return this.#later([message], undefined, (core, [copy]) => core.sendWith(copy, details));
+
     const core = this.#use();
-    const sent = core.sendWith(message, { properties, isHalf: false });
+    const sent = core.sendWith(message, details);
     this.#sent(core);
     return sent;
   }
 
   /** Sends all waiting messages without delay and resolves when all sends have settled. */
   async flush(): Promise<void> {
+    const { sendings } = this.#order;
+    if (sendings.size > 0) await Promise.all([...sendings, this.#core?.flush()]);
     await this.#core?.flush();
   }
 
-  /** Rejects new sends and waits until the others have settled, for up to deliveryTimeoutMs. */
+  /** Rejects new sends and waits until the others have settled, each for up to deliveryTimeoutMs. */
   close(): Promise<void> {
     this.#closed = true;
     return this.flush();
@@ -115,13 +161,65 @@ export class Producer {
     return this.close();
   }
 
+  #warnOfIgnored(batch: readonly AnyMessage[]): void {
+    const field = ignoredPlacement(batch);
+    if (field === null) return;
+
+    const topic = nameOf(batch[0]?.topic ?? '');
+    const cause = `sendBatch() to ${topic} stores all messages in the queue of the first, although they differ in ${field}`;
+    this.#warnings.warn(`batch of ${topic}`, () => `${cause}, so they can be handled out of order: use sendMany()`);
+  }
+
+  /** Whether a message would overtake one that sendMany() has not sent yet. */
+  #mustWait(message: AnyMessage, arg: unknown): boolean {
+    return this.#order.sendings.size > 0 && !this.#closed && this.#order.holdsBack(this.#target, withKey(message, arg));
+  }
+
+  #sendLater(message: AnyMessage, argOrCallback: unknown): Promise<SendResult> | undefined {
+    if (typeof argOrCallback !== 'function')
+      return this.#later([message], argOrCallback, (core, [copy]) => core.send(copy, argOrCallback) as Promise<SendResult>);
+
+    const callback = argOrCallback as SendCallback;
+    void this.#sendLater(message, undefined)?.then(
+      (result) => callback(null, result),
+      (error: LedgerError) => callback(error, null),
+    );
+    return undefined;
+  }
+
+  /** Sends copies of the messages when it is the turn of the first one. */
+  #later<Result>(
+    messages: readonly AnyMessage[],
+    arg: unknown,
+    send: (core: ProducerCore, copies: Copies) => Promise<Result>,
+  ): Promise<Result> {
+    try {
+      const copies = messages.map(copyOf) as Copies;
+      return this.#order.behind(this.#target, withKey(copies[0], arg), () => this.#continue((core) => send(core, copies)));
+    } catch (error) {
+      return Promise.reject(asLedgerError(error));
+    }
+  }
+
+  /** Sends for a call that was accepted earlier, even if close() has begun since. */
+  #continue<Result>(send: (core: ProducerCore) => Result): Result {
+    const core = this.#take();
+    const sent = send(core);
+    this.#sent(core);
+    return sent;
+  }
+
   #use(): ProducerCore {
-    return this.#closed ? this.#pool.refusing : (this.#core ?? this.#pool.take(this.#settings, this.#selector));
+    return this.#closed ? this.#pool.refusing : this.#take();
+  }
+
+  #take(): ProducerCore {
+    return this.#core ?? this.#pool.take(this.#settings, this.#selector);
   }
 
   /** Keeps the core while some sends of this producer are unsettled, then returns it to the pool. */
   #sent(core: ProducerCore): void {
-    if (this.#closed || this.#core === core) return;
+    if (this.#core === core || core.isClosed) return;
     if (core.idle) {
       this.#pool.give(core);
       return;
@@ -132,4 +230,10 @@ export class Producer {
       this.#pool.give(core);
     });
   }
+}
+
+/** The default selector takes the second argument of a send as its ordering key. The message is not checked yet. */
+function withKey(message: AnyMessage, arg: unknown): AnyMessage {
+  const isKey = arg !== undefined && typeof arg !== 'function' && message?.orderingKey === undefined;
+  return { ...message, ...(isKey && { orderingKey: String(arg) }) };
 }

@@ -41,9 +41,12 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
     where: ORDERS,
     pauseMs: 1_500,
     async round() {
-      const key = `customer-${random.between(1, CUSTOMERS)}`;
-      const send = () => producer.send(prepare(application, key, random.chance(0.05)).message);
-      await application.send(() => Promise.all(Array.from({ length: random.between(1, 3) }, send)));
+      const anyKey = (): string => `customer-${random.between(1, CUSTOMERS)}`;
+      const eventOf = (key: string) => prepare(application, key, random.chance(0.05)).message;
+      const key = anyKey();
+      const sendEach = () => Promise.all(Array.from({ length: random.between(1, 3) }, () => producer.send(eventOf(key))));
+      const sendMany = () => producer.sendMany([key, anyKey(), key].map(eventOf));
+      await application.send(random.chance(0.3) ? sendMany : sendEach);
     },
     async beforeDays() {
       // Retention deletes these, so the readers must continue in queues that have lost their beginning.

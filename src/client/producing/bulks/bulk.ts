@@ -1,20 +1,20 @@
-import type { Clock } from '../../io/clock.ts';
-import { asLedgerError, type ErrorCode, LedgerError } from '../../protocol/errors.ts';
-import { isTransient } from '../client-core.ts';
-import type { AnyMessage, Message, SendResult } from '../types.ts';
+import type { Clock } from '../../../io/clock.ts';
+import { asLedgerError, type ErrorCode, LedgerError } from '../../../protocol/errors.ts';
+import { isTransient } from '../../client-core.ts';
+import type { AnyMessage, Message, SendResult } from '../../types.ts';
 
 /*
- * The weight of a job estimates its cost: 1, and 1 for each KiB. A job whose delay differs from that of the job before it needs a batch
- * of its own.
+ * The weight of a message estimates its cost: 1, and 1 for each KiB. A message whose delay differs from that of the message before it
+ * needs a batch of its own.
  */
 const BYTES_PER_WEIGHT = 1_024;
 const OWN_BATCH_WEIGHT = 8;
 /** The weight of one part. Two parts are under way, so that the brokers work while an answer travels. */
 const PART = { least: 8, first: 1_024, most: 4_096 } as const;
-/** A part should be stored within this share of its timeout, and within a second, because other jobs of the process wait behind it. */
+/** A part should be stored within this share of its timeout, and within a second, because other sends wait behind it. */
 const AIM = { shareOfTimeout: 1 / 8, mostMs: 1_000 } as const;
 
-/** Refusals that the remaining jobs would get, too. */
+/** Refusals that the remaining messages would get, too. */
 const COMMON_FAILURES: ReadonlySet<ErrorCode> = new Set([
   'RETRIES_EXHAUSTED',
   'BUSY',
@@ -26,11 +26,13 @@ const COMMON_FAILURES: ReadonlySet<ErrorCode> = new Set([
   'AUTHENTICATION_FAILED',
 ]);
 
-/** How the jobs of a bulk reach their queue. */
-export interface BulkTarget<Job> {
+/** How the messages of a bulk reach their queues. An item is a message or a job, as the caller has given it. */
+export interface BulkTarget<Item> {
+  /** For errors. */
+  readonly words: { readonly call: string; readonly item: string };
   readonly timeoutMs: number;
-  /** @throws LedgerError if the job is not valid */
-  encode(job: Job): Message;
+  /** @throws LedgerError if the message is not valid */
+  encode(item: Item): Message;
   store(message: AnyMessage): Promise<SendResult>;
 }
 
@@ -40,55 +42,55 @@ export interface BulkLoad {
 }
 
 /**
- * Sends the jobs of one call in parts. The timeout of a job begins when it is sent, so a part must be small enough to be stored in time:
- * its size follows the speed of the parts before it. Only the parts under way are encoded.
+ * Sends the messages of one call in parts. The timeout of a message begins when it is sent, so a part must be small enough to be stored
+ * in time: its size follows the speed of the parts before it. Only the parts under way are encoded.
  */
-export class Bulk<Job> {
-  /** One for each job; complete when `settled` has resolved. */
+export class Bulk<Item> {
+  /** One for each message; complete when `settled` has resolved. */
   readonly results: PromiseSettledResult<SendResult>[];
   readonly #clock: Clock;
   readonly #load: BulkLoad;
-  readonly #target: BulkTarget<Job>;
-  readonly #jobs: readonly Job[];
+  readonly #target: BulkTarget<Item>;
+  readonly #items: readonly Item[];
   #sent = 0;
   #partWeight = 0;
   #failure: LedgerError | null = null;
   #lastPart: Promise<void> = Promise.resolve();
 
-  constructor(clock: Clock, load: BulkLoad, target: BulkTarget<Job>, jobs: readonly Job[]) {
+  constructor(clock: Clock, load: BulkLoad, target: BulkTarget<Item>, items: readonly Item[]) {
     this.#clock = clock;
     this.#load = load;
     this.#target = target;
-    this.#jobs = jobs;
-    this.results = new Array(jobs.length);
+    this.#items = items;
+    this.results = new Array(items.length);
   }
 
-  /** The number of jobs that the producer has got. */
+  /** The number of messages that the producer has got. */
   get sent(): number {
     return this.#sent;
   }
 
-  /** Sends the first part at once. @returns when no job waits any more: null, or the error of the jobs that were given up */
+  /** Sends the first part at once. @returns when no message waits any more: null, or the error of the messages that were given up */
   async send(): Promise<LedgerError | null> {
     // Many calls at the same time begin with small parts.
     this.#partWeight = Math.max(PART.least, Math.min(PART.first, PART.most - this.#load.weight));
-    while (this.#sent < this.#jobs.length) {
-      if (this.#failure !== null) return this.giveUp(notSent(this.#failure));
+    while (this.#sent < this.#items.length) {
+      if (this.#failure !== null) return this.giveUp(notSent(this.#target, this.#failure));
       const before = this.#lastPart;
       const part = this.#sendPart();
       this.#lastPart = before.then(() => part);
-      if (this.#sent < this.#jobs.length) await before;
+      if (this.#sent < this.#items.length) await before;
     }
     return null;
   }
 
-  /** Fails the jobs that were not sent. */
+  /** Fails the messages that were not sent. */
   giveUp(reason: LedgerError): LedgerError {
     this.results.fill({ status: 'rejected', reason }, this.#sent);
     return reason;
   }
 
-  /** Resolves when the jobs that were sent so far have their results. */
+  /** Resolves when the messages that were sent so far have their results. */
   get settled(): Promise<void> {
     return this.#lastPart;
   }
@@ -98,9 +100,9 @@ export class Bulk<Job> {
     const sends: Promise<SendResult>[] = [];
     let weight = 0;
     let before: Message | undefined;
-    while (this.#sent < this.#jobs.length && weight < this.#partWeight) {
+    while (this.#sent < this.#items.length && weight < this.#partWeight) {
       try {
-        const message = this.#target.encode(this.#jobs[this.#sent++] as Job);
+        const message = this.#target.encode(this.#items[this.#sent++] as Item);
         weight += weightOf(message, before ?? message);
         before = message;
         sends.push(this.#target.store(message));
@@ -138,8 +140,8 @@ function isCommon(error: unknown): error is LedgerError {
   return error instanceof LedgerError && (COMMON_FAILURES.has(error.code) || isTransient(error));
 }
 
-/** The code must not leave open whether the job is stored. */
-function notSent(cause: LedgerError): LedgerError {
+/** The code must not leave open whether the message is stored. */
+function notSent({ words: { call, item } }: BulkTarget<never>, cause: LedgerError): LedgerError {
   const code = COMMON_FAILURES.has(cause.code) ? cause.code : 'RETRIES_EXHAUSTED';
-  return new LedgerError(code, `the job was not sent, because an earlier job of addMany() has failed: ${cause.detail}`, [cause]);
+  return new LedgerError(code, `the ${item} was not sent, because an earlier ${item} of ${call} has failed: ${cause.detail}`, [cause]);
 }

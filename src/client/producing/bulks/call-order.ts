@@ -1,0 +1,121 @@
+import type { Clock } from '../../../io/clock.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import { PRODUCER_DEFAULTS } from '../../options.ts';
+import type { Router } from '../../router.ts';
+import type { Message, SendResult } from '../../types.ts';
+import { Bulk, type BulkLoad, type BulkTarget } from './bulk.ts';
+
+/** The fields of a message that decide which other messages it must not overtake. Nothing has checked them yet. */
+type Keyed = Pick<Message, 'orderingKey' | 'dedupKey' | 'queue'>;
+
+/** Resolves when a call has no unsent messages: with null, or with the error of those that it has given up. */
+type Sending = Promise<LedgerError | null>;
+
+/** What the bulks of a client have in common. */
+export interface ClientBulks extends BulkLoad {
+  /** One for each call with unsent messages. */
+  readonly sendings: Set<Sending>;
+}
+
+export interface OrderedTarget<Item> extends BulkTarget<Item> {
+  /** The application chooses the queues, by any field. */
+  readonly hasSelector: boolean;
+  topicOf(item: Item): string;
+}
+
+/**
+ * Keeps the order of the calls of one producer, or of a client's job queues, although a bulk is sent in parts. A call that shares a key
+ * with unsent messages waits until their call has sent all, and fails if that gives up. Other calls go ahead.
+ */
+export class CallOrder {
+  readonly #clock: Clock;
+  readonly #router: Router;
+  readonly #ofClient: ClientBulks;
+  /** By topic and key: the last call that has unsent messages. */
+  readonly #lastSendings = new Map<string, Sending>();
+  readonly #sendings = new Set<Sending>();
+
+  constructor(clock: Clock, router: Router, ofClient: ClientBulks) {
+    this.#clock = clock;
+    this.#router = router;
+    this.#ofClient = ofClient;
+  }
+
+  /** One for each call with unsent messages. */
+  get sendings(): ReadonlySet<Promise<unknown>> {
+    return this.#sendings;
+  }
+
+  /** Whether a message must be sent with behind(). */
+  holdsBack<Item extends Keyed>(target: OrderedTarget<Item>, item: Item): boolean {
+    return this.#lastSendings.size > 0 && this.#earlier(target, [item]).size > 0;
+  }
+
+  /** Calls `send` when the earlier calls with the keys of `item` have sent all. @throws LedgerError BUSY if too many calls wait */
+  behind<Item extends Keyed, Result>(target: OrderedTarget<Item>, item: Item, send: () => Promise<Result>): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const sending = failureOf(this.#admit(target, [item])).then((failure) => {
+        if (failure === null) resolve(send());
+        else reject(failure);
+        return failure;
+      });
+      void this.#hold(this.#keysOf(target, [item]), sending);
+    });
+  }
+
+  /** @returns the result of each message @throws LedgerError BUSY if too many calls wait */
+  async many<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): Promise<PromiseSettledResult<SendResult>[]> {
+    const earlier = this.#admit(target, items);
+    const bulk = new Bulk(this.#clock, this.#ofClient, target, items);
+    const sending = earlier.size === 0 ? bulk.send() : failureOf(earlier).then((failure) => (failure ? bulk.giveUp(failure) : bulk.send()));
+
+    if (bulk.sent < items.length) await this.#hold(this.#keysOf(target, items.slice(bulk.sent)), sending);
+    await bulk.settled;
+    return bulk.results;
+  }
+
+  /** @returns the calls to wait for */
+  #admit<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): ReadonlySet<Sending> {
+    const earlier = this.#earlier(target, items);
+    if (earlier.size > 0 && this.#sendings.size >= PRODUCER_DEFAULTS.maxWaitingSends)
+      throw new LedgerError('BUSY', `${this.#sendings.size} calls wait behind ${target.words.call}: wait for earlier calls`);
+    return earlier;
+  }
+
+  #earlier<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): ReadonlySet<Sending> {
+    if (this.#lastSendings.size === 0) return new Set();
+    return new Set(this.#keysOf(target, items).flatMap((key) => this.#lastSendings.get(key) ?? []));
+  }
+
+  async #hold(keys: readonly string[], sending: Sending): Promise<void> {
+    for (const key of keys) this.#lastSendings.set(key, sending);
+    this.#sendings.add(sending);
+    this.#ofClient.sendings.add(sending);
+
+    await sending;
+
+    this.#ofClient.sendings.delete(sending);
+    this.#sendings.delete(sending);
+    for (const key of keys) if (this.#lastSendings.get(key) === sending) this.#lastSendings.delete(key);
+  }
+
+  /** The topic alone is the key that all its messages share, when their own keys do not tell which of them are ordered. */
+  #keysOf<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): string[] {
+    const keys = new Set<string>();
+    for (const item of items) {
+      const { orderingKey, dedupKey, queue } = item;
+      const topic = target.topicOf(item);
+      // A topic with one queue keeps the order of all messages, and a topic without a route may be one.
+      if (target.hasSelector || (this.#router.topic(topic)?.queues.length ?? 1) === 1) keys.add(topic);
+      if (typeof orderingKey === 'string') keys.add(`${topic} ${orderingKey}`);
+      if (typeof dedupKey === 'string') keys.add(`${topic} ${dedupKey}`);
+      if (queue !== undefined) keys.add(`${topic} ${queue?.brokerName} ${queue?.queueId}`);
+    }
+    return [...keys];
+  }
+}
+
+/** A call fails with the one before it. To try after that has given up would take a further timeout for each call in the line. */
+async function failureOf(earlier: ReadonlySet<Sending>): Sending {
+  return (await Promise.all(earlier)).find((each) => each !== null) ?? null;
+}
