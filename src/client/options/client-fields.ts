@@ -75,8 +75,10 @@ export const CLIENT_OPTIONS = new Shape<ClientOptions>(
       namesrv: 'endpoints',
       endpoint: 'endpoints',
       brokers: 'endpoints',
+      bootstrapBrokers: 'endpoints',
       instanceName: 'clientId',
       ssl: 'tls',
+      sasl: 'credentials',
     },
   },
 );

@@ -169,6 +169,10 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
     known: {
       ...COMMON_CONSUMER_NAMES,
       eachBatch: 'batchHandler',
+      partitionsConsumedConcurrently: 'concurrency, with ordered: true',
+      partitionAssigners: 'allocateMessageQueueStrategy',
+      autoCommit: 'client.pullConsumer() to commit by hand; a consumer commits what its handlers have finished',
+      autoCommitInterval: 'commitIntervalMs',
       consumeTimestamp: 'consumeFromWhere: { timeMs }',
       pullThresholdForQueue: 'prefetchMessagesPerQueue',
     },

@@ -41,6 +41,13 @@ export const PRODUCER_KNOWN = {
   maxRetries: 'retryTimesWhenSendFailed',
   maxMessageSize: 'maxMessageBytes',
   selector: 'messageQueueSelector',
+  createPartitioner: 'messageQueueSelector',
+  partitioner: 'messageQueueSelector',
+  acks: 'replication',
+  compression: 'compressType',
+  idempotent: 'the defaults: every producer is idempotent',
+  maxInFlightRequests: 'maxInFlightBatchesPerQueue',
+  transactionalId: 'client.databaseProducer() or client.transactionProducer()',
   producerGroup: 'client.transactionProducer({ group, … }); other producers need none',
   group: 'client.transactionProducer({ group, … }); other producers need none',
 } as const;

@@ -47,7 +47,11 @@ export const MESSAGE = new Shape<Message>(
   {
     known: {
       tags: 'tag: a message has one',
-      key: 'keys',
+      key: 'orderingKey to keep messages in order, or keys to find them later',
+      messages: 'producer.sendMany([{ topic, body }, …])',
+      timestamp: 'properties for a time of your own; the producer sets bornTimeMs',
+      acks: 'the option replication of the producer',
+      compression: 'the option compressType of the producer',
       headers: 'properties',
       userProperties: 'properties',
       value: 'body',
