@@ -246,7 +246,7 @@ export class PopAttempts {
     this.#parts.search.count(source, length);
     if (length === 0) {
       // Not at once: thousands of choices in a row can be empty, and their calls would nest.
-      queueMicrotask(() => done(RETRY));
+      void Promise.resolve(RETRY).then(done);
       return;
     }
     this.#readChosen(attempt, choice, (read, runnable) => {

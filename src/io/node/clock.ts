@@ -1,11 +1,13 @@
+import { performance } from 'node:perf_hooks';
 import type { Clock, Timer } from '../clock.ts';
+import { RealDate, realTimers } from './real-time.ts';
 
 /** Longest delay that Node's timers support. With a longer one they would fire at once. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
 export class NodeClock implements Clock {
   wallMs(): number {
-    return Date.now();
+    return RealDate.now();
   }
 
   monotonicMs(): number {
@@ -13,14 +15,14 @@ export class NodeClock implements Clock {
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {
-    return setTimeout(callback, Math.min(delayMs, MAX_DELAY_MS));
+    return realTimers.setTimer(Math.min(delayMs, MAX_DELAY_MS), callback);
   }
 
   clearTimer(timer: Timer): void {
-    clearTimeout(timer as NodeJS.Timeout);
+    realTimers.clearTimer(timer);
   }
 
   defer(callback: () => void): void {
-    setImmediate(callback);
+    realTimers.defer(callback);
   }
 }

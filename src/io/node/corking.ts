@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { nextTick } from './real-time.ts';
 
 /**
  * Lets all writes of one callback to a socket leave in one system call: the header of an append and its groups, or a leader's answers to
@@ -12,7 +13,7 @@ export class Corking {
     if (this.#corked !== null) return;
     this.#corked = socket;
     socket.cork();
-    process.nextTick(this.uncork);
+    nextTick(this.uncork);
   }
 
   readonly uncork = (): void => {

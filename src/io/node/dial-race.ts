@@ -2,6 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { createRequire } from 'node:module';
 import type { LookupFunction } from 'node:net';
 import type { WebSocket } from 'ws';
+import { realTimers } from './real-time.ts';
 
 /** Time after which a dial that has no answer gets another one beside it. */
 const NEXT_DIAL_MS = 500;
@@ -15,17 +16,18 @@ const MAX_DIALS = 5;
  */
 export function raceDials(first: WebSocket, dial: () => WebSocket, won: (ws: WebSocket, response: IncomingMessage) => void): void {
   const dials = [first];
-  const timer = setInterval(() => {
+  const dialAgain = (): void => {
     const ws = dial().on('error', () => {});
-    if (dials.push(ws) === MAX_DIALS) clearInterval(timer);
+    if (dials.push(ws) < MAX_DIALS) timer = realTimers.setTimer(NEXT_DIAL_MS, dialAgain);
     ws.once('upgrade', (response) => {
       decide(ws);
       ws.once('close', end);
       won(ws, response);
     });
-  }, NEXT_DIAL_MS);
+  };
+  let timer = realTimers.setTimer(NEXT_DIAL_MS, dialAgain);
   const decide = (winner: WebSocket): void => {
-    clearInterval(timer);
+    realTimers.clearTimer(timer);
     for (const loser of dials.filter((ws) => ws !== winner)) {
       loser.removeAllListeners().on('error', () => {});
       // A broker would log a TLS handshake that is given up as a client that distrusts its certificate.
@@ -33,7 +35,7 @@ export function raceDials(first: WebSocket, dial: () => WebSocket, won: (ws: Web
     }
   };
   const end = (): void => {
-    clearInterval(timer);
+    realTimers.clearTimer(timer);
     for (const ws of dials) ws.terminate();
   };
   first.once('open', () => decide(first));

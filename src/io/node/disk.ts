@@ -8,6 +8,7 @@ import { NodeClock } from './clock.ts';
 import { spaceOf } from './disk-space.ts';
 import { DIRECTORY_MODE, FILE_MODE } from './file-modes.ts';
 import { type DurableMode, type Platform, platformOf } from './platform.ts';
+import { realTimers } from './real-time.ts';
 import { NodeScheduler } from './scheduler.ts';
 import { SmallFileReader } from './small-files.ts';
 
@@ -49,7 +50,7 @@ function call<T>(
         if (error === null || error === undefined) resolve(value);
         else if ((error.code === 'EMFILE' || error.code === 'ENFILE') && waitedMs < DESCRIPTOR_TIMEOUT_MS) {
           waitedMs += DESCRIPTOR_RETRY_MS;
-          setTimeout(attempt, DESCRIPTOR_RETRY_MS);
+          realTimers.setTimer(DESCRIPTOR_RETRY_MS, attempt);
         } else reject(diskError(error, operation, path));
       });
     attempt();
@@ -317,7 +318,7 @@ export class NodeDisk implements Disk {
       } catch (error) {
         const isRefusal = error instanceof DiskError && ['EPERM', 'EACCES', 'EBUSY'].includes(error.code);
         if (!isRefusal || !this.#platform.refusesForMoments || refusals === REFUSALS_TAKEN) throw error;
-        await new Promise((resolve) => setTimeout(resolve, FIRST_PAUSE_MS * 2 ** Math.min(refusals, 6)));
+        await new Promise<void>((resolve) => realTimers.setTimer(FIRST_PAUSE_MS * 2 ** Math.min(refusals, 6), resolve));
       }
     }
   }

@@ -1,5 +1,6 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { LookupFunction, Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
 import { TLSSocket } from 'node:tls';
 import { WebSocket, WebSocketServer } from 'ws';
 import { hasFairCapacity } from '../../base/fair-share.ts';
@@ -14,6 +15,7 @@ import { httpModule } from './http-module.ts';
 import { IDLE_CONNECTION_MS, UPLOAD_MS } from './http-routes.ts';
 import { brokerLookup } from './names.ts';
 import { PacedCorking } from './paced-corking.ts';
+import { realTimers } from './real-time.ts';
 import { listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls, peerOf, TLS_REQUIRED_ANSWER } from './tls-port.ts';
 
@@ -99,8 +101,8 @@ class NodeFrames implements FrameConnection {
     // A paused socket would not read the other end's answer to the close frame.
     this.#ws.resume();
     this.#ws.close();
-    const timer = setTimeout(() => this.destroy(), CLOSE_TIMEOUT_MS);
-    this.#ws.once('close', () => clearTimeout(timer));
+    const timer = realTimers.setTimer(CLOSE_TIMEOUT_MS, () => this.destroy());
+    this.#ws.once('close', () => realTimers.clearTimer(timer));
   }
 
   destroy(): void {

@@ -1,6 +1,9 @@
 import * as fs from 'node:fs';
+import { performance } from 'node:perf_hooks';
 import { isatty } from 'node:tty';
+import type { Timer } from '../clock.ts';
 import type { LineOutput } from '../output.ts';
+import { realTimers } from './real-time.ts';
 
 /** Limit for waiting lines. Beyond it new ones are dropped, so that the first lines about a problem are kept. */
 const MAX_QUEUED_BYTES = 1024 * 1024;
@@ -27,7 +30,7 @@ export class NodeLineOutput implements LineOutput {
   #queue: Buffer[] = [];
   #queuedBytes = 0;
   #isWriting = false;
-  #retryTimer: NodeJS.Timeout | null = null;
+  #retryTimer: Timer | null = null;
   /** Monotonic start time of the current write. */
   #writeStartedMs = 0;
   #unreportedLines = 0;
@@ -96,11 +99,10 @@ export class NodeLineOutput implements LineOutput {
   }
 
   #writeLater(delayMs: number): void {
-    this.#retryTimer = setTimeout(() => {
+    this.#retryTimer = realTimers.setWeakTimer(delayMs, () => {
       this.#retryTimer = null;
       this.#writeNext();
-    }, delayMs);
-    this.#retryTimer.unref();
+    });
   }
 
   /** @returns the first lines of the queue, as one chunk */

@@ -1,6 +1,8 @@
-import { createHistogram, type Histogram, type RecordableHistogram } from 'node:perf_hooks';
+import { createHistogram, type Histogram, performance, type RecordableHistogram } from 'node:perf_hooks';
+import type { Timer } from '../clock.ts';
 import { untilBeat } from '../waits.ts';
 import { NodeClock } from './clock.ts';
+import { realTimers } from './real-time.ts';
 
 const INTERVAL_MS = 10;
 /** Interval while the loop is idle. It shares its wake-ups with the replica's other periodic work. */
@@ -23,7 +25,7 @@ const KEEP_MS = 5_000;
 export class LoopDelay {
   readonly #delaysNs: RecordableHistogram = createHistogram();
   readonly #clock: NodeClock = new NodeClock();
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | null = null;
   #intervalMs: number = INTERVAL_MS;
   #sampledMs: number = performance.now();
   #idleMs: number = performance.nodeTiming.idleTime;
@@ -47,7 +49,7 @@ export class LoopDelay {
 
   close(): void {
     this.#isClosed = true;
-    clearTimeout(this.#timer);
+    if (this.#timer !== null) realTimers.clearTimer(this.#timer);
   }
 
   #sample(): void {
@@ -66,7 +68,7 @@ export class LoopDelay {
     this.#idleMs = idleMs;
     if (workedMs >= IDLE_SHARE * elapsedMs) this.#intervalMs = INTERVAL_MS;
     else this.#intervalMs = nowMs < (this.#watchUntilMs ?? 0) ? WATCH_INTERVAL_MS : untilBeat(this.#clock, IDLE_INTERVAL_MS);
-    clearTimeout(this.#timer);
-    if (!this.#isClosed) this.#timer = setTimeout(() => this.#sample(), this.#intervalMs).unref();
+    if (this.#timer !== null) realTimers.clearTimer(this.#timer);
+    if (!this.#isClosed) this.#timer = realTimers.setWeakTimer(this.#intervalMs, () => this.#sample());
   }
 }

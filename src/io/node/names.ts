@@ -3,9 +3,12 @@
  * silent. libuv gives lookups at most half of the pool, two threads, and queues the rest. So each name has only one lookup at a time, for
  * dials and datagrams together: otherwise one slow name would block the lookups of all others.
  */
+
 import { lookup } from 'node:dns';
 import { isIP, type LookupFunction } from 'node:net';
+import { performance } from 'node:perf_hooks';
 import type { AddressHints } from '../net.ts';
+import { nextTick, realTimers } from './real-time.ts';
 
 /** A lookup is overdue after this time. Dials then use the last known addresses. */
 const TIMEOUT_MS = 500;
@@ -47,7 +50,7 @@ export function brokerLookup(port: number, hints?: AddressHints): LookupFunction
       else callback(null, first.address, first.family);
     };
     // A lost link that waited for a lookup which is known to be stuck could cost the leader its followers.
-    if (name.state === 'overdue' || overdueCount >= LOOKUP_THREADS) process.nextTick(answer, null);
+    if (name.state === 'overdue' || overdueCount >= LOOKUP_THREADS) nextTick(() => answer(null));
     else name.waiting.add(answer);
     ask(host, name);
   };
@@ -67,7 +70,7 @@ export function lastAddressOf(host: string, family: number, onAnswer: (address: 
     if (name.state === 'idle') onAnswer(known());
     else name.waiting.add(answer);
   };
-  process.nextTick(answer, null);
+  nextTick(() => answer(null));
   return null;
 }
 
@@ -86,13 +89,13 @@ function nameOf(host: string): Name {
 function ask(host: string, name: Name): void {
   if (name.state !== 'idle') return;
   name.state = 'asking';
-  const timeout = setTimeout(() => {
+  const timeout = realTimers.setTimer(TIMEOUT_MS, () => {
     name.state = 'overdue';
     overdueCount++;
     notify(name, null);
-  }, TIMEOUT_MS);
+  });
   lookup(host, { all: true }, (error, addresses) => {
-    clearTimeout(timeout);
+    realTimers.clearTimer(timeout);
     if (name.state === 'overdue') overdueCount--;
     name.state = 'idle';
     name.answeredMs = performance.now();

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Task } from '../../base/task.ts';
 import type { Scheduler } from '../scheduler.ts';
+import { nextTick } from './real-time.ts';
 
 export type CorkedSocket = Pick<Socket, 'cork' | 'uncork'>;
 
@@ -25,7 +26,7 @@ export class PacedCorking {
     socket.cork();
     if (this.#willFlush) return;
     this.#willFlush = true;
-    process.nextTick(this.#flush);
+    nextTick(this.#flush);
   }
 
   /** Writes at once what waits for this socket. */

@@ -1,4 +1,5 @@
 import { subscribe } from 'node:diagnostics_channel';
+import { performance } from 'node:perf_hooks';
 import { type Stopwatch, TurnScheduler } from '../turn-scheduler.ts';
 import { NodeClock } from './clock.ts';
 

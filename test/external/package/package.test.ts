@@ -13,7 +13,7 @@ import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { NEST_VERSIONS, nestProject, startInstance, suffixOf } from './nest.ts';
-import { BOTH_WAYS, JEST_TEST, LOADED_FILES, ROUND_TRIP, STACK, TYPED } from './programs.ts';
+import { BOTH_WAYS, JEST_TEST, jestTestWithFakeTimers, LOADED_FILES, ROUND_TRIP, STACK, TYPED } from './programs.ts';
 import { Project, type Started, TIMEOUT_MS } from './projects.ts';
 import { COMPILERS, KINDS, ROOT, tenLines } from './ten-lines.ts';
 
@@ -324,11 +324,12 @@ describe('other tools', () => {
     await expectRoundTrip(out, process.execPath, ['main.js']);
   });
 
-  test('Jest runs a test with a broker on Node 22 and 24, and exits by itself', async () => {
+  test('Jest runs tests with a broker on Node 22 and 24, also with fake timers, and exits by itself', async () => {
     app.write('broker.test.js', JEST_TEST);
+    for (const when of ['before', 'after'] as const) app.write(`faked-${when}.test.js`, jestTestWithFakeTimers(when));
     for (const node of nodes()) {
-      const { stderr } = await app.run(node, [tools.bin('jest')], { NO_COLOR: '1' });
-      expect(stderr, node).toMatch(/Tests: +1 passed/);
+      const { stderr } = await app.run(node, [tools.bin('jest'), '--runInBand'], { NO_COLOR: '1' });
+      expect(stderr, node).toMatch(/Tests: +3 passed/);
       expect(stderr, node).not.toMatch(/did not exit|torn down/);
     }
   });

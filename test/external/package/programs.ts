@@ -67,6 +67,24 @@ test('sends and receives', async () => {
 }, 60_000);
 `;
 
+/** @param when whether the fakes are installed before or after the package is loaded */
+export const jestTestWithFakeTimers = (when: 'before' | 'after'): string => `
+${when === 'before' ? 'jest.useFakeTimers({ now: 0 });' : ''}
+const { LedgerClient } = require('ledgermq');
+const { startTestBroker } = require('ledgermq/testing');
+
+test('a delayed job runs and is retried', async () => {
+  jest.useFakeTimers({ now: 0 });
+  const broker = await startTestBroker();
+  const client = new LedgerClient({ endpoints: broker.endpoint, logger: false });
+  const mails = client.jobs('mails', { keepResult: true });
+  await mails.work((_job, { attempt }) => (attempt === 1 ? Promise.reject(new Error('no')) : 'sent'), { retryBackoffBaseMs: 10 });
+  expect((await mails.outcome(await mails.add('ann', { delayMs: 10 }))).result).toBe('sent');
+  await client.close();
+  await broker.stop();
+}, 60_000);
+`;
+
 /** Prints, for each entry point, the names that `require` and `import` both give with the same value, and all names of each. */
 export const BOTH_WAYS = `
 import { createRequire } from 'node:module';

@@ -4,7 +4,9 @@ import type { AddressHints, Net } from '../../../src/io/net.ts';
 import { DialTls } from '../../../src/io/node/dial-tls.ts';
 import { brokerLookup } from '../../../src/io/node/names.ts';
 import { NodeNet } from '../../../src/io/node/net.ts';
+import { realTimers } from '../../../src/io/node/real-time.ts';
 import { authority } from '../../tools/support/certificates.ts';
+import { FakeClock } from '../../tools/support/fake-clock.ts';
 import { NotedPortTls } from '../../tools/support/port-tls.ts';
 
 type Answer = (error: Error | null, addresses: LookupAddress[]) => void;
@@ -26,7 +28,6 @@ vi.mock('node:dns', async (load) => ({
 
 const open: { close(): Promise<void> }[] = [];
 afterEach(async () => {
-  vi.useRealTimers();
   for (const { answer } of unanswered.splice(0)) answer(new Error('EAI_AGAIN'), []);
   for (const each of open.splice(0)) await each.close();
 });
@@ -55,9 +56,11 @@ describe('a slow name server', () => {
     records.set(host, HOST);
     await resolve(host);
     records.delete(host);
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    const clock = new FakeClock();
+    const setTimer = vi.spyOn(realTimers, 'setTimer').mockImplementation((delayMs, callback) => clock.setTimer(delayMs, callback));
     for (const name of stuck) void resolve(name);
-    vi.advanceTimersByTime(500);
+    setTimer.mockRestore();
+    clock.advance(500);
     expect(await resolve(host)).toBe(HOST);
   });
 });

@@ -61,7 +61,7 @@ export const GATE = {
 export const OTHERS = {
   foundations: { tests: integration('base', 'io', 'metrics', 'protocol') },
   log: { tests: integration('log') },
-  client: { tests: integration('client', 'nestjs.test.ts', 'testing.test.ts') },
+  client: { tests: integration('client', 'nestjs.test.ts', 'testing') },
   gateway: { tests: integration('gateway') },
   server: { tests: integration('server') },
   cli: { tests: [...integration('cli', 'k8s'), ...e2e('command-line')] },

@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { LoopDelay } from '../../../src/io/node/loop-delay.ts';
+import { realTimers } from '../../../src/io/node/real-time.ts';
 
 let nowMs = 0;
 let idleTime = 0;
@@ -9,17 +10,17 @@ beforeEach(() => {
   nowMs = 0;
   idleTime = 0;
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-  vi.stubGlobal('performance', {
-    now: () => nowMs,
-    get nodeTiming() {
-      samples++;
-      return { idleTime };
-    },
+  vi.spyOn(realTimers, 'setWeakTimer').mockImplementation((delayMs, callback) => setTimeout(callback, delayMs));
+  vi.spyOn(realTimers, 'clearTimer').mockImplementation((timer) => clearTimeout(timer as NodeJS.Timeout));
+  vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  vi.spyOn(performance.nodeTiming, 'idleTime', 'get').mockImplementation(() => {
+    samples++;
+    return idleTime;
   });
 });
 
 afterEach(() => {
-  vi.unstubAllGlobals();
+  vi.restoreAllMocks();
   vi.useRealTimers();
 });
 

@@ -6,6 +6,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import type { FrameConnection, FrameHandlers, Listener, PortTls, TlsKeys } from '../../../src/io/net.ts';
 import { DialTls, type DialTlsOptions } from '../../../src/io/node/dial-tls.ts';
 import { NodeNet } from '../../../src/io/node/net.ts';
+import { realTimers } from '../../../src/io/node/real-time.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { NotedPortTls } from '../../tools/support/port-tls.ts';
 
@@ -189,11 +190,11 @@ describe('a port with TLS', () => {
     await new Promise<void>((resolve) => {
       new NodeNet({}, new DialTls({ ca: ca.cert })).dialFrames(`${scheme}://localhost:${listener.port}`, MAX, {
         onOpen: () => {
-          vi.useFakeTimers({ toFake: ['setTimeout'] });
+          const setTimer = vi.spyOn(realTimers, 'setTimer');
           accepted[0]?.send(new Uint8Array(7));
           accepted[0]?.close();
-          vi.runAllTimers();
-          vi.useRealTimers();
+          expect(setTimer).toHaveBeenCalledOnce();
+          for (const [, expire] of setTimer.mock.calls) expire();
         },
         onFrame: (_, frame) => void received.push(frame.length),
         onClose: () => resolve(),

@@ -3,9 +3,9 @@ import { existsSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { promisify } from 'node:util';
 import { describe, expect, test, vi } from 'vitest';
-import { LedgerClient } from '../../src/index.ts';
-import { NodeClock } from '../../src/io/node/clock.ts';
-import { startTestBroker } from '../../src/testing.ts';
+import { LedgerClient } from '../../../src/index.ts';
+import { NodeClock } from '../../../src/io/node/clock.ts';
+import { startTestBroker } from '../../../src/testing.ts';
 
 const directories = (): string[] => readdirSync(tmpdir()).filter((name) => name.startsWith('ledgermq-test-'));
 
@@ -77,7 +77,7 @@ test('it takes a job over HTTP in a program whose options for Node do not fit a 
     await using broker = await startTestBroker();
     const answer = await fetch(broker.endpoint.replace('ws', 'http') + '/v1/queues/mails/jobs', { method: 'POST', body: '{}' });
     process.stdout.write(String(answer.status));`;
-  const testing = new URL('../../src/testing.ts', import.meta.url).href;
+  const testing = new URL('../../../src/testing.ts', import.meta.url).href;
   const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program, testing]);
   expect(stdout).toBe('201');
 }, 120_000);
