@@ -403,6 +403,13 @@ export const SETTINGS = {
   minSessionTimeoutMs: num(1000, 'ms', 100, 3_600_000, 'Shortest session timeout that a consumer can choose.'),
   maxSessionTimeoutMs: num(300_000, 'ms', 1000, 3_600_000, 'Longest session timeout that a consumer can choose.'),
   sessionGraceMs: num(3000, 'ms', 0, 600_000, 'How long a consumer keeps its queues after its connection was lost.'),
+  releaseOnCloseMs: num(
+    0,
+    'ms',
+    0,
+    600_000,
+    'How long a worker keeps its jobs after its connection has closed, unless it connects again; 0 = until their reservations end. Meant for development: a live worker that is cut off for longer has its jobs repeated.',
+  ),
   offsetCommitIntervalMs: num(100, 'ms', 1, 10_000, 'Offset commits that arrive within this time are written as one log entry.'),
 
   onMajorityLoss: {

@@ -319,6 +319,7 @@ export class Broker implements RequestHandler, ApplyListener {
       return new LedgerError('BAD_REQUEST', 'hello must have no namespace: write it in front of topic names, like shop%orders');
     if (!this.#context.quotas.opened(session)) return new LedgerError('QUOTA_EXCEEDED', this.#context.quotas.connectionsCause(session));
     this.#services.revocation.opened(session);
+    this.#services.pops.opened(session);
     return null;
   }
 

@@ -189,6 +189,8 @@ export interface BrokerLimits {
   readonly defaultSessionTimeoutMs: number;
   /** Time that a member has to reconnect after its connection closed without groupLeave. */
   readonly closeGraceMs: number;
+  /** How long a worker keeps its jobs after its connection has closed; 0: until their reservations end. */
+  readonly releaseOnCloseMs: number;
   readonly revokeTimeoutMs: number;
   readonly retentionCheckMs: number;
   /** Interval of the checks for expired consumer groups. */
@@ -228,6 +230,7 @@ export const DEFAULT_BROKER_LIMITS: BrokerLimits = {
   minSessionTimeoutMs: SETTINGS.minSessionTimeoutMs.default,
   maxSessionTimeoutMs: SETTINGS.maxSessionTimeoutMs.default,
   defaultSessionTimeoutMs: 10_000,
+  releaseOnCloseMs: SETTINGS.releaseOnCloseMs.default,
   closeGraceMs: SETTINGS.sessionGraceMs.default,
   revokeTimeoutMs: 10_000,
   retentionCheckMs: 10_000,

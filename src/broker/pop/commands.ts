@@ -175,6 +175,14 @@ export const POP_COMMANDS = {
     },
     { work: 'running' },
   ),
+  /** Ends the invisible time of a checkpoint, unless a renewal has changed it from `invisibleUntilMs`. Its receipts stay valid. */
+  popExpire: command(109, LevelOf.popExpiry, {
+    group: text,
+    topicId: number,
+    queueId: number,
+    checkpoint: number,
+    invisibleUntilMs: number,
+  }),
   /**
    * Returns the messages of [from, to) that are not acknowledged, as if they had not been delivered: no consumer has begun to handle them.
    * They are visible `invisibleMs` after this entry, under a checkpoint of their own, for which there are no receipts.

@@ -66,6 +66,8 @@ export class KnownConsumer {
  * consumer with its next pop or renewal, and of its deliveries when it renews them.
  */
 export class ConsumerRegistry {
+  /** Notified when a consumer gets or renews a delivery. */
+  onHeld: ((consumer: KnownConsumer, group: string) => void) | null = null;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   /** By group, then by connection, or by the id that a gateway has given. */
   readonly #byGroup = new Map<string, Map<Session | string, KnownConsumer>>();
@@ -199,6 +201,7 @@ export class ConsumerRegistry {
 
   #hold(consumer: KnownConsumer, queue: PopQueue, { delivery, baseOffset }: Checkpoint): void {
     this.#holders.set(delivery, consumer);
+    this.onHeld?.(consumer, queue.group);
     if (isSuspect(delivery.deaths)) consumer.suspect = { queue, offset: baseOffset };
   }
 

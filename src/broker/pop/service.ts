@@ -28,6 +28,7 @@ import { BusiestKeys } from './by-key/busiest-keys.ts';
 import { KeyedPops } from './by-key/keyed-pops.ts';
 import { LookAhead } from './by-key/look-ahead.ts';
 import { isKeyed } from './by-key/pop-order.ts';
+import { ClosedWorkers } from './closed-workers.ts';
 import { ConsumerRegistry, type KnownConsumer } from './consumer-registry.ts';
 import { PopDeliveries } from './deliveries.ts';
 import { FilterClaims } from './filter-claims.ts';
@@ -144,6 +145,8 @@ export class PopService implements Lifecycle {
   readonly #pushCaches: PushCaches;
   readonly #sqlFilters: SqlFilters;
   readonly #filterClaims: FilterClaims;
+  /** null: releaseOnCloseMs is off. */
+  readonly #closedWorkers: ClosedWorkers | null;
   #isDraining = false;
   readonly abandoned: AbandonedPops;
   readonly acks: PopAcks;
@@ -172,6 +175,7 @@ export class PopService implements Lifecycle {
     const deadLetters = new PopDeadLetters(context, commands, reader);
     const reads = new PopReads(context, reader, this.#sqlFilters);
     const shared = { context, commands, deadLetters, reads, gate: this.gate, registry: this.registry, parked: this.#parked };
+    this.#closedWorkers = context.limits.releaseOnCloseMs > 0 ? new ClosedWorkers(shared) : null;
     this.acks = new PopAcks({ ...shared, gathered });
     this.receipts = new PopReceipts({ ...shared, reservations, consumers: this.#gatewayConsumers });
     this.#deliveries = new PopDeliveries({ ...shared, receipts: this.receipts });
@@ -214,6 +218,7 @@ export class PopService implements Lifecycle {
     }
     observations.filters.asked(request);
     observations.filters.named(request.group, request.tags);
+    this.#closedWorkers?.popped(session, key);
     this.receipts.returnMissed(request, key);
     const pop = new OpenPop(session, requestId, request, nowMs, endMs, key);
     this.#open.add(pop);
@@ -528,7 +533,12 @@ export class PopService implements Lifecycle {
     }
   }
 
+  opened(session: Session): void {
+    this.#closedWorkers?.opened(session);
+  }
+
   closed(session: Session): void {
+    this.#closedWorkers?.closed(session);
     for (const pop of this.#open.of(session)) if (this.#parked.release(pop)) this.#close(pop);
     this.registry.sweep();
     this.#filterClaims.sweep();

@@ -157,6 +157,7 @@ function limitsOf(config: BrokerConfig): BrokerLimits {
     minSessionTimeoutMs: config.minSessionTimeoutMs,
     maxSessionTimeoutMs: config.maxSessionTimeoutMs,
     closeGraceMs: config.sessionGraceMs,
+    releaseOnCloseMs: config.releaseOnCloseMs,
   };
 }
 

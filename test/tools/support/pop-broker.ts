@@ -1,3 +1,4 @@
+import type { BrokerLimits } from '../../../src/broker/limits.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
 import type { PopChangeRequest, PopDelivery, PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
 import { Op, type ResponseBody } from '../../../src/protocol/operations.ts';
@@ -15,8 +16,8 @@ const TURNS = 40;
 export class PopBroker extends BrokerHarness {
   #sent = 0;
 
-  constructor(queues = 1, level = NEWEST_FEATURE_LEVEL, segmentBytes?: number) {
-    super({}, segmentBytes, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
+  constructor(queues = 1, level = NEWEST_FEATURE_LEVEL, segmentBytes?: number, limits: Partial<BrokerLimits> = {}) {
+    super(limits, segmentBytes, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
     this.replica.leadReady();
     this.replica.settle();
     this.ask(this.session(), Op.topicCreate, { topic: 'T', queues, perm: 6, messageType: 'normal', replication: 2 });
