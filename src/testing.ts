@@ -20,6 +20,9 @@ import { createLogger } from './metrics/logger.ts';
 import type { Server } from './server/replica-server.ts';
 import { startServer } from './server/start-server.ts';
 
+export { testJob } from './testing/test-job.ts';
+export type { TestedAttempt, TestJob } from './testing/test-job-types.ts';
+
 const HOST = '127.0.0.1';
 /** Another process may take the port, or the next one for peers, after the check that it is free. Then another port is tried. */
 const MAX_PORT_TRIES = 20;

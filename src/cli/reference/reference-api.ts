@@ -56,6 +56,11 @@ export function apiReference(): string {
     table('testing.ts', 'TestBrokerOptions'),
     'It resolves with the running broker:',
     table('testing.ts', 'TestBroker'),
+    '## testJob',
+    '`testJob(handler, job, options)` from `ledgermq/testing` takes the handler and the options of `work()`, and a job with these fields:',
+    table('testing/test-job-types.ts', 'TestJob'),
+    'It resolves with the end of the attempt:',
+    table('testing/test-job-types.ts', 'TestedAttempt'),
   ];
   return `${blocks.join('\n\n')}\n`;
 }

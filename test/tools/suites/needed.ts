@@ -44,6 +44,7 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/server/monitoring', ['server', 'prometheus']],
   ['src/server.ts', ['server', 'package']],
   ['src/standby', ['backup', 'prometheus', 'application-seeds']],
+  ['src/testing', ['client', 'package']],
   ['src/testing.ts', ['client', 'examples', 'package']],
 
   ['k8s', ['kubernetes']],
