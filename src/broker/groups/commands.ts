@@ -47,6 +47,8 @@ const expiryFields = {
   joinIndex: number,
 };
 
+const isolationFields = { group: text, member: text, topicId: number, queueId: number, epoch: number, offset: number };
+
 export const GROUP_COMMANDS = {
   groupJoin: command(
     5,
@@ -115,14 +117,9 @@ export const GROUP_COMMANDS = {
    */
   groupSilence: command(150, LevelOf.hangCounts, expiryFields),
   /** The owner runs nothing but the message at the committed offset. If it dies there, that message is the cause. */
-  groupIsolate: command(151, LevelOf.deathCounts, {
-    group: text,
-    member: text,
-    topicId: number,
-    queueId: number,
-    epoch: number,
-    offset: number,
-  }),
+  groupIsolate: command(151, LevelOf.deathCounts, isolationFields),
+  /** The owner goes on with other messages, so a later death is not that message's fault. */
+  groupIsolationEnd: command(153, LevelOf.isolationEnds, isolationFields),
   /** The owner did not release the queue in time. The epoch identifies the ownership. */
   groupRevokeTimeout: command(9, LevelOf.base, {
     group: text,

@@ -40,9 +40,9 @@ export class DeathCounts implements StateTable {
     this.#set([group, key, offset, owners + 1, false, isCause || isIsolated, isSuspect]);
   }
 
-  isolated(group: string, key: number, offset: number): void {
+  isolated(group: string, key: number, offset: number, isIsolated: boolean): void {
     const { owners, isCause, isSuspect } = this.at(group, key, offset);
-    this.#set([group, key, offset, owners, true, isCause, isSuspect]);
+    this.#set([group, key, offset, owners, isIsolated, isCause, isSuspect]);
   }
 
   /**

@@ -82,6 +82,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         );
       }
       case 'groupIsolate':
+      case 'groupIsolationEnd':
         return resultOf(groups.isolate(command));
       case 'groupSilence':
         return changed(command.group, groups.expire(command.group, command.member, command.joinIndex, index, true));

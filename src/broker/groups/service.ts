@@ -244,7 +244,8 @@ export class GroupService implements Lifecycle {
   isolate(request: RequestBody<'groupIsolate'>): Answer<'groupIsolate'> {
     const { group, member, topic, queueId, epoch, offset } = request;
     const topicId = this.#context.state.topics.named(topic)?.id ?? 0;
-    const command = { type: 'groupIsolate', group, member, topicId, queueId, epoch, offset } as const;
+    const type = request.isOver === true ? 'groupIsolationEnd' : 'groupIsolate';
+    const command = { type, group, member, topicId, queueId, epoch, offset } as const;
     return change({ command, logged: null, subject: request, response: () => ({}) });
   }
 

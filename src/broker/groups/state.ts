@@ -337,13 +337,21 @@ export class Groups {
     return this.remove(groupName, memberName, joinIndex, index);
   }
 
-  /** The owner runs nothing but the message at the committed offset. @returns an error, or null */
-  isolate({ group: name, member, topicId, queueId, epoch, offset }: CommandOf<'groupIsolate'>): ErrorCode | null {
+  /** The owner begins or ceases to run nothing but the message at the committed offset. @returns an error, or null */
+  isolate({
+    type,
+    group: name,
+    member,
+    topicId,
+    queueId,
+    epoch,
+    offset,
+  }: CommandOf<'groupIsolate' | 'groupIsolationEnd'>): ErrorCode | null {
     const group = this.#byName.get(name);
     if (group === undefined) return 'GROUP_NOT_FOUND';
     const key = queueKey(topicId, queueId);
     const refusal = ownership(group, member, topicId, queueId, epoch) ?? (group.offsets.get(key) === offset ? null : 'FENCED');
-    if (refusal === null) this.deathCounts.isolated(name, key, offset);
+    if (refusal === null) this.deathCounts.isolated(name, key, offset, type === 'groupIsolate');
     return refusal;
   }
 

@@ -136,8 +136,8 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
       queues: this.#queues,
       runner: this.#runner,
       commit: (queue) => committer.commitNow(queue),
-      report: ({ queue: { brokerName, topic, queueId }, epoch, doneOffset: offset }) =>
-        core.askLeader(brokerName, Op.groupIsolate, { group, member: this.#member, topic, queueId, epoch, offset }),
+      report: ({ queue: { brokerName, topic, queueId }, epoch }, fields) =>
+        core.askLeader(brokerName, Op.groupIsolate, { group, member: this.#member, topic, queueId, epoch, ...fields }),
     });
   }
 

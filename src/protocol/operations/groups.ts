@@ -134,12 +134,12 @@ export const groupLeave = operation(17, {
 
 /**
  * The owner is about to run nothing but the message at the committed offset. From feature level 8 on. FENCED: `offset` is not the
- * committed one.
+ * committed one. With `isOver`, from level 12 on, the message no longer runs alone, although the offset has not moved.
  */
 export const groupIsolate = operation(19, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',
-  request: map({ group: name, member: name, topic: name, queueId: u16, epoch: u53, offset: u53 }),
+  request: map({ group: name, member: name, topic: name, queueId: u16, epoch: u53, offset: u53, isOver: optional(bool) }),
   response: empty,
 });
 

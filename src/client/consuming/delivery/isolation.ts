@@ -8,6 +8,12 @@ import type { HandlerRunner } from './handler-runner.ts';
 const DEATHS_OF_SUSPECT = 2;
 /** Messages run alone for this long, and at least as many as otherwise run at once: one of those was running at the death. */
 const AFTER_DEATHS_MS = 10_000;
+/**
+ * A handler that takes longer ends the isolation, because it may never end. The time doubles with each further death, so that a message
+ * which takes long to kill its process is still found.
+ */
+const FIRST_PATIENCE_MS = 20_000;
+const MAX_PATIENCE_MS = 3 * 3_600_000;
 /** Time between two looks at queues that have no message for a handler. */
 const WAIT_MS = 50;
 
@@ -17,8 +23,8 @@ export interface IsolationPorts {
   readonly runner: Pick<HandlerRunner, 'concurrency' | 'offer' | 'wouldStart' | 'holdRetries'>;
   /** Never rejects. */
   commit(queue: ProcessQueue): Promise<void>;
-  /** Sends groupIsolate for the next message of the queue. @throws LedgerError */
-  report(queue: ProcessQueue): Promise<unknown>;
+  /** Sends groupIsolate. @throws LedgerError */
+  report(queue: ProcessQueue, fields: { readonly offset: number; readonly isOver?: true }): Promise<unknown>;
 }
 
 /**
@@ -37,8 +43,10 @@ export class Isolation {
   /** The other suspects. The next one to run is first. */
   readonly #suspects = new Set<ProcessQueue>();
   #endMs = 0;
+  #patienceMs = FIRST_PATIENCE_MS;
   #runsAlone = false;
   #isClosed = false;
+  #endDrain: (() => void) | null = null;
 
   constructor(core: Pick<ClientCore, 'io' | 'sleep' | 'within'>, ports: IsolationPorts) {
     this.#core = core;
@@ -48,9 +56,10 @@ export class Isolation {
   /** Call it for each queue that the consumer gets. */
   assigned(queue: ProcessQueue, { deadOwners = 0, silentOwners = 0, isCause = false, isSuspect = false }: AssignedQueue): void {
     const deaths = deadOwners + silentOwners;
-    // Brokers up to 0.5.0 count hangs apart, and name no cause for them. The third owner hung while it ran one message at a time.
+    // Brokers up to 0.5.0 count hangs apart, and name no cause for them. Without this guess, the hangs would never end.
     if (isCause || silentOwners > DEATHS_OF_SUSPECT) queue.killedOwners = deaths;
     if (deaths >= DEATHS_OF_SUSPECT || isCause || isSuspect) this.#dormant.add(queue);
+    this.#patienceMs = Math.min(MAX_PATIENCE_MS, Math.max(this.#patienceMs, FIRST_PATIENCE_MS * 2 ** (deaths - DEATHS_OF_SUSPECT)));
     if (this.#runsAlone || this.#dormant.has(queue)) void this.#allow(queue, 0);
   }
 
@@ -64,6 +73,7 @@ export class Isolation {
 
   close(): void {
     this.#isClosed = true;
+    this.#endDrain?.();
   }
 
   /** Lets so many messages of the queue start. @returns resolves when they have all ended; never if the allowance is replaced first */
@@ -83,7 +93,7 @@ export class Isolation {
     for (let runs = 0; this.#suspects.size > 0 && !(this.#isOver && runs >= runner.concurrency); ) {
       // A retry in place needs no allowance, but could stop the process just as well.
       runner.holdRetries(true);
-      await Promise.all([...queues.values()].map((queue) => queue.idle()));
+      await this.#drain([...queues.values()]);
       const queue = this.#isClosed ? null : this.#next();
       const hasRun = queue !== null && (await this.#runOne(queue));
       runner.holdRetries(false);
@@ -96,6 +106,16 @@ export class Isolation {
     this.#suspects.clear();
     this.#runsAlone = false;
     for (const queue of queues.values()) if (!this.#dormant.has(queue)) void this.#allow(queue, Number.POSITIVE_INFINITY);
+  }
+
+  /** Waits for the handlers of these queues. If that takes too long, the suspects are cleared. */
+  async #drain(queues: readonly ProcessQueue[]): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#endDrain = resolve;
+    void Promise.all(queues.map((queue) => queue.idle())).then(() => resolve());
+    if (!this.#isClosed) await this.#core.within(promise, this.#patienceMs);
+
+    if (queues.some(({ busy, state }) => busy && state !== 'lost')) this.#suspects.clear();
   }
 
   get #isOver(): boolean {
@@ -118,13 +138,13 @@ export class Isolation {
 
   /** @returns whether a message has run */
   async #runOne(queue: ProcessQueue): Promise<boolean> {
-    if (queue.doneOffset > queue.committedOffset) await this.#ports.commit(queue);
-    try {
-      await this.#ports.report(queue);
-    } catch (error) {
-      // The next step tries again. The heartbeats report a lost queue or a broker group without a leader.
-      if (!needsUpgrade(error)) return false;
-    }
+    const { commit, report } = this.#ports;
+    if (queue.doneOffset > queue.committedOffset) await commit(queue);
+
+    // After an error, the next step tries again. The heartbeats report a lost queue or a broker group without a leader.
+    const offset = queue.doneOffset;
+    const mayRun = await report(queue, { offset }).then(() => true, needsUpgrade);
+    if (!mayRun) return false;
 
     const spent = this.#allow(queue, 1);
     // A pause that has begun since the report delays the start.
@@ -133,8 +153,12 @@ export class Isolation {
     const hasStarted = queue.allowance === 0;
 
     void this.#allow(queue, 0);
-    await queue.idle();
-    await this.#ports.commit(queue);
+    await this.#drain([queue]);
+    await commit(queue);
+
+    // A commit behind the message ends the report. One that waits for a retry, or still runs, must not be blamed for the next ones.
+    const isReported = queue.committedOffset <= offset && queue.state !== 'lost' && !this.#isClosed;
+    if (isReported) await report(queue, { offset, isOver: true }).catch(() => undefined);
     return hasStarted;
   }
 }

@@ -158,6 +158,17 @@ describe('members that die at a message', () => {
     expect(owned(broker, 'owner')?.isCause).toBe(true);
   });
 
+  test('a message whose report was withdrawn is not the cause', () => {
+    const broker = start(FEATURE_LEVELS.v12);
+    const session = broker.session();
+    const report = { group: 'g', member: 'a', topic: 'T', queueId: 0, epoch: owned(broker, 'a', session)?.epoch ?? 0, offset: 0 };
+    broker.ask(session, Op.groupIsolate, report);
+    broker.ask(session, Op.groupIsolate, { ...report, isOver: true });
+    expire(broker);
+    const queue = owned(broker, 'b');
+    expect([queue?.deadOwners, queue?.isCause]).toEqual([1, undefined]);
+  });
+
   test('are not counted below feature level 8', () => {
     const broker = start(FEATURE_LEVELS.v7);
     expect([die(broker, 'a'), die(broker, 'b')].map((queue) => queue?.deadOwners)).toEqual([undefined, undefined]);

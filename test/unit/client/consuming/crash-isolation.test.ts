@@ -33,6 +33,7 @@ async function takeOver(deaths: readonly Partial<AssignedQueue>[], count: number
     clock: group.clock,
     consumer,
     begun,
+    withdrawn: () => bodiesOf<RequestBody<'groupIsolate'>>(Op.groupIsolate).flatMap(({ queueId, isOver }) => (isOver ? queueId : [])),
     reports: () => bodiesOf(Op.groupIsolate).length,
     sentBack: () => bodiesOf<RequestBody<'sendBack'>>(Op.sendBack),
   };
@@ -112,15 +113,29 @@ test.each(['a pause', 'the rate limit'])('a message that must wait for %s is not
   expect([begun, reports()]).toEqual([['0/0 alone'], 1]);
 });
 
-test('no retry in place starts while another message runs alone', async () => {
+test('a message that waits for its retry is no longer reported, and does not start while another one runs alone', async () => {
   const calls: number[] = [];
   const slow = Promise.withResolvers<void>();
   const handler: ConsumerOptions['handler'] = ({ queueId }) => calls.push(queueId) && (queueId === 0 ? 'FAILURE' : slow.promise);
-  const { clock } = await takeOver([{ deadOwners: 2 }, { deadOwners: 2 }], 1, { ordered: true, handler });
+  const { clock, withdrawn } = await takeOver([{ deadOwners: 2 }, { deadOwners: 2 }], 1, { ordered: true, handler });
   await clock.run(5_000);
   expect(calls).toEqual([0, 1]);
+  expect(withdrawn()).toEqual([0]);
 
   slow.resolve();
   await clock.run(500);
   expect(calls).toEqual([0, 1, 0]);
+});
+
+test.each([
+  [2, 20_000],
+  [4, 80_000],
+])('after %i deaths, a handler that never ends stops the other queues for %i ms', async (deadOwners, waitMs) => {
+  const calls: number[] = [];
+  const handler: ConsumerOptions['handler'] = ({ queueId }) => new Promise(() => calls.push(queueId));
+  const { clock, withdrawn } = await takeOver([{ deadOwners }, { deadOwners }], 1, { ordered: true, handler });
+  await clock.run(waitMs - 1_000);
+  expect([calls, withdrawn()]).toEqual([[0], []]);
+  await clock.run(2_000);
+  expect([calls, withdrawn()]).toEqual([[0, 1], [0]]);
 });
