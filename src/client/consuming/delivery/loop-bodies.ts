@@ -1,30 +1,31 @@
 /**
- * close() waits until each loop has finished its message. If the body of a loop awaits close() itself, each would wait for the other.
- * So the asynchronous context of the body names its loop.
+ * close() waits until each loop has finished its step. If that step awaits close() itself, each would wait for the other. So the
+ * asynchronous context of a loop's body names its step.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Loops, MessageLoop } from './loops.ts';
 
-export interface LoopBody {
+/** The work on one message. */
+export interface LoopStep {
   /** Those of its consumer. */
   readonly loops: Loops;
   readonly loop: MessageLoop;
+  /** A timer that the step has set keeps its context, and may fire during a later one. */
+  isOver: boolean;
 }
 
-/** Loops can be nested. */
-const current = new AsyncLocalStorage<readonly LoopBody[]>();
-
-export const isInside = (body: LoopBody): boolean => current.getStore()?.includes(body) === true;
+/** One step for each loop, since loops can be nested. */
+const current = new AsyncLocalStorage<readonly LoopStep[]>();
 
 /** Marks the code that runs now, and all that follows from it. */
-export function enter(body: LoopBody): void {
-  const outer = current.getStore()?.filter((other) => other !== body && other.loop.held.length > 0) ?? [];
-  current.enterWith([...outer, body]);
+export function enter(step: LoopStep): void {
+  const outer = current.getStore()?.filter(({ loop, isOver }) => loop !== step.loop && !isOver) ?? [];
+  current.enterWith([...outer, step]);
 }
 
 /** Lets close() go on without the messages of the loops that have called it. They come again unless the loop continues in time. */
 export function excuseCallers(loops: Loops): void {
-  for (const body of current.getStore() ?? []) {
-    if (body.loops === loops) for (const { queue, messages } of body.loop.held) queue.rest(messages);
+  for (const step of current.getStore() ?? []) {
+    if (step.loops === loops && !step.isOver) for (const { queue, messages } of step.loop.held) queue.rest(messages);
   }
 }

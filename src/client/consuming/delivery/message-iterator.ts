@@ -1,5 +1,5 @@
 import type { ReceivedMessage } from '../../message.ts';
-import { enter, isInside, type LoopBody } from './loop-bodies.ts';
+import { enter, type LoopStep } from './loop-bodies.ts';
 import type { Loops, MessageLoop } from './loops.ts';
 
 const SETTLED = Promise.resolve();
@@ -14,7 +14,8 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
   readonly #begin: () => Promise<void> | null;
   readonly #processing: ((message: ReceivedMessage) => () => void) | null;
   readonly #loop: MessageLoop = { held: [] };
-  readonly #body: LoopBody;
+  /** One for each unacknowledged message. */
+  readonly #steps: LoopStep[] = [];
   /** Number of held messages, from the oldest on, that the caller has received. */
   #seen = 0;
   /** Tracing callbacks, one for each unacknowledged message, to call when its processing ends. */
@@ -30,30 +31,40 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
    */
   constructor(loops: Loops, begin: () => Promise<void> | null, processing: ((message: ReceivedMessage) => () => void) | null) {
     this.#loops = loops;
-    this.#body = { loops, loop: this.#loop };
     this.#begin = begin;
     this.#processing = processing;
   }
 
   async next(): Promise<IteratorResult<ReceivedMessage>> {
-    if (this.#seen > 0) this.#acknowledge();
+    const step: LoopStep = { loops: this.#loops, loop: this.#loop, isOver: false };
+    const followsStep = this.#seen > 0;
+    if (followsStep) {
+      this.#acknowledge();
+      enter(step);
+    }
+
     const beginning = this.#begin();
     if (beginning !== null) await beginning;
-    if (this.#left) return { done: true, value: undefined };
-    const next = this.#loops.next(this.#loop);
+    const next = this.#left ? null : this.#loops.next(this.#loop);
     const message = next instanceof Promise ? await next : next;
     // The loop was left meanwhile, and the message was returned with the others.
-    if (message === null || this.#left) return { done: true, value: undefined };
+    if (message === null || this.#left) {
+      step.isOver = true;
+      return { done: true, value: undefined };
+    }
+
+    this.#steps.push(step);
     if (this.#processing !== null) this.#ends.push(this.#processing(message));
     // Counts the message just before the caller's await continues. A next() call before that must not acknowledge it.
     void SETTLED.then(this.#saw);
-    return isInside(this.#body) ? { done: false, value: message } : entering(this.#body, message);
+    return followsStep ? { done: false, value: message } : entering(step, message);
   }
 
   async return(): Promise<IteratorResult<ReceivedMessage>> {
     this.#left = true;
     this.#seen = 0;
     this.#loops.leave(this.#loop);
+    for (const step of this.#steps.splice(0)) step.isOver = true;
     for (const end of this.#ends.splice(0)) end();
     return { done: true, value: undefined };
   }
@@ -61,19 +72,20 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
   #acknowledge(): void {
     this.#seen -= 1;
     this.#loops.acknowledge(this.#loop);
+    (this.#steps.shift() as LoopStep).isOver = true;
     this.#ends.shift()?.();
   }
 }
 
 /**
- * A result that marks its reader as the body of the loop. next() itself cannot do that: its first call shares its context with the code
+ * A result that marks its reader as the body of the loop. The first call of next() cannot do that: it shares its context with the code
  * that has started the loop, and that code's close() must wait.
  */
-function entering(body: LoopBody, message: ReceivedMessage): IteratorResult<ReceivedMessage> {
+function entering(step: LoopStep, message: ReceivedMessage): IteratorResult<ReceivedMessage> {
   return {
     done: false,
     get value(): ReceivedMessage {
-      enter(body);
+      enter(step);
       return message;
     },
   };

@@ -134,3 +134,32 @@ describe.each(['consumer', 'client'] as const)('close() of the %s', (closed) => 
     expect(onClosed.mock.calls).toEqual([[1]]);
   });
 });
+
+test('close() does not wait for a loop that awaits it behind a generator', async () => {
+  const { group, consumer } = await setup(3);
+  const onClosed = vi.fn();
+  async function* offsets() {
+    for await (const { offset } of consumer) yield offset;
+  }
+  const loop = async () => {
+    for await (const offset of offsets()) if (offset === 1) onClosed(await consumer.close());
+  };
+  void loop();
+  await group.clock.run(500);
+  expect(onClosed).toHaveBeenCalled();
+});
+
+test.each([0, 1])('a close() that step 0 has prepared, called during step %i, waits only for another step', async (lastOffset) => {
+  const { group, consumer } = await setup(3);
+  const signal = Promise.withResolvers<void>();
+  const onClosed = vi.fn();
+  const loop = async () => {
+    for await (const { offset } of consumer) {
+      if (offset === 0) void signal.promise.then(() => consumer.close()).then(onClosed);
+      if (offset === lastOffset) await new Promise(() => signal.resolve());
+    }
+  };
+  void loop();
+  await group.clock.run(3_000);
+  expect(onClosed).toHaveBeenCalledTimes(lastOffset === 0 ? 1 : 0);
+});
