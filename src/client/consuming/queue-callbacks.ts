@@ -1,23 +1,26 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import { isRetryTopic } from '../../protocol/names.ts';
 import { waitedFor } from '../callbacks.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { MessageQueue } from '../message-queue.ts';
 import type { ConsumerSettings } from './consumer-settings.ts';
 import type { ProcessQueue } from './process-queue.ts';
 
-type Change = 'assigned' | 'revoked' | 'lost';
+/** A callback holds up all later ones, and the messages of their queues. After this time, onError says so. */
+const SLOW_MS = 10_000;
 
-/** A call that has not begun. Further queues with the same change join it. */
+type Name = 'onAssigned' | 'onRevoked';
+
+/** A call that has not begun. Further queues for the same callback join it. */
 interface PlannedCall {
-  readonly change: Change;
-  readonly queues: MessageQueue[];
+  readonly name: Name;
+  readonly queues: ProcessQueue[];
 }
 
 /** Calls onAssigned and onRevoked: one call at a time, in the order of the changes, and each once for an ownership. */
 export class QueueCallbacks {
   readonly #core: ClientCore;
   readonly #settings: ConsumerSettings;
-  readonly #invoke: (call: PlannedCall) => Promise<unknown>;
+  readonly #invoke: (call: PlannedCall) => Promise<void>;
   /** The queues that the program is told about, with the end of their onRevoked once that is planned. */
   readonly #announced = new WeakMap<ProcessQueue, Promise<void> | null>();
   #planned: PlannedCall | null = null;
@@ -25,12 +28,9 @@ export class QueueCallbacks {
 
   /** @param consumer a callback may close it */
   constructor(core: ClientCore, settings: ConsumerSettings, consumer: object) {
-    const { onAssigned, onRevoked } = settings;
     this.#core = core;
     this.#settings = settings;
-    this.#invoke = waitedFor(core, consumer, async ({ change, queues }: PlannedCall) =>
-      change === 'assigned' ? onAssigned?.(queues) : onRevoked?.(queues, { isLost: change === 'lost' }),
-    );
+    this.#invoke = waitedFor(core, consumer, (call: PlannedCall) => invoke(settings, call));
   }
 
   /** @returns resolves when the queue's messages may start; null: they may start now */
@@ -39,21 +39,19 @@ export class QueueCallbacks {
     if ((onAssigned === undefined && onRevoked === undefined) || isRetryTopic(queue.queue.topic)) return null;
 
     this.#announced.set(queue, null);
-    return this.#plan('assigned', queue);
+    return this.#plan('onAssigned', queue);
   }
 
   /** Safe to repeat. @returns resolves when the program has let the queue go; null: it was never told about the queue */
   revoked(queue: ProcessQueue): Promise<void> | null {
-    // A handler that still runs has used up the time for a handover.
-    const change = queue.state === 'lost' || queue.busy ? 'lost' : 'revoked';
-    if (this.#announced.get(queue) === null) this.#announced.set(queue, this.#plan(change, queue));
+    if (this.#announced.get(queue) === null) this.#announced.set(queue, this.#plan('onRevoked', queue));
     return this.#announced.get(queue) ?? null;
   }
 
-  #plan(change: Change, { queue }: ProcessQueue): Promise<void> {
-    if (this.#planned?.change === change) this.#planned.queues.push(queue);
+  #plan(name: Name, queue: ProcessQueue): Promise<void> {
+    if (this.#planned?.name === name) this.#planned.queues.push(queue);
     else {
-      const call = { change, queues: [queue] };
+      const call = { name, queues: [queue] };
       this.#planned = call;
       this.#lastEnd = this.#lastEnd.then(() => this.#run(call));
     }
@@ -61,12 +59,28 @@ export class QueueCallbacks {
   }
 
   async #run(call: PlannedCall): Promise<void> {
+    const { clock } = this.#core.io;
     // The changes of one turn share a call.
-    await new Promise<void>((resolve) => this.#core.io.clock.defer(resolve));
+    await new Promise<void>((resolve) => clock.defer(resolve));
     if (this.#planned === call) this.#planned = null;
 
-    const { onError, releaseTimeoutMs } = this.#settings;
-    const ended = this.#invoke(call).catch((error: unknown) => onError(error));
-    await (call.change === 'assigned' ? ended : this.#core.within(ended, releaseTimeoutMs));
+    const { onError } = this.#settings;
+    const cause = `${call.name} has run for ${SLOW_MS / 1_000} s, and newly assigned queues get no messages until it has ended`;
+    const timer = clock.setTimer(SLOW_MS, () => onError(new LedgerError('DEADLINE_EXCEEDED', cause)));
+    await this.#invoke(call);
+    clock.clearTimer(timer);
+  }
+}
+
+async function invoke({ onAssigned, onRevoked, onError }: ConsumerSettings, { name, queues }: PlannedCall): Promise<void> {
+  // Decided only now, since the call may have waited. A handler that still runs has used up the time for a handover.
+  const byLoss = Map.groupBy(queues, ({ state, busy }) => name === 'onRevoked' && (state === 'lost' || busy));
+  for (const isLost of [false, true]) {
+    const alike = byLoss.get(isLost)?.map(({ queue }) => queue);
+    try {
+      if (alike !== undefined) await (name === 'onAssigned' ? onAssigned?.(alike) : onRevoked?.(alike, { isLost }));
+    } catch (error) {
+      onError(error);
+    }
   }
 }

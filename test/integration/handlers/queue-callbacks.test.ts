@@ -76,12 +76,27 @@ test('the queues of a deleted topic are lost', () =>
     expect(histories()).toEqual(Array(2).fill('x gets, x loses'));
   }));
 
-test('an onRevoked that never ends stops neither the handover nor later callbacks', () =>
+test('a slow onRevoked does not stop the handover, is reported, and ends before the queue is assigned again', () =>
   withStream(['a'], async ({ join, sleep, histories }) => {
-    await join('x', { onRevoked: () => new Promise(() => {}) });
+    const errors: string[] = [];
+    const slow = Promise.withResolvers<void>();
+    await join('x', { onRevoked: () => slow.promise, onError: (error) => errors.push(String(error)) });
     await (await join('y')).close();
     await sleep(3_000);
+    expect(histories()).toContain('x gets, x runs, y gets, y runs, y gives');
+    expect(errors).toEqual([expect.stringContaining('onRevoked has run for 10 s')]);
+
+    slow.resolve();
+    await sleep(3_000);
     expect(histories()).toContain('x gets, x runs, y gets, y runs, y gives, x gets, x runs');
+  }));
+
+test('an onRevoked that had to wait until the queue had moved calls it lost', () =>
+  withStream(['a'], async ({ join, sleep, histories }) => {
+    await join('x', { onAssigned: () => sleep(20_000), onError: () => {} });
+    await join('y', { handler: () => {} });
+    await sleep(8_000);
+    expect(histories()).toContain('y gets, x loses');
   }));
 
 test('the errors of both callbacks go to onError, and the consumer continues', () =>
