@@ -6,7 +6,6 @@
  *  3. A message has failed if its ending is an error, or one of RocketMQ's words for a failure. `context.ackIndex` overrides that.
  *  4. The context and the error say when a failed message comes again. isLastAttempt() says whether it does.
  */
-import { isPromise } from 'node:util/types';
 import { LedgerError } from '../../protocol/errors.ts';
 import { NO_FURTHER_ATTEMPT, type RetryRequest } from '../consuming/failed-messages.ts';
 import { isPromiseLike } from '../promise-like.ts';
@@ -22,7 +21,12 @@ export type Ending = PromiseSettledResult<unknown>;
 
 export const returned = (value: unknown): Ending => ({ status: 'fulfilled', value });
 export const threw = (reason: unknown): PromiseRejectedResult => ({ status: 'rejected', reason });
-const NO_VALUE = returned(undefined);
+
+/** The result of a message for which the handler has returned nothing, not even undefined. No schema checks it. */
+export const NO_RESULT = Symbol('no result');
+const NO_VALUE = returned(NO_RESULT);
+/** In a plain list, this word is more likely the status of a row than RocketMQ's request for a retry. */
+const FAILURE_AS_DATA = returned('FAILURE');
 
 /** What becomes of one message. With `ackIndex`, it can be finished despite an error, and fail without one. */
 export class Verdict {
@@ -33,7 +37,7 @@ export class Verdict {
   /** For a job that keeps its result. */
   readonly result: unknown;
 
-  constructor(retry: RetryRequest | null, failure: PromiseRejectedResult | null, result?: unknown) {
+  constructor(retry: RetryRequest | null, failure: PromiseRejectedResult | null, result: unknown) {
     this.retry = retry;
     this.failure = failure;
     this.result = result;
@@ -51,7 +55,7 @@ export class Verdict {
  * @param index of the message in its batch
  */
 export function judge(ending: Ending, context: HandlerContext, onError: (error: unknown) => void, index = 0): Verdict {
-  const result = ending.status === 'fulfilled' ? ending.value : undefined;
+  const result = ending.status === 'fulfilled' ? ending.value : NO_RESULT;
   if (result instanceof Verdict) return result;
 
   const failure = rejectionOf(ending);
@@ -59,7 +63,7 @@ export function judge(ending: Ending, context: HandlerContext, onError: (error: 
 
   context.check(onError);
   const isFinished = context.ackIndex === null ? failure === null : index <= context.ackIndex;
-  return new Verdict(isFinished ? null : context.retryRequest(failure?.reason), failure, result);
+  return new Verdict(isFinished ? null : context.retryRequest(failure?.reason), failure, failure === null ? result : NO_RESULT);
 }
 
 /** The verdicts on the messages of a batch. Neighbours that ended alike share one, so that their error is reported once. */
@@ -70,12 +74,11 @@ export function judgeBatch(ending: Ending, size: number, context: HandlerContext
   // The error of a call that stopped halfway is about the messages that it has not acknowledged.
   if (acknowledged < size && rejectionOf(ending) !== null) endings.fill(NO_VALUE, 0, acknowledged);
 
-  const verdicts: Verdict[] = [];
-  for (const [index, own] of endings.entries()) {
-    const isLikePrevious = index > 0 && own === endings[index - 1] && index !== acknowledged;
-    verdicts.push(isLikePrevious ? (verdicts[index - 1] as Verdict) : judge(own, context, onError, index));
-  }
-  return verdicts;
+  let verdict: Verdict | null = null;
+  return endings.map((own, index) => {
+    if (verdict === null || own !== endings[index - 1] || index === acknowledged) verdict = judge(own, context, onError, index);
+    return verdict;
+  });
 }
 
 /** @param isClosing the consumer has told the handler to stop, so a failure says nothing about the message */
@@ -101,14 +104,17 @@ export function firstFailureIn(value: unknown, batchSize: number | null): Promis
 
 /** A batchHandler that returns `messages.map(async …)` has not ended until those promises have. */
 export function awaitingElements<A extends unknown[]>(handler: (...given: A) => HandlerResult): (...given: A) => HandlerResult {
-  const awaited = (value: unknown): HandlerResult => (Array.isArray(value) && value.some(isPromise) ? Promise.allSettled(value) : value);
+  const awaited = (value: unknown): HandlerResult => (Array.isArray(value) && value.some(isThenable) ? Promise.allSettled(value) : value);
   return (...given) => {
     const value = handler(...given);
     return isPromiseLike(value) ? Promise.resolve(value).then(awaited) : awaited(value);
   };
 }
 
-/** Whether the value of a batch is a list that gives none of its messages a result. */
+/** The queries of some database clients are no promises, and run only when they are awaited. */
+const isThenable = (value: unknown): boolean => isPromiseLike(value) && typeof value.then === 'function';
+
+/** Whether the value of a batch is a list that gives none of its messages a result. A single message shares it with no other. */
 export const isUnmatchedList = (value: unknown, size: number): value is unknown[] =>
   Array.isArray(value) && value.length !== size && size > 1;
 
@@ -118,7 +124,7 @@ function endingsOf(ending: Ending, size: number): Ending[] {
 
   const list: unknown[] = Array.from(ending.value);
   const settled = list.every(isEnding) ? list : null;
-  if (list.length === size) return settled ?? list.map(returned);
+  if (list.length === size) return settled ?? list.map((value) => (value === 'FAILURE' ? FAILURE_AS_DATA : returned(value)));
 
   // A list of another length is about other work. Its elements may belong to different users, so the messages do not share it.
   const failure = settled?.find((each) => each.status === 'rejected');
@@ -136,7 +142,7 @@ function isEnding(value: unknown): value is Ending {
 
 function rejectionOf(ending: Ending): PromiseRejectedResult | null {
   if (ending.status === 'rejected') return ending;
-  const error = failureOf(ending.value);
+  const error = ending === FAILURE_AS_DATA ? null : failureOf(ending.value);
   return error === null ? null : threw(error);
 }
 

@@ -114,7 +114,7 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
 }
 
 function handlerOf(given: ConsumerOptions): Pick<ConsumerSettings, 'handler' | 'hasBatches' | 'batchSize' | 'batchWaitMs'> {
-  const { handler, batchHandler, batchWaitMs } = given;
+  const { handler, batchHandler, batchWaitMs = 0 } = given;
   if (batchHandler === undefined) {
     const batchOption = (['batchSize', 'batchWaitMs'] as const).find((name) => given[name] !== undefined);
     if (batchOption !== undefined) throw new LedgerError('BAD_REQUEST', `${batchOption} needs a batchHandler`);
@@ -126,12 +126,12 @@ function handlerOf(given: ConsumerOptions): Pick<ConsumerSettings, 'handler' | '
 
   const rocketmqSize = given.consumeMessageBatchMaxSize ?? given.consumerMessageBatchMaxSize;
   if (given.batchSize !== undefined) mustFit(rocketmqSize, false, 'consumeMessageBatchMaxSize', 'batchSize: both set the size of a batch');
-  const defaultSize = batchWaitMs === undefined ? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize : WAITING_BATCH_SIZE;
+  const defaultSize = batchWaitMs === 0 ? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize : WAITING_BATCH_SIZE;
   return {
     handler: awaitingElements(batchHandler as Handler<readonly ReceivedMessage[]>),
     hasBatches: true,
     batchSize: given.batchSize ?? rocketmqSize ?? defaultSize,
-    batchWaitMs: batchWaitMs ?? 0,
+    batchWaitMs,
   };
 }
 

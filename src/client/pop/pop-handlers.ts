@@ -369,7 +369,7 @@ export class PopHandlers {
 
   #ended(call: Call, ending: Ending): void {
     const verdict = call.haul.running.has(call) ? this.#judge(call, ending) : null;
-    this.#timings.end(call, verdict?.failure !== null);
+    this.#timings.end(call, verdict === null || verdict.failure !== null);
     this.#timeoutsOf(call)?.forget(call);
     call.context.end();
     if (verdict === null) return;

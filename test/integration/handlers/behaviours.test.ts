@@ -122,12 +122,15 @@ const B_RETRIED = {
   calls: 'abcd1 b2',
   errors: 'b',
   dead: '',
-  differences: [{ with: ['ordered'], because: 'no message may end before a failed one', calls: 'abcd1 bcd2' }],
+  differences: [{ with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2' }],
 } as const;
+// biome-ignore lint/suspicious/noThenProperty: the queries of database clients have one
+const asQuery = (promise: Promise<unknown>) => ({ then: promise.then.bind(promise) });
 const refusingB = ({ names }: Scene) => names.includes('b') && fail();
 
 const OF_BATCHES: readonly Behaviour[] = [
   { does: 'returns rows with a status', handler: ({ names }) => names.map((id) => ({ id, status: 'rejected' })), ...ALL_FINISHED },
+  { does: 'returns a status for each row', handler: () => ['SUCCESS', 'FAILURE', 'SUCCESS', 'SUCCESS'], ...ALL_FINISHED },
   { does: 'returns other work that has succeeded', handler: () => Promise.allSettled([1]), ...ALL_FINISHED },
   {
     does: 'returns other work that has failed',
@@ -138,6 +141,7 @@ const OF_BATCHES: readonly Behaviour[] = [
   },
   { does: 'returns Promise.allSettled()', handler: once((scene) => Promise.allSettled(each('b', fail)(scene))), ...B_RETRIED },
   { does: 'returns a list of promises', handler: once(each('b', fail)), ...B_RETRIED },
+  { does: 'returns a list of lazy queries', handler: once((scene) => each('b', fail)(scene).map(asQuery)), ...B_RETRIED },
   { does: 'asks for one retry in a list', handler: once((scene) => Promise.all(each('b', () => 'RECONSUME_LATER')(scene))), ...B_RETRIED },
   { does: 'gives two messages up', handler: each('bd', () => fail(new NonRetryableError('no'))), calls: 'abcd1', errors: 'bd', dead: 'bd' },
   { does: 'gives the batch up', handler: () => fail(new NonRetryableError('no')), calls: 'abcd1', errors: 'abcd', dead: 'abcd' },
@@ -156,7 +160,7 @@ const OF_BATCHES: readonly Behaviour[] = [
     calls: 'abcd1 b2 b3',
     errors: 'b b b',
     dead: 'b',
-    differences: [{ with: ['ordered'], because: 'no message may end before a failed one', calls: 'abcd1 bcd2 b3 cd1' }],
+    differences: [{ with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2 b3 cd1' }],
   },
   {
     does: 'throws for one bad row',
@@ -213,7 +217,7 @@ async function outcomeOf(behaviour: Behaviour, kind: Kind, { client, sleep, nowM
   await sleep(TRIAL_MS);
 
   const { letters } = await app.admin().deadLetters(kind.name).list();
-  const dead = namesOf(letters.map(({ message }) => message)).sort();
+  const dead = namesOf(letters.map(({ message }) => message)).sort((a, b) => a.localeCompare(b));
   return { calls: calls.join(' '), errors: [...errors.values()].join(' '), dead: dead.join('') };
 }
 

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import type { JobQueue, LedgerError, PoppedMessage } from '../../../src/index.ts';
+import { z } from 'zod';
+import { defineTopic, type JobQueue, type LedgerError, type PoppedMessage } from '../../../src/index.ts';
 import { type Cluster, simulate } from '../jobs/cluster.ts';
 
 const QUIET = { onError: () => {} };
@@ -36,6 +37,15 @@ describe('the results of a batch that returns', () => {
     }),
   );
 });
+
+test('a job that its batch has acknowledged before an error needs no result that matches the schema', () =>
+  withQueue(async (_, { client }) => {
+    const jobs = client().jobs(defineTopic('T', z.string(), { reply: z.number() }));
+    const added = await jobs.addMany(numbered(2));
+    await jobs.work({ ...QUIET, maxAttempts: 1, batchHandler: (_, context) => Object.assign(context, { ackIndex: 0 }) && 'FAILURE' });
+    const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
+    expect(outcomes.map(({ state }) => state).sort()).toEqual(['deadLetter', 'finished']);
+  }));
 
 test('the signal of a batch is aborted when its last job is removed, and not at its first', () =>
   withQueue(async (jobs, { sleep }) => {

@@ -64,8 +64,9 @@ export class Outcomes {
       if (retry !== null) countAttempt(alike, 1);
       if (failure !== null) this.report(attempt, retry, failure.reason);
 
-      const isRepeated: boolean = this.#settings.ordered && (retry === null ? firstRetry !== null : this.#takerOf(alike, retry) === null);
-      if (isRepeated) {
+      const isRetriedInPlace = retry !== null && this.#takerOf(alike, retry) === null;
+      const hasOvertaken: boolean = retry === null && firstRetry !== null;
+      if (this.#settings.ordered && (isRetriedInPlace || hasOvertaken)) {
         firstRetry ??= retry;
         for (const message of alike) repeated.push(message);
       } else if (retry === null) this.finish(queue, alike);
