@@ -20,6 +20,8 @@ export class BroadcastOffsets implements OffsetKeeper {
   readonly #queues: ReadonlyMap<string, ProcessQueue>;
   /** The first answer of hasReadTopicOf() stays, because a later one would see the offsets that this run has saved. */
   readonly #readBefore = new Map<string, Promise<boolean>>();
+  /** Offsets that stand for missing topics, until they are saved. */
+  readonly #placeholders: StoredOffset[] = [];
   #timer: Timer | null = null;
   #busy: Promise<void> | null = null;
 
@@ -36,6 +38,11 @@ export class BroadcastOffsets implements OffsetKeeper {
     return (await store.load(owner, [this.#stored(queue)]))[0] ?? -1;
   }
 
+  /** Records that the member waits for a topic, so that a later run reads it from its beginning. */
+  noteMissing(topic: string): void {
+    if (this.#options.store?.hasTopic !== undefined) this.#placeholders.push({ topic, topicId: 0, brokerName: '', queueId: 0, offset: 0 });
+  }
+
   /** Whether an earlier run of this member has stored offsets of the queue's topic. A queue without one was then added since. */
   hasReadTopicOf(queue: ProcessQueue): Promise<boolean> {
     const { topic, topicId, brokerName } = this.#stored(queue);
@@ -45,17 +52,21 @@ export class BroadcastOffsets implements OffsetKeeper {
     const known = this.#readBefore.get(key);
     if (known !== undefined) return known;
 
-    // A member saves all queues, even the empty ones. So the first queue of a broker group stands for the others.
     const places = isAtBrokers ? [{ brokerName }] : (this.#core.router.topic(topic)?.route.placement ?? []);
-    const answer = this.#hasAnyOffset(places.map((place) => ({ topic, topicId, brokerName: place.brokerName, queueId: 0 })));
+    const answer = this.#hasAnyOffset(topic, topicId, places);
     this.#readBefore.set(key, answer);
     answer.catch(() => this.#readBefore.delete(key));
     return answer;
   }
 
-  async #hasAnyOffset(queues: readonly StoredQueue[]): Promise<boolean> {
+  async #hasAnyOffset(topic: string, topicId: number, places: readonly { readonly brokerName: string }[]): Promise<boolean> {
     const { store, owner } = this.#options;
-    return store !== null && (await store.load(owner, queues)).some((offset) => (offset ?? -1) >= 0);
+    if (store === null) return false;
+    if (store.hasTopic !== undefined) return store.hasTopic(owner, topic);
+
+    // A member saves all queues, even the empty ones. So the first queue of a broker group stands for the others.
+    const queues = places.map(({ brokerName }) => ({ topic, topicId, brokerName, queueId: 0 }));
+    return (await store.load(owner, queues)).some((offset) => (offset ?? -1) >= 0);
   }
 
   start(): void {
@@ -86,11 +97,16 @@ export class BroadcastOffsets implements OffsetKeeper {
       changed.push({ ...this.#stored(queue), offset });
       queues.push(queue);
     }
+
+    const placeholders = this.#placeholders.splice(0);
+    changed.push(...placeholders);
     if (store === null || changed.length === 0) return;
+
     try {
       await store.save(owner, changed);
     } catch (error) {
       // The next round saves them again.
+      this.#placeholders.push(...placeholders);
       onError(error);
       return;
     }

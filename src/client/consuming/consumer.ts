@@ -306,6 +306,7 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
         for (const { brokerName } of known?.route.placement ?? []) brokerNames.add(brokerName);
       } catch (error) {
         if (!(error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND')) throw error;
+        if (!this.#madeLater.has(topic)) this.#broadcast?.noteMissing(topic);
         this.#madeLater.add(topic);
         this.#settings.onError(error);
       }

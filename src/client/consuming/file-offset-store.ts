@@ -40,6 +40,11 @@ export class FileOffsetStore implements OffsetStore {
     return queues.map((queue) => offsets.get(keyOf(queue))?.offset ?? -1);
   }
 
+  async hasTopic(owner: OffsetOwner, topic: string): Promise<boolean> {
+    const offsets = await this.#offsetsOf(owner);
+    return [...offsets.values()].some((offset) => offset.topic === topic);
+  }
+
   async save(owner: OffsetOwner, changed: readonly StoredOffset[]): Promise<void> {
     const offsets = await this.#offsetsOf(owner);
     for (const offset of changed) offsets.set(keyOf(offset), offset);

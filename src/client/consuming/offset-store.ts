@@ -23,4 +23,10 @@ export interface OffsetStore {
   load(owner: OffsetOwner, queues: readonly StoredQueue[]): Promise<readonly number[]>;
   /** Stores these offsets and keeps those of other queues. Not called again before it has settled. */
   save(owner: OffsetOwner, offsets: readonly StoredOffset[]): Promise<void>;
+  /**
+   * Whether any offset with this topic name is stored, whatever its topic id and queue. The member then misses nothing of a topic that was
+   * created, created again or moved while it was stopped. Only a store with this method also gets an offset to save for a topic that does
+   * not exist yet. Its brokerName is empty.
+   */
+  hasTopic?(owner: OffsetOwner, topic: string): Promise<boolean>;
 }

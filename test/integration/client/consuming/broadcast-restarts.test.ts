@@ -1,5 +1,5 @@
-import { describe, expect, test } from 'vitest';
-import { type ConsumerOptions, FileOffsetStore } from '../../../../src/index.ts';
+import { describe, expect, test, vi } from 'vitest';
+import { type ConsumerOptions, FileOffsetStore, type OffsetStore } from '../../../../src/index.ts';
 import { type Cluster, simulate } from '../../jobs/cluster.ts';
 
 /** Long enough for reading everything, and for saving the offsets. */
@@ -11,25 +11,38 @@ async function send({ client }: Cluster, body: string, brokerName: string, queue
   await sender.producer().send({ topic, body, queue: { topic, brokerName, queueId } });
 }
 
-describe.each(['broker', 'file'])('a broadcasting consumer with its offsets in a %s', (kind) => {
-  /** Runs the consumer once. @returns the bodies that it got, sorted */
-  async function run(cluster: Cluster, options: Partial<ConsumerOptions> = {}, meanwhile = async () => {}): Promise<string[]> {
-    const seen: string[] = [];
-    await using client = cluster.client();
-    const consumer = client.consumer({
-      group: 'web',
-      topics: ['prices'],
-      messageModel: 'broadcasting',
-      instanceName: 'web-1',
-      offsetStore: kind === 'broker' ? 'broker' : new FileOffsetStore('/offsets', cluster.options.io.disk),
-      handler: (message) => void seen.push(message.text()),
-      ...options,
-    });
-    await consumer.start();
-    await meanwhile();
-    await cluster.sleep(RUN_MS);
-    return seen.sort((a, b) => a.localeCompare(b));
-  }
+function storeOf(kind: string, { options }: Cluster): OffsetStore | 'broker' {
+  if (kind === 'broker') return kind;
+  const file = new FileOffsetStore('/offsets', options.io.disk);
+  return kind === 'file' ? file : { load: file.load.bind(file), save: file.save.bind(file) };
+}
+
+/** Runs the consumer once. @returns the bodies that it got, sorted */
+async function runWith(
+  kind: string,
+  cluster: Cluster,
+  options: Partial<ConsumerOptions> = {},
+  meanwhile = async () => {},
+): Promise<string[]> {
+  const seen: string[] = [];
+  await using client = cluster.client();
+  const consumer = client.consumer({
+    group: 'web',
+    topics: ['prices'],
+    messageModel: 'broadcasting',
+    instanceName: 'web-1',
+    offsetStore: storeOf(kind, cluster),
+    handler: (message) => void seen.push(message.text()),
+    ...options,
+  });
+  await consumer.start();
+  await meanwhile();
+  await cluster.sleep(RUN_MS);
+  return seen.sort((a, b) => a.localeCompare(b));
+}
+
+describe.each(['broker', 'file', 'store without hasTopic()'])('a broadcasting consumer with its offsets in a %s', (kind) => {
+  const run = runWith.bind(null, kind);
 
   test('reads the queues and broker groups that were added while it was stopped, but not the past of a further topic', () =>
     simulate(1, ['a', 'b'], async (cluster) => {
@@ -84,3 +97,31 @@ describe.each(['broker', 'file'])('a broadcasting consumer with its offsets in a
     }),
   );
 });
+
+describe('a broadcasting consumer with a file reads a topic whole that, while it was stopped, was', () => {
+  const run = (cluster: Cluster) => runWith('file', cluster);
+
+  test.each(['created', 'created again'])('%s', (change) =>
+    simulate(1, ['a', 'b'], async (cluster) => {
+      const admin = cluster.client().admin();
+      if (change === 'created again') await admin.createTopic('prices', { queues: 1 }, ['a']);
+      await run(cluster);
+
+      if (change === 'created again') await admin.deleteTopic('prices');
+      await admin.createTopic('prices', { queues: 1 }, ['b']);
+      await send(cluster, 'missed', 'b');
+
+      expect(await run(cluster)).toEqual(['missed']);
+      expect(await run(cluster)).toEqual([]);
+    }),
+  );
+});
+
+test('a store without hasTopic() gets no offset for a topic that does not exist', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const offsetStore = { load: vi.fn(), save: vi.fn() };
+
+    await runWith('custom', cluster, { offsetStore });
+
+    expect(offsetStore.save).not.toHaveBeenCalled();
+  }));
