@@ -1,4 +1,5 @@
 import type { MessagePort } from 'node:worker_threads';
+import { realTimers } from '../../io/node/real-time.ts';
 
 /** Moving memory to another thread costs more than copying this much. */
 const MIN_MOVED_BYTES = 64 * 1024;
@@ -17,7 +18,7 @@ export class Outbox<Message> {
   post(message: Message, bytes?: Uint8Array | null): void {
     // A buffer may share its memory with others.
     if (bytes && bytes.length >= MIN_MOVED_BYTES && bytes.length === bytes.buffer.byteLength) this.#moved.push(bytes.buffer as ArrayBuffer);
-    if (this.#messages.push(message) === 1) setImmediate(() => this.#flush());
+    if (this.#messages.push(message) === 1) realTimers.defer(() => this.#flush());
   }
 
   #flush(): void {

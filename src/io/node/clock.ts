@@ -1,13 +1,14 @@
 import { performance } from 'node:perf_hooks';
 import type { Clock, Timer } from '../clock.ts';
-import { RealDate, realTimers } from './real-time.ts';
+import { realTimers } from './real-time.ts';
 
 /** Longest delay that Node's timers support. With a longer one they would fire at once. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
 export class NodeClock implements Clock {
   wallMs(): number {
-    return RealDate.now();
+    // A fake date counts: the application computes deliverAt and expiresAt from it.
+    return Date.now();
   }
 
   monotonicMs(): number {

@@ -1,12 +1,11 @@
 /**
- * Node's timers and clocks, even while a test of the application fakes them. A client or a test broker would otherwise wait for ever.
+ * Node's timers, even while a test of the application fakes them. A client or a test broker would otherwise wait for ever.
  *
  * Test runners replace the globals and the exports of `node:timers`, so this module keeps what it finds when it is loaded. If the fakes are
  * installed by then, it uses parts of Node that they leave alone.
  */
 import timers from 'node:timers';
 import { scheduler } from 'node:timers/promises';
-import { runInNewContext } from 'node:vm';
 import type { Clock, Timer } from '../clock.ts';
 
 interface Timers extends Pick<Clock, 'setTimer' | 'clearTimer' | 'defer'> {
@@ -56,10 +55,3 @@ export const realTimers: Timers = [timers.setTimeout, timers.clearTimeout, timer
 export const nextTick: (callback: () => void) => void = isFake(process.nextTick)
   ? (callback) => void Promise.resolve().then(callback)
   : process.nextTick;
-
-const NATIVE_DATE = /^function Date\(\) \{\s*\[native code\]/;
-
-/** A new context has a Date of its own. */
-export const RealDate: Pick<DateConstructor, 'now'> = NATIVE_DATE.test(Function.prototype.toString.call(Date))
-  ? Date
-  : runInNewContext('Date');

@@ -1,10 +1,10 @@
+import { type IncomingMessage, request } from 'node:http';
 import { mock } from 'node:test';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
 import { startTestBroker } from '../../../src/testing.ts';
 
 const DAY_MS = 86_400_000;
-const BEGAN_MS = Date.now();
 
 afterEach(() => {
   vi.useRealTimers();
@@ -27,22 +27,22 @@ describe.each([
     const mails = client.jobs('mails', { keepResult: true });
 
     await mails.work(
-      async ({ bornTimeMs, storeTimeMs }, { attempt }) => {
+      async (_job, { attempt }) => {
         await (attempt === 1 ? Promise.reject(new Error('no')) : null);
         skipADay();
-        return { attempt, fakeMs: Date.now(), hasRealDate: Math.min(bornTimeMs, storeTimeMs) >= BEGAN_MS };
+        return { attempt, fakeMs: Date.now() };
       },
       { retryBackoffBaseMs: 10, consumeTimeoutMs: 60_000 },
     );
 
     const outcome = await mails.outcome(await mails.add('ann', { delayMs: 10 }));
-    expect(outcome).toMatchObject({ result: { attempt: 2, fakeMs: DAY_MS, hasRealDate: true } });
+    expect(outcome).toMatchObject({ result: { attempt: 2, fakeMs: DAY_MS } });
   });
 
   test('the real ones are found even if the fakes came before the import', async () => {
     fake();
     const loaded: typeof import('../../../src/io/node/real-time.ts') = await import(`../../../src/io/node/real-time.ts?${kind}`);
-    const { realTimers, RealDate } = loaded;
+    const { realTimers } = loaded;
     const cleared = vi.fn();
 
     realTimers.clearTimer(realTimers.setTimer(1, cleared));
@@ -50,8 +50,31 @@ describe.each([
     await new Promise<void>((resolve) => realTimers.defer(resolve));
 
     expect(cleared).not.toHaveBeenCalled();
-    expect(RealDate.now()).toBeGreaterThanOrEqual(BEGAN_MS);
   });
+});
+
+test.each([2020, 2140])('broker and client follow a fake date in %i', async (year) => {
+  const now = Date.UTC(year, 0);
+  vi.useFakeTimers({ toFake: ['Date'], now });
+  await using broker = await startTestBroker();
+  await using client = new LedgerClient({ endpoints: broker.endpoint, logger: false });
+  const mails = client.jobs('mails', { keepResult: true });
+  await mails.work((job) => job.bornTimeMs);
+
+  const added = await mails.add('ann', { deliverAt: now - DAY_MS, expiresAt: now + DAY_MS });
+
+  expect(await mails.outcome(added)).toMatchObject({ state: 'finished', result: now });
+});
+
+test('the broker takes a job over HTTP under fake timers', async () => {
+  vi.useFakeTimers();
+  await using broker = await startTestBroker();
+  const url = `${broker.endpoint.replace('ws', 'http')}/v1/queues/mails/jobs`;
+
+  // Not fetch(), which has timers of its own.
+  const answer = await new Promise<IncomingMessage>((resolve) => request(url, { method: 'POST', agent: false }, resolve).end('{}'));
+
+  expect(answer.resume().statusCode).toBe(201);
 });
 
 test('broker and client set no fake timer, so a test can count or run all of its own', async () => {
