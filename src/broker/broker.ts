@@ -36,6 +36,7 @@ import { QuotaMeters } from './quotas/quota-meters.ts';
 import { ANY_REQUEST } from './refusals/causes.ts';
 import type { RefusalTable } from './refusals/refusal-table.ts';
 import type { WaitReason } from './retention/plan.ts';
+import type { RetryCounts } from './retries/retry-counts.ts';
 import type { ScheduleSummary } from './schedules/service.ts';
 import { createServices, lifecycleOrder, type ServiceOptions, type Services } from './services.ts';
 import type { BrokerHello, Request, RequestHandler, Session } from './session.ts';
@@ -226,6 +227,10 @@ export class Broker implements RequestHandler, ApplyListener {
   /** The pop consumers that this replica serves as the leader. */
   get popConsumers(): Pick<ConsumerRegistry, 'groups' | 'of'> {
     return this.#services.pops.registry;
+  }
+
+  get retryCounts(): RetryCounts {
+    return this.#services.retryCounts;
   }
 
   /** null unless this replica is the ready leader. */

@@ -44,6 +44,7 @@ import { ExtendedRetentionService } from './retention/extended/service.ts';
 import { RelocationService } from './retention/relocation/service.ts';
 import { type RetentionParts, RetentionService } from './retention/service.ts';
 import { TrimCosts } from './retention/trim-costs.ts';
+import { RetryCounts } from './retries/retry-counts.ts';
 import { RetryService } from './retries/service.ts';
 import { Outlook } from './schedules/outlook.ts';
 import { ScheduleRunner } from './schedules/runner.ts';
@@ -116,6 +117,7 @@ export interface Services {
   readonly relocation: RelocationService;
   readonly retention: RetentionService;
   readonly retentions: ExtendedRetentionService;
+  readonly retryCounts: RetryCounts;
   readonly revocation: Revocation;
   readonly routes: RoutePushes;
   readonly scheduleRunner: ScheduleRunner;
@@ -141,7 +143,8 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const lists = new ListQueue(scheduler);
   const pulls = new PullService(context);
   const { reader } = pulls;
-  const pops = new PopService(context, commands, gathered, reader);
+  const retryCounts = new RetryCounts(context, reader);
+  const pops = new PopService(context, commands, gathered, reader, retryCounts);
   const { relocation, retention, backlogWatch } = createRetention(context, commands, reader, disks, options.archive ?? null);
   const timers = new TimerDelivery(context, commands, reader);
   const entries = new StoredEntries(context, reader, ids);
@@ -154,7 +157,8 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     () => disks.refusesSends,
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
-  const ofJobs = createJobs({ context, commands, reader, entries, ids, delays, pops, refusesSends: () => disks.refusesSends }, produce);
+  const jobParts = { context, commands, reader, entries, ids, delays, pops, refusesSends: () => disks.refusesSends };
+  const ofJobs = createJobs(jobParts, produce, retryCounts);
   return {
     commands,
     groups,
@@ -167,25 +171,18 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     delays,
     produce,
     ...ofJobs,
+    ...createGroupAdmin(context, { commands, groups, lists, pops, pulls, retryCounts }),
+    retryCounts,
     keySweeper: new KeySweeper(context, commands),
     commits: new OffsetService(context, commands),
     locks: new LockService(context, commands),
     schedules: new ScheduleService(context, outlook),
     scheduleRunner: new ScheduleRunner(context, commands, outlook, (...job) => ofJobs.jobs.hasEnded(...job)),
-    controls: new ControlService(context, pops.gate),
-    controlChanges: new ControlChanges(context, commands, {
-      members: (group) => groups.sessionsOf(group),
-      popConsumers: (group) => pops.registry.of(group).flatMap(({ session }) => session ?? []),
-      wakePops: (group) => pops.controlsChanged(group),
-      wakePulls: (group) => pulls.waiters.wakeIf(({ request }) => request.group === group),
-    }),
-    groupRemoval: new GroupRemoval(context, commands, (group) => pops.isWaitedFor(group), presentWorkers(context, pops.registry)),
     settings: new ConfiguredSettings(context, commands, options.settings ?? {}, options.delayLevelsMs ?? null),
     featureLevel: new FeatureLevelRaiser(context, commands, options.featureLevel ?? { announcedLevel: () => 0, autoRaise: false }),
     topicReconciler: clusterTopics === undefined ? null : new TopicReconciler(context, commands, clusterTopics, brokerName),
     userReconciler: clusterUsers === undefined ? null : new UserReconciler(context, commands, clusterUsers, catchUp),
     topics: new TopicService(context, commands, options),
-    groupAdmin: new GroupAdminService(context, pops.registry, lists),
     cluster: new ClusterAdminService(context, options),
     archive: new ArchiveService(context, commands, options.archive ?? null, options.hooks),
     quotas: new QuotaService(context),
@@ -205,14 +202,33 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   };
 }
 
+function createGroupAdmin(
+  context: BrokerContext,
+  { commands, groups, lists, pops, pulls, retryCounts }: Pick<Services, 'commands' | 'groups' | 'lists' | 'pops' | 'pulls' | 'retryCounts'>,
+): Pick<Services, 'controlChanges' | 'controls' | 'groupAdmin' | 'groupRemoval'> {
+  const isWaiting = (group: string): boolean => pops.isWaitedFor(group) || retryCounts.of(group) !== 0;
+  return {
+    controls: new ControlService(context, pops.gate),
+    controlChanges: new ControlChanges(context, commands, {
+      members: (group) => groups.sessionsOf(group),
+      popConsumers: (group) => pops.registry.of(group).flatMap(({ session }) => session ?? []),
+      wakePops: (group) => pops.controlsChanged(group),
+      wakePulls: (group) => pulls.waiters.wakeIf(({ request }) => request.group === group),
+    }),
+    groupAdmin: new GroupAdminService(context, pops.registry, lists, retryCounts),
+    groupRemoval: new GroupRemoval(context, commands, isWaiting, presentWorkers(context, pops.registry)),
+  };
+}
+
 function createJobs(
   parts: JobParts,
   produce: ProduceService,
+  retryCounts: RetryCounts,
 ): Pick<Services, 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
   const { context, commands, reader, entries, pops } = parts;
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
-  const jobLists = new JobListService({ context, reader, entries, delayedCounts, commands: parts.commands, pops, notes: jobs.notes });
+  const jobLists = new JobListService({ context, reader, entries, delayedCounts, retryCounts, commands, pops, notes: jobs.notes });
   const jobHealth = new HealthService({ context, pops }, delayedCounts, commands);
   return { jobs, sends: new UniqueSends(context, commands, produce, jobs), delayedCounts, jobLists, jobHealth };
 }

@@ -176,7 +176,11 @@ export const METRICS = {
   rocketmq_consumer_lag_messages: gauge('messages', LAG, 'Stored messages that the group has not consumed yet (leader).'),
   rocketmq_consumer_ready_messages: gauge('messages', LAG, 'Messages that wait for a pop consumer, and are due (leader).'),
   rocketmq_consumer_inflight_messages: gauge('messages', LAG, 'Messages that are with pop consumers (leader).'),
-  ledgermq_consumer_retrying_messages: gauge('messages', LAG, 'Popped messages that have failed and wait for their retry (leader).'),
+  ledgermq_consumer_retrying_messages: gauge(
+    'messages',
+    LAG,
+    'Messages that have failed and wait for their retry. Those of a stream are no part of its lag (leader).',
+  ),
   ledgermq_consumer_postponed_messages: gauge(
     'messages',
     LAG,

@@ -104,6 +104,11 @@ export class DelayLevels {
     return (this.known(level)?.nextOffset ?? 0) - this.delivered(level);
   }
 
+  get isEmpty(): boolean {
+    for (let level = 1; level <= this.count; level++) if (this.pending(level) !== 0) return false;
+    return true;
+  }
+
   isPending(level: number, position: number): boolean {
     return this.known(level) !== undefined && position > (this.#deliveredPosition[level - 1] ?? -1);
   }

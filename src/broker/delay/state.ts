@@ -26,6 +26,7 @@ import type { QueueState, TopicState, Topics } from '../topics/state.ts';
 import { Cancellations, NO_TOPIC } from './cancellations.ts';
 import type { DELAY_COMMANDS } from './commands.ts';
 import { DelayLevels, SCHEDULE_TOPIC } from './delay-levels.ts';
+import { RetryTally } from './retry-tally.ts';
 import { bucketOf, isAfter, type TimerKey, TimerWheel, WHEEL_TOPIC } from './timer-wheel.ts';
 
 /** BatchFlag bits of delayed batches. */
@@ -103,6 +104,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   readonly cancelled = new Cancellations();
   readonly #ports: TimersPorts;
   #listener: TimersListener | null = null;
+  #retries = new RetryTally({ isComplete: true });
   /** Since this process started, replay included; not part of the state. */
   deliveredMessages = 0;
   droppedMessages = 0;
@@ -124,6 +126,16 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return this.wheel.isPending(dueMs, position) && !this.wheel.isMoved(dueMs, position) && !this.#ports.relocated.isMoved(position);
   }
 
+  get retries(): RetryTally {
+    return this.#retries;
+  }
+
+  /** Replaces the tally by one that lacks all present timers. That also voids a recount which is under way. */
+  restartTally(): RetryTally {
+    this.#retries = new RetryTally({ isComplete: this.wheel.pending === 0 && this.levels.isEmpty });
+    return this.#retries;
+  }
+
   listen(listener: TimersListener): void {
     this.#listener = listener;
   }
@@ -133,6 +145,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.wheel.clear();
     this.referenceCounts.clear();
     this.cancelled.clear();
+    this.#retries = new RetryTally({ isComplete: true });
   }
 
   *capture(budget: Budget): Task<CapturedTable> {
@@ -146,6 +159,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.wheel.unpack(wheel);
     this.referenceCounts.unpack(referenceCounts);
     this.cancelled.unpack(cancelled);
+    this.restartTally();
   }
 
   /** The log begins at `position` now. @param lost set if delayed messages before it were not copied: pairs [bucket, units] of the wheel */
@@ -160,6 +174,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
       const begin = this.levels.known(level)?.logMinOffset ?? 0;
       if (begin > this.levels.delivered(level)) this.levels.deliver(level, begin, position - 1);
     }
+    this.restartTally();
     this.#listener?.onLevelsChanged();
   }
 
@@ -237,6 +252,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.referenceCounts.add(position);
     this.referenceCounts.add(reference.position);
     this.#ports.relocated.refer(reference.position, reference.sizeBytes);
+    this.#retries.add(reference);
     this.#listener?.onWaits(reference.topicId, reference.count, null);
   }
 
@@ -384,6 +400,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.referenceCounts.release(released);
     this.#waitAgain(placed, units, entry);
     this.wheel.drop(pairs);
+    // A recount cannot tell whether these rows were added before or after its begin.
+    if (type === 'timersCarry' && !this.#retries.isComplete) this.restartTally();
     return done;
   }
 
@@ -419,6 +437,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   /** Ends a timer of a deleted topic. */
   #drop(reference: DeliveryReference, batch: number, { index }: Stored): void {
     if (reference.attempts === 0) this.cancelled.forget(batch);
+    this.#retries.remove(reference);
     this.droppedMessages += reference.count;
     this.wheel.joinedRetries -= joinedIn(reference);
     // As after a move, a delivery that the leader has gathered before this entry must be refused.
@@ -470,6 +489,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
   #placeAll(placed: PlacedReferences, logTimeMs: number): CommandResult {
     placed.references.forEach((reference, i) => {
+      this.#retries.remove(reference);
       if (this.#place(reference, placed.referencePosition(i), logTimeMs)) this.#listener?.onPlaced(reference.topicId, reference.count);
     });
     return done;

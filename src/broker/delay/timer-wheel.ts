@@ -108,8 +108,12 @@ export class TimerWheel {
     return isAfter(dueMs, position, this.cursor) && this.#buckets.has(bucketOf(dueMs));
   }
 
+  movedPositionOf(bucket: number): number {
+    return this.#buckets.get(bucket)?.movedPosition ?? 0;
+  }
+
   isMoved(dueMs: number, position: number): boolean {
-    const movedPosition = this.#buckets.get(bucketOf(dueMs))?.movedPosition ?? 0;
+    const movedPosition = this.movedPositionOf(bucketOf(dueMs));
     return movedPosition > 0 && position <= movedPosition;
   }
 

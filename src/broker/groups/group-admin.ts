@@ -8,6 +8,7 @@ import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { change } from '../proposals/changes.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { nameRefusal } from '../refusals/name-refusal.ts';
+import type { RetryCounts } from '../retries/retry-counts.ts';
 import type { Session } from '../session.ts';
 import { groupDescription, groupLag } from './describe.ts';
 import type { GroupState } from './state.ts';
@@ -18,24 +19,33 @@ const GROUP_COST = 8;
 /** The lag of so few queues is built and encoded in one step each, and does not wait for other lags. */
 const MAX_QUEUES_OF_SMALL_LAG = 1_000;
 
+const retryingField = (retrying: number | null): { readonly retrying?: number | null } => (retrying === 0 ? {} : { retrying });
+
 /** Handles operators' requests about consumer groups: their list, members and lag, and resets of their offsets. */
 export class GroupAdminService {
   readonly #context: BrokerContext;
   readonly #popConsumers: ConsumerRegistry;
   readonly #lists: ListQueue;
+  readonly #retryCounts: RetryCounts;
 
-  constructor(context: BrokerContext, popConsumers: ConsumerRegistry, lists: ListQueue) {
+  constructor(context: BrokerContext, popConsumers: ConsumerRegistry, lists: ListQueue, retryCounts: RetryCounts) {
     this.#context = context;
     this.#popConsumers = popConsumers;
     this.#lists = lists;
+    this.#retryCounts = retryCounts;
   }
 
-  list({ from }: RequestBody<'groupList'>, session: Session): Answer<'groupList'> {
+  list(request: RequestBody<'groupList'>, session: Session): Answer<'groupList'> {
+    return this.#retryCounts.whenCounted(() => this.#list(request, session));
+  }
+
+  #list({ from }: RequestBody<'groupList'>, session: Session): ReadyAnswer<'groupList'> {
     const { state, access } = this.#context;
     // Only the array is copied in this turn: reading the names of 50,000 groups takes more than 10 ms.
     const wanted = state.groups.from(from ?? '');
     const viewer = access.pinned(session);
     const registry = this.#popConsumers;
+    const retryCounts = this.#retryCounts;
     return inSteps(function* (budget) {
       const groups: ResponseBody<'groupList'>['groups'][number][] = [];
       let cost = 0;
@@ -47,7 +57,8 @@ export class GroupAdminService {
         const popConsumers = group.members.size > 0 ? 0 : registry.of(group.name).length;
         const summary = { group: group.name, epoch: group.epoch, members: group.members.size, ...(popConsumers > 0 && { popConsumers }) };
         const settledLetters = state.retries.countSettled(group.name);
-        groups.push({ ...summary, lag: yield* groupLag(group, state, budget), ...(settledLetters > 0 && { settledLetters }) });
+        const retrying = retryingField(retryCounts.of(group.name));
+        groups.push({ ...summary, lag: yield* groupLag(group, state, budget), ...retrying, ...(settledLetters > 0 && { settledLetters }) });
       }
       return { groups };
     });
@@ -58,14 +69,19 @@ export class GroupAdminService {
   }
 
   describe(request: RequestBody<'groupDescribe'>): Answer<'groupDescribe'> {
+    return this.#retryCounts.whenCounted(() => this.#describe(request), request.group);
+  }
+
+  #describe(request: RequestBody<'groupDescribe'>): ReadyAnswer<'groupDescribe'> {
     const context = this.#context;
     const registry = this.#popConsumers;
     const group = this.#existing(request.group);
     const expired = context.observations.expired.get(group);
     const filtered = context.observations.filtered.get(group);
+    const retrying = retryingField(this.#retryCounts.of(group.name));
     return inSteps(function* (budget) {
       const description = yield* groupDescription(group, context, registry, budget);
-      return { ...description, ...(expired !== undefined && { expired }), ...(filtered !== undefined && { filtered }) };
+      return { ...description, ...retrying, ...(expired !== undefined && { expired }), ...(filtered !== undefined && { filtered }) };
     });
   }
 
@@ -81,10 +97,18 @@ export class GroupAdminService {
     return {};
   }
 
-  lag({ group: name, topic }: RequestBody<'groupLag'>): Answer<'groupLag'> {
+  lag(request: RequestBody<'groupLag'>): Answer<'groupLag'> {
+    return this.#retryCounts.whenCounted<ReadyAnswer<'groupLag'>>(() => this.#lag(request), request.group);
+  }
+
+  #lag({ group: name, topic }: RequestBody<'groupLag'>): Answer<'groupLag'> {
     const { state, replica, scheduler } = this.#context;
-    const read = async (): Promise<ReadyAnswer<'groupLag'>> =>
-      inSteps(await groupLagOf(this.#existing(name), topic, state, replica.logTimeMs(), scheduler));
+    const read = async (): Promise<ReadyAnswer<'groupLag'>> => {
+      const before = this.#retryCounts.of(name, topic);
+      const lag = await groupLagOf(this.#existing(name), topic, state, replica.logTimeMs(), scheduler);
+      // Messages move between the timers and the queues meanwhile, and the group must not seem to be done.
+      return inSteps({ ...lag, ...retryingField(before === 0 ? this.#retryCounts.of(name, topic) : before) });
+    };
     const { offsets, owned } = this.#existing(name);
     if (offsets.size + owned.size <= MAX_QUEUES_OF_SMALL_LAG) return read();
     return (request) => this.#lists.readSingly(request.session, () => answerLater(request, read()));

@@ -58,7 +58,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   handle(command: CommandsIn<typeof GROUP_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
     const { beginnings, featureLevel, groups, pop, groupChanged } = this.#ports;
     const changed = (group: string, isChanged: boolean): CommandResult => {
-      if (isChanged) groupChanged(group);
+      if (isChanged) this.#membersChanged(group);
       return resultOf(null);
     };
     switch (command.type) {
@@ -66,7 +66,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
       case 'groupJoinClient':
       case 'groupJoinBy': {
         const error = this.#isForPops(command.group) ? 'GROUP_MODE_CONFLICT' : groups.join(command, index);
-        if (error === null) groupChanged(command.group);
+        if (error === null) this.#membersChanged(command.group);
         if (error === null && command.type === 'groupJoinClient' && command.retries)
           this.#ports.topics.internal(retryTopicOf(command.group), 1);
         return resultOf(error);
@@ -125,6 +125,13 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
       default:
         return null;
     }
+  }
+
+  /** Members move only the offsets. Workers that came back to their old cursors would repeat all that the members have consumed. */
+  #membersChanged(group: string): void {
+    const { featureLevel, groupChanged, pop } = this.#ports;
+    if (featureLevel() >= LevelOf.streamTakeover) pop.forgetCursors(group);
+    groupChanged(group);
   }
 
   /** Whether the group refuses members. A limit applies only to pops, so members would bypass it. */

@@ -24,18 +24,18 @@ const DLQ_PREFIX_CHARACTERS = dlqTopicOf('').length;
 export class GroupRemoval implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
-  readonly #isPopped: (group: string) => boolean;
+  readonly #isWaiting: (group: string) => boolean;
   readonly #workers: PresentWorkers;
   /** Groups that the last search found expired and that are not proposed yet, the next one last. */
   #found: string[] = [];
   dueMs = 0;
   slot = -1;
 
-  /** @param isPopped whether a pop request of the group is waiting for messages, which the replicated state does not record */
-  constructor(context: BrokerContext, commands: PendingCommands, isPopped: (group: string) => boolean, workers: PresentWorkers) {
+  /** @param isWaiting whether a pop request or a retry of the group is waiting, which apply cannot tell */
+  constructor(context: BrokerContext, commands: PendingCommands, isWaiting: (group: string) => boolean, workers: PresentWorkers) {
     this.#context = context;
     this.#commands = commands;
-    this.#isPopped = isPopped;
+    this.#isWaiting = isWaiting;
     this.#workers = workers;
   }
 
@@ -121,7 +121,7 @@ export class GroupRemoval implements Deadline, Lifecycle {
     for (let offsets = 0; taken.length < MAX_EXPIRED && offsets < MAX_EXPIRED_OFFSETS; ) {
       const name = this.#found.pop();
       if (name === undefined) break;
-      if (this.#isPopped(name)) continue;
+      if (this.#isWaiting(name)) continue;
       taken.push(name);
       if (topics.named(retryTopicOf(name)) !== undefined || topics.named(dlqTopicOf(name)) !== undefined) break;
       offsets += groups.named(name)?.offsets.size ?? 0;

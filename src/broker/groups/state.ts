@@ -98,7 +98,7 @@ export class Groups {
   #sorted: GroupState[] = [];
   readonly #assignments: Assignments;
   readonly #findTopic: FindTopic = (name) => this.#topics.named(name);
-  readonly #settled = new SettledGroups(this.#findTopic);
+  readonly #settled = new SettledGroups(this.#findTopic, () => this.#featureLevel());
   readonly #listener: OffsetListener;
   readonly #featureLevel: () => number;
   readonly #tokens: Tokens;
@@ -123,7 +123,7 @@ export class Groups {
     this.#topics = topics;
     this.#brokerName = brokerName;
     this.#listener = listener;
-    this.#assignments = new Assignments(brokerName);
+    this.#assignments = new Assignments(brokerName, featureLevel);
   }
 
   named(group: string): GroupState | undefined {

@@ -17,6 +17,8 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { SqlFilters } from '../pull/batch-filter.ts';
 import type { Reader } from '../pull/reader.ts';
 import { causeOf } from '../refusals/causes.ts';
+import type { RetryCounts } from '../retries/retry-counts.ts';
+import { takeoverRefusal } from '../retries/unfinished-retries.ts';
 import type { Session } from '../session.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { AbandonedPops } from './abandoned-pops.ts';
@@ -147,6 +149,7 @@ export class PopService implements Lifecycle {
   readonly #filterClaims: FilterClaims;
   /** null: releaseOnCloseMs is off. */
   readonly #closedWorkers: ClosedWorkers | null;
+  readonly #retryCounts: RetryCounts;
   #isDraining = false;
   readonly abandoned: AbandonedPops;
   readonly acks: PopAcks;
@@ -155,11 +158,12 @@ export class PopService implements Lifecycle {
   readonly gate: PopGate;
   readonly busiestKeys: BusiestKeys;
 
-  constructor(context: BrokerContext, commands: PendingCommands, gathered: GatheredCommands, reader: Reader) {
+  constructor(context: BrokerContext, commands: PendingCommands, gathered: GatheredCommands, reader: Reader, retryCounts: RetryCounts) {
     const reservations = this.#reservations;
     this.#context = context;
     this.#commands = commands;
     this.#gathered = gathered;
+    this.#retryCounts = retryCounts;
     this.#sources = new PopSearch(context.state, context.clock, reservations);
     this.#longSearches = new LongSearches(context);
     this.#starts = new PopStarts(context, commands);
@@ -272,7 +276,9 @@ export class PopService implements Lifecycle {
     if ((topic.perm & Perm.read) === 0) return refusal('NO_PERMISSION');
     if (request.queueId >= topic.queues.length) return refusal('QUEUE_NOT_FOUND');
     if (request.knowsNotes !== true && state.notes.isMarked(request.group, topic.id)) return lacksNotes(request);
-    return isClaimed(state.groups.named(request.group)) ? refusal('GROUP_MODE_CONFLICT') : topic;
+    if (isClaimed(state.groups.named(request.group))) return refusal('GROUP_MODE_CONFLICT');
+    const forRetries = takeoverRefusal(state, this.#retryCounts, request);
+    return forRetries === null ? topic : refusal(forRetries.code, forRetries.text);
   }
 
   #search(pop: OpenPop, topic: TopicState): void {

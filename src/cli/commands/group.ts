@@ -5,7 +5,15 @@ import type { FailedGroup, GroupPort } from '../../client/admin/every-group.ts';
 import { GroupControlAdmin } from '../../client/admin/group-controls.ts';
 import type { GroupControls } from '../../client/admin/group-controls-types.ts';
 import { deleteGroup } from '../../client/admin/group-deletion.ts';
-import { consumerCountOf, expiredOf, filteredOf, mergeGroups, mergePops, type PopOverview } from '../../client/admin/group-merge.ts';
+import {
+  consumerCountOf,
+  expiredOf,
+  filteredOf,
+  mergeGroups,
+  mergePops,
+  type PopOverview,
+  retryingOf,
+} from '../../client/admin/group-merge.ts';
 import type { GroupPace } from '../../dashboard/api/groups.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
 import { paceRows } from '../../dashboard/texts/pace-texts.ts';
@@ -110,16 +118,20 @@ async function list(context: Context, flags: ClientFlags): Promise<void> {
   const { answers, failed } = await session.leaders(Op.groupList, {});
   const groups = mergeGroups(answers.map(({ body }) => body.groups));
   endWith(context, failed);
-  if (flags.json) writeJson(context, { groups, ...failedField(failed) });
-  else
-    write(
-      context,
-      formatTable(
-        ['group', 'members', 'epoch', 'lag'],
-        groups.map((group) => [group.group, consumerCountOf(group), group.epoch, group.lag]),
-      ),
-    );
+  if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
+
+  write(
+    context,
+    formatTable(
+      ['group', 'members', 'epoch', 'lag'],
+      groups.map((group) => [group.group, consumerCountOf(group), group.epoch, group.lag]),
+    ),
+  );
+  for (const { group, retrying } of groups) if (retrying !== undefined) note(context, `${group}: ${retryingText(retrying)}`);
 }
+
+const retryingText = (retrying: number | null): string =>
+  retrying === null ? 'the waiting retries are still being counted' : `${retrying} retrying, in addition to the lag`;
 
 type OwnedQueue = GroupDescription['queues'][number] & { readonly brokerName: string };
 
@@ -132,6 +144,7 @@ interface WholeGroup {
   readonly pop: PopOverview | null;
   /** null: it is not known. */
   readonly pace: GroupPace | null;
+  readonly retrying?: number | null;
   readonly expired: number;
   readonly filtered: number;
   /** null: the group has none. */
@@ -154,6 +167,7 @@ async function fetchGroup(context: Context, group: string, flags: ClientFlags): 
     queues: answers.flatMap(({ brokerName, body }) => body.queues.map((queue) => ({ brokerName, ...queue }))),
     pop,
     pace: failed.length > 0 ? null : await fetchPace(port, group, pop),
+    ...retryingOf(answers.map(({ body }) => body)),
     expired: expiredOf(answers.map(({ body }) => body)),
     filtered: filteredOf(answers.map(({ body }) => body)),
     controls: controlled.groups[0] ?? null,
@@ -173,7 +187,8 @@ async function fetchPace(port: GroupPort, group: string, pop: PopOverview | null
 }
 
 async function describe(context: Context, name: string, flags: ClientFlags): Promise<void> {
-  const { members, strategy, queues, pop, pace, expired, filtered, controls, epochs, failed } = await fetchGroup(context, name, flags);
+  const group = await fetchGroup(context, name, flags);
+  const { members, strategy, queues, pop, pace, retrying, expired, filtered, controls, epochs, failed } = group;
   endWith(context, failed);
   if (flags.json) {
     const epoch = Math.max(...epochs.map((each) => each.epoch));
@@ -185,6 +200,7 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
       members,
       queues,
       lag: sumLag(queues),
+      retrying,
       ...(pop !== null && { pop }),
       ...(pace !== null && { pace }),
       ...(expired > 0 && { expired }),
@@ -200,6 +216,7 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
     members.map((member) => [member.member, member.address, member.topics.join(',')]),
   );
   write(context, pop === null ? `${head}${memberTable}` : formatPopGroup(name, sumLag(queues), pop));
+  if (retrying !== undefined) write(context, `\n${retryingText(retrying)}\n`);
   if (pace !== null) write(context, `\n${formatFields(paceRows(pace, pop !== null), 19)}`);
   if (controls !== null) write(context, `\n${formatTable(['control', 'value'], controlRows(controls))}`);
   if (expired > 0) write(context, `\nexpired messages that were skipped under the present leaders: ${grouped(expired)}\n`);
@@ -225,9 +242,17 @@ async function lag(context: Context, name: string, flags: LagFlags): Promise<voi
   }
   const queues = found.queues.toSorted((a, b) => compare(a.topic, b.topic) || compare(a.brokerName, b.brokerName) || a.queueId - b.queueId);
   const seconds = (ageMs: number | null): number | null => (ageMs === null ? null : Math.round(ageMs) / 1_000);
-  const { postponed } = found;
+  const { postponed, retrying } = found;
   if (flags.json)
-    writeJson(context, { group: name, lag: found.lag, postponed, ageMs: found.ageMs, queues, failed: failedGroups(found.failed) });
+    writeJson(context, {
+      group: name,
+      lag: found.lag,
+      postponed,
+      retrying,
+      ageMs: found.ageMs,
+      queues,
+      failed: failedGroups(found.failed),
+    });
   else {
     write(
       context,
@@ -248,6 +273,7 @@ async function lag(context: Context, name: string, flags: LagFlags): Promise<voi
       context,
       `total lag ${found.lag}${postponed === undefined ? '' : ` (${postponed} postponed)`}, oldest ${seconds(found.ageMs)} s\n`,
     );
+    if (retrying !== undefined) write(context, `${retryingText(retrying)}\n`);
   }
   endWith(context, found.failed);
 }

@@ -1,7 +1,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
+import type { GroupLagResponse } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
 import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
+import { retryingOf } from './group-merge.ts';
 
 /** Maximum number of simultaneous requests of one reset, for each broker group. */
 const RESETS_AT_ONCE = 32;
@@ -33,6 +35,11 @@ export interface Backlog {
   readonly lag: number;
   /** The part of the lag that is postponed; missing: none. */
   readonly postponed?: number;
+  /**
+   * Failed messages of a stream that wait for their retry. They are no part of the lag until they are due. Missing: none; null: a broker
+   * has restarted, and is still counting them.
+   */
+  readonly retrying?: number | null;
   /** Age of the oldest message in all queues, without postponed ones. */
   readonly ageMs: number;
   readonly queues: readonly QueueLag[];
@@ -85,27 +92,32 @@ export const oldestOffsetOf = ({ maxOffset, lag, doneAhead = 0 }: QueueLag): num
 
 /** @throws LedgerError GROUP_NOT_FOUND if all broker groups return it */
 export async function backlog(port: GroupPort, group: string, topic: string, timeoutMs: number): Promise<Backlog> {
-  const { answers, failed } = await askAll(await port.brokerNames(topic), async (brokerName): Promise<QueueLag[]> => {
+  const { answers, failed } = await askAll(await port.brokerNames(topic), async (brokerName) => {
     const { body } = await port.askLeader(brokerName, Op.groupLag, { group, topic }, timeoutMs);
-    return body.queues.map(({ oldestTimeMs, committedOffset, ...queue }) => ({
-      ...queue,
-      brokerName,
-      committedOffset: committedOffset < 0 ? null : committedOffset,
-      ageMs: queue.lag === 0 ? 0 : oldestTimeMs < 0 ? null : Math.max(0, body.logTimeMs - oldestTimeMs),
-    }));
+    return body;
   });
   const known = failed.filter(({ error }) => error.code !== 'GROUP_NOT_FOUND');
   if (answers.length === 0 && known.length === 0)
     throw new LedgerError('GROUP_NOT_FOUND', `there is no consumer group ${JSON.stringify(group)}`);
-  const queues = answers.flatMap(({ body }) => body);
+  const queues = answers.flatMap(({ brokerName, body }) => queueLags(brokerName, body));
   const postponed = queues.reduce((sum, { postponed = 0 }) => sum + postponed, 0);
   return {
     lag: queues.reduce((sum, { lag }) => sum + lag, 0),
     ...(postponed > 0 && { postponed }),
+    ...retryingOf(answers.map(({ body }) => body)),
     ageMs: queues.reduce((oldest, { ageMs }) => Math.max(oldest, ageMs ?? 0), 0),
     queues,
     failed: known,
   };
+}
+
+function queueLags(brokerName: string, { queues, logTimeMs }: GroupLagResponse): QueueLag[] {
+  return queues.map(({ oldestTimeMs, committedOffset, ...queue }) => ({
+    ...queue,
+    brokerName,
+    committedOffset: committedOffset < 0 ? null : committedOffset,
+    ageMs: queue.lag === 0 ? 0 : oldestTimeMs < 0 ? null : Math.max(0, logTimeMs - oldestTimeMs),
+  }));
 }
 
 /**

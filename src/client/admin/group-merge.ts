@@ -29,12 +29,20 @@ export function mergeGroups(lists: readonly (readonly GroupSummary[])[]): GroupS
         epoch: Math.max(known.epoch, each.epoch),
         members: Math.max(known.members, each.members),
         lag: known.lag + each.lag,
+        ...retryingOf([known, each]),
         ...(popConsumers > 0 && { popConsumers }),
         ...(settledLetters > 0 && { settledLetters }),
       });
     }
   }
   return [...merged.values()].sort((a, b) => (a.group < b.group ? -1 : 1));
+}
+
+/** Adds up the waiting retries of a stream. The field is missing without any, and null while a broker group is counting them. */
+export function retryingOf(parts: readonly Pick<GroupSummary, 'retrying'>[]): { readonly retrying?: number | null } {
+  if (parts.some(({ retrying }) => retrying === null)) return { retrying: null };
+  const retrying = parts.reduce((sum, part) => sum + (part.retrying ?? 0), 0);
+  return retrying === 0 ? {} : { retrying };
 }
 
 /** Members and pop consumers. A group has only one of these kinds. */

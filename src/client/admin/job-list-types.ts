@@ -83,6 +83,7 @@ export interface JobPage {
 export interface JobCounts {
   readonly waiting: number;
   readonly inProgress: number;
+  /** Failed, and not delivered again yet. In a stream, a retry counts until it is committed. */
   readonly retrying: number;
   readonly delayed: number;
   readonly deadLetter: number;

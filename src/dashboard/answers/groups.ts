@@ -30,12 +30,13 @@ export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { qu
   // A leader that has only just begun is no reason to judge a queue by its oldest job. An older release or too many queues are.
   const willBeJudged = failed.length === 0 && [...queues.values()].reduce((sum, { topics }) => sum + topics.length, 0) <= MAX_WATCHED;
   return [...value.groups.values()].map((state) => {
-    const { group, lag, deadLetters } = state;
+    const { group, lag, retrying, deadLetters } = state;
     const oldestMs = lag === 0 ? 0 : sources.backlogs.oldestMs(group);
     const queue = queues.get(group);
     return {
       group,
       lag,
+      ...(retrying !== undefined && { retrying }),
       oldestMs,
       trend: trendOf(sources, group, lag, isComplete, atMs),
       members: consumerCountOf(state),

@@ -13,6 +13,7 @@ import { findJobs } from '../search/find-jobs.ts';
 import { ReadableTopics } from '../search/readable-topics.ts';
 import { answerOf, type Sources } from '../sources.ts';
 import { noteText } from '../texts/job-texts.ts';
+import { inspectGroup } from '../../client/admin/partial-lists.ts';
 
 /** Few, because the group's page goes on below them. */
 const JOB_ROWS = 10;
@@ -32,7 +33,7 @@ export async function jobsPage(sources: Sources, query: Query): Promise<JobsPage
     group === '' ? null : new JobLists(cluster, ANSWER_MS).count(group, topic),
     new ReadableTopics(sources).has(topic),
   ]);
-  const state = counted === null ? 'delayed' : (stateIn(query) ?? MOST_URGENT.find((each) => counted[each] > 0) ?? 'waiting');
+  const state = counted === null ? 'delayed' : (stateIn(query) ?? (await mostUrgent(cluster, group, counted)));
   const search = { group, topic, state, narrowing: narrowingIn(query), cursor: query.text('cursor') };
   const { jobs, next, failed } = isReadable
     ? await findJobs(cluster, { ...search, enough: JOB_ROWS, searchTimeoutMs: SEARCH_MS })
@@ -47,6 +48,14 @@ export async function jobsPage(sources: Sources, query: Query): Promise<JobsPage
     rows: state === 'finished' ? await finishedRows(cluster, group, topic, jobs) : jobs.map(rowOf),
     next,
   };
+}
+
+/** The retries of a stream are counted, but have no list. */
+async function mostUrgent(cluster: Cluster, group: string, counts: Readonly<Record<ListedState, number>>): Promise<ListedState> {
+  const [first = 'waiting', second = 'waiting'] = MOST_URGENT.filter((state) => counts[state] > 0);
+  if (first !== 'retrying') return first;
+  const { parts } = await inspectGroup(cluster, group, ANSWER_MS);
+  return parts.some(({ pop }) => pop !== undefined) ? first : second;
 }
 
 /** The brokers list all jobs that have left the queue. The state of each tells whether it has died instead, and has its result. */

@@ -6,6 +6,8 @@ import type { QueueRow, QueueTrouble, Remedy } from './queues.ts';
 export interface GroupRow {
   readonly group: string;
   readonly lag: number;
+  /** Failed messages of a stream that wait for their retry: no part of the lag. Missing: none; null: not known yet. */
+  readonly retrying?: number | null;
   /** Age of the oldest message that is not committed; 0 without lag. */
   readonly oldestMs: number | null;
   readonly trend: Trend | null;
@@ -137,6 +139,8 @@ export interface GroupPage extends PageBase, Evidence {
   readonly deadLetters: number | null;
   /** Messages that failed and are due again: a part of the lag. */
   readonly retries: number | null;
+  /** Failed messages of a stream that wait for their retry: no part of the lag. Missing: none; null: not known yet. */
+  readonly retrying?: number | null;
   /** Failed messages that were delivered again in the last 10 minutes. A message counts each time. */
   readonly recentRetries: number;
   /** Expired messages that its consumers have reported to the present leaders; missing: none. */

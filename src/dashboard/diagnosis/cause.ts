@@ -48,6 +48,8 @@ export interface Symptoms {
   readonly trend: Trend | null;
   readonly pace: GroupPace | null;
   readonly retries: number;
+  /** Retries of a stream that are not due yet. */
+  readonly retrying?: number | null;
   /** Failed messages that were delivered again in the last minutes. */
   readonly recentRetries: number;
   /** For how long the group has had messages and committed nothing, as far as the server has looked. */
@@ -69,7 +71,8 @@ export const known = (text: string | null): Cause | null => (text === null ? nul
 export function likelyCause(symptoms: Symptoms): Cause | null {
   const { recentRetries, pop } = symptoms;
   const cause = causeOfLag(symptoms);
-  if (cause !== null || recentRetries === 0) return cause;
+  if (cause !== null) return cause;
+  if (recentRetries === 0) return waitingRetries(symptoms);
   if (pop !== null) return known(`Jobs were retried ${counted(recentRetries, 'time')} in the last ${LIMITS.recentMs / 60_000} minutes.`);
   const failed = recentRetries === 1 ? 'A message has failed' : `Messages have failed ${formatCount(recentRetries)} times`;
   return known(
@@ -108,6 +111,13 @@ function leftTopic({ group, queues, pop }: Symptoms, consumers: readonly Pick<Gr
 }
 
 // Streams
+
+function waitingRetries({ retrying, members }: Symptoms): Cause | null {
+  if (!retrying) return null;
+  const waits =
+    retrying === 1 ? 'One failed message waits for its retry.' : `${formatCount(retrying)} failed messages wait for their retry.`;
+  return known(members.length > 0 ? waits : `${waits} Only a stream consumer runs these retries, and none is connected.`);
+}
 
 function stuckStream(symptoms: Symptoms): Cause | null {
   const { queues, idleMs, blocked, strategy } = symptoms;

@@ -2,7 +2,7 @@ import type { Backlog, QueueLag } from '../../client/admin/backlog.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import { GroupControlAdmin } from '../../client/admin/group-controls.ts';
 import type { GroupControls } from '../../client/admin/group-controls-types.ts';
-import { expiredOf, filteredOf, mergePops, type PopOverview } from '../../client/admin/group-merge.ts';
+import { expiredOf, filteredOf, mergePops, type PopOverview, retryingOf } from '../../client/admin/group-merge.ts';
 import { type GroupDetails, inspectGroup } from '../../client/admin/partial-lists.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { retryTopicOf } from '../../protocol/names.ts';
@@ -37,6 +37,7 @@ export interface GroupNow {
   readonly deadLetters: number | null;
   /** Messages that failed and are due again. */
   readonly retries: number;
+  readonly retrying?: number | null;
   readonly recentRetries: number;
   readonly expired?: number;
   readonly filtered?: number;
@@ -106,7 +107,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   // Keys may contain personal data.
   const hot = sources.viewer.isReadOnly || members.length === 0 || blocking !== null ? null : hotQueue(backlog.lag, queues);
   const keys = hot === null ? null : await sampleKeys(cluster, hot);
-  const symptoms = { ...workload, group, queues, members, trend, pace, retries, recentRetries, strategy };
+  const symptoms = { ...workload, group, queues, members, trend, pace, retries, recentRetries, strategy, ...retryingOf([backlog]) };
   const isUnused = controls !== null && details.parts.length + details.failed.length === 0;
   return {
     ...symptoms,

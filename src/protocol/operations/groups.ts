@@ -183,6 +183,9 @@ export const groupUnlock = operation(237, {
   response: empty,
 });
 
+/** Failed messages of a stream that wait for their retry. They are no part of the lag. Missing: none; null: they are being counted. */
+const retrying = optional(nullable(u53));
+
 export const groupList = operation(34, {
   needs: 'login',
   answeredBy: 'currentLeader',
@@ -192,7 +195,9 @@ export const groupList = operation(34, {
     from: optional(name),
   }),
   response: map({
-    groups: list(map({ group: name, epoch: u53, members: u32, lag: u53, popConsumers: optional(u32), settledLetters: optional(u53) })),
+    groups: list(
+      map({ group: name, epoch: u53, members: u32, lag: u53, popConsumers: optional(u32), settledLetters: optional(u53), retrying }),
+    ),
     /** Where the next part begins. Missing: this was the last one. */
     next: optional(name),
   }),
@@ -229,6 +234,7 @@ const groupDescription = map({
   expired: optional(u53),
   /** Messages that the group's tags or expression have skipped at this leader. Missing: none. */
   filtered: optional(u53),
+  retrying,
 });
 export type GroupDescription = Value<typeof groupDescription>;
 export const groupDescribe = operation(35, {
@@ -263,6 +269,7 @@ const groupLagResponse = map({
       postponed: optional(u53),
     }),
   ),
+  retrying,
 });
 export type GroupLagResponse = Value<typeof groupLagResponse>;
 /** An empty topic requests all topics. */

@@ -4,7 +4,7 @@ import type { Drops } from '../../broker/retention/backlog/drops.ts';
 import type { BucketCounts } from '../../metrics/bucket-counts.ts';
 import type { MetricsRegistry } from '../../metrics/registry.ts';
 import { errorCodeOf } from '../../protocol/errors.ts';
-import { isReservedTopic, isRetryTopic, isSystemGroup } from '../../protocol/names.ts';
+import { isReservedTopic, isRetryTopic, isSystemGroup, retryTopicOf } from '../../protocol/names.ts';
 import { Perm } from '../../protocol/perm.ts';
 import type { ServerView } from '../server-view.ts';
 import type { BrokerCounters, TopicOut } from './broker-counters.ts';
@@ -21,11 +21,7 @@ type OutMetric =
   | 'ledgermq_messages_filtered_total'
   | 'ledgermq_filtered_out_bytes_total'
   | 'ledgermq_messages_expired_total';
-type PopMetric =
-  | 'rocketmq_consumer_ready_messages'
-  | 'rocketmq_consumer_inflight_messages'
-  | 'ledgermq_consumer_retrying_messages'
-  | 'ledgermq_consumer_postponed_messages';
+type PopMetric = 'rocketmq_consumer_ready_messages' | 'rocketmq_consumer_inflight_messages' | 'ledgermq_consumer_postponed_messages';
 type AgentLabels = readonly [language: string, version: string];
 
 const isSystem = (topic: string, group = ''): string => String(isReservedTopic(topic) || isSystemGroup(group));
@@ -295,6 +291,9 @@ class Agents {
   }
 }
 
+/** A stream gets its series with its first retry. */
+const hasRetried = (view: ServerView, group: string): boolean => view.stateMachine?.topics.named(retryTopicOf(group)) !== undefined;
+
 function bindPops(registry: MetricsRegistry, view: ServerView, sampled: Sampled): void {
   const part = (name: PopMetric, count: (invisible: Invisible, lag: number) => number): void => {
     registry.source(name, function* (emit) {
@@ -305,7 +304,13 @@ function bindPops(registry: MetricsRegistry, view: ServerView, sampled: Sampled)
   };
   part('rocketmq_consumer_ready_messages', ({ inProgress, retrying, postponed }, lag) => lag - inProgress - retrying - postponed);
   part('rocketmq_consumer_inflight_messages', ({ inProgress }) => inProgress);
-  part('ledgermq_consumer_retrying_messages', ({ retrying }) => retrying);
+  registry.source('ledgermq_consumer_retrying_messages', function* (emit) {
+    for (const { group, topic, invisible } of sampled.lags) {
+      const ofStream = view.broker?.retryCounts.of(group, topic) ?? null;
+      if (invisible === null && (ofStream === null || !hasRetried(view, group) || isRetryTopic(topic))) yield;
+      else yield emit((invisible?.retrying ?? 0) + (ofStream ?? 0), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+    }
+  });
   part('ledgermq_consumer_postponed_messages', ({ postponed }) => postponed);
   for (const count of ['keys', 'messages'] as const) {
     registry.source(`ledgermq_consumer_blocked_${count}`, function* (emit) {

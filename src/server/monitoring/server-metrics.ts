@@ -105,6 +105,7 @@ export class ServerMetrics {
   async #askLags(): Promise<void> {
     const view = this.#view;
     const leads = view?.broker?.ready === true && view.stateMachine !== null;
+    if (leads) await view.broker.retryCounts.whenCounted(() => {});
     this.#sampled.lags = leads ? await consumerLags(view.stateMachine, this.#io.scheduler, view.replica?.logTimeMs() ?? 0) : [];
   }
 

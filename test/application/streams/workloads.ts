@@ -7,6 +7,7 @@ import { eachJobMeetsItsFate } from '../audits.ts';
 import type { Workload } from '../workload.ts';
 import { keysKeepTheirOrder, noAttemptIsLost, onlyUncommittedAreRepeated, type Rewind, withoutFailedRuns } from './audits.ts';
 import { ACCOUNTING, ORDERS, type OrderEvent, READERS } from './readers.ts';
+import { waitingRetries } from './waiting-retries.ts';
 
 const CUSTOMERS = 8;
 
@@ -16,6 +17,7 @@ type Decision = 'commit' | 'rollback';
 export const streamWorkloads = (application: Application, rewinds: readonly Rewind[], random: Prng): Workload[] => [
   events(application, rewinds, random.fork()),
   transactions(application, random.fork()),
+  waitingRetries(application),
 ];
 
 /** Enters an event into the account, with a copy for each reader. */

@@ -31,6 +31,8 @@ interface QueueCount {
 /** A topic with its queues on all broker groups. */
 export interface AssignableTopic {
   readonly name: string;
+  /** The text that strategies hash; default: the name. */
+  readonly seed?: string;
   /** Sorted by brokerName. Never modified. */
   readonly placement: readonly QueueCount[];
 }
@@ -63,12 +65,12 @@ export function* assignInSteps(
   const known = before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members) ? before.topics : undefined;
   let share: ShareTopic | undefined;
   const assigned = new Map<string, AssignedTopic>();
-  for (const { name, placement } of topics) {
+  for (const { name, seed = name, placement } of topics) {
     const old = known?.get(name);
     if (old !== undefined && sameQueues(old.placement, placement)) assigned.set(name, old);
     else {
       share ??= members.length === 0 ? toNobody : STRATEGIES[plan.strategy](members, plan);
-      assigned.set(name, { placement, owners: yield* share(name, yield* queuesOf(placement, budget), budget) });
+      assigned.set(name, { placement, owners: yield* share(seed, yield* queuesOf(placement, budget), budget) });
     }
   }
   return { members, plan, topics: assigned };

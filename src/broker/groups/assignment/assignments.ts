@@ -1,5 +1,6 @@
 import type { Budget, Task } from '../../../base/task.ts';
 import { retryTopicOf } from '../../../protocol/names.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import { type AssignableTopic, type Assigned, assignInSteps } from './assign.ts';
 import { type AssignableMember, type AssignmentPlan, STICKY } from './types.ts';
 
@@ -33,9 +34,11 @@ export type FindTopic = (name: string) => AssignableTopic | undefined;
  */
 export class Assignments {
   readonly #brokerName: string;
+  readonly #featureLevel: () => number;
   readonly #last = new Map<string, Assigned>();
 
-  constructor(brokerName: string) {
+  constructor(brokerName: string, featureLevel: () => number) {
+    this.#featureLevel = featureLevel;
     this.#brokerName = brokerName;
   }
 
@@ -51,7 +54,8 @@ export class Assignments {
     // Members do not subscribe to the retry topic, and some strategies leave queues without an owner: so it is always `sticky`.
     // Members of older releases are left out, because they would take one retried message for its whole batch.
     const retrying = members.filter(({ retries }) => retries);
-    return { parts: [subscribed, yield* assignInSteps(budget, [retryTopic], retrying, STICKY)], memorable };
+    const shared = this.#featureLevel() >= LevelOf.spreadRetries ? inAllBrokerGroups(retryTopic, topics) : retryTopic;
+    return { parts: [subscribed, yield* assignInSteps(budget, [shared], retrying, STICKY)], memorable };
   }
 
   /** Call it when an assignment takes effect, and with null when its group is deleted. */
@@ -69,6 +73,22 @@ export class Assignments {
     for (const { placement } of topics) count += placement.find(({ brokerName }) => brokerName === this.#brokerName)?.queues ?? 0;
     return count * members.size >= MIN_REMEMBERED_PAIRS;
   }
+}
+
+/**
+ * Each broker group has its own topic of retries, with one queue. Assigned alone, all these queues would go to the same member. So they are
+ * assigned as one topic that has a queue wherever the subscribed topics have some.
+ */
+function inAllBrokerGroups(retryTopic: AssignableTopic, subscribed: readonly AssignableTopic[]): AssignableTopic {
+  const names = new Set<string>();
+  for (const { placement } of [retryTopic, ...subscribed]) for (const { brokerName } of placement) names.add(brokerName);
+  const sorted = [...names].sort();
+  // Broker groups that share no topic do not know of each other here. Their seeds differ, so they choose independently.
+  return {
+    name: retryTopic.name,
+    seed: [retryTopic.name, ...sorted].join(),
+    placement: sorted.map((brokerName) => ({ brokerName, queues: 1 })),
+  };
 }
 
 const sortedMembers = ({ members }: AssignableGroup): Subscriber[] => [...members.values()].sort((a, b) => (a.name < b.name ? -1 : 1));

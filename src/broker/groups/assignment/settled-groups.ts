@@ -15,10 +15,12 @@ interface UsedTopic {
  */
 export class SettledGroups {
   readonly #find: FindTopic;
-  /** For groups whose last rebalance was that of a join: their topics at that time. */
-  readonly #topicsOf = new WeakMap<AssignableGroup, readonly UsedTopic[]>();
+  readonly #featureLevel: () => number;
+  /** For groups whose last rebalance was that of a join: their topics and the feature level at that time. */
+  readonly #settled = new WeakMap<AssignableGroup, { readonly used: readonly UsedTopic[]; readonly level: number }>();
 
-  constructor(find: FindTopic) {
+  constructor(find: FindTopic, featureLevel: () => number) {
+    this.#featureLevel = featureLevel;
     this.#find = find;
   }
 
@@ -29,21 +31,22 @@ export class SettledGroups {
       const topic = this.#find(name);
       return { name, topic, placement: topic?.placement };
     });
-    this.#topicsOf.set(group, used);
+    this.#settled.set(group, { used, level: this.#featureLevel() });
   }
 
   /** Call it for every rebalance. */
   unsettle(group: AssignableGroup): void {
-    this.#topicsOf.delete(group);
+    this.#settled.delete(group);
   }
 
   /** @param member has the topics of the other members */
   isUnmovedBy(group: AssignableGroup, member: Subscriber, plan: AssignmentPlan): boolean {
     const before = group.members.get(member.name);
-    const used = this.#topicsOf.get(group);
-    if (before === undefined || used === undefined) return false;
+    const settled = this.#settled.get(group);
+    // Another level may assign differently, and a replica that has restarted would do so.
+    if (before === undefined || settled?.level !== this.#featureLevel()) return false;
     if (!(sameMember(before, member) && before.retries === member.retries && samePlan(group.plan, plan))) return false;
     // The broker's own topics, such as those for dead letters, come and go without a rebalance.
-    return used.every(({ name, topic, placement }) => this.#find(name) === topic && topic?.placement === placement);
+    return settled.used.every(({ name, topic, placement }) => this.#find(name) === topic && topic?.placement === placement);
   }
 }

@@ -17,6 +17,7 @@ import type { PopService } from '../../pop/service.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Reader } from '../../pull/reader.ts';
 import { refusalError } from '../../refusals/causes.ts';
+import type { RetryCounts } from '../../retries/retry-counts.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
 import { JobStates } from '../job-state.ts';
@@ -24,7 +25,7 @@ import type { NoteService } from '../notes/service.ts';
 import { Readership } from '../readership.ts';
 import { BulkRemoval } from '../removal/bulk-removal.ts';
 import { Locator, type Scope } from './candidates.ts';
-import { countDead, countInQueues } from './counts.ts';
+import { countDead, countInQueues, countStreamRetries } from './counts.ts';
 import { type Row, Rows } from './rows.ts';
 import { CANDIDATES } from './sources.ts';
 
@@ -37,6 +38,7 @@ interface Parts {
   readonly reader: Reader;
   readonly entries: StoredEntries;
   readonly delayedCounts: DelayedCounts;
+  readonly retryCounts: RetryCounts;
   readonly commands: PendingCommands;
   readonly pops: PopService;
   readonly notes: NoteService;
@@ -77,12 +79,22 @@ export class JobListService {
 
   /** @throws as list() */
   count(request: RequestBody<'jobCount'>): Promise<ResponseBody<'jobCount'>> {
-    const { context, delayedCounts } = this.#parts;
+    const { context, delayedCounts, retryCounts } = this.#parts;
     return this.#serve(request, async (scope, endMs) => {
       this.#readership.checkReads(request.group, scope.topic);
       const inQueues = await context.scheduler.run(countInQueues(scope), { priority: 'request' });
-      const [delayed, dead] = await Promise.all([delayedCounts.of(request.topic), countDead(scope, endMs)]);
-      return { ...inQueues, delayed: delayed.messages, deadLetter: dead.messages, isComplete: delayed.isComplete && dead.isComplete };
+      const [delayed, dead, ofStream] = await Promise.all([
+        delayedCounts.of(request.topic),
+        countDead(scope, endMs),
+        retryCounts.whenCounted(() => countStreamRetries(scope, retryCounts, endMs), request.group),
+      ]);
+      return {
+        ...inQueues,
+        retrying: inQueues.retrying + ofStream.messages,
+        delayed: delayed.messages,
+        deadLetter: dead.messages,
+        isComplete: delayed.isComplete && dead.isComplete && ofStream.isComplete,
+      };
     });
   }
 

@@ -135,7 +135,7 @@ function Filters({ filters }: Pick<GroupPage, 'filters'>): JSX.Element {
 }
 
 function Figures({ page }: { readonly page: GroupPage }): JSX.Element {
-  const { group, lag, oldestMs, trend, deadLetters, expired, filtered, pop, isPartial } = page;
+  const { group, lag, retrying, oldestMs, trend, deadLetters, expired, filtered, pop, isPartial } = page;
   const noun = pop === null ? 'message' : 'job';
   return h(Tiles, {
     tiles: [
@@ -145,6 +145,7 @@ function Figures({ page }: { readonly page: GroupPage }): JSX.Element {
         lag === 0 || trend === null ? (lag === 1 ? noun : `${noun}s`) : h(TrendText, { trend }),
       ],
       [`Oldest ${noun}`, lag === 0 ? UNKNOWN : formatDuration(oldestMs)],
+      ...(retrying === undefined ? [] : [['Retrying', formatAtLeast(retrying, isPartial), 'not due yet'] as const]),
       ...consumerTiles(page),
       ...(expired === undefined ? [] : [['Expired', formatCount(expired), 'skipped'] as const]),
       ...(filtered === undefined ? [] : [['Filtered out', formatCount(filtered), 'skipped'] as const]),
@@ -160,7 +161,7 @@ function Figures({ page }: { readonly page: GroupPage }): JSX.Element {
 
 function consumerTiles({ group, pop, retries, recentRetries, memberCount, isPartial }: GroupPage): Parameters<typeof Tiles>[0]['tiles'] {
   if (pop !== null) return [['Workers', formatAtLeast(pop.consumerCount, isPartial)]];
-  const due = retries === null || retries === 0 ? undefined : `${formatCount(retries)} waiting`;
+  const due = retries === null || retries === 0 ? undefined : `${formatCount(retries)} due now`;
   return [
     ['Members', formatAtLeast(memberCount, isPartial)],
     ['Retries in 10 min', h(RecentRetries, { group, count: recentRetries }), due],

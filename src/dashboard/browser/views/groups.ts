@@ -18,6 +18,14 @@ const columnsOf = (isPartial: boolean): readonly Column<GroupRow>[] => [
     hasValue: ({ trouble }) => Boolean(trouble),
   },
   { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatAtLeast(lag, isPartial) },
+  {
+    id: 'retrying',
+    title: 'Retrying',
+    isNumber: true,
+    sorts: false,
+    cell: ({ retrying }) => (retrying === undefined ? '' : formatAtLeast(retrying, isPartial)),
+    hasValue: ({ retrying }) => retrying !== undefined,
+  },
   { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)) },
   { id: 'trend', title: 'Trend', cell: ({ lag, trend }) => (lag === 0 ? '' : h(TrendText, { trend })) },
   {

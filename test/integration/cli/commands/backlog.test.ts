@@ -72,3 +72,19 @@ test('a drop shows in the list, the check, the metrics and at the next consumer,
   await cluster.json('retention', 'drops', '--clear', 'billing');
   expect((await cluster.cli('cluster', 'check')).stdout).not.toContain(text);
 });
+
+test("the commands show a stream's waiting retries beside its lag", SLOW, async () => {
+  await twoMessages('texts');
+  const options = { group: 'sms', topic: 'texts', retryBackoffBaseMs: 3_600_000, retryBackoffCapMs: 3_600_000, retryJitter: false };
+  const client = cluster.client({ logger: false });
+  const consumer = client.consumer({ ...options, consumeFromWhere: 'first', handler: () => 'RECONSUME_LATER' });
+  await consumer.start();
+  await expect.poll(() => client.admin().backlog('sms'), SLOW).toMatchObject({ lag: 0, retrying: 2 });
+  await consumer.close();
+
+  for (const command of ['lag', 'describe', 'explain']) {
+    expect(await cluster.json('group', command, 'sms')).toMatchObject({ lag: 0, retrying: 2 });
+    expect((await cluster.cli('group', command, 'sms')).stdout).toMatch(/2 retrying|retrying:? +2/);
+  }
+  expect((await cluster.cli('group', 'list')).stderr).toContain('sms: 2 retrying');
+});

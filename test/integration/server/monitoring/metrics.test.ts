@@ -135,6 +135,20 @@ describe('metrics of a server', () => {
     for (let scrape = 0; scrape < 2; scrape++) expect((await group.get(id, '/metrics')).text).toMatch(lag);
   });
 
+  test("metrics: a stream's waiting retries count for their first topic", async () => {
+    await using group = await TestGroup.make();
+    group.flags = STEADY_LEADER;
+    await group.start(1, 2, 3);
+    await group.ready();
+    await using client = new LedgerClient({ endpoints: group.endpoints(), logger: false });
+    await client.admin().createTopic('orders', { queues: 1 });
+    for (const body of ['a', 'b']) await client.producer().send({ topic: 'orders', body });
+    await client.consumer({ group: 'sms', topic: 'orders', consumeFromWhere: 'first', handler: () => 'RECONSUME_LATER' }).start();
+    const [id] = [...group.servers].find(([, { broker }]) => broker?.ready === true) as [number, Server];
+    const labels = { topic: 'orders', consumer_group: 'sms' };
+    await group.until(id, '/metrics', ({ text }) => metricValue(text, 'ledgermq_consumer_retrying_messages', labels) === 2);
+  });
+
   test('metrics: a client cannot make series by naming groups that do not exist', () => {
     const topics = new Set(['orders']);
     const counters = new BrokerCounters(

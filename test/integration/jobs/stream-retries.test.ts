@@ -1,0 +1,90 @@
+import { randomBytes } from 'node:crypto';
+import { expect, test } from 'vitest';
+import type { ConsumerOptions, LedgerClient } from '../../../src/index.ts';
+import { simulate } from './cluster.ts';
+
+const STREAM = { group: 'sms', topic: 'orders', consumeFromWhere: 'first', onError: () => {} } as const satisfies ConsumerOptions;
+
+async function sendOrders(app: LedgerClient, count: number): Promise<void> {
+  await app.admin().createTopic('orders', { queues: 2 });
+  const producer = app.producer();
+  for (let sent = 0; sent < count; sent += 1_000) {
+    const length = Math.min(1_000, count - sent);
+    await Promise.all(Array.from({ length }, (_, i) => producer.send({ topic: 'orders', orderingKey: `o-${i}`, body: 'x' })));
+  }
+}
+
+test.each([1, 2, 3])('three consumers share the retry queues of three broker groups (%i)', (seed) =>
+  simulate(seed, ['a', 'b', 'c'], async ({ client, sleep }) => {
+    const app = client();
+    await sendOrders(app, 60);
+    const consumers = [1, 2, 3].map(() => app.consumer({ ...STREAM, handler: () => 'RECONSUME_LATER' }));
+    await Promise.all(consumers.map((consumer) => consumer.start()));
+    await sleep(5_000);
+    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 60 });
+    expect((await app.admin().listGroups()).groups).toMatchObject([{ lag: 0, retrying: 60 }]);
+    expect(consumers.map(({ assignment }) => assignment.filter(({ topic }) => topic === '%RETRY%sms').length)).toEqual([1, 1, 1]);
+  }),
+);
+
+test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves when the retries were %s', (way) =>
+  simulate(1, ['a', 'b'], async ({ client, sleep }) => {
+    const app = client();
+    await sendOrders(app, 20);
+    const failing = app.consumer({ ...STREAM, handler: () => 'RECONSUME_LATER' });
+    await failing.start();
+    await sleep(2_000);
+    await failing.close();
+
+    const errors: string[] = [];
+    const ran: string[] = [];
+    const jobs = app.jobs('orders', { group: 'sms' });
+    await jobs.work((job) => void ran.push(job.text()), { onError: (error) => void errors.push(String(error)) });
+    await sleep(15_000);
+    expect(errors[0]).toMatch(/\d+ waiting, 0 due.*Run a stream consumer.*ledgermq group skip sms --topic %RETRY%sms/);
+    expect(await jobs.counts()).toMatchObject({ retrying: 20 });
+
+    if (way === 'skipped') await app.admin().resetOffsets('sms', '%RETRY%sms', 'last');
+    else {
+      let retried = 0;
+      await using consumer = app.consumer({ ...STREAM, handler: () => void retried++ });
+      await consumer.start();
+      await sleep(2_000);
+      expect(retried).toBe(20);
+    }
+    await jobs.add('next');
+    await sleep(15_000);
+    expect(ran).toEqual(['next']);
+  }),
+);
+
+test('100,000 retries with delays of their own are counted, also after a restart', { timeout: 300_000 }, () =>
+  simulate(
+    1,
+    ['a'],
+    async ({ client, sleep, kill, start }) => {
+      const app = client();
+      await sendOrders(app, 100_000);
+      let failures = 0;
+      const consumer = app.consumer({
+        ...STREAM,
+        handler: (_, context) => {
+          context.retryDelayMs = 3_600_000 + 100 * failures++;
+          return 'RECONSUME_LATER';
+        },
+      });
+      await consumer.start();
+      while (failures < 100_000) await sleep(500);
+      await consumer.close();
+      expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 100_000 });
+
+      // The broker then starts from a snapshot that has all the timers.
+      for (let mib = 0; mib < 20; mib++) await app.producer().send({ topic: 'orders', body: randomBytes(1024 * 1024) });
+      await sleep(5_000);
+      kill('a');
+      start('a');
+      await sleep(5_000);
+      expect(await app.admin().countJobs('sms', 'orders')).toMatchObject({ retrying: 100_000 });
+    },
+  ),
+);
