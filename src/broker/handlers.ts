@@ -157,9 +157,9 @@ function groupHandlers(services: Services): Handlers<GroupOperation> {
   const { backlogs, commits, controls, diagnosis, groupAdmin, groupRemoval, groups, locks, pops, sendBacks } = services;
   return {
     offsetFetch: (body) => commits.fetch(body),
-    groupRelease: (body, { session }) => groups.release(body, session),
+    groupRelease: (body, { session }) => groups.order.inTurn(body, () => groups.release(body, session)),
     groupIsolate: (body) => groups.isolate(body),
-    groupLeave: (body) => groups.leave(body),
+    groupLeave: (body) => groups.order.inTurn(body, () => groups.leave(body)),
     groupExpired: (body) => groupAdmin.countExpired(body),
     groupHandlerError: (body, { session }) => diagnosis.handlerFailed(body, session),
     groupMembers: (body) => groupAdmin.members(body),

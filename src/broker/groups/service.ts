@@ -20,6 +20,7 @@ import { joinCommand, joinRefusal } from './group-join.ts';
 import { GroupRevocations, RETRY_MS } from './group-revocations.ts';
 import { MemberAssignments } from './member-assignments.ts';
 import type { GroupState, Join } from './state.ts';
+import { MemberOrder } from './member-order.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;
@@ -76,6 +77,7 @@ class Membership implements Deadline {
  * proposes to remove members that stopped sending them. A new leader grants every member one full session timeout.
  */
 export class GroupService implements Lifecycle {
+  readonly order = new MemberOrder();
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #abandonedPops: AbandonedPops;
@@ -110,11 +112,16 @@ export class GroupService implements Lifecycle {
     const wantedMs = request.sessionTimeoutMs === 0 ? limits.defaultSessionTimeoutMs : request.sessionTimeoutMs;
     const sessionTimeoutMs = Math.min(Math.max(wantedMs, limits.minSessionTimeoutMs), limits.maxSessionTimeoutMs);
     const command = joinCommand(request, session, sessionTimeoutMs, this.#context.state.featureLevel);
-    const join = (): void => this.#propose(session, requestId, command, request.begin ?? null);
+    this.order.after(request, (done) => {
+    const join = (): void => {
+this.#propose(session, requestId, command, request.begin ?? null);
+done();
+};
     // A join without any existing topic is rejected, so it must not discard abandoned pops first.
     if (command.type === 'groupJoinClient' || request.topics.some((topic) => this.#context.state.topics.named(topic) !== undefined))
       this.#abandonedPops.forget(request.group, join);
     else join();
+});
   }
 
   #propose(session: Session, requestId: number, command: Join, begin: GroupBegin | null): void {

@@ -54,7 +54,7 @@ export class AbandonedPops {
 
   #pass(run: Run): void {
     const { scheduler, state } = this.#context;
-    // An ordinary join must not wait for budget: the member's next request, such as its leave, would overtake it.
+    // An ordinary join does not wait for budget.
     if ((state.pop.queuesOf(run.group)?.size ?? 0) <= QUEUES_PER_ROUND) atOnce(this.#search(run, NO_LIMIT));
     else scheduler.spawn(this.#search(run, scheduler), { priority: 'request' });
   }

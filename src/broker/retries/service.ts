@@ -10,7 +10,7 @@ import { type Answer, refuse, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { ownership } from '../groups/state.ts';
 import { change } from '../proposals/changes.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import { LogRanges } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
@@ -26,6 +26,7 @@ import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
 import type { SentBack } from './commands.ts';
 import { LetterReasons } from './letter-reasons.ts';
 import type { SendBackCommand } from './state.ts';
+import type { MemberOrder } from '../groups/member-order.ts';
 
 /** As in RocketMQ, the first retry is at delay level 3 (10 s), and each further one a level higher. */
 const FIRST_RETRY_LEVEL = 3;
@@ -52,38 +53,25 @@ export class RetryService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reader: Reader;
+  readonly #order: MemberOrder;
   readonly #reasons: LetterReasons;
   /** Requests whose messages or reasons are being looked up. */
   #underWay = 0;
 
-  constructor(context: BrokerContext, commands: PendingCommands, reader: Reader) {
+  constructor(context: BrokerContext, commands: PendingCommands, reader: Reader, order: MemberOrder) {
     this.#context = context;
     this.#commands = commands;
     this.#reader = reader;
+    this.#order = order;
     this.#reasons = new LetterReasons(context, new LogRanges(context, reader));
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
     const joins = this.#context.state.featureLevel >= LevelOf.retrySeries && request.mayBeLate !== true;
-    this.#begin(session, requestId, request, key, joins);
-  }
-
-  /** @param joins whether neighbours that are retried at the same time share a reference */
-  #begin(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null, joins: boolean): void {
-    const answer = (_error: ErrorCode | null, results: readonly number[], _index: number, before: StoredResult | null): void =>
-      this.#respond(session, requestId, request, errorsOf(before?.note ?? [], results));
-    if (this.#commands.repeated(key, answer)) return;
-    const refusal = this.#refusal(request);
-    if (refusal !== null) {
-      refuse(this.#context, session, requestId, refusal, request);
-      return;
-    }
-    this.#underWay++;
+    const endHold = this.#order.hold(request);
     this.#sendBack(session, requestId, request, key, joins)
       .catch((error: unknown) => refuseWith(session, requestId, error))
-      .finally(() => {
-        this.#underWay--;
-      });
+      .finally(endHold);
   }
 
   #respond(session: Session, requestId: number, request: SendBackRequest, errors: readonly number[]): void {
@@ -112,43 +100,41 @@ export class RetryService {
     return ownership(group, member, topic.id, queueId, epoch);
   }
 
+  /** Resolves when the request is answered. @param joins whether neighbours that are retried at the same time share a reference */
   async #sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null, joins: boolean): Promise<void> {
+    const answer = (_error: ErrorCode | null, results: readonly number[], _index: number, before: StoredResult | null): void =>
+      this.#respond(session, requestId, request, errorsOf(before?.note ?? [], results));
+    if (this.#commands.repeated(key, answer)) return;
+    const refusal = this.#refusal(request);
+    if (refusal !== null) return refuse(this.#context, session, requestId, refusal, request);
+
     const { group, member, epoch, queueId } = request;
     const { topics } = this.#context.state;
     const { id: topicId, queues } = topics.named(request.topic) as TopicState;
-    const { refusals, messages, references } = await this.#prepare(queues[queueId] as QueueState, request, joins);
-    if (messages.length === 0) {
-      this.#respond(session, requestId, request, refusals);
-      return;
-    }
+    this.#underWay++;
+    const preparing = this.#prepare(queues[queueId] as QueueState, request, joins);
+    const { refusals, messages, references } = await preparing.finally(() => this.#underWay--);
+    if (messages.length === 0) return this.#respond(session, requestId, request, refusals);
     if (this.#commands.mayBeTrimmed(references))
       throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
     const hasSeries = references.some(({ count }) => count > 1);
-    if (hasSeries && messages.some(([, level]) => level === DEAD)) {
-      this.#begin(session, requestId, request, key, false);
-      return;
-    }
+    if (hasSeries && messages.some(([, level]) => level === DEAD)) return this.#sendBack(session, requestId, request, key, false);
+
     const what = { group, member, topicId, queueId, epoch, messages };
-    this.#commands.propose(
-      hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request),
-      (error, results, _index, before) => {
-        if (error !== null) {
-          // Some of the messages were sent back before, or there is no room for all: each needs a result of its own.
-          if (hasSeries && error === 'NOT_READY') this.#begin(session, requestId, request, key, false);
-          else refuse(this.#context, session, requestId, error, request);
-          return;
-        }
-        const errors = errorsOf(before?.note ?? refusals, results);
-        this.#respond(session, requestId, request, errors);
-        if (before !== null) return;
-        references.forEach(({ originTopicId }, i) => {
-          if (messages[i]?.[1] === DEAD && results[i] === 0)
-            this.#context.metrics.deadLetters(group, topics.withId(originTopicId)?.name ?? '', 1);
-        });
-      },
-      this.#withReason(references, messages, request),
-      { key, note: refusals },
+    const command: SendBackCommand = hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request);
+    const [error, results, , before] = await new Promise<Parameters<CommandDone>>((resolve) =>
+      this.#commands.propose(command, (...outcome) => resolve(outcome), this.#withReason(references, messages, request), { key, note: refusals }),
     );
+    // Some of the messages were sent back before, or there is no room for all: each needs a result of its own.
+    if (hasSeries && error === 'NOT_READY') return this.#sendBack(session, requestId, request, key, false);
+    if (error !== null) return refuse(this.#context, session, requestId, error, request);
+
+    this.#respond(session, requestId, request, errorsOf(before?.note ?? refusals, results));
+    if (before !== null) return;
+    references.forEach(({ originTopicId }, i) => {
+      if (messages[i]?.[1] === DEAD && results[i] === 0)
+        this.#context.metrics.deadLetters(group, topics.withId(originTopicId)?.name ?? '', 1);
+    });
   }
 
   /** Only dead letters have a reason. From feature level 7 to 10 it is in the command, and later in their references. */

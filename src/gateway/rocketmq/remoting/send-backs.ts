@@ -80,7 +80,11 @@ export async function sendBack(
     attempts: Math.max(1, Math.min(attempts, MAX_U16)),
   };
   const request = { group, member, topic, queueId, epoch: 0, maxReconsumeTimes, messages: [message], mayBeLate };
-  const { body } = await cluster.core.askLeader(brokerName, Op.sendBack, request, timeoutMs);
+  const { body } = await cluster.core.askLeader(brokerName, Op.sendBack, request, timeoutMs).catch((error: unknown) => {
+    // The consumer has left while the request waited for a leader. It may have committed past the message, so the retry must not be lost.
+    if (!(error instanceof LedgerError) || error.code !== 'UNKNOWN_MEMBER' || member === '') throw error;
+    return cluster.core.askLeader(brokerName, Op.sendBack, { ...request, member: '' }, timeoutMs);
+  });
   const [error = 0] = body.errors;
   if (error !== 0) throw itemError(body, error, `cannot send back offset ${offset}`);
 }

@@ -20,6 +20,7 @@ import {
 import { metricValue } from '../../../../unit/server/group.ts';
 import { OneBroker } from '../../../../unit/server/one-broker.ts';
 import { until } from '../../../e2e/test-cluster.ts';
+import { sendBack } from '../../../../../src/gateway/rocketmq/remoting/send-backs.ts';
 
 const PATIENT = { timeout: 30_000 };
 const QUEUE = { topic: 'T', brokerName: 'a', queueId: 0 };
@@ -371,6 +372,14 @@ test.each([
   expect((await gateway.handlers[method]?.(request))?.code ?? ResponseCode.SUCCESS).toBe(code);
   gateway.close();
   expect(await consumer.refusals()).toEqual([]);
+});
+
+test('a send-back that reaches the leader after the leave of its consumer is stored', async () => {
+  await using consumer = new Consumer('left');
+  await consumer.about('updateConsumerOffset', { commitOffset: 1 });
+  const message = { offset: 0, delayLevel: 0, delayMs: 3_600_000, attempts: 1, mayBeLate: true };
+  await sendBack({ cluster, brokerName: 'a', group: consumer.group, member: consumer.id }, QUEUE, message, 16);
+  expect((await cluster.core.askLeader('a', Op.groupLag, { group: consumer.group, topic: '' })).body.retrying).toBe(1);
 });
 
 test('SQL that a pull calls a list of tags, as those of the client for Go do, is still SQL', async () => {
