@@ -20,6 +20,7 @@ import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../top
 import type { RETRY_COMMANDS } from './commands.ts';
 import type { DeadLetterReasons } from './dead-letter-reasons.ts';
 import { OffsetRanges } from './offset-ranges.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 
 /** Delays references until they are due (implemented by Timers). */
 export interface ReferenceDeferral {
@@ -37,6 +38,7 @@ export interface RetryPorts {
   /** @returns the offset that the reference got, or −1 when its queue does not exist */
   placeReference(reference: DeliveryReference, referencePosition: number, logTimeMs: number): number;
   groupChanged(group: string): void;
+  featureLevel(): number;
 }
 
 /**
@@ -45,6 +47,11 @@ export interface RetryPorts {
  */
 const [OFFSET, REPLAYS, LAST_REPLAY_MS] = [0, 1, 2];
 const MARK_COLUMNS = 3;
+/**
+ * A deleted letter is still found while the log has its entry, and would pass for dead without its mark. So its mark stays until the table
+ * is filled to this share.
+ */
+const LASTING_MARKS_SHARE = 0.1;
 
 /** [group, [key of a queue, offsets…]…] and [group, [offset, replays, last replay]…] */
 type PackedRetries = readonly [
@@ -344,7 +351,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     if (queue === undefined) return refused('GROUP_NOT_FOUND');
     const marks = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
     this.#marks.set(group, marks);
-    this.#markCount -= marks.deleteBelow(queue.minOffset);
+    const hasRoom = this.#markCount < LASTING_MARKS_SHARE * StateLimits.maxReplayMarks;
+    if (!hasRoom || this.#ports.featureLevel() < LevelOf.lastingMarks) this.#markCount -= marks.deleteBelow(queue.minOffset);
     const results = offsets.map((offset) => {
       if (offset < queue.minOffset || offset >= queue.nextOffset) return ERRORS.MESSAGE_NOT_FOUND.number;
       const replays = marks.get(offset, REPLAYS);

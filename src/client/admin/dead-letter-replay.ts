@@ -1,4 +1,4 @@
-import { LedgerError } from '../../protocol/errors.ts';
+import { ERRORS, LedgerError } from '../../protocol/errors.ts';
 import { checkSendTopicName, isDlqTopic, isRetryTopic, topicNotFound } from '../../protocol/names.ts';
 import type { SendResult } from '../../protocol/operations/send.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -74,7 +74,12 @@ export class Replayer {
     checkTarget(topic);
     const stored = await this.#send(letter, topic, message);
     const { brokerName, offset } = letter;
-    await this.#core.askLeader(brokerName, Op.deadLetterMark, { group: this.#group, offsets: [offset] }, COPY_TIMEOUT_MS);
+    const { body } = await this.#core.askLeader(brokerName, Op.deadLetterMark, { group: this.#group, offsets: [offset] }, COPY_TIMEOUT_MS);
+    // No error, because the caller would send the message once more.
+    if (body.errors[0] === ERRORS.TOO_MANY.number) {
+      const cause = `dead letter ${brokerName}:${offset} was replayed, but still shows as dead: its broker group cannot mark more`;
+      this.#core.warnings.warn('replay marks', () => `${cause}. \`ledgermq dlq purge ${this.#group}\` makes room`);
+    }
     return stored;
   }
 

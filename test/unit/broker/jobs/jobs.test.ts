@@ -165,6 +165,47 @@ describe('the state of a job', () => {
   });
 });
 
+describe('a dead letter is not dead again', () => {
+  /** Job 0 is a dead letter. */
+  async function withLetter(): Promise<Jobs> {
+    const jobs = new Jobs(1, {}, FEATURE_LEVELS.v12);
+    await letDie(jobs);
+    return jobs;
+  }
+
+  async function letDie(jobs: Jobs): Promise<void> {
+    await jobs.pop({ maxAttempts: 1 });
+    jobs.broker.replica.passTime(20_000);
+    await jobs.pop({ maxAttempts: 1 });
+  }
+
+  test('when retention has deleted its finished replay', async () => {
+    const jobs = await withLetter();
+    jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ idHigh, properties: [[[Property.dlqOriginMessageId, jobOf(0).id]]] }));
+    await jobs.ask(Op.deadLetterMark, { group: 'g', offsets: [0] });
+    await jobs.ack(await jobs.pop(), 1);
+    expect((await jobs.stateOf(0))?.state).toBe('finished');
+    jobs.fill(4);
+    await jobs.check(7);
+    expect((await jobs.stateOf(0))?.state).toBe('notRetained');
+  });
+
+  test.each([
+    ['removed', Op.deadLetterRemove, 'removed'],
+    ['replayed elsewhere', Op.deadLetterMark, 'notRetained'],
+  ] as const)('when it was %s and then purged, also after the next mark', async (_, op, state) => {
+    const jobs = await withLetter();
+    await jobs.ask(op, { group: 'g', offsets: [0] });
+    await jobs.ask(Op.deadLettersPurge, { group: 'g' });
+    expect((await jobs.stateOf(0))?.state).toBe(state);
+
+    await jobs.send({ idLow: 1 });
+    await letDie(jobs);
+    expect(await jobs.ask(op, { group: 'g', offsets: [1] })).toEqual({ errors: [0] });
+    expect([(await jobs.stateOf(0))?.state, jobs.state.retries.countDead('g')]).toEqual([state, 0]);
+  });
+});
+
 describe('removal', () => {
   test('takes waiting jobs and retries from one group, and refuses running ones', async () => {
     const jobs = new Jobs(7);

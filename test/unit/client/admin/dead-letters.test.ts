@@ -113,7 +113,7 @@ describe('the newest dead letters', () => {
 
 describe('replay', () => {
   /** A broker group that accepts batches by producer sequence, and may forget its producers. */
-  function replaying() {
+  function replaying(markError = 0) {
     const epochs = new Map<number, { epoch: number; next: number }>();
     const stored: number[] = [];
     const batches: string[] = [];
@@ -125,7 +125,7 @@ describe('replay', () => {
       _timeoutMs: number,
       { sent: bytes = new Uint8Array(0) }: LeaderRequestOptions = {},
     ) => {
-      if (op === Op.deadLetterMark) return { body: { errors: [0] } };
+      if (op === Op.deadLetterMark) return { body: { errors: [markError] } };
       const [producerId, epoch, sequence] = [batchProducerId(bytes, 0), batchProducerEpoch(bytes, 0), batchFirstSequence(bytes, 0)];
       const known = epochs.get(producerId);
       const isNew = known === undefined || epoch > known.epoch;
@@ -143,6 +143,12 @@ describe('replay', () => {
     const core = { io, warnings, router: { find: async () => ({ route }) }, askLeader } as unknown as ClientCore;
     return { deadLetters: new DeadLetters(core, 'g'), forget: () => epochs.clear(), batches, warned };
   }
+
+  test('a letter that cannot be marked is reported', async () => {
+    const { deadLetters, warned } = replaying(ERRORS.TOO_MANY.number);
+    await deadLetters.replay(await deadLettersAt(DEAD_LETTERS).get(idOf(10)));
+    expect(warned).toEqual([expect.stringContaining('a:5 was replayed, but still shows as dead')]);
+  });
 
   test('a body that is an object is sent as JSON, and a misspelt change is named', async () => {
     const { deadLetters, batches, warned } = replaying();
