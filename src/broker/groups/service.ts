@@ -19,8 +19,8 @@ import type { QueueOffset } from './commands.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
 import { GroupRevocations, RETRY_MS } from './group-revocations.ts';
 import { MemberAssignments } from './member-assignments.ts';
-import type { GroupState, Join } from './state.ts';
 import { MemberOrder } from './member-order.ts';
+import type { GroupState, Join } from './state.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;
@@ -113,15 +113,15 @@ export class GroupService implements Lifecycle {
     const sessionTimeoutMs = Math.min(Math.max(wantedMs, limits.minSessionTimeoutMs), limits.maxSessionTimeoutMs);
     const command = joinCommand(request, session, sessionTimeoutMs, this.#context.state.featureLevel);
     this.order.after(request, (done) => {
-    const join = (): void => {
-this.#propose(session, requestId, command, request.begin ?? null);
-done();
-};
-    // A join without any existing topic is rejected, so it must not discard abandoned pops first.
-    if (command.type === 'groupJoinClient' || request.topics.some((topic) => this.#context.state.topics.named(topic) !== undefined))
-      this.#abandonedPops.forget(request.group, join);
-    else join();
-});
+      const join = (): void => {
+        this.#propose(session, requestId, command, request.begin ?? null);
+        done();
+      };
+      // A join without any existing topic is rejected, so it must not discard abandoned pops first.
+      if (command.type === 'groupJoinClient' || request.topics.some((topic) => this.#context.state.topics.named(topic) !== undefined))
+        this.#abandonedPops.forget(request.group, join);
+      else join();
+    });
   }
 
   #propose(session: Session, requestId: number, command: Join, begin: GroupBegin | null): void {

@@ -8,6 +8,7 @@ import { Op, type RequestBody, type ResponseBody } from '../../protocol/operatio
 import type { RequestKey } from '../../protocol/request-key.ts';
 import { type Answer, refuse, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
+import type { MemberOrder } from '../groups/member-order.ts';
 import { ownership } from '../groups/state.ts';
 import { change } from '../proposals/changes.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
@@ -26,7 +27,6 @@ import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
 import type { SentBack } from './commands.ts';
 import { LetterReasons } from './letter-reasons.ts';
 import type { SendBackCommand } from './state.ts';
-import type { MemberOrder } from '../groups/member-order.ts';
 
 /** As in RocketMQ, the first retry is at delay level 3 (10 s), and each further one a level higher. */
 const FIRST_RETRY_LEVEL = 3;
@@ -35,6 +35,9 @@ const MAX_ATTEMPTS = 0xffff;
 const DEAD = -1;
 /** Offsets for which one answer has the reasons. */
 const MAX_REASONS = 4_096;
+
+/** The refusal of a whole request, or the error number of each message. */
+type Outcome = ErrorCode | readonly number[];
 
 /** The messages of a request, as they are proposed. */
 interface Prepared {
@@ -67,11 +70,24 @@ export class RetryService {
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
+    const answer = (_error: ErrorCode | null, results: readonly number[], _index: number, before: StoredResult | null): void =>
+      this.#respond(session, requestId, request, errorsOf(before?.note ?? [], results));
+    if (this.#commands.repeated(key, answer)) return;
+    const refusal = this.#refusal(request);
+    if (refusal !== null) {
+      refuse(this.#context, session, requestId, refusal, request);
+      return;
+    }
+
     const joins = this.#context.state.featureLevel >= LevelOf.retrySeries && request.mayBeLate !== true;
     const endHold = this.#order.hold(request);
-    this.#sendBack(session, requestId, request, key, joins)
-      .catch((error: unknown) => refuseWith(session, requestId, error))
-      .finally(endHold);
+    this.#store(request, key, joins)
+      .finally(endHold)
+      .then((outcome) => {
+        if (typeof outcome === 'string') refuse(this.#context, session, requestId, outcome, request);
+        else this.#respond(session, requestId, request, outcome);
+      })
+      .catch((error: unknown) => refuseWith(session, requestId, error));
   }
 
   #respond(session: Session, requestId: number, request: SendBackRequest, errors: readonly number[]): void {
@@ -100,41 +116,38 @@ export class RetryService {
     return ownership(group, member, topic.id, queueId, epoch);
   }
 
-  /** Resolves when the request is answered. @param joins whether neighbours that are retried at the same time share a reference */
-  async #sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null, joins: boolean): Promise<void> {
-    const answer = (_error: ErrorCode | null, results: readonly number[], _index: number, before: StoredResult | null): void =>
-      this.#respond(session, requestId, request, errorsOf(before?.note ?? [], results));
-    if (this.#commands.repeated(key, answer)) return;
-    const refusal = this.#refusal(request);
-    if (refusal !== null) return refuse(this.#context, session, requestId, refusal, request);
-
+  /** @param joins whether neighbours that are retried at the same time share a reference */
+  async #store(request: SendBackRequest, key: RequestKey | null, joins: boolean): Promise<Outcome> {
     const { group, member, epoch, queueId } = request;
     const { topics } = this.#context.state;
     const { id: topicId, queues } = topics.named(request.topic) as TopicState;
     this.#underWay++;
     const preparing = this.#prepare(queues[queueId] as QueueState, request, joins);
     const { refusals, messages, references } = await preparing.finally(() => this.#underWay--);
-    if (messages.length === 0) return this.#respond(session, requestId, request, refusals);
+    if (messages.length === 0) return refusals;
     if (this.#commands.mayBeTrimmed(references))
       throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
     const hasSeries = references.some(({ count }) => count > 1);
-    if (hasSeries && messages.some(([, level]) => level === DEAD)) return this.#sendBack(session, requestId, request, key, false);
+    if (hasSeries && messages.some(([, level]) => level === DEAD)) return this.#refusal(request) ?? this.#store(request, key, false);
 
     const what = { group, member, topicId, queueId, epoch, messages };
     const command: SendBackCommand = hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request);
     const [error, results, , before] = await new Promise<Parameters<CommandDone>>((resolve) =>
-      this.#commands.propose(command, (...outcome) => resolve(outcome), this.#withReason(references, messages, request), { key, note: refusals }),
+      this.#commands.propose(command, (...outcome) => resolve(outcome), this.#withReason(references, messages, request), {
+        key,
+        note: refusals,
+      }),
     );
     // Some of the messages were sent back before, or there is no room for all: each needs a result of its own.
-    if (hasSeries && error === 'NOT_READY') return this.#sendBack(session, requestId, request, key, false);
-    if (error !== null) return refuse(this.#context, session, requestId, error, request);
+    if (hasSeries && error === 'NOT_READY') return this.#refusal(request) ?? this.#store(request, key, false);
+    if (error !== null) return error;
+    if (before !== null) return errorsOf(before.note, results);
 
-    this.#respond(session, requestId, request, errorsOf(before?.note ?? refusals, results));
-    if (before !== null) return;
     references.forEach(({ originTopicId }, i) => {
       if (messages[i]?.[1] === DEAD && results[i] === 0)
         this.#context.metrics.deadLetters(group, topics.withId(originTopicId)?.name ?? '', 1);
     });
+    return errorsOf(refusals, results);
   }
 
   /** Only dead letters have a reason. From feature level 7 to 10 it is in the command, and later in their references. */

@@ -9,6 +9,7 @@ import type { AppliedEntry } from '../../replica/types.ts';
 import { type GroupState, type Groups, type OffsetListener, ownership } from '../groups/state.ts';
 import { StateLimits } from '../limits.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import type { CommandOf, PlainCommand } from '../state/commands.ts';
 import type { PackedReader } from '../state/packed-reader.ts';
@@ -20,7 +21,6 @@ import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../top
 import type { RETRY_COMMANDS } from './commands.ts';
 import type { DeadLetterReasons } from './dead-letter-reasons.ts';
 import { OffsetRanges } from './offset-ranges.ts';
-import { LevelOf } from '../settings/feature-level.ts';
 
 /** Delays references until they are due (implemented by Timers). */
 export interface ReferenceDeferral {

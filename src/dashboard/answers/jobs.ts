@@ -1,6 +1,7 @@
 import type { JobPage } from '../../client/admin/job-list-types.ts';
 import { type AnyState, type JobIn, JobLists } from '../../client/admin/job-lists.ts';
 import { JobAdmin } from '../../client/admin/jobs.ts';
+import { inspectGroup } from '../../client/admin/partial-lists.ts';
 import { LISTED_STATES, type ListedState } from '../../protocol/operations/job-lists.ts';
 import type { JobNarrowing } from '../api/actions.ts';
 import type { FailuresPage, Frequent, JobRow, JobsPage } from '../api/jobs.ts';
@@ -13,7 +14,6 @@ import { findJobs } from '../search/find-jobs.ts';
 import { ReadableTopics } from '../search/readable-topics.ts';
 import { answerOf, type Sources } from '../sources.ts';
 import { noteText } from '../texts/job-texts.ts';
-import { inspectGroup } from '../../client/admin/partial-lists.ts';
 
 /** Few, because the group's page goes on below them. */
 const JOB_ROWS = 10;

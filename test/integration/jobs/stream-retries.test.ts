@@ -59,32 +59,28 @@ test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves
 );
 
 test('100,000 retries with delays of their own are counted, also after a restart', { timeout: 300_000 }, () =>
-  simulate(
-    1,
-    ['a'],
-    async ({ client, sleep, kill, start }) => {
-      const app = client();
-      await sendOrders(app, 100_000);
-      let failures = 0;
-      const consumer = app.consumer({
-        ...STREAM,
-        handler: (_, context) => {
-          context.retryDelayMs = 3_600_000 + 100 * failures++;
-          return 'RECONSUME_LATER';
-        },
-      });
-      await consumer.start();
-      while (failures < 100_000) await sleep(500);
-      await consumer.close();
-      expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 100_000 });
+  simulate(1, ['a'], async ({ client, sleep, kill, start }) => {
+    const app = client();
+    await sendOrders(app, 100_000);
+    let failures = 0;
+    const consumer = app.consumer({
+      ...STREAM,
+      handler: (_, context) => {
+        context.retryDelayMs = 3_600_000 + 100 * failures++;
+        return 'RECONSUME_LATER';
+      },
+    });
+    await consumer.start();
+    while (failures < 100_000) await sleep(500);
+    await consumer.close();
+    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 100_000 });
 
-      // The broker then starts from a snapshot that has all the timers.
-      for (let mib = 0; mib < 20; mib++) await app.producer().send({ topic: 'orders', body: randomBytes(1024 * 1024) });
-      await sleep(5_000);
-      kill('a');
-      start('a');
-      await sleep(5_000);
-      expect(await app.admin().countJobs('sms', 'orders')).toMatchObject({ retrying: 100_000 });
-    },
-  ),
+    // The broker then starts from a snapshot that has all the timers.
+    for (let mib = 0; mib < 20; mib++) await app.producer().send({ topic: 'orders', body: randomBytes(1024 * 1024) });
+    await sleep(5_000);
+    kill('a');
+    start('a');
+    await sleep(5_000);
+    expect(await app.admin().countJobs('sms', 'orders')).toMatchObject({ retrying: 100_000 });
+  }),
 );

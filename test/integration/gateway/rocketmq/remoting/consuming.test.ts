@@ -8,6 +8,7 @@ import { Fields } from '../../../../../src/gateway/rocketmq/remoting/fields.ts';
 import type { Frame } from '../../../../../src/gateway/rocketmq/remoting/frame.ts';
 import { formatProperties } from '../../../../../src/gateway/rocketmq/remoting/properties.ts';
 import type { RemotingRequest } from '../../../../../src/gateway/rocketmq/remoting/request.ts';
+import { sendBack } from '../../../../../src/gateway/rocketmq/remoting/send-backs.ts';
 import { LedgerClient } from '../../../../../src/index.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import {
@@ -20,7 +21,6 @@ import {
 import { metricValue } from '../../../../unit/server/group.ts';
 import { OneBroker } from '../../../../unit/server/one-broker.ts';
 import { until } from '../../../e2e/test-cluster.ts';
-import { sendBack } from '../../../../../src/gateway/rocketmq/remoting/send-backs.ts';
 
 const PATIENT = { timeout: 30_000 };
 const QUEUE = { topic: 'T', brokerName: 'a', queueId: 0 };
