@@ -1,4 +1,4 @@
-import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { ERRORS, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { type ItemErrors, itemError } from '../../protocol/item-errors.ts';
 import { MAX_REASON, MAX_SENT_BACK } from '../../protocol/operations/retries.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -16,6 +16,8 @@ const MAX_ATTEMPTS = 0xffff;
 /** Longest wait for further failures. It delays the retries, so it is at most a small share of a shorter exponential delay. */
 const MAX_GATHER_MS = 50;
 const MAX_GATHER_SHARE = 0.05;
+/** A request that finds no room is repeated for a second, which is enough for several commits. */
+const AWAIT_ROOM = { times: 4, everyMs: 250 } as const;
 /** The queue belongs to another member, or the session has expired. */
 const OWNERSHIP: ReadonlySet<string> = new Set(['NOT_OWNER', 'FENCED', 'UNKNOWN_MEMBER']);
 
@@ -52,6 +54,8 @@ export class SendBack {
   /** The queue's part of the keys of #lines. A string that is built for each failure would have to be hashed each time. */
   readonly #names = new WeakMap<MessageQueue, string>();
   readonly #growing: GrowingRequests;
+  /** Queues that have waited for room in vain: an unfinished message holds up their commits. */
+  readonly #blocked = new WeakSet<MessageQueue>();
 
   constructor(core: ClientCore, settings: ConsumerSettings, member: string, events: SendBackEvents) {
     this.#core = core;
@@ -145,9 +149,27 @@ export class SendBack {
 
   #send(line: string, queue: MessageQueue, reason: string | null): void {
     const next = this.#lines.get(line)?.shift() as Gathered;
-    this.#ask(queue, next, reason)
+    this.#askForRoom(queue, next, reason)
       .finally(() => this.#goOn(line, queue, reason))
       .then(next.errors.resolve, next.errors.reject);
+  }
+
+  /**
+   * The broker takes only so many messages beyond the committed offset, and failures can outrun the commits. A refused message would wait
+   * here for its whole delay, uncounted, and hold up all further commits of its queue.
+   */
+  async #askForRoom(queue: MessageQueue, gathered: Gathered, reason: string | null): Promise<ItemErrors> {
+    for (let repeats = 0; ; repeats++) {
+      const answer = await this.#ask(queue, gathered, reason);
+      if (!answer.errors.includes(ERRORS.TOO_MANY.number)) {
+        this.#blocked.delete(queue);
+        return answer;
+      }
+
+      if (repeats === AWAIT_ROOM.times) this.#blocked.add(queue);
+      if (this.#blocked.has(queue)) return answer;
+      await this.#core.sleep(AWAIT_ROOM.everyMs);
+    }
   }
 
   /** @returns one error number for each message, 0 = accepted; an empty array if the request failed */

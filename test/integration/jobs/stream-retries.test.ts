@@ -2,6 +2,11 @@ import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { ConsumerOptions, LedgerClient } from '../../../src/index.ts';
 import { simulate } from './cluster.ts';
+import { openCore } from '../../../src/client/open-core.ts';
+import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { Query } from '../../../src/dashboard/rows.ts';
+import { sourcesOf } from '../../../src/dashboard/sources.ts';
 
 const STREAM = { group: 'sms', topic: 'orders', consumeFromWhere: 'first', onError: () => {} } as const satisfies ConsumerOptions;
 
@@ -58,7 +63,7 @@ test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves
   }),
 );
 
-test('100,000 retries with delays of their own are counted, also after a restart', { timeout: 300_000 }, () =>
+test('100,000 failures that outrun the commits all count as retrying, also after a restart', { timeout: 300_000 }, () =>
   simulate(1, ['a'], async ({ client, sleep, kill, start }) => {
     const app = client();
     await sendOrders(app, 100_000);
@@ -71,7 +76,7 @@ test('100,000 retries with delays of their own are counted, also after a restart
       },
     });
     await consumer.start();
-    while (failures < 100_000) await sleep(500);
+    await sleep(20_000);
     await consumer.close();
     expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 100_000 });
 
@@ -84,3 +89,16 @@ test('100,000 retries with delays of their own are counted, also after a restart
     expect(await app.admin().countJobs('sms', 'orders')).toMatchObject({ retrying: 100_000 });
   }),
 );
+
+test('the pages of the dashboard show the retries, and open no list of them', () =>
+  simulate(1, ['a'], async ({ client, options, sleep }) => {
+    const app = client();
+    await sendOrders(app, 20);
+    await app.consumer({ ...STREAM, handler: () => 'RECONSUME_LATER' }).start();
+    await sleep(2_000);
+    const sources = sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
+    const query = new Query(new URLSearchParams({ group: 'sms', topic: 'orders' }));
+    expect(await answerPage(sources, 'groups', query)).toMatchObject({ rows: [{ lag: 0, retrying: 20 }] });
+    expect(await answerPage(sources, 'group', query)).toMatchObject({ retrying: 20, cause: expect.stringContaining('20 failed messages') });
+    expect(await answerPage(sources, 'jobs', query)).toMatchObject({ state: 'waiting', counts: { retrying: 20 }, failed: [] });
+  }));
