@@ -159,17 +159,18 @@ export class SendBack {
    * here for its whole delay, uncounted, and hold up all further commits of its queue.
    */
   async #askForRoom(queue: MessageQueue, gathered: Gathered, reason: string | null): Promise<ItemErrors> {
-    for (let repeats = 0; ; repeats++) {
-      const answer = await this.#ask(queue, gathered, reason);
-      if (!answer.errors.includes(ERRORS.TOO_MANY.number)) {
-        this.#blocked.delete(queue);
-        return answer;
-      }
-
-      if (repeats === AWAIT_ROOM.times) this.#blocked.add(queue);
-      if (this.#blocked.has(queue)) return answer;
+    let answer = await this.#ask(queue, gathered, reason);
+    for (let left = this.#blocked.has(queue) ? 0 : AWAIT_ROOM.times; left > 0 && lacksRoom(answer); left--) {
       await this.#core.sleep(AWAIT_ROOM.everyMs);
+      const next = await this.#ask(queue, gathered, reason);
+      // The request has failed, but the messages that were accepted before stay so.
+      if (next.errors.length === 0) break;
+      answer = next;
     }
+
+    if (lacksRoom(answer)) this.#blocked.add(queue);
+    else this.#blocked.delete(queue);
+    return answer;
   }
 
   /** @returns one error number for each message, 0 = accepted; an empty array if the request failed */
@@ -225,6 +226,8 @@ export class SendBack {
     });
   }
 }
+
+const lacksRoom = ({ errors }: ItemErrors): boolean => errors.includes(ERRORS.TOO_MANY.number);
 
 /** Name and message of a handler's error, cut to the length that a dead letter stores. */
 export function reasonOf(failure: unknown): string {

@@ -22,6 +22,7 @@ function bench(options: Partial<ConsumerOptions>, answer: (request: SendBackRequ
   const backlogs = new Set<number>();
   const core = {
     io: { clock, random: new SeededRandom() },
+    sleep: async () => {},
     askLeader: async (_brokerName: string, _op: number, request: SendBackRequest) => {
       asked.push(request);
       const given = answer(request);
@@ -87,7 +88,7 @@ describe('what is said to the broker', () => {
   });
 
   test('what fails while a request is under way goes together with the next, and each hears of its own', async () => {
-    const { back, asked } = bench({}, ({ messages }) => messages.map(({ offset }) => (offset === 2 ? ERRORS.TOO_MANY.number : 0)));
+    const { back, asked } = bench({}, ({ messages }) => messages.map(({ offset }) => (offset === 2 ? ERRORS.QUEUE_NOT_FOUND.number : 0)));
     const { messages, ...rest } = failed([1, 1, 1, 1, 1]);
     const results = await Promise.all(messages.map((message) => taken(back.retry({ ...rest, messages: [message] }))));
     expect(asked.map((request) => request.messages.map(({ offset }) => offset))).toEqual([[0], [1, 2, 3, 4]]);
@@ -187,6 +188,16 @@ describe('a burst of failures', () => {
 });
 
 describe('what the broker says', () => {
+  test('a request without room is repeated, unless its queue has waited in vain before', async () => {
+    let refusals = 2;
+    const { back, asked } = bench({}, () => [refusals-- > 0 ? ERRORS.TOO_MANY.number : 0]);
+    const outcome = async () => [await taken(back.retry(failed([1]))), asked.splice(0).length];
+    expect(await outcome()).toEqual([[0], 3]);
+    refusals = 100;
+    expect(await outcome()).toEqual([[], 5]);
+    expect(await outcome()).toEqual([[], 1]);
+  });
+
   test('of each message for itself: one that is gone is nobody’s any more, one that found no capacity stays here', async () => {
     const { back, errors } = bench({}, () => [0, ERRORS.TOO_MANY.number, ERRORS.MESSAGE_NOT_FOUND.number]);
     expect(await taken(back.retry(failed([1, 1, 1])))).toEqual([0, 2]);
