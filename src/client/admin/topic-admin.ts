@@ -275,6 +275,13 @@ export class TopicAdmin {
     const { topics } = await ask(Op.topicList, { topics: [] });
     const open = topics.filter((topic) => !isDrained(topic, brokerName));
     if (open.length > 0) return open.slice(0, MAX_NAMED).map(({ topic }) => `${topic} still takes messages there, drain it first`);
+    // Retries are stored as delayed messages. A cancelled message counts until its delivery time, since its batch may have others.
+    const countWaiting = async (): Promise<number> => {
+      const { levels, timers } = await ask(Op.delayList, { maxBuckets: 0 });
+      return levels.reduce((sum, { pending }) => sum + pending, timers);
+    };
+    // Before and after the lags: a message that becomes due or fails meanwhile would be in neither answer.
+    const waitedBefore = await countWaiting();
     const { groups } = await ask(Op.groupList, {});
     const left: string[] = [];
     const read = new Set<string>();
@@ -288,9 +295,7 @@ export class TopicAdmin {
       const messages = queues.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0);
       if (messages > 0 && !read.has(topic)) left.push(`no consumer group has read the ${messages} messages of ${topic}`);
     }
-    // Retries are stored as delayed messages. A cancelled message counts until its delivery time, since its batch may have others.
-    const delayed = await ask(Op.delayList, { maxBuckets: 0 });
-    const waiting = delayed.levels.reduce((sum, { pending }) => sum + pending, delayed.timers);
+    const waiting = (await countWaiting()) || waitedBefore;
     if (waiting > 0) left.push(`${waiting} messages wait there for their time, delayed or to be tried again`);
     const { total } = await ask(Op.transactionList, { producerGroup: '', after: -1, limit: 1 });
     if (total > 0) left.push(`${total} messages wait there for the outcome of their transaction`);

@@ -1,12 +1,15 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
-import type { ConsumerOptions, LedgerClient } from '../../../src/index.ts';
-import { simulate } from './cluster.ts';
+import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
+import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { Query } from '../../../src/dashboard/rows.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
+import type { ConsumerOptions, LedgerClient } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { simulate } from './cluster.ts';
 
 const STREAM = { group: 'sms', topic: 'orders', consumeFromWhere: 'first', onError: () => {} } as const satisfies ConsumerOptions;
 
@@ -101,4 +104,23 @@ test('the pages of the dashboard show the retries, and open no list of them', ()
     expect(await answerPage(sources, 'groups', query)).toMatchObject({ rows: [{ lag: 0, retrying: 20 }] });
     expect(await answerPage(sources, 'group', query)).toMatchObject({ retrying: 20, cause: expect.stringContaining('20 failed messages') });
     expect(await answerPage(sources, 'jobs', query)).toMatchObject({ state: 'waiting', counts: { retrying: 20 }, failed: [] });
+  }));
+
+test('a broker group is not removed if its retries become due during the check', () =>
+  simulate(1, ['a', 'b'], async ({ client, options, sleep }) => {
+    const app = client();
+    await sendOrders(app, 20);
+    await app.consumer({ ...STREAM, handler: () => 'RECONSUME_LATER' }).start();
+    await sleep(2_000);
+    await app.close();
+
+    const core = openCore(options, 'operator');
+    const groups = groupsOf(core);
+    const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
+      if (op === Op.groupDescribe) await sleep(10_000);
+      return groups.askLeader(brokerName, op, ...rest);
+    };
+    await topicsOf(core).drain('b');
+    const removal = topicsOf(core, { ...groups, askLeader }).remove('b', false);
+    expect(await removal.catch(String)).toContain('b is not empty');
   }));
