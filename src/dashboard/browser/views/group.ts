@@ -145,7 +145,7 @@ function Figures({ page }: { readonly page: GroupPage }): JSX.Element {
         lag === 0 || trend === null ? (lag === 1 ? noun : `${noun}s`) : h(TrendText, { trend }),
       ],
       [`Oldest ${noun}`, lag === 0 ? UNKNOWN : formatDuration(oldestMs)],
-      ...(retrying === undefined ? [] : [['Retrying', formatAtLeast(retrying, isPartial), 'not due yet'] as const]),
+      ...(retrying === undefined ? [] : [['Retrying', formatAtLeast(retrying, isPartial)] as const]),
       ...consumerTiles(page),
       ...(expired === undefined ? [] : [['Expired', formatCount(expired), 'skipped'] as const]),
       ...(filtered === undefined ? [] : [['Filtered out', formatCount(filtered), 'skipped'] as const]),
