@@ -1,12 +1,12 @@
 import type { PermissionEntry } from '../../src/index.ts';
 import { BROKER_GROUPS, DESERTED, QUEUES, type Queue } from './queues.ts';
 import { ORDERS, READERS } from './streams/readers.ts';
-import { TEXTS } from './streams/waiting-retries.ts';
+import { REMINDERS } from './streams/waiting-retries.ts';
 
 const names = QUEUES.map(({ name }) => name);
 const replies = QUEUES.filter(({ kind }) => kind === 'mails').map(({ name }) => `${name}-replies`);
-const topics = [...names, ORDERS, TEXTS];
-const groups = [...names, TEXTS, ...new Set(READERS.map(({ group }) => group))];
+const topics = [...names, ORDERS, REMINDERS];
+const groups = [...names, REMINDERS, ...new Set(READERS.map(({ group }) => group))];
 const allow = (actions: readonly string[], kind: 'Topic' | 'Group', all: readonly string[]): PermissionEntry[] =>
   all.map((name) => ({ resource: `${kind}:${name}`, actions }));
 
@@ -15,7 +15,7 @@ const PERMISSIONS = {
   web: [...allow(['Pub'], 'Topic', topics), ...allow(['Get'], 'Group', names), ...allow(['Sub'], 'Topic', replies)],
   webhook: allow(['Pub'], 'Topic', names),
   worker: [...allow(['Sub'], 'Topic', topics), ...allow(['Sub'], 'Group', groups), ...allow(['Pub'], 'Topic', replies)],
-  operator: [...allow(['Pub', 'Sub'], 'Topic', [...names, TEXTS]), ...allow(['Sub', 'Update'], 'Group', groups)],
+  operator: [...allow(['Pub', 'Sub'], 'Topic', [...names, REMINDERS]), ...allow(['Sub', 'Update'], 'Group', groups)],
 };
 
 export type User = keyof typeof PERMISSIONS;
@@ -36,7 +36,7 @@ function topicOf({ name, isSpread, priorities }: Queue): Topic {
 
 /** The file for `ledgermq definitions apply`. */
 export const DEFINITIONS = {
-  topics: [...QUEUES.map(topicOf), ...[...replies, ORDERS, TEXTS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) }))],
+  topics: [...QUEUES.map(topicOf), ...[...replies, ORDERS, REMINDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) }))],
   jobQueues: [...names, DESERTED].map((topic) => ({ topic })),
   groupLimits: QUEUES.flatMap(({ name, isSpread, limit }) =>
     limit === undefined ? [] : { group: name, topic: name, ...limit(isSpread ? BROKER_GROUPS.length : 1) },

@@ -5,7 +5,7 @@ import { DAY_MS } from '../times.ts';
 import type { Workload } from '../workload.ts';
 
 /** The topic, and its consumer group. */
-export const TEXTS = 'texts';
+export const REMINDERS = 'reminders';
 
 const MESSAGES = 30;
 /** Two hours, which is longer than the work of a day. */
@@ -17,19 +17,21 @@ export function waitingRetries(application: Application): Workload {
 
   /** @param waiting the others are due */
   async function assertCounted(waiting: number): Promise<void> {
-    const { lag, retrying = 0 } = await application.repeat(() => admin.backlog(TEXTS));
+    const { lag, retrying = 0 } = await application.repeat(() => admin.backlog(REMINDERS));
     assert.deepEqual({ lag, retrying }, { lag: MESSAGES - waiting, retrying: waiting });
-    assert.equal((await application.repeat(() => admin.countJobs(TEXTS, TEXTS))).retrying, MESSAGES);
+    assert.equal((await application.repeat(() => admin.countJobs(REMINDERS, REMINDERS))).retrying, MESSAGES);
   }
 
   return {
     promise: "a stream's retries are counted until they have run",
-    where: TEXTS,
+    where: REMINDERS,
     pauseMs: 5_000,
     round: async () => (haveFailed ? assertCounted(MESSAGES) : undefined),
     async beforeDays() {
       await using producer = application.web.producer();
-      await Promise.all(Array.from({ length: MESSAGES }, (_, i) => producer.send({ topic: TEXTS, orderingKey: `${i}`, body: 'hello' })));
+      await Promise.all(
+        Array.from({ length: MESSAGES }, (_, i) => producer.send({ topic: REMINDERS, orderingKey: `${i}`, body: 'hello' })),
+      );
       await failEachOnce(application);
       haveFailed = true;
       return async () => {
@@ -45,8 +47,8 @@ async function failEachOnce(application: Application): Promise<void> {
   await using client = application.setup.connect('worker');
   let failures = 0;
   const consumer = client.consumer({
-    topic: TEXTS,
-    group: TEXTS,
+    topic: REMINDERS,
+    group: REMINDERS,
     consumeFromWhere: 'first',
     onError: () => {},
     handler: (_, context) => {

@@ -347,7 +347,7 @@ test.each(
   replica.leadReady();
   replica.settle();
   // The member's next join waits until its send-back has ended.
-  await pass(0);
+  for (let turn = 0; turn < 4; turn++) await pass(0);
   expect(await fail([failed(range(2, 30))])).toEqual([range(2, 30).map(() => 0)]);
   await pass(2 * DELAY_MS);
   expect((await bodies()).sort((a, b) => a - b)).toEqual(range(2, 30));
