@@ -1,7 +1,7 @@
 /** A stream whose service stays down, so its messages wait for a retry through all incidents. */
 import assert from 'node:assert/strict';
 import type { Application } from '../application.ts';
-import { DAY_MS } from '../times.ts';
+import { DAY_MS, DAYS } from '../times.ts';
 import type { Workload } from '../workload.ts';
 
 /** The topic, and its consumer group. */
@@ -13,47 +13,50 @@ const LAST_LEVEL = 18;
 
 export function waitingRetries(application: Application): Workload {
   const admin = application.operator.admin();
-  let haveFailed = false;
+  let waiting = 0;
 
-  /** @param waiting the others are due */
-  async function assertCounted(waiting: number): Promise<void> {
-    const { lag, retrying = 0 } = await application.repeat(() => admin.backlog(REMINDERS));
-    assert.deepEqual({ lag, retrying }, { lag: MESSAGES - waiting, retrying: waiting });
-    assert.equal((await application.repeat(() => admin.countJobs(REMINDERS, REMINDERS))).retrying, MESSAGES);
+  async function assertCounted(): Promise<void> {
+    if (waiting === 0) return;
+    const { lag, retrying } = await application.repeat(() => admin.backlog(REMINDERS));
+    assert.deepEqual({ lag, retrying }, { lag: 0, retrying: waiting });
+    assert.equal((await application.repeat(() => admin.countJobs(REMINDERS, REMINDERS))).retrying, waiting);
   }
 
   return {
-    promise: "a stream's retries are counted until they have run",
+    promise: "a stream's waiting retries are counted",
     where: REMINDERS,
     pauseMs: 5_000,
-    round: async () => (haveFailed ? assertCounted(MESSAGES) : undefined),
+    round: assertCounted,
     async beforeDays() {
-      await using producer = application.web.producer();
-      await Promise.all(
-        Array.from({ length: MESSAGES }, (_, i) => producer.send({ topic: REMINDERS, orderingKey: `${i}`, body: 'hello' })),
-      );
-      await failEachOnce(application);
-      haveFailed = true;
+      await sendAndFail(application, 0);
+      waiting += MESSAGES;
       return async () => {
-        await assertCounted(0);
-        await failEachOnce(application);
+        await assertCounted();
+        await sendAndFail(application, LAST_LEVEL);
+        waiting += MESSAGES;
       };
     },
   };
 }
 
-/** Half of the messages then wait in a delay level, and half for a time of their own. */
-async function failEachOnce(application: Application): Promise<void> {
+/** @param delayLevel 0: they wait for longer than the days, so retention must move their timers */
+async function sendAndFail(application: Application, delayLevel: number): Promise<void> {
+  await using producer = application.web.producer();
+  await Promise.all(Array.from({ length: MESSAGES }, (_, i) => producer.send({ topic: REMINDERS, orderingKey: `${i}`, body: 'hello' })));
+
   await using client = application.setup.connect('worker');
   let failures = 0;
   const consumer = client.consumer({
     topic: REMINDERS,
     group: REMINDERS,
     consumeFromWhere: 'first',
+    reconsumeBackoff: 'exponential',
+    reconsumeBackoffBaseMs: 2 * DAYS * DAY_MS,
+    reconsumeBackoffCapMs: 2 * DAYS * DAY_MS,
     onError: () => {},
     handler: (_, context) => {
-      if (failures++ % 2 === 0) context.delayLevelWhenNextConsume = LAST_LEVEL;
-      else context.retryDelayMs = DAY_MS / 2;
+      failures++;
+      context.delayLevelWhenNextConsume = delayLevel;
       throw new Error('the gateway is down');
     },
   });
