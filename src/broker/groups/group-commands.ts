@@ -127,7 +127,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     }
   }
 
-  /** Members move only the offsets. Workers that came back to their old cursors would repeat all that the members have consumed. */
+  /** Without their cursors, workers that come back are new to the group, and wait for its retries (`../retries/unfinished-retries.ts`). */
   #membersChanged(group: string): void {
     const { featureLevel, groupChanged, pop } = this.#ports;
     if (featureLevel() >= LevelOf.streamTakeover) pop.forgetCursors(group);

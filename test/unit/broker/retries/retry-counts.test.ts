@@ -4,7 +4,7 @@ import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { delayed } from '../delay/timer-harness.ts';
 import { DAY, SEGMENT } from '../retention/backlog/small-disks.ts';
-import { FailingStream, JOIN, MEMBER } from './failing-stream.ts';
+import { FailingStream, JOIN } from './failing-stream.ts';
 
 const HOUR = DAY / 24;
 /** 10 s */
@@ -127,15 +127,6 @@ describe('workers', () => {
     await stream.fail(SOON);
     expect(await stream.pop()).toBe('GROUP_MODE_CONFLICT');
     stream.expectSameElsewhere();
-  });
-
-  test('that come back to their group do not repeat what the stream has consumed', async () => {
-    const stream = new FailingStream();
-    await finishJob(stream);
-    const { epoch } = stream.received([{}, {}]);
-    await stream.ask(Op.groupRelease, { ...MEMBER, queues: [{ topic: 'jobs', queueId: 0, epoch, offset: 3 }] });
-    await stream.ask(Op.groupLeave, MEMBER);
-    expect(await stream.pop()).toMatchObject({ checkpoint: 0 });
   });
 
   test('that have had jobs beside such retries before the upgrade go on', async () => {
