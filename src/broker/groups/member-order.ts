@@ -1,4 +1,4 @@
-import { answer, type Reply } from '../answers.ts';
+import { type Asking, answer, type Reply, refuseWith } from '../answers.ts';
 
 interface Member {
   readonly group: string;
@@ -29,17 +29,32 @@ export class MemberOrder {
   }
 
   /** Calls `step` when the member's present holds have ended; at once if there are none. The step holds the member until it calls `done`. */
-  after(member: Member, step: (done: () => void) => void): void {
-    const earlier = [...(this.#holds.get(keyOf(member)) ?? [])];
+  after(member: Member, { session, requestId }: Omit<Asking, 'key'>, step: (done: () => void) => void): void {
+    const holds = this.#holds.get(keyOf(member));
+    const earlier = [...(holds ?? [])];
+    // The step's own hold outlasts these, so later requests need to wait only for that one.
+    holds?.clear();
     const done = this.hold(member);
-    if (earlier.length === 0) step(done);
-    else void Promise.all(earlier).then(() => step(done));
+
+    const run = (): void => {
+      try {
+        step(done);
+      } catch (error) {
+        done();
+        throw error;
+      }
+    };
+    if (earlier.length === 0) run();
+    else
+      Promise.all(earlier)
+        .then(run)
+        .catch((error: unknown) => refuseWith(session, requestId, error));
   }
 
   /** Handles a request after the member's earlier ones. @param handle must propose without waiting */
   inTurn<T>(member: Member, handle: () => T | Reply<T> | Promise<T | Reply<T>>): Reply<T> {
     return (request) =>
-      this.after(member, (done) => {
+      this.after(member, request, (done) => {
         answer(request, handle);
         done();
       });

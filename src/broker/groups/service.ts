@@ -112,7 +112,7 @@ export class GroupService implements Lifecycle {
     const wantedMs = request.sessionTimeoutMs === 0 ? limits.defaultSessionTimeoutMs : request.sessionTimeoutMs;
     const sessionTimeoutMs = Math.min(Math.max(wantedMs, limits.minSessionTimeoutMs), limits.maxSessionTimeoutMs);
     const command = joinCommand(request, session, sessionTimeoutMs, this.#context.state.featureLevel);
-    this.order.after(request, (done) => {
+    this.order.after(request, { session, requestId }, (done) => {
       const join = (): void => {
         this.#propose(session, requestId, command, request.begin ?? null);
         done();

@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { GroupService } from '../../../../src/broker/groups/service.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { FailingStream, JOIN, MEMBER } from '../retries/failing-stream.ts';
 
@@ -29,4 +30,15 @@ test('a leave does not overtake a join that waits until abandoned pops are forgo
   stream.broker.request(stream.session, Op.groupJoin, JOIN);
   await stream.ask(Op.groupLeave, MEMBER);
   expect(stream.state.groups.named('g')?.members.size).toBe(0);
+});
+
+test.each([false, true])('an unexpected error fails only its own request (it has waited: %s)', async (waits) => {
+  const stream = new FailingStream();
+  const request = stream.received([{}]);
+  vi.spyOn(GroupService.prototype, 'leave').mockImplementationOnce(() => {
+    throw new TypeError('unexpected');
+  });
+  if (waits) stream.broker.request(stream.session, Op.sendBack, request);
+  expect(await stream.ask(Op.groupLeave, MEMBER)).toBe('INTERNAL');
+  expect(await stream.ask(Op.groupLeave, MEMBER)).toEqual({});
 });
