@@ -273,7 +273,7 @@ async function lag(context: Context, name: string, flags: LagFlags): Promise<voi
       context,
       `total lag ${found.lag}${postponed === undefined ? '' : ` (${postponed} postponed)`}, oldest ${seconds(found.ageMs)} s\n`,
     );
-    if (retrying !== undefined) write(context, `${retryingText(retrying)}\n`);
+    if (retrying !== undefined) note(context, retryingText(retrying));
   }
   endWith(context, found.failed);
 }

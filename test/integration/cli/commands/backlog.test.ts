@@ -84,7 +84,11 @@ test("the commands show a stream's waiting retries beside its lag", SLOW, async 
 
   for (const command of ['lag', 'describe', 'explain']) {
     expect(await cluster.json('group', command, 'sms')).toMatchObject({ lag: 0, retrying: 2 });
-    expect((await cluster.cli('group', command, 'sms')).stdout).toMatch(/2 retrying|retrying:? +2/);
+    const { stdout, stderr } = await cluster.cli('group', command, 'sms');
+    expect(stdout + stderr).toMatch(/2 retrying|retrying:? +2/);
   }
+  // Scripts read the last line.
+  expect((await cluster.cli('group', 'lag', 'sms')).stdout).toMatch(/total lag 0, oldest 0 s\n$/);
+  expect(await cluster.json('group', 'skip', 'sms', '--topic', '%RETRY%sms')).toMatchObject({ queues: [{}, {}], skips: 0 });
   expect((await cluster.cli('group', 'list')).stderr).toContain('sms: 2 retrying');
 });
