@@ -46,7 +46,7 @@ export function takeoverRefusal(
 
   const sentences = [
     `consumer group ${group} has retries from its stream consumers in broker group ${state.brokerName} (${waiting} waiting, ${due.messages} due), and workers cannot run them`,
-    `Run a stream consumer until \`ledgermq group lag ${group}\` shows none`,
+    `Stop the workers, and run a stream consumer until \`ledgermq group lag ${group}\` shows none`,
     `To give them up, run \`ledgermq group skip ${group} --topic ${retryTopicOf(group)}\` when they are due, or delete the group with its offsets`,
   ];
   return { code: 'GROUP_MODE_CONFLICT', text: sentences.join('. ') };

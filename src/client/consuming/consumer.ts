@@ -108,6 +108,10 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     const sendBack = new SendBack(core, this.#settings, this.#member, {
       epochOf: (queue) => this.#owned(queue)?.epoch ?? -1,
       hasBacklog: (queue) => this.#owned(queue)?.mayStart === true,
+      commit: async (queue) => {
+        const owned = this.#owned(queue);
+        if (owned !== undefined && owned.doneOffset > owned.committedOffset) await committer.commitNow(owned);
+      },
       ownershipRefused: (queue) => {
         const owned = this.#owned(queue);
         if (owned !== undefined) this.#ownershipRejected(owned);

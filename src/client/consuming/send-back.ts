@@ -16,8 +16,9 @@ const MAX_ATTEMPTS = 0xffff;
 /** Longest wait for further failures. It delays the retries, so it is at most a small share of a shorter exponential delay. */
 const MAX_GATHER_MS = 50;
 const MAX_GATHER_SHARE = 0.05;
-/** A request that finds no room is repeated for a second, which is enough for several commits. */
+/** A request that finds no room is repeated for a second, in which the handlers of earlier messages can end. */
 const AWAIT_ROOM = { times: 4, everyMs: 250 } as const;
+const NO_ROOM = ERRORS.TOO_MANY.number;
 /** The queue belongs to another member, or the session has expired. */
 const OWNERSHIP: ReadonlySet<string> = new Set(['NOT_OWNER', 'FENCED', 'UNKNOWN_MEMBER']);
 
@@ -25,6 +26,8 @@ export interface SendBackEvents {
   /** @returns the epoch at which this member became the queue's owner; −1: it is not its owner */
   epochOf(queue: MessageQueue): number;
   ownershipRefused(queue: MessageQueue): void;
+  /** Commits the queue's offset now. Never rejects. */
+  commit(queue: MessageQueue): Promise<void>;
   /** Whether further messages of the queue wait for a handler. */
   hasBacklog(queue: MessageQueue): boolean;
 }
@@ -162,10 +165,14 @@ export class SendBack {
     let answer = await this.#ask(queue, gathered, reason);
     for (let left = this.#blocked.has(queue) ? 0 : AWAIT_ROOM.times; left > 0 && lacksRoom(answer); left--) {
       await this.#core.sleep(AWAIT_ROOM.everyMs);
-      const next = await this.#ask(queue, gathered, reason);
+      await this.#events.commit(queue);
+
+      const { errors } = answer;
+      const refused = <T>(all: readonly T[]): T[] => all.filter((_, i) => errors[i] === NO_ROOM);
+      const next = await this.#ask(queue, { messages: refused(gathered.messages), delays: refused(gathered.delays) }, reason);
       // The request has failed, but the messages that were accepted before stay so.
       if (next.errors.length === 0) break;
-      answer = next;
+      answer = withRepetition(answer, next);
     }
 
     if (lacksRoom(answer)) this.#blocked.add(queue);
@@ -174,7 +181,7 @@ export class SendBack {
   }
 
   /** @returns one error number for each message, 0 = accepted; an empty array if the request failed */
-  async #ask(queue: MessageQueue, { messages, delays }: Gathered, reason: string | null): Promise<ItemErrors> {
+  async #ask(queue: MessageQueue, { messages, delays }: Omit<Gathered, 'errors'>, reason: string | null): Promise<ItemErrors> {
     const epoch = this.#events.epochOf(queue);
     if (epoch < 0) return { errors: [] };
     const { group, maxReconsumeTimes, sessionTimeoutMs } = this.#settings;
@@ -227,7 +234,16 @@ export class SendBack {
   }
 }
 
-const lacksRoom = ({ errors }: ItemErrors): boolean => errors.includes(ERRORS.TOO_MANY.number);
+const lacksRoom = ({ errors }: ItemErrors): boolean => errors.includes(NO_ROOM);
+
+/** @param repetition the answer for the messages that found no room in `first` */
+function withRepetition(first: ItemErrors, repetition: ItemErrors): ItemErrors {
+  let at = 0;
+  return {
+    errors: first.errors.map((error) => (error === NO_ROOM ? (repetition.errors[at++] ?? NO_ROOM) : error)),
+    causes: [...(first.causes ?? []), ...(repetition.causes ?? [])],
+  };
+}
 
 /** Name and message of a handler's error, cut to the length that a dead letter stores. */
 export function reasonOf(failure: unknown): string {

@@ -49,7 +49,9 @@ test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves
     const jobs = app.jobs('orders', { group: 'sms' });
     await jobs.work((job) => void ran.push(job.text()), { onError: (error) => void errors.push(String(error)) });
     await sleep(15_000);
-    expect(errors[0]).toMatch(/\d+ waiting, 0 due.*Run a stream consumer.*ledgermq group skip sms --topic %RETRY%sms/);
+    expect(errors[0]).toMatch(
+      /\d+ waiting, 0 due.*Stop the workers, and run a stream consumer.*ledgermq group skip sms --topic %RETRY%sms/,
+    );
     expect(await jobs.counts()).toMatchObject({ retrying: 20 });
 
     if (way === 'skipped') await app.admin().resetOffsets('sms', '%RETRY%sms', 'last');
@@ -90,6 +92,17 @@ test('100,000 failures that outrun the commits all count as retrying, also after
     start('a');
     await sleep(5_000);
     expect(await app.admin().countJobs('sms', 'orders')).toMatchObject({ retrying: 100_000 });
+  }),
+);
+
+test('failures do not wait for room until the next of rare commits', { timeout: 300_000 }, () =>
+  simulate(1, ['a'], async ({ client, sleep }) => {
+    const app = client();
+    await sendOrders(app, 20_000);
+    const consumer = app.consumer({ ...STREAM, commitIntervalMs: 5_000, handler: () => 'RECONSUME_LATER' });
+    await consumer.start();
+    await sleep(7_000);
+    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 20_000 });
   }),
 );
 

@@ -33,6 +33,7 @@ function bench(options: Partial<ConsumerOptions>, answer: (request: SendBackRequ
   const settings = consumerSettings({ group: 'cg', topics: ['t'], onError: (error) => void errors.push(error), ...options });
   const events = {
     epochOf: () => epoch,
+    commit: async () => {},
     ownershipRefused: () => void refused++,
     hasBacklog: ({ queueId }: MessageQueue) => backlogs.has(queueId),
   };
@@ -198,8 +199,19 @@ describe('what the broker says', () => {
     expect(await outcome()).toEqual([[], 1]);
   });
 
+  test('a repetition has only the refused messages: the broker would count a dead letter each time', async () => {
+    const full = ERRORS.TOO_MANY.number;
+    const answers = [[0, full, full, full], [full, 0, full], [full, 0], 'NOT_OWNER'] as const;
+    let requests = 0;
+    const { back, asked } = bench({}, () => answers[requests++] ?? []);
+    expect(await taken(back.deadLetter(failed([1, 1, 1, 1])))).toEqual([0, 2, 3]);
+    expect(asked.map(({ messages }) => messages.map(({ offset }) => offset))).toEqual([[0, 1, 2, 3], [1, 2, 3], [1, 3], [1]]);
+  });
+
   test('of each message for itself: one that is gone is nobody’s any more, one that found no capacity stays here', async () => {
-    const { back, errors } = bench({}, () => [0, ERRORS.TOO_MANY.number, ERRORS.MESSAGE_NOT_FOUND.number]);
+    const { back, errors } = bench({}, ({ messages }) =>
+      messages.map(({ offset }) => [0, ERRORS.TOO_MANY.number, ERRORS.MESSAGE_NOT_FOUND.number][offset] ?? 0),
+    );
     expect(await taken(back.retry(failed([1, 1, 1])))).toEqual([0, 2]);
     expect(errors).toMatchObject([{ code: 'TOO_MANY' }, { code: 'MESSAGE_NOT_FOUND' }]);
   });
