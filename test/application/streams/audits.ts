@@ -17,10 +17,11 @@ export interface Rewind {
 /**
  * A message comes again once for each failure, and once for each run whose commit a rewind has kept from the brokers. One run can be both:
  * its retry is stored, and its offset is not.
+ * @param waitMs how long a message that was fetched before the end of a rewind may wait for its batch
  */
-export function onlyUncommittedAreRepeated(events: readonly Job[], rewinds: readonly Rewind[]): void {
+export function onlyUncommittedAreRepeated(events: readonly Job[], rewinds: readonly Rewind[], waitMs = 0): void {
   const isUncommitted = (run: Run): boolean =>
-    rewinds.some(({ beganMs, endedMs, concerns }) => concerns(run) && run.endedMs > beganMs - COMMIT_MS && run.beganMs < endedMs);
+    rewinds.some(({ beganMs, endedMs, concerns }) => concerns(run) && run.endedMs > beganMs - COMMIT_MS && run.beganMs < endedMs + waitMs);
   const allowedRuns = (event: Job): number => 1 + countOf(event, 'failed') + event.runs.slice(0, -1).filter(isUncommitted).length;
   assertNone(events, 'were repeated', (event) => event.runs.length > allowedRuns(event));
 }

@@ -43,6 +43,8 @@ const OPTIONS = {
   atomicBatches: { batchSize: 8, batchWaitMs: 2_000, ordered: true },
 } as const satisfies Record<Reader['kind'], Partial<ConsumerOptions>>;
 
+export const batchWaitOf = (kind: Reader['kind']): number => (OPTIONS[kind] as Partial<ConsumerOptions>).batchWaitMs ?? 0;
+
 export async function startReaders(worker: Worker): Promise<void> {
   await Promise.all(READERS.filter(({ workers }) => worker.name.startsWith(workers)).map((reader) => start(worker, reader)));
 }

@@ -6,7 +6,7 @@ import type { Application } from '../application.ts';
 import { eachJobMeetsItsFate } from '../audits.ts';
 import type { Workload } from '../workload.ts';
 import { keysKeepTheirOrder, noAttemptIsLost, onlyUncommittedAreRepeated, type Rewind, withoutFailedRuns } from './audits.ts';
-import { ACCOUNTING, ORDERS, type OrderEvent, READERS } from './readers.ts';
+import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent, READERS } from './readers.ts';
 import { waitingRetries } from './waiting-retries.ts';
 
 const CUSTOMERS = 8;
@@ -67,7 +67,7 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
         eachJobMeetsItsFate(copies);
         noAttemptIsLost(copies);
         // A broadcasting consumer has its offsets in its own memory.
-        onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds);
+        onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds, batchWaitOf(kind));
         if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(copies);
         if (kind === 'atomicBatches') keysKeepTheirOrder(copies.map(withoutFailedRuns));
       }
