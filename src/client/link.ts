@@ -92,6 +92,8 @@ const MIN_BACKLOG_BYTES = 16 * 1024;
 const TIME_REFRESH_MS = 30_000;
 /** If an answer took longer, its time is imprecise, and the next check of the connection asks again. */
 const MAX_TIME_ERROR_MS = 250;
+/** A shorter silence of a relayed connection says nothing about its relay. */
+const MIN_RELAY_SILENCE_MS = 2_000;
 export const NO_RELAYS = 'the broker does not relay connections: upgrade it, or raise its setting maxRelays above 0';
 const NO_BYTES = new Uint8Array(0);
 
@@ -251,6 +253,24 @@ export class Link {
     if (this.#connection === null || this.#hello === null) return false;
     this.#connection.send(encodeRequest(op, this.#takeRequestId(), 0, body, raw, headroomBytes));
     return true;
+  }
+
+  /**
+   * For a caller that cannot wait for the keep-alive. No route tells of a relay's lost machine, since the replica behind it still leads.
+   * @returns a function for when a request that is sent now has timed out: if the connection was silent since, it dials the next relay
+   */
+  watchRelay(): () => void {
+    const connection = this.#connection;
+    if (connection === null || this.#path.entry === undefined) return () => undefined;
+
+    const heardAt = this.#heardAt;
+    const { bufferedBytes, receivedBytes } = connection;
+    return () => {
+      const silentMs = this.#io.clock.monotonicMs() - heardAt;
+      const isTransferring = hasSent(connection, bufferedBytes) || connection.receivedBytes !== receivedBytes;
+      const isSilent = this.#heardAt === heardAt && silentMs >= MIN_RELAY_SILENCE_MS && !isTransferring;
+      if (isSilent && this.#connection === connection) this.#dropSilent(connection, silentMs);
+    };
   }
 
   /** Bytes that the socket has not taken yet. */
@@ -488,7 +508,7 @@ export class Link {
       if (this.#connection !== connection) return;
       // On a slow line, the answer to a ping waits behind a large frame in either direction. While a broker receives such a frame,
       // it sends pongs of the WebSocket protocol.
-      const isSending = bufferedBytes >= MIN_BACKLOG_BYTES && connection.bufferedBytes < bufferedBytes;
+      const isSending = hasSent(connection, bufferedBytes);
       const isReceiving = this.#heardAt === heardAt && (connection.receivedBytes ?? 0) > receivedBytes;
       if (isSending || isReceiving) this.#heardAt = clock.monotonicMs();
       const silentMs = readUpToMs - this.#heardAt;
@@ -497,14 +517,18 @@ export class Link {
       // If the broker owes no answer, a long silence means that this program has blocked its event loop.
       const isOwed = this.#hello === null || (hasPinged && this.#heardAt === heardAt);
       if (isOwed && silentMs >= Math.max(2 * keepAliveMs, isLoggingIn ? LOGIN_TIMEOUT_MS : 0)) {
-        connection.destroy();
-        if (this.#connection === connection) this.#lost(`nothing was heard from it for ${Math.round(silentMs)} ms`);
+        this.#dropSilent(connection, silentMs);
         return;
       }
       const pings = silentMs >= keepAliveMs / 2 && this.#hello !== null;
       if (pings || (this.#hello !== null && clock.monotonicMs() >= this.#timeDueAt)) this.#ping();
       this.#armKeepAlive(connection, pings);
     });
+  }
+
+  #dropSilent(connection: FrameConnection, silentMs: number): void {
+    connection.destroy();
+    if (this.#connection === connection) this.#lost(`nothing was heard from it for ${Math.round(silentMs)} ms`);
   }
 
   #armSweep(deadlineAt: number): void {
@@ -530,3 +554,7 @@ export class Link {
     for (const { answer } of late) answer(new LedgerError('DEADLINE_EXCEEDED', `${this.endpoint} did not answer in time`), null, NO_BYTES);
   }
 }
+
+/** Whether the peer has taken some of the bytes that were buffered earlier. */
+const hasSent = ({ bufferedBytes }: FrameConnection, earlierBytes: number): boolean =>
+  earlierBytes >= MIN_BACKLOG_BYTES && bufferedBytes < earlierBytes;

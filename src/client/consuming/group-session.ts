@@ -192,8 +192,10 @@ export class GroupSession {
     }
     const { group, member, heartbeatIntervalMs, retries, tags } = this.#options;
     const heartbeat = { group, member, epoch: this.#epoch, retries, ...(tags !== undefined && { tags }) };
+    const leaveSilentRelay = link.watchRelay();
     link.request(Op.groupHeartbeat, heartbeat, heartbeatIntervalMs, (error, body) => {
       if (this.#closed) return;
+      if (error?.code === 'DEADLINE_EXCEEDED') leaveSilentRelay();
       if (error === null) {
         this.#events.controls?.(body?.controls);
         if (body !== null && body.assignment !== null) this.take(body.assignment);

@@ -25,7 +25,8 @@ export interface Cluster {
   nowMs(): number;
   sleep(ms: number): Promise<void>;
   start(brokerName: string): void;
-  kill(brokerName: string): void;
+  /** @param how `power`: its connections fall silent instead of closing */
+  kill(brokerName: string, how?: 'kill' | 'power'): void;
   /** Between the application and a broker. */
   setRoundTrip(brokerName: string, roundTripMs: number): void;
 }
@@ -75,7 +76,7 @@ export async function simulate<T>(
       nowMs: () => scheduler.nowUs / 1_000,
       sleep: (ms) => sleep(io, ms),
       start,
-      kill: (brokerName) => processes.get(brokerName)?.kill('kill'),
+      kill: (brokerName, how = 'kill') => processes.get(brokerName)?.kill(how),
       setRoundTrip: (brokerName, roundTripMs) => {
         net.links.set('application', brokerName, { distanceMs: roundTripMs / 2 });
         net.links.set(brokerName, 'application', { distanceMs: roundTripMs / 2 });
