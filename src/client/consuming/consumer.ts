@@ -69,6 +69,8 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
   /** The start that is in progress or done; null if start was not requested or has failed. */
   #beginning: Promise<void> | null = null;
   #begun = false;
+  /** Number of placement checks in a row at which messages waited behind a loop that has ended. */
+  #desertedChecks = 0;
   readonly #places: StartPlaces;
   /** Resolves when the first start offsets are known, or after sessionTimeoutMs. */
   #placed: Promise<void> = Promise.resolve();
@@ -369,12 +371,24 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     const missing = [...this.#settings.filters.keys()].some((topic) => this.#core.router.topic(topic) === undefined);
     this.#placementTimer = this.#core.io.clock.setTimer(missing ? TOPIC_RETRY_MS : PLACEMENT_CHECK_MS, () => {
       if (this.#closing !== null) return;
+      this.#warnIfDeserted();
       this.#openSessions(missing)
         .catch((error: unknown) => this.#settings.onError(error))
         .finally(() => {
           if (this.#closing === null) this.#armPlacementCheck();
         });
     });
+  }
+
+  /** A consumer outlives its loop, because the program may enter another one. If it has forgotten the consumer, its queues stand still. */
+  #warnIfDeserted(): void {
+    const isDeserted = this.#runner.loops.areDeserted && this.heldMessages > 0 && ![...this.#queues.values()].some(({ busy }) => busy);
+    this.#desertedChecks = isDeserted ? this.#desertedChecks + 1 : 0;
+    if (this.#desertedChecks !== 2) return;
+
+    const { group } = this.#settings;
+    const text = `the loop over a consumer of group ${group} has ended, but the consumer still owns queues: close it, or loop over it again`;
+    this.#core.warnings.warn(`ended loop of ${group}`, () => text);
   }
 
   /** @internal Called by the client when a broker pushes an assignment. */

@@ -23,7 +23,7 @@ declare global {
     insert(table: object): { values(row: object): Promise<unknown> & { returning(): Promise<[{ id: number }]> } };
   }
   const histogram: import('prom-client').Histogram;
-  const writable: import('node:stream').Writable;
+  const audit: mq.Consumer, writable: import('node:stream').Writable;
   const cache: { load(queues: readonly object[]): Promise<void>; drop(queues: readonly object[]): void };
   function alert(text: string): void;
   function reload(text: string): void;

@@ -39,6 +39,7 @@ export class Loops {
   #waiters: Waiter[] = [];
   /** Messages that a loop has left, or whose wait is over. The next loop that asks gets them first. */
   readonly #again = new ByQueue<Attempt>();
+  #wasLeft = false;
   #isClosed = false;
 
   constructor(settings: Pick<ConsumerSettings, 'ordered'>, ports: LoopPorts) {
@@ -50,9 +51,15 @@ export class Loops {
     return this.#waiters.length > 0;
   }
 
+  /** A loop has ended, and none has asked for a message since. */
+  get areDeserted(): boolean {
+    return this.#wasLeft && !this.isAnyWaiting;
+  }
+
   /** @returns the next message, which is added to `loop.held`; null when the consumer closes, or the loop was left */
   next(loop: MessageLoop): ReceivedMessage | null | Promise<ReceivedMessage | null> {
     if (this.#isClosed) return null;
+    this.#wasLeft = false;
     const mayTake = this.#waiters.length === 0 && this.#ports.fitsInTurn() && this.#ports.isAllowed();
     return (mayTake ? this.#take(loop) : null) ?? this.#wait(loop);
   }
@@ -65,6 +72,7 @@ export class Loops {
 
   /** The loop has ended. Its messages are not processed, and go to the next loop that asks. */
   leave(loop: MessageLoop): void {
+    this.#wasLeft = true;
     for (const waiter of this.#waiters) if (waiter.loop === loop) waiter.resolve(null);
     this.#waiters = this.#waiters.filter((waiter) => waiter.loop !== loop);
     for (const attempt of loop.held.splice(0)) this.#ports.waiting.add(attempt);
