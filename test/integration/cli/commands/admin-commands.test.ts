@@ -279,6 +279,16 @@ describe('administration', () => {
     expect(ran.stderr).toContain('no topic "ordres"');
   });
 
+  test.each([
+    [3, 1, '2 timers in 1 time buckets, the next one due -\nfurther retries that share these timers: 1\nFROM'],
+    [2, 1, '2 timers in 1 time buckets, the next one due -\nFROM'],
+    [3, 2, '3 timers in 2 time buckets, the next one due -\nFROM'],
+  ])('the total of delay list agrees with its rows (%i in %i buckets)', async (timers, bucketCount, text) => {
+    const buckets = [{ fromMs: 0, toMs: 1, timers: 2 }];
+    const body = { logTimeMs: 0, levels: [], timers, nextDueMs: -1, nearTimers: 0, cancelledMessages: 0, buckets, bucketCount };
+    expect((await ask(answering(Op.delayList, body), ['delay', 'list'])).stdout).toContain(text);
+  });
+
   test('a reset in a broker group without the topic names that group', async () => {
     const reset = ['group', 'reset-offset', 'billing', '--topic', 'orders', '--broker-group', 'a', '--to', 'first'];
     const ran = await ask(answering(Op.topicList, { topics: [] }), reset);
