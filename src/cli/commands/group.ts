@@ -18,7 +18,7 @@ import type { GroupPace } from '../../dashboard/api/groups.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
 import { paceRows } from '../../dashboard/texts/pace-texts.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { topicNotFound } from '../../protocol/names.ts';
+import { retryTopicOf, topicNotFound } from '../../protocol/names.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import { strategyOf } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -215,7 +215,7 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
     ['member', 'address', 'topics'],
     members.map((member) => [member.member, member.address, member.topics.join(',')]),
   );
-  write(context, pop === null ? `${head}${memberTable}` : formatPopGroup(name, sumLag(queues), pop));
+  write(context, pop === null ? `${head}${memberTable}` : formatPopGroup(name, sumLag(queues), pop, retrying !== undefined));
   if (retrying !== undefined) write(context, `\n${retryingText(retrying)}\n`);
   if (pace !== null) write(context, `\n${formatFields(paceRows(pace, pop !== null), 19)}`);
   if (controls !== null) write(context, `\n${formatTable(['control', 'value'], controlRows(controls))}`);
@@ -321,5 +321,20 @@ async function reset(context: Context, group: string, flags: SkipFlags, to: Rese
     if (results.length > 0 && outcome.queues.every(({ previous }) => previous === null))
       note(context, `consumer group ${group} had no offsets in these queues; if it is not a new group, check its name`);
   }
+  if (to === 'last' && !flags.json && outcome.failed.length === 0) await noteWaitingRetries(context, session.groups(), group, topic);
   endWith(context, outcome.failed);
+}
+
+/** The retries of a stream are in no queue until they are due, so a skip does not reach them. */
+async function noteWaitingRetries(context: Context, port: GroupPort, group: string, topic: string): Promise<void> {
+  const retryTopic = retryTopicOf(group);
+  try {
+    const { retrying } = await backlog(port, group, topic === retryTopic ? '' : topic, GROUP_TIMEOUT_MS);
+    if (retrying === undefined) return;
+    const remedy = `to skip them, run \`ledgermq group skip ${group} --topic ${retryTopic}\` when they are due`;
+    note(context, `retries that are not due yet still wait (${retrying ?? 'not counted yet'}); ${remedy}`);
+  } catch (error) {
+    // The skip itself has succeeded.
+    if (!(error instanceof LedgerError)) throw error;
+  }
 }

@@ -7,15 +7,17 @@ const SHOWN_MESSAGES = 20;
 
 const seconds = (ms: number | undefined): number | null => (ms === undefined ? null : Math.round(ms / 100) / 10);
 
-export function popCountsText({ waiting, postponed = 0, inProgress, retrying }: PopCounts): string {
-  return `${waiting} waiting${postponed === 0 ? '' : ` (${postponed} postponed)`}, ${inProgress} in progress, ${retrying} waiting for a retry`;
+/** @param hasStreamRetries the caller shows those, which a count of 0 here would contradict */
+export function popCountsText({ waiting, postponed = 0, inProgress, retrying }: PopCounts, hasStreamRetries: boolean): string {
+  const text = `${waiting} waiting${postponed === 0 ? '' : ` (${postponed} postponed)`}, ${inProgress} in progress`;
+  return hasStreamRetries && retrying === 0 ? text : `${text}, ${retrying} waiting for a retry`;
 }
 
 /** The counts, consumers and messages in progress of a group that pops. */
-export function formatPopGroup(group: string, lag: number, pop: PopOverview): string {
+export function formatPopGroup(group: string, lag: number, pop: PopOverview, hasStreamRetries = false): string {
   const { inProgress, deadLetters, consumers, messages } = pop;
   const head = `${group}: ${consumers.length} pop consumer${consumers.length === 1 ? '' : 's'}, lag ${lag}\n`;
-  const counts = `${popCountsText(pop)}, ${deadLetters} dead\n`;
+  const counts = `${popCountsText(pop, hasStreamRetries)}, ${deadLetters} dead\n`;
   const blocked =
     pop.blocked === null
       ? ''

@@ -91,4 +91,25 @@ test("the commands show a stream's waiting retries beside its lag", SLOW, async 
   expect((await cluster.cli('group', 'lag', 'sms')).stdout).toMatch(/total lag 0, oldest 0 s\n$/);
   expect(await cluster.json('group', 'skip', 'sms', '--topic', '%RETRY%sms')).toMatchObject({ queues: [{}, {}], skips: 0 });
   expect((await cluster.cli('group', 'list')).stderr).toContain('sms: 2 retrying');
+  expect((await cluster.cli('group', 'skip', 'sms', '--topic', '%RETRY%sms')).stderr).toContain('not due yet still wait (2)');
+});
+
+test("a stream's waiting retries are shown once while it has workers", SLOW, async () => {
+  const client = cluster.client({ logger: false });
+  await client.admin().createTopic('calls', { queues: 1 });
+  await client.admin().setGroupSettings('calls', { retryDelaysMs: [3_600_000] });
+  await client.producer().send({ topic: 'calls', body: 'x' });
+  const consumer = client.consumer({ group: 'calls', topic: 'calls', consumeFromWhere: 'first', handler: () => 'RECONSUME_LATER' });
+  await consumer.start();
+  await expect.poll(() => client.admin().backlog('calls'), SLOW).toMatchObject({ lag: 0, retrying: 1 });
+  await consumer.close();
+  await using _worker = await client.jobs('calls').work(() => undefined, { onError: () => {} });
+  await expect.poll(() => cluster.json('group', 'describe', 'calls'), SLOW).toHaveProperty('pop');
+
+  for (const command of ['describe', 'explain']) {
+    const { stdout } = await cluster.cli('group', command, 'calls');
+    expect(stdout).toMatch(/1 retrying|retrying:? +1/);
+    expect(stdout).not.toContain('0 waiting for a retry');
+    expect(await cluster.json('group', command, 'calls')).toMatchObject({ retrying: 1 });
+  }
 });
