@@ -1,7 +1,8 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
-import type { GroupLagResponse } from '../../protocol/operations/groups.ts';
+import type { GroupLagResponse, GroupQueue } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
+import { isTransient } from '../client-core.ts';
 import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
 import { retryingOf } from './group-merge.ts';
 
@@ -145,19 +146,25 @@ export async function resetOffsets(
   const done: QueueReset[] = [];
   const move = async (brokerName: string, queueId: number, offset: number): Promise<number> =>
     (await port.askLeader(brokerName, Op.groupResetOffset, { group, topic, queueId, offset }, timeoutMs)).body.previous;
-  const one = async (brokerName: string, queueId: number, committed: ReadonlyMap<number, number> | null): Promise<void> => {
+  const one = async (brokerName: string, queueId: number, progress: ReadonlyMap<number, GroupQueue>): Promise<void> => {
     const { offset, minOffset } = await targetOffset(port, brokerName, topic, queueId, to, timeoutMs);
-    const found = committed === null ? await move(brokerName, queueId, offset) : (committed.get(queueId) ?? -1);
+    const before = progress.get(queueId);
+    const found = scope.dryRun === true ? (before?.committedOffset ?? -1) : await move(brokerName, queueId, offset);
     const previous = found < 0 ? null : found;
-    done.push({ brokerName, queueId, previous, offset, ...distance(previous, offset, minOffset) });
+    const reset = { brokerName, queueId, previous, offset, ...distance(previous, offset, minOffset) };
+    done.push(before?.committedOffset === previous ? withDoneAhead(reset, before.doneAhead ?? 0, offset >= before.maxOffset) : reset);
   };
   const byGroup = Map.groupBy(placed.queues, ({ brokerName }) => brokerName);
   const { failed } = await askAll([...byGroup.keys()], async (brokerName) => {
     const queues = byGroup.get(brokerName) ?? [];
-    const committed = scope.dryRun === true ? await committedOffsets(port, brokerName, group, topic, timeoutMs) : null;
+    const progress = await progressIn(port, brokerName, group, topic, timeoutMs).catch((error: unknown) => {
+      // A real reset needs it only for its counts, and must work for a user who may not read the lag.
+      if (scope.dryRun === true || !(error instanceof LedgerError) || isTransient(error)) throw error;
+      return new Map<number, GroupQueue>();
+    });
     for (let at = 0; at < queues.length; at += RESETS_AT_ONCE) {
       const settled = await Promise.allSettled(
-        queues.slice(at, at + RESETS_AT_ONCE).map(({ queueId }) => one(brokerName, queueId, committed)),
+        queues.slice(at, at + RESETS_AT_ONCE).map(({ queueId }) => one(brokerName, queueId, progress)),
       );
       for (const result of settled) if (result.status === 'rejected') throw result.reason;
     }
@@ -203,17 +210,28 @@ function distance(previous: number | null, offset: number, minOffset: number): P
   return { repeats: Math.max(0, -moved), skips: Math.max(0, moved) };
 }
 
-/** Committed offsets by queue id; empty if the broker group does not know the consumer group. */
-async function committedOffsets(
+/**
+ * Workers finish jobs beyond the committed offset, which stays at the oldest retry. A move back repeats them, and a move to the end does
+ * not skip them. For a place in between, it is not known on which side they are.
+ */
+function withDoneAhead(reset: QueueReset, doneAhead: number, isToEnd: boolean): QueueReset {
+  const { repeats, skips } = reset;
+  if (repeats === null || skips === null) return reset;
+  if (isToEnd) return { ...reset, skips: Math.max(0, skips - doneAhead) };
+  return skips === 0 ? { ...reset, repeats: repeats + doneAhead } : reset;
+}
+
+/** The group's progress by queue id; empty if the broker group does not know the consumer group. */
+async function progressIn(
   port: GroupPort,
   brokerName: string,
   group: string,
   topic: string,
   timeoutMs: number,
-): Promise<ReadonlyMap<number, number>> {
+): Promise<ReadonlyMap<number, GroupQueue>> {
   try {
     const { body } = await port.askLeader(brokerName, Op.groupLag, { group, topic }, timeoutMs);
-    return new Map(body.queues.map(({ queueId, committedOffset }) => [queueId, committedOffset]));
+    return new Map(body.queues.map((queue) => [queue.queueId, queue]));
   } catch (error) {
     if (error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND') return new Map();
     throw error;

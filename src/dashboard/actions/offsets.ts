@@ -3,7 +3,7 @@ import { askAll } from '../../client/admin/every-group.ts';
 import { isTransient } from '../../client/client-core.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { Actions, QueueMove, QueueMovePreview, ResetPreview, ResetResult } from '../api/actions.ts';
+import type { Actions, QueueMove, ResetPreview, ResetResult } from '../api/actions.ts';
 import { ACTION_MS, ANSWER_MS, type Cluster } from '../cluster.ts';
 import { failedGroups } from '../refusal.ts';
 import type { Sources } from '../sources.ts';
@@ -14,21 +14,11 @@ const MOVES_AT_ONCE = 32;
 const NONE = -1;
 const PASSED = 'The group has passed this offset since the preview.';
 
-export async function previewReset(
-  { cluster, lists, backlogs }: Sources,
-  request: Actions['previewReset']['request'],
-): Promise<ResetPreview> {
+export async function previewReset({ cluster, lists }: Sources, request: Actions['previewReset']['request']): Promise<ResetPreview> {
   const { group, topic, to, queue = {} } = request;
   const outcome = await resetOffsets(cluster, group, topic, to, { ...queue, dryRun: true }, ANSWER_MS);
   const members = (await lists.groups.get()).value.groups.get(group)?.members ?? 0;
-  const lags = await backlogs.fresh(group).then(
-    ({ queues }) => queues.filter((each) => each.topic === topic && each.doneAhead !== undefined),
-    (error: unknown) => (error instanceof LedgerError ? [] : Promise.reject(error)),
-  );
-  const queues = outcome.queues.map(previewOf).map((move) => {
-    const lag = lags.find(({ brokerName, queueId }) => brokerName === move.brokerName && queueId === move.queueId);
-    return withDoneAhead(move, lag?.doneAhead ?? 0, to === 'last');
-  });
+  const queues = outcome.queues.map(previewOf);
   const sum = (field: 'repeats' | 'skips'): number => queues.reduce((total, each) => total + (each[field] ?? 0), 0);
   return {
     queues,
@@ -37,17 +27,6 @@ export async function previewReset(
     members,
     failed: failedGroups(outcome.failed),
   };
-}
-
-/**
- * Workers finish jobs beyond the committed offset, which stays at the oldest retry. A move back repeats them, and a move to the end does
- * not skip them. For a place in between, it is not known on which side they are.
- */
-function withDoneAhead(move: QueueMovePreview, doneAhead: number, isToEnd: boolean): QueueMovePreview {
-  const { repeats, skips } = move;
-  if (repeats === null || skips === null) return move;
-  if (isToEnd) return { ...move, skips: Math.max(0, skips - doneAhead) };
-  return skips === 0 ? { ...move, repeats: repeats + doneAhead } : move;
 }
 
 const previewOf = ({
