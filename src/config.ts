@@ -187,11 +187,11 @@ export const SETTINGS = {
   },
 
   segmentBytes: num(
-    GIB,
+    0,
     'bytes',
     16 * MIB,
     16 * GIB,
-    'Size of each segment file of the CommitLog. It must be a multiple of 1 MiB and cannot be changed for an existing data directory.',
+    'Size of each segment file of the CommitLog. It must be a multiple of 1 MiB and cannot be changed for an existing broker group. 0: the size that the group has. A new group then takes a 64th of its smallest volume, within 16 MiB and 1 GiB, or 1 GiB if featureLevelAutoRaise is off.',
   ),
   hotTailBytes: num(
     64 * MIB,
@@ -463,7 +463,7 @@ type ValueOf<S> = S extends { kind: 'number' }
       ? readonly ReplicaAddress[]
       : string;
 
-/** A validated configuration. `replicas` and `advertisedHost` are never empty here. */
+/** A validated configuration. `replicas` and `advertisedHost` are never empty here. `segmentBytes` is usually 0: the log has the size. */
 export type BrokerConfig = { readonly [K in ConfigKey]: ValueOf<(typeof SETTINGS)[K]> };
 
 export const CONFIG_KEYS = Object.keys(SETTINGS) as readonly ConfigKey[];

@@ -55,6 +55,7 @@ export function parseValue(setting: Setting, value: unknown): unknown {
 function parseNumber(setting: NumberSetting, value: unknown): number {
   const text = typeof value === 'string' ? unquoted(value) : '';
   const parsed = typeof value === 'number' ? value : numberIn(text, setting.unit);
+  if (parsed === setting.default) return parsed;
   if (Number.isSafeInteger(parsed) && parsed >= setting.min && parsed <= setting.max) return parsed;
   const problem = setting.unit.startsWith('bytes') ? unitProblem(text) : '';
   throw new Error(

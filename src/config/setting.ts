@@ -17,6 +17,7 @@ export interface NumberSetting extends Described {
   readonly unit: string;
   readonly min: number;
   readonly max: number;
+  /** Allowed even below `min`, where it lets the broker choose. */
   readonly default: number;
 }
 export interface TextSetting extends Described {
@@ -54,8 +55,10 @@ export const HOST = /^[A-Za-z0-9.:_-]{1,253}$/;
 /** The allowed values as text: `1 … 65531`, `sync | async`, … */
 export function rangeOf(setting: Setting): string {
   switch (setting.kind) {
-    case 'number':
-      return `${showNumber(setting.min, setting.unit)} … ${showNumber(setting.max, setting.unit)}`;
+    case 'number': {
+      const range = `${showNumber(setting.min, setting.unit)} … ${showNumber(setting.max, setting.unit)}`;
+      return setting.default < setting.min ? `${range}, or ${setting.default}` : range;
+    }
     case 'text':
       return setting.range;
     case 'choice':

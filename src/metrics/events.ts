@@ -13,6 +13,7 @@ export const EVENTS = {
   'no space to form the group': 'warn',
   joining: 'info',
   'replica waits to be added': 'info',
+  'segment size adopted': 'info',
   formed: 'info',
   draining: 'info',
   stopped: 'info',

@@ -31,6 +31,10 @@ export interface PeerHello {
   readonly startedMs?: number;
   /** Whether it votes in a group that has a leader. Missing: its own log does not name it as a member, or its release is older. */
   readonly hasLeader?: boolean;
+  /** Size of its segments, if its group or its setting has decided that. */
+  readonly segmentBytes?: number;
+  /** Otherwise the size that suits its volume. Both are missing if its release is older, or if it must be able to go back to one. */
+  readonly proposedSegmentBytes?: number;
 }
 
 interface WireHello extends PeerHello {
@@ -64,6 +68,8 @@ const wireHello = map({
   port: optional(u16),
   startedMs: optional(u53),
   hasLeader: optional(bool),
+  segmentBytes: optional(u53),
+  proposedSegmentBytes: optional(u53),
 });
 
 /** The head of a control frame. */
@@ -170,7 +176,7 @@ export class PeerChannel {
     this.#options.random.fill(nonce);
     const { clusterId, brokerName, replicaId, incarnation, formedWith, maxFeatureLevel, featureLevel, epoch, host, port } =
       this.#options.own;
-    const { startedMs, hasLeader } = this.#options.own;
+    const { startedMs, hasLeader, segmentBytes, proposedSegmentBytes } = this.#options.own;
     const hello: WireHello = {
       minVersion: PEER_PROTOCOL_VERSION,
       maxVersion: PEER_PROTOCOL_VERSION,
@@ -188,6 +194,8 @@ export class PeerChannel {
       ...(host === undefined || port === undefined ? {} : { host, port }),
       ...(startedMs === undefined ? {} : { startedMs }),
       ...(hasLeader === undefined ? {} : { hasLeader }),
+      ...(segmentBytes === undefined ? {} : { segmentBytes }),
+      ...(proposedSegmentBytes === undefined ? {} : { proposedSegmentBytes }),
     };
     this.#ownHello = Uint8Array.from(pack(hello));
     this.#options.send(this.writer.encodeFrame(PeerFrameType.hello, this.#ownHello));
@@ -242,6 +250,8 @@ export class PeerChannel {
       ...(peer.host === undefined || peer.port === undefined ? {} : { host: peer.host, port: peer.port }),
       ...(peer.startedMs === undefined ? {} : { startedMs: peer.startedMs }),
       ...(peer.hasLeader === undefined ? {} : { hasLeader: peer.hasLeader }),
+      ...(peer.segmentBytes === undefined ? {} : { segmentBytes: peer.segmentBytes }),
+      ...(peer.proposedSegmentBytes === undefined ? {} : { proposedSegmentBytes: peer.proposedSegmentBytes }),
     };
     const peerHello = Uint8Array.from(head);
     this.#binding = this.#options.binding?.() ?? this.#binding;

@@ -15,7 +15,8 @@ import {
 } from '../log/metadata/snapshot-format.ts';
 import { readAround } from '../log/recovery/group-walk.ts';
 import type { Copy } from '../log/recovery/write-record.ts';
-import { baseOf, COMPRESSED, segmentBytesIn, segmentFilesIn } from '../log/segments/segment.ts';
+import { baseOf, COMPRESSED, segmentFilesIn } from '../log/segments/segment.ts';
+import { readSegmentBytes } from '../log/segments/segment-size.ts';
 import { type DirectoryMarks, readMarks, readPart, votesAlone } from './directory-marks.ts';
 import { Faults, type LogSource, type SegmentFile, type Snapshot, type SnapshotName, SourceError, type SourceGroup } from './source.ts';
 
@@ -200,10 +201,8 @@ async function readSegment(disk: Disk, path: string, base: number, position: num
 
 /** If all headers are damaged, any size will do that has the same segment heads within the files. */
 async function segmentBytesOf(disk: Disk, paths: ReadonlyMap<number, string>): Promise<number> {
-  for (const [base, path] of paths) {
-    const sizeBytes = segmentBytesIn(await readSegment(disk, path, base, base, BLOCK_BYTES));
-    if (sizeBytes !== null) return sizeBytes;
-  }
+  const sizeBytes = await readSegmentBytes(disk, paths);
+  if (sizeBytes !== null) return sizeBytes;
   const divisor = (a: number, b: number): number => (b === 0 ? a : divisor(b, a % b));
   return [...paths.keys()].reduce(divisor, 0) || MAX_SEGMENT_BYTES;
 }

@@ -14,12 +14,11 @@ export const MS_PER_HOUR = 3_600_000;
  */
 export function brokerSettings(
   config: BrokerConfig,
-  disks: Required<Omit<DiskWatermark, 'percent' | 'segmentBytes'>>,
+  disks: Required<Omit<DiskWatermark, 'percent'>>,
 ): Pick<BrokerOptions, 'settings' | 'delayLevelsMs' | 'diskWatermark'> {
   return {
     diskWatermark: {
       percent: config.retentionDiskPercent === -1 ? null : config.retentionDiskPercent,
-      segmentBytes: config.segmentBytes,
       ...disks,
     },
     delayLevelsMs: parseDelayLevels(config.messageDelayLevel) as readonly number[],

@@ -40,7 +40,7 @@ import type { GossipView, ServerState, ServerView } from './server-view.ts';
 import { hasLostMembership, makePeers, startGossip } from './start/connections.ts';
 import type { Connected, Host, ServerParts, Storage } from './start/parts.ts';
 import { hotTailOf, startRaft } from './start/raft-start.ts';
-import { openStorage, recoverLog, reportRecovery } from './start/recovery.ts';
+import { discardEmptyLog, openStorage, recoverLog, reportRecovery } from './start/recovery.ts';
 import { makeReplica, storeFormation, watchLog, watchQuarantine } from './start/replication.ts';
 import { listen, makeServices } from './start/serving.ts';
 import { makeStandbyReplica, mustFollow, Retired, watchSite } from './start/standby.ts';
@@ -141,6 +141,10 @@ export class Server implements ServerView {
   get siteWatch(): SiteWatch | null {
     return this.#parts.siteWatch ?? null;
   }
+  /** Available after start(). An empty replica may yet adopt another size from its group. */
+  get segmentBytes(): number {
+    return this.#host.directory.segmentBytes;
+  }
   /** Replicas that the formation still waits for. */
   get missing(): readonly number[] {
     return this.#parts.peers?.formation.missing() ?? [];
@@ -156,6 +160,7 @@ export class Server implements ServerView {
   async #start(): Promise<void> {
     const { config, io, options, directory } = this.#host;
     await directory.identify();
+    await directory.findSegmentBytes();
     if (config.standbyOf !== '' && options.archiveStore) this.watches.push(noteAddress(options.archiveStore, io.clock, config));
     if (!mustFollow(this.#host)) await this.#startMember();
     else if (this.#state === 'recovering') this.#following = this.#follow().catch(this.#host.failed);
@@ -241,7 +246,7 @@ export class Server implements ServerView {
     this.#state = 'forming';
     // The first report to a leader must have the disk already.
     this.#host.diskUse.refresh();
-    const { gossip } = this.#keep({ gossip: await startGossip(this.#host, storage, recovered) });
+    const { gossip } = this.#keep({ gossip: await startGossip(this.#host, storage) });
     if (this.#state !== 'forming') return;
     const peers = await this.#linkUp(storage);
     if (!recovered.isForced && peers.otherVoters().length === 0) refuseShortened(this.#host.config.dataDir, recovered.log);
@@ -256,16 +261,17 @@ export class Server implements ServerView {
    * Starts Raft, the broker and the gateway, if the formation is known. Stores the formation first: all that this replica sends afterwards
    * depends on it.
    */
-  async #form(connected: Connected): Promise<void> {
+  async #form(met: Connected): Promise<void> {
     const host = this.#host;
     const { config, io, directory, hotTail, event } = host;
-    const { recovered, gossip, peers } = connected;
+    const { gossip, peers } = met;
     const { formedWith } = peers.formation;
     const isWanted = (): boolean => this.#state === 'forming';
     if (formedWith === null || !isWanted()) return;
     const isNew = directory.meta.formedWith === null;
-    if (isNew) await storeFormation(host, formedWith, isWanted);
+    const recovered = isNew ? await this.#enterGroup(met, formedWith, isWanted) : met.recovered;
     if (!isWanted()) return;
+    const connected = { ...met, recovered };
     const { incarnation } = directory.meta;
     const { raft, forced } = await startRaft({ config, io, incarnation, formedWith, recovered, hotTail, onEvent: event });
     if (!isWanted()) return;
@@ -280,7 +286,7 @@ export class Server implements ServerView {
 
     this.#state = 'running';
     peers.membershipChanged();
-    event('formed', { replicas: Object.keys(formedWith).length, first: Number(isNew) });
+    event('formed', { replicas: Object.keys(formedWith).length, first: Number(isNew), segmentBytes: directory.segmentBytes });
     replica.start();
     this.#keep({ balance: startLeaderBalance(config, io, replica, () => gossip.routing.members()) });
     watchLog(connected, replica);
@@ -288,6 +294,27 @@ export class Server implements ServerView {
     if (isNew) peers.links.reintroduce();
     if (isNew) gossip.newlyFormed((term) => replica.heardTerm(term));
     this.#keep({ quarantineWatch: watchQuarantine(host, recovered, replica) });
+  }
+
+  /**
+   * Stores the formation and the group's segment size in one write. A log of another size is deleted before that, so a crash leaves either
+   * a replica without a group, or one whose next log gets the right size.
+   * @returns the log to continue with
+   */
+  async #enterGroup(met: Connected, formedWith: Readonly<Record<string, string>>, isWanted: () => boolean): Promise<Recovered> {
+    const host = this.#host;
+    const { segmentBytes } = met.peers.formation;
+    if (segmentBytes === host.directory.segmentBytes) {
+      await storeFormation(host, formedWith, segmentBytes, isWanted);
+      return met.recovered;
+    }
+
+    const { recovered: _discarded, ...others } = this.#parts;
+    this.#parts = others;
+    await discardEmptyLog(host, met.recovered);
+    await storeFormation(host, formedWith, segmentBytes, isWanted);
+    host.event('segment size adopted', { segmentBytes });
+    return await this.#recover(met);
   }
 
   /** Rejects new requests, transfers leadership to the best follower, and completes pending answers for up to drainTimeoutMs. */

@@ -1,3 +1,4 @@
+import { retentionWarnings } from '../config/warnings.ts';
 import { type BrokerConfig, ConfigError, type Configuration } from '../config.ts';
 import { GATEWAY_AGENT } from '../gateway/rocketmq/gateway-counts.ts';
 import type { Io } from '../io/io.ts';
@@ -43,6 +44,7 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
     if (shown !== null) logEvent(logger, name, shown);
     metrics.event(name, fields);
     options.onEvent?.(name, fields);
+    if (name === 'segment size adopted' && server !== null) checkSegments(server, config, io, onEvent);
   };
   const metrics = new ServerMetrics(config, io, onEvent);
   reportDescriptors(io.descriptorLimit, config.maxConnections, onEvent);
@@ -112,13 +114,27 @@ async function serve(
     onEvent,
   );
   await server.start();
-  void checkVolume(config, io.disk, onEvent);
+  checkSegments(server, config, io, onEvent);
   server.watches.push(
     new FormationWatch(config, io.clock, () => server.missing, onEvent),
-    new ReserveWatch(config, io.clock, () => server.recovered?.log.diskFull ?? false, onEvent),
+    new ReserveWatch(
+      config.dataDir,
+      () => server.segmentBytes,
+      io.clock,
+      () => server.recovered?.log.diskFull ?? false,
+      onEvent,
+    ),
   );
   // A standby replica opens this port when it is promoted.
   if (server.state !== 'following') await server.rocketmq?.open();
+}
+
+/** Warns if the segments are too large for the volume or for `retentionBytes`. */
+function checkSegments({ segmentBytes }: Server, config: BrokerConfig, io: Io, onEvent: ServerEvents): void {
+  void checkVolume({ dataDir: config.dataDir, segmentBytes }, io.disk, onEvent);
+  // A configured size was compared when the settings were read.
+  if (config.segmentBytes !== 0) return;
+  for (const warning of retentionWarnings(config.retentionBytes, segmentBytes)) onEvent('doubtful configuration', { warning });
 }
 
 function netWithTls(net: Net, tls: BrokerTls, trusted: readonly string[] | undefined): Net {

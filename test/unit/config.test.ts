@@ -31,7 +31,7 @@ function problemsOf(sources: ConfigSources): readonly string[] {
 describe('config', () => {
   test('defaults make a group of one that keeps what it acknowledges', () => {
     const config = resolveConfig({});
-    expect(config).toMatchObject({ flush: 'sync', replication: 'quorum', port: 7460, segmentBytes: 2 ** 30, retentionHours: 72 });
+    expect(config).toMatchObject({ flush: 'sync', replication: 'quorum', port: 7460, segmentBytes: 0, retentionHours: 72 });
     expect(config.replicas).toEqual([{ replicaId: 1, host: '127.0.0.1', port: 7460 }]);
     expect(config.advertisedHost).toBe('127.0.0.1');
   });
@@ -274,7 +274,7 @@ describe('config', () => {
   test('the reference has one row a setting', () => {
     const text = configReference();
     for (const key of CONFIG_KEYS) expect(text).toContain(`| \`${key}\` |`);
-    expect(rangeOf(SETTINGS.segmentBytes)).toBe('16MiB … 16GiB');
+    expect(rangeOf(SETTINGS.segmentBytes)).toBe('16MiB … 16GiB, or 0');
   });
 });
 
@@ -289,7 +289,7 @@ test.each([
 });
 
 test.each([
-  [{ retentionBytes: '100' }, ['retentionBytes (100 bytes) is less than segmentBytes']],
+  [{ retentionBytes: '100', segmentBytes: '1GiB' }, ['retentionBytes (100 bytes) is less than segmentBytes']],
   [{ retentionBytes: '1GiB' }, []],
   [{ port: 8000, replicas: '1@127.0.0.1:7460' }, ['port is 8000, but replicas has port 7460']],
   [{ port: 8000 }, []],

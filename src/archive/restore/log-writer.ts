@@ -33,7 +33,11 @@ export class LogWriter {
   }
 
   /** Continues a log that exists. @param start null: the log begins with its very first entry */
-  static async open(io: Io, config: BrokerConfig, start: LogBoundary | null): Promise<LogWriter> {
+  static async open(
+    io: Io,
+    config: Pick<BrokerConfig, 'dataDir' | 'clusterId' | 'segmentBytes'>,
+    start: LogBoundary | null,
+  ): Promise<LogWriter> {
     const directory = `${config.dataDir}/commitlog`;
     const log = await CommitLog.open({
       disk: io.disk,

@@ -74,9 +74,10 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
   const { io, config, source } = options;
   const { disk } = io;
   const { dataDir, clusterId, brokerName, replicaId } = config;
+  const { segmentBytes } = source.history.info;
   const note = await beginOrContinue(options);
   const incarnation = randomHex(io);
-  const writer = await LogWriter.open(io, config, await restoreSnapshot(options, note.start));
+  const writer = await LogWriter.open(io, { dataDir, clusterId, segmentBytes }, await restoreSnapshot(options, note.start));
   const { log } = writer;
   let restored: Restored;
   try {
@@ -95,14 +96,15 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
   const hardState = await HardStateFile.open(disk, `${dataDir}/raft`);
   const term = Math.max(source.term, log.lastTerm) + MISSED_TERMS;
   await hardState.save({ ...NOTHING_STORED, term, durableEndPosition: log.endPosition }).finally(() => hardState.close());
-  const identity = { clusterId, brokerName, replicaId, incarnation };
+  const identity = { clusterId, brokerName, replicaId, incarnation, segmentBytes };
   await replaceMeta(disk, dataDir, { formatVersion: RESTORED_LEVEL, ...identity, formedWith: { [replicaId]: incarnation } });
   await disk.remove(`${dataDir}/${RESTORE_NOTE_NAME}`);
   return restored;
 }
 
 async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: RestoreOptions): Promise<RestoreNote> {
-  const { dataDir, segmentBytes } = config;
+  const { dataDir } = config;
+  const { segmentBytes } = source.history.info;
   const history = source.history.place.name;
   const names = (await disk.list(dataDir)).filter((name) => !NOT_DATA.has(name) && name !== `${RESTORE_NOTE_NAME}.tmp`);
   if (names.includes(RESTORE_NOTE_NAME) && !names.includes('meta.json')) {

@@ -20,7 +20,7 @@ export interface RestoreSource {
 
 /** Finds the history from which the replica with this configuration is restored. Rejects with a StoreError. */
 export async function findSource(store: ObjectStore, config: BrokerConfig, choice: SourceChoice, wallMs: number): Promise<RestoreSource> {
-  const { clusterId, brokerName, segmentBytes } = config;
+  const { clusterId, brokerName } = config;
   const all = await History.find(store, { brokerName });
   let [term, epoch] = [0, 0];
   for (const each of all) {
@@ -42,9 +42,16 @@ export async function findSource(store: ObjectStore, config: BrokerConfig, choic
     throw new StoreError(
       `the only history of broker group ${brokerName} belongs to cluster ${history.place.clusterId}, not to ${clusterId}, which is to be replaced. Correct clusterId or --from, or confirm with --history ${history.place.name}`,
     );
-  if (history.info.segmentBytes !== segmentBytes)
-    throw new StoreError(`${history.url} has segments of ${history.info.segmentBytes} bytes; set segmentBytes to that for all replicas`);
+  checkSegmentBytes(history, config);
   return { history, term, epoch };
+}
+
+/** A copy of a history has that history's segment size. @throws StoreError if the setting asks for another one */
+export function checkSegmentBytes({ url, info }: History, { segmentBytes }: BrokerConfig): void {
+  if (segmentBytes === 0 || segmentBytes === info.segmentBytes) return;
+  throw new StoreError(
+    `${url} has segments of ${info.segmentBytes} bytes; set segmentBytes to that for all replicas, or remove the setting`,
+  );
 }
 
 /**

@@ -257,9 +257,9 @@ export class Archiver implements ArchivePort {
   }
 
   async #openHistory(): Promise<History> {
-    const { config, store, state, replica, scheduler } = this.#ports;
+    const { config, store, log, state, replica, scheduler } = this.#ports;
     const place = { clusterId: config.clusterId, brokerName: config.brokerName, name: historyName(state.archive.historyId) };
-    const info = { segmentBytes: config.segmentBytes, term: replica.role().term, epoch: replica.membership().epoch };
+    const info = { segmentBytes: log.verifier.segmentBytes, term: replica.role().term, epoch: replica.membership().epoch };
     const found = await History.open(store, place);
     const history = new History(store, place, found?.info ?? info, scheduler);
     if (found === null) await history.putInfo();

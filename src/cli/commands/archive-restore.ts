@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import { type BrokerConfig, CONFIG_KEYS, flagOf } from '../../config.ts';
+import { CONFIG_KEYS, flagOf } from '../../config.ts';
 import type { Disk } from '../../io/disk.ts';
 import { type Context, usageError } from '../context.ts';
 import { openArchiveFor, withArchiveFlags } from '../input/archive-flags.ts';
@@ -68,7 +68,7 @@ async function run(context: Context, { from, time, history, replace = false, ...
   const beyond = survey.holes.find(({ after }) => after.lastIndex >= restored.lastIndex);
   if (timeMs === null && beyond !== undefined)
     note(context, `warning: the objects of an unfinished upload are left out: ${describeHole(source.history, beyond)}`);
-  await warnOfFullDisk(context, io.disk, config);
+  await warnOfFullDisk(context, io.disk, dataDir, source.history.info.segmentBytes);
   const result = { ...restored, featureLevel: RESTORED_LEVEL, elapsedMs, otherGroups };
   if (flags.json) return writeJson(context, { clusterId, brokerName, dataDir, from: source.history.place, ...result });
   write(context, `restored group ${brokerName} to entry ${restored.lastIndex} of ${showTime(restored.logTimeMs)}\n`);
@@ -78,7 +78,7 @@ async function run(context: Context, { from, time, history, replace = false, ...
 }
 
 /** The size of a compressed log is known only when it is written. Retention by disk use also runs while the group is suspended. */
-async function warnOfFullDisk(context: Context, disk: Disk, { dataDir, segmentBytes }: BrokerConfig): Promise<void> {
+async function warnOfFullDisk(context: Context, disk: Disk, dataDir: string, segmentBytes: number): Promise<void> {
   const { DISK_THRESHOLDS, usablePart, usedPercent } = await import('../../broker/retention/disk-thresholds.ts');
   const { RESERVE_SEGMENTS } = await import('../../log/segments/segment-store.ts');
   const percent = usedPercent(usablePart(await disk.space(dataDir), RESERVE_SEGMENTS * segmentBytes));

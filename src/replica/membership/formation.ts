@@ -1,8 +1,10 @@
+import { DEFAULT_SEGMENT_BYTES } from '../../log/segments/segment.ts';
 import type { PeerHello } from '../../protocol/peer-frame-handshake.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 
 /** What a replica says about itself when a link opens, before any Raft message. */
 export type PeerIdentity = Omit<PeerHello, 'clusterId' | 'brokerName'>;
+export type AnnouncedSize = Pick<PeerHello, 'segmentBytes' | 'proposedSegmentBytes'>;
 
 export type FormationVerdict =
   /** The group is formed, and this peer knows it too. */
@@ -19,24 +21,32 @@ export type FormationVerdict =
  * returns with a new incarnation. It is no longer the voter of that id, because it may have lost entries that it acknowledged.
  * It learns that the group is formed, and waits to be added. Two emptied replicas out of three can never form a second group:
  * formation needs every configured replica, and the third one is already formed.
+ *
+ * The formation also decides the size of the segments. Each replica works it out from the same hellos, or hears it with the formation.
  */
 export class Formation {
   readonly #own: PeerIdentity;
   readonly #configured: readonly ReplicaId[];
-  readonly #heard = new Map<ReplicaId, string>();
+  readonly #heard = new Map<ReplicaId, PeerIdentity>();
+  #segmentBytes = DEFAULT_SEGMENT_BYTES;
   #formedWith: Readonly<Record<string, string>> | null;
 
   constructor(own: PeerIdentity, configured: readonly ReplicaId[]) {
     this.#own = own;
     this.#configured = configured;
     this.#formedWith = own.formedWith;
-    this.#heard.set(own.replicaId, own.incarnation);
+    this.#heard.set(own.replicaId, own);
     this.#formWhenComplete();
   }
 
   /** null until formed. The owner writes it to meta.json before it notifies any peer. */
   get formedWith(): Readonly<Record<string, string>> | null {
     return this.#formedWith;
+  }
+
+  /** The size that this replica's segments must have, once `formedWith` is known. */
+  get segmentBytes(): number {
+    return this.#own.segmentBytes ?? this.#segmentBytes;
   }
 
   hear(peer: PeerIdentity): FormationVerdict {
@@ -47,9 +57,10 @@ export class Formation {
       // group, and met this replica while it was empty. Joining it would create a second group with the same name.
       if (own && !this.#isConfigured(peer.formedWith)) return 'waiting';
       this.#formedWith = peer.formedWith;
+      this.#segmentBytes = agreedSegmentBytes([peer]);
       return peer.formedWith[this.#own.replicaId] === this.#own.incarnation ? 'formed' : 'joining';
     }
-    this.#heard.set(peer.replicaId, peer.incarnation);
+    this.#heard.set(peer.replicaId, peer);
     this.#formWhenComplete();
     return this.#formedWith === null ? 'waiting' : 'formed';
   }
@@ -71,6 +82,17 @@ export class Formation {
 
   #formWhenComplete(): void {
     if (this.#formedWith !== null || !this.#configured.every((id) => this.#heard.has(id))) return;
-    this.#formedWith = Object.fromEntries(this.#configured.map((id) => [String(id), this.#heard.get(id) as string]));
+    const founders = this.#configured.map((id) => this.#heard.get(id) as PeerIdentity);
+    this.#formedWith = Object.fromEntries(founders.map(({ replicaId, incarnation }) => [String(replicaId), incarnation]));
+    this.#segmentBytes = agreedSegmentBytes(founders);
   }
+}
+
+/** A replica that cannot change its size decides. Otherwise the smallest volume does, because it fills first. */
+function agreedSegmentBytes(replicas: readonly AnnouncedSize[]): number {
+  const decided = replicas.flatMap(({ segmentBytes }) => segmentBytes ?? []);
+  if (decided.length > 0) return Math.min(...decided);
+
+  const proposed = replicas.flatMap(({ proposedSegmentBytes }) => proposedSegmentBytes ?? []);
+  return proposed.length === replicas.length ? Math.min(...proposed) : DEFAULT_SEGMENT_BYTES;
 }

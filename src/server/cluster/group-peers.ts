@@ -1,5 +1,6 @@
 import { FIRST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
 import { peerSecretsOf } from '../../config/peer-secrets.ts';
+import { showNumber } from '../../config/setting.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { Io } from '../../io/io.ts';
 import type { Meta } from '../../log/metadata/meta.ts';
@@ -9,6 +10,7 @@ import type { PeerHealth } from '../../replica/leadership/leadership.ts';
 import { Formation, type PeerIdentity } from '../../replica/membership/formation.ts';
 import { type GroupMembership, type Member, memberOf } from '../../replica/membership/membership.ts';
 import { type PeerAddress, PeerLinks } from '../../replica/peers/peer-links.ts';
+import { announcedSizeOf } from '../storage/own-segment-size.ts';
 import { AnnouncedLevels } from './announced-levels.ts';
 import { isOlderMember } from './former-group.ts';
 import { LaterEpoch } from './later-epoch.ts';
@@ -178,6 +180,7 @@ export class GroupPeers {
       host,
       port,
       startedMs: this.#startedMs,
+      ...announcedSizeOf(this.#config, this.#ports.meta()),
       ...(own !== null &&
         this.#isMember(own) && { hasLeader: own.voters.includes(this.#config.replicaId) && this.#ports.leader().isKnown }),
     };
@@ -233,6 +236,7 @@ export class GroupPeers {
       this.#ports.event('peer refused', { peer: peer.replicaId, reason });
       return false;
     }
+    if (!this.#checkSegments(peer)) return false;
     const before = this.formation.formedWith;
     const verdict = this.formation.hear(peer);
     if (verdict === 'joining') this.#ports.event('joining', { peer: peer.replicaId, incarnation: this.#ports.meta().incarnation });
@@ -249,6 +253,27 @@ export class GroupPeers {
     this.#dialBack(peer);
     this.levels.heard(peer.replicaId, level);
     this.#ports.levelAnnounced();
+    return true;
+  }
+
+  /**
+   * Replicas with different sizes cannot follow each other beyond the first segment, so an empty one does not join such a group. Members
+   * only warn: their group works until then, and needs its majority to replace one of them.
+   * @returns whether the link is kept
+   */
+  #checkSegments({ replicaId: peer, segmentBytes, formedWith }: PeerIdentity): boolean {
+    const own = this.#identity();
+    if (own.segmentBytes === undefined || segmentBytes === undefined || own.segmentBytes === segmentBytes) return true;
+
+    const problem = `replica ${peer} has segments of ${showNumber(segmentBytes, 'bytes')}, but this replica of ${showNumber(own.segmentBytes, 'bytes')}`;
+    const wouldJoin = own.formedWith === null && formedWith !== null && formedWith[own.replicaId] !== own.incarnation;
+    if (wouldJoin) {
+      this.#ports.event('peer refused', { peer, reason: `${problem}; start this one without the setting segmentBytes` });
+      return false;
+    }
+
+    const remedy = 'start the one that differs from its broker group with an empty directory, and without the setting segmentBytes';
+    this.#ports.event('doubtful configuration', { warning: `${problem}, so they cannot share more than one segment; ${remedy}` });
     return true;
   }
 

@@ -13,6 +13,7 @@ import { reportRefusedToken } from '../security/refused-token.ts';
 import type { ServerView } from '../server-view.ts';
 import { dashboardOf } from './dashboard.ts';
 
+type Settings = NonNullable<AdminStatus['settings']>;
 type Pages = NonNullable<AdminHttpSources['pages']>;
 
 /** A standby replica has no broker that the dashboard could ask. */
@@ -31,7 +32,7 @@ export async function openAdmin(
   config: BrokerConfig,
   io: Io,
   metrics: ServerMetrics,
-  settings: NonNullable<AdminStatus['settings']>,
+  settings: Settings,
   access: Pick<BrokerAccess, 'adminToken' | 'options'>,
   event: ReportEvent,
 ): Promise<Listener> {
@@ -46,7 +47,10 @@ export async function openAdmin(
     health: healthOf(server),
     metricsContentType: metrics.contentType,
     metrics: () => metrics.scrape(),
-    status: () => ({ ...statusOf(server, config, Math.round(io.clock.monotonicMs() - startedMs)), settings }),
+    status: () => ({
+      ...statusOf(server, config, Math.round(io.clock.monotonicMs() - startedMs)),
+      settings: withSegmentBytes(settings, server),
+    }),
     pages: dashboard?.pages && unlessStandby(server, config, dashboard.pages),
   };
   const { adminConnections } = descriptorShares(io.descriptorLimit, config.maxConnections);
@@ -58,4 +62,11 @@ export async function openAdmin(
       await listener.close();
     },
   };
+}
+
+/** Shows the size in force, also if the broker group has chosen it. */
+function withSegmentBytes(settings: Settings, { recovered }: ServerView): Settings {
+  const given = settings['segmentBytes'];
+  if (given === undefined || recovered === null) return settings;
+  return { ...settings, segmentBytes: { ...given, value: recovered.log.verifier.segmentBytes } };
 }

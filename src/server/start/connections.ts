@@ -1,18 +1,17 @@
 /** The second phase of a server's start: gossip with the cluster, and links to the other replicas of the group. */
 import { GROUP_MARKS } from '../../protocol/group-mark.ts';
 import { NOBODY } from '../../replica/membership/membership.ts';
-import type { Recovered } from '../../replica/recovery/recover.ts';
 import { gossipedGroup, ServerGossip } from '../cluster/gossip.ts';
 import { GroupPeers } from '../cluster/group-peers.ts';
 import type { Host, Storage } from './parts.ts';
 
-export function startGossip(host: Host, { stateMachine }: Storage, { log }: Recovered): Promise<ServerGossip> {
+export function startGossip(host: Host, { stateMachine }: Storage): Promise<ServerGossip> {
   const { config, io, directory, parts } = host;
   return ServerGossip.start(config, io, directory.meta.incarnation, {
     raft: () => parts().replica?.status() ?? null,
     group: () => gossipedGroup(parts().replica?.membership() ?? NOBODY, parts().replica?.membershipIndex ?? 0),
     newestFeatureLevel: () => stateMachine.newestFeatureLevel,
-    belowReserve: () => log.diskFull,
+    belowReserve: () => parts().recovered?.log.diskFull ?? false,
     isRemoved: () => GROUP_MARKS[stateMachine.setting('groupMark')] === 'removed',
     steppedAside: () => parts().replica?.steppedAside ?? false,
     moved: (replicaId) => parts().peers?.links.moved(replicaId),

@@ -1,4 +1,6 @@
 /** The first phase of a server's start: opens the files, and recovers the log and the state. */
+
+import { assert } from '../../base/assert.ts';
 import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { GroupMembership } from '../../replica/membership/membership.ts';
@@ -74,15 +76,31 @@ export function recoverLog(
   });
 }
 
+/** Closes a log without entries and deletes its segment, so that the next recovery can begin with another size. */
+export async function discardEmptyLog({ config, io }: Host, { log, hardState }: Recovered): Promise<void> {
+  await log.close();
+  await hardState.close();
+  assert(log.lastIndex === 0, 'a replica stores no entry before it knows its group');
+
+  await io.disk.remove(`${config.dataDir}/commitlog`);
+  await io.disk.syncDirectory(config.dataDir);
+}
+
 /** What the logs of members and standby replicas have in common. */
-export function logOptionsOf({ config, io, options, hotTail }: Host): Omit<RecoverOptions, 'stateMachine' | 'derived' | 'logHandlers'> {
-  const { dataDir: directory, clusterId, segmentBytes, flush, asyncFlushMs } = config;
+export function logOptionsOf({
+  config,
+  io,
+  options,
+  directory,
+  hotTail,
+}: Host): Omit<RecoverOptions, 'stateMachine' | 'derived' | 'logHandlers'> {
+  const { dataDir, clusterId, flush, asyncFlushMs } = config;
   return {
     disk: io.disk,
     clock: io.clock,
-    directory,
+    directory: dataDir,
     clusterId,
-    segmentBytes,
+    segmentBytes: directory.segmentBytes,
     hotTail,
     flush,
     asyncFlushMs,

@@ -14,10 +14,15 @@ import { mayCompress } from './recovery.ts';
 const SPACE_RETRY_MS = 1_000;
 
 /** Tries again while the disk is full and `isWanted` holds: a full disk delays the formation of the group, but does not stop the replica. */
-export async function storeFormation(host: Host, formedWith: Readonly<Record<string, string>>, isWanted: () => boolean): Promise<void> {
+export async function storeFormation(
+  host: Host,
+  formedWith: Readonly<Record<string, string>>,
+  segmentBytes: number,
+  isWanted: () => boolean,
+): Promise<void> {
   for (;;) {
     try {
-      return await host.directory.formed(formedWith);
+      return await host.directory.formed(formedWith, segmentBytes);
     } catch (error) {
       if (!isOutOfSpace(error) || !isWanted()) throw error;
       host.event('no space to form the group', { error: String(error) });
@@ -55,7 +60,7 @@ export function makeReplica(
     electionTimeoutMs: config.electionTimeoutMs,
     tickMs: Math.max(5, Math.floor(config.heartbeatIntervalMs / 4)),
     catchUpBytesPerSecond: config.catchUpBytesPerSecond,
-    segmentBytes: config.segmentBytes,
+    segmentBytes: directory.segmentBytes,
     applied,
     damagedRead: (position) => repair.reportDamage(position),
     damages: () => repair.damages(),

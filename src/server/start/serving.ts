@@ -57,7 +57,7 @@ function makeArchiver(
 }
 
 function makeBroker(host: Host, connected: Connected, replica: Replica, archiver: Archiver | undefined): Broker {
-  const { config, io, options, diskUse } = host;
+  const { config, io, options, directory, diskUse } = host;
   const { stateMachine: state, derived, gossip, peers } = connected;
   return new Broker({
     clusterId: config.clusterId,
@@ -109,7 +109,8 @@ function makeBroker(host: Host, connected: Connected, replica: Replica, archiver
     },
     ...brokerSettings(config, {
       space: () => diskUse.measure(),
-      reserveBytes: options.reserveBytes ?? RESERVE_SEGMENTS * config.segmentBytes,
+      segmentBytes: directory.segmentBytes,
+      reserveBytes: options.reserveBytes ?? RESERVE_SEGMENTS * directory.segmentBytes,
       others: () => replica.otherDisks(),
       voters: () => replica.membership().voters.length,
       filesBegin: () => replica.filesBegin(),

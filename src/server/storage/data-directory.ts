@@ -21,6 +21,7 @@ import { LogDiverged } from '../../raft/follower.ts';
 import { type GroupMembership, memberOf } from '../../replica/membership/membership.ts';
 import { finishQuarantine, quarantine, STAYS } from '../../replica/recovery/quarantine.ts';
 import type { RoleDirectory } from '../../standby/following/log-copy.ts';
+import { findSegmentBytes, segmentBytesOf } from './own-segment-size.ts';
 
 const INCARNATION_BYTES = 16;
 /** Pause before a change that a full disk has refused is tried again. */
@@ -90,6 +91,23 @@ export class DataDirectory implements RoleDirectory {
     if (this.meta.following?.isEmptying) await this.empty();
   }
 
+  /** Available after findSegmentBytes(). */
+  get segmentBytes(): number {
+    return segmentBytesOf(this.meta);
+  }
+
+  /** Call it after identify(). Rejects with LogForeign if the setting contradicts the log, or with a DiskError. */
+  async findSegmentBytes(): Promise<void> {
+    const segmentBytes = await findSegmentBytes(this.#config, this.#io.disk, this.meta);
+    if (segmentBytes === this.segmentBytes) return;
+
+    // A full disk must not prevent the start. The next change of meta.json stores the size, too.
+    this.#meta = { ...this.meta, segmentBytes };
+    await this.#replace(this.meta).catch((error: unknown) => {
+      if (!isOutOfSpace(error)) throw error;
+    });
+  }
+
   /** Whether this incarnation has stored entries or formed the group, so that its term and vote must exist. */
   get hasVoted(): boolean {
     const { formedWith, incarnation } = this.meta;
@@ -113,8 +131,8 @@ export class DataDirectory implements RoleDirectory {
       .then(end);
   }
 
-  async formed(formedWith: Readonly<Record<string, string>>): Promise<void> {
-    await this.#change({ formedWith });
+  async formed(formedWith: Readonly<Record<string, string>>, segmentBytes = this.segmentBytes): Promise<void> {
+    await this.#change({ formedWith, segmentBytes });
   }
 
   /**
@@ -203,8 +221,8 @@ export class DataDirectory implements RoleDirectory {
     return retired;
   }
 
-  follow(following: Following): Promise<void> {
-    return this.#takeRole({ following });
+  follow(following: Following, segmentBytes = this.segmentBytes): Promise<void> {
+    return this.#takeRole({ following, segmentBytes });
   }
 
   async empty(): Promise<void> {
@@ -224,7 +242,7 @@ export class DataDirectory implements RoleDirectory {
   /** Drops all that concerns the former role. The format keeps older releases out, which would take a standby replica for a member. */
   #takeRole(role: Partial<Meta>): Promise<void> {
     const { formatVersion, clusterId, brokerName, replicaId, incarnation } = this.meta;
-    const identity = { clusterId, brokerName, replicaId, incarnation };
+    const identity = { clusterId, brokerName, replicaId, incarnation, segmentBytes: this.segmentBytes };
     return this.#replace({ formatVersion: Math.max(formatVersion, FIRST_LEVEL_FORMAT), ...identity, formedWith: null, ...role });
   }
 

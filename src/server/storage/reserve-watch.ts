@@ -27,7 +27,8 @@ export class ReserveWatch {
   #timer: Timer;
 
   constructor(
-    { dataDir, segmentBytes }: Pick<BrokerConfig, 'dataDir' | 'segmentBytes'>,
+    dataDir: string,
+    segmentBytes: () => number,
     clock: Pick<Clock, 'setTimer' | 'clearTimer'>,
     isBelow: () => boolean,
     event: ReportEvent,
@@ -37,8 +38,8 @@ export class ReserveWatch {
     const check = (): void => {
       const below = isBelow();
       if (below && !wasBelow) {
-        const remedy = 'free space on this volume; the reserve is two segments, and a new directory can have a smaller segmentBytes';
-        event('disks nearly full, messages refused', { directory: dataDir, reserveBytes: RESERVE_SEGMENTS * segmentBytes, remedy });
+        const remedy = 'free space on this volume; the reserve is two segments, and a new broker group can have a smaller segmentBytes';
+        event('disks nearly full, messages refused', { directory: dataDir, reserveBytes: RESERVE_SEGMENTS * segmentBytes(), remedy });
       }
       wasBelow = below;
       this.#timer = clock.setTimer(INTERVAL_MS, check);

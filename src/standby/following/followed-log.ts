@@ -55,7 +55,7 @@ export class FollowedLog {
       scheduler,
       log,
       stateMachine,
-      segmentBytes: config.segmentBytes,
+      segmentBytes: log.verifier.segmentBytes,
       failed: (error: unknown) => this.abort(error),
     };
     this.files = files;
@@ -167,14 +167,14 @@ export class FollowedLog {
  * whether it belongs to the same line.
  * @returns false if the log has another entry there, or cannot be truncated that far
  */
-export async function rewind({ openFiles, config }: FollowedLogPorts, { lastIndex, lastChecksum }: LogPoint): Promise<boolean> {
+export async function rewind({ openFiles }: FollowedLogPorts, { lastIndex, lastChecksum }: LogPoint): Promise<boolean> {
   let files = await openFiles();
   try {
     const { log } = files;
     if (log.lastIndex <= lastIndex) return log.lastIndex < lastIndex || log.lastChecksum === lastChecksum;
     const first = log.groupAt(lastIndex + 1);
     // Earlier segments may be compressed, and cannot become the log's end again.
-    const lastHead = baseOf(log.endPosition - 1, config.segmentBytes) + BLOCK_BYTES;
+    const lastHead = baseOf(log.endPosition - 1, log.verifier.segmentBytes) + BLOCK_BYTES;
     if (first?.firstIndex !== lastIndex + 1 || first.position <= lastHead) return false;
     if ((await log.boundaryAt(lastIndex))?.previousChecksum !== lastChecksum) return false;
     await files.snapshots.removeAfter(lastIndex);

@@ -10,7 +10,9 @@ import { FollowedLog, type FollowedLogPorts, rewind } from './followed-log.ts';
 /** The role and the identity of a data directory. Each change is durable when it resolves. */
 export interface RoleDirectory {
   readonly meta: Meta;
-  follow(following: Following): Promise<void>;
+  readonly segmentBytes: number;
+  /** @param segmentBytes only an empty directory can take another size */
+  follow(following: Following, segmentBytes?: number): Promise<void>;
   /** Deletes the data, and takes another incarnation. The directory follows no history afterwards. */
   empty(): Promise<void>;
   /** Makes it a member's directory. @param formedWith null: its peers will tell */
@@ -71,10 +73,14 @@ export class LogCopy {
    * @param start base of the first segment
    */
   async begin(history: History, start: number, following: Following, reason: string): Promise<FollowedLog> {
-    const { io, config, directory } = this.#ports;
+    const { io, config, directory, onEvent } = this.#ports;
     const head = start === 0 ? null : await history.snapshot(start);
     await this.discard(reason);
-    await directory.follow(following);
+    const { segmentBytes } = history.info;
+    const isAdopted = segmentBytes !== directory.segmentBytes;
+    await directory.follow(following, segmentBytes);
+    if (isAdopted) onEvent('segment size adopted', { segmentBytes });
+
     for (const name of ['raft', 'snapshot']) await io.disk.mkdir(`${config.dataDir}/${name}`);
     // Recovery refuses a log that begins at a snapshot, but has no hard state.
     const hardState = await HardStateFile.open(io.disk, `${config.dataDir}/raft`);

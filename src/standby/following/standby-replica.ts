@@ -1,6 +1,7 @@
 import { History } from '../../archive/history.ts';
 import { ArchiveMismatch } from '../../archive/read-log.ts';
 import { planRestore } from '../../archive/restore/plan.ts';
+import { checkSegmentBytes } from '../../archive/restore/source.ts';
 import { surveyOf } from '../../archive/restore-points.ts';
 import { isOutOfSpace } from '../../io/disk.ts';
 import { type ObjectStore, StoreError } from '../../io/object-store.ts';
@@ -177,8 +178,7 @@ export class StandbyReplica {
     if (isChosen && this.#tail !== null) return this.#tail;
     const history = isChosen ? await this.#history(following.history) : await historyToFollow(store, config, record);
     if (history === null) return null;
-    if (history.info.segmentBytes !== config.segmentBytes)
-      throw new StoreError(`${history.url} has segments of ${history.info.segmentBytes} bytes; set segmentBytes to that for all replicas`);
+    checkSegmentBytes(history, config);
     const chosen = { of: config.standbyOf, history: history.place.name, rejoin: record?.rejoin ?? 0 };
     if (await this.#continues(history, record?.takeover ?? null)) await directory.follow(chosen);
     else await this.#load(history, chosen, `its log does not lead into the history ${chosen.history}`);

@@ -46,6 +46,18 @@ test.for<[number, FaultKind[]]>([
 describe('a restore', () => {
   test('under running clients: the group is held, and then all continue from the restored time', () => restoreUnderClients(2));
 
+  test('on larger volumes keeps the segment size that the original has chosen', async () => {
+    const world = new ArchiveWorld(3, { segmentBytes: 0 }, 2 ** 31);
+    await world.form(ONE);
+    await world.sync(ONE);
+
+    const hosts = ['d1', 'd2'];
+    for (const host of hosts) world.empty(host, 2 ** 40);
+    await world.restore('d1', world.configOf('d1', hosts, 'drill'), {});
+    await world.form(hosts, 'drill');
+    expect(hosts.map((host) => world.servers.get(host)?.segmentBytes)).toEqual([2 ** 25, 2 ** 25]);
+  });
+
   test('as a drill has the state of the original, and never contacts it', async () => {
     const world = new ArchiveWorld(3, BY_AGE);
     await world.form(HOSTS);

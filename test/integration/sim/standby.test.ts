@@ -82,6 +82,26 @@ describe('a standby replica', () => {
     expect(await world.application.finish()).toEqual([]);
   });
 
+  test('takes the segment size from the archive, and keeps it after a promotion', async () => {
+    using world = await running({ config: SHORT_RETENTION });
+    const west = world.hosts('west');
+    for (const host of west) world.empty(host);
+    await world.until('the log is trimmed', () => startOf(world) >= 2 * SEGMENT_BYTES);
+    restart(world, west, { segmentBytes: 0 });
+    await world.untilFollowing('west');
+    restart(world, west, { segmentBytes: 0 });
+    await world.untilFollowing('west');
+    await world.run('west', planned);
+
+    world.empty('west-a3');
+    world.start('west-a3', { segmentBytes: 0 });
+    await world.until('the emptied replica has caught up', () => world.servers.get('west-a3')?.replica?.caughtUp === true);
+    await world.application.untilServed();
+    expect(west.map((host) => world.servers.get(host)?.segmentBytes)).toEqual(west.map(() => SEGMENT_BYTES));
+    expect(world.count('standby loads again')).toBe(0);
+    expect(await world.application.finish()).toEqual([]);
+  });
+
   test('has a small lag while the other site is idle, and a growing one when that is cut off', async () => {
     using world = new TwoSites(1, ALONE);
     await world.install();

@@ -80,3 +80,11 @@ describe('formation', () => {
     );
   });
 });
+
+test('a peer of an older release has segments of 1 GiB, whether it forms the group or has formed it', () => {
+  for (const formedWith of [null, { 1: 'former', 2: 'b' }]) {
+    const formation = new Formation({ ...identity(1, 'a'), proposedSegmentBytes: 2 ** 24 }, [1, 2]);
+    formation.hear(identity(2, 'b', formedWith));
+    expect(formation).toMatchObject({ formedWith: { 2: 'b' }, segmentBytes: 2 ** 30 });
+  }
+});

@@ -7,7 +7,8 @@ test('each fall below the reserve is logged once, with the size of the reserve',
   const events: unknown[] = [];
   let isBelow = true;
   const watch = new ReserveWatch(
-    { dataDir: '/data', segmentBytes: 1_000 },
+    '/data',
+    () => 1_000,
     clock,
     () => isBelow,
     (_name, fields) => events.push(fields),

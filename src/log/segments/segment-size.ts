@@ -1,0 +1,36 @@
+/**
+ * Positions in a log depend on the size of its segments. So all replicas of a broker group, its archive and its standby have one size, for
+ * as long as the group exists. The replicas agree on it when they form the group (src/replica/membership/formation.ts).
+ */
+import type { Disk } from '../../io/disk.ts';
+import { openSegment } from '../compression/compressed-reader.ts';
+import { BLOCK_BYTES } from '../layout.ts';
+import { readAround } from '../recovery/group-walk.ts';
+import { DEFAULT_SEGMENT_BYTES, segmentBytesIn } from './segment.ts';
+
+const MIB = 1024 * 1024;
+/** The least that the setting `segmentBytes` allows. It holds the largest write group three times. */
+const MIN_SEGMENT_BYTES = 16 * MIB;
+/** A log has at most this many places for trims, so smaller segments would not let retention take smaller steps. */
+const SEGMENTS_PER_VOLUME = 64;
+
+/** The size for a new broker group. It is one that the setting allows, too. */
+export function segmentBytesFor(volumeBytes: number): number {
+  const shareBytes = Math.floor(volumeBytes / SEGMENTS_PER_VOLUME / MIB) * MIB;
+  return Math.min(Math.max(shareBytes, MIN_SEGMENT_BYTES), DEFAULT_SEGMENT_BYTES);
+}
+
+/**
+ * Rejects with a DiskError.
+ * @param paths of segments, with their bases @returns the size in the first intact header; null if there is none
+ */
+export async function readSegmentBytes(disk: Disk, paths: Iterable<readonly [number, string]>): Promise<number | null> {
+  const block = new Uint8Array(BLOCK_BYTES);
+  for (const [base, path] of paths) {
+    const reader = await openSegment(disk, path, base);
+    await readAround(reader, block, 0).finally(() => reader.close());
+    const segmentBytes = segmentBytesIn(block);
+    if (segmentBytes !== null) return segmentBytes;
+  }
+  return null;
+}
