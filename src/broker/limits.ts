@@ -98,6 +98,8 @@ export const StateLimits = {
    * by a quota.
    */
   maxRetainedUnits: 262_144,
+  /** Runs of deleted jobs between unfinished ones, over all queues, 24 bytes each; beyond, finished jobs are copied with their backlog. */
+  maxGaps: 1_000_000,
   /** Topics with a backlog policy of their own. */
   maxBacklogPolicies: 4_000,
   /** Pairs of consumer group and topic whose dropped messages are recorded; beyond, the oldest records are removed. */

@@ -446,12 +446,12 @@ export const METRICS = {
   ledgermq_retention_dropped_messages_total: counter(
     'messages',
     [],
-    'Messages that retention deleted before a consumer group had finished them, summed over all groups (leader).',
+    'Messages that retention deleted before a consumer group had finished them, summed over all groups, or before their longer retention ended (leader).',
   ),
   ledgermq_consumer_lost_messages: gauge(
     'messages',
     ['consumer_group', 'topic'],
-    'Messages that retention deleted before the group had finished them, until an operator clears the record (leader).',
+    'Messages that retention deleted before the group had finished them, until an operator clears the record (leader). The group %RETENTION% stands for a longer retention that ended early.',
   ),
   ledgermq_consumer_loss_age_seconds: gauge(
     'seconds',

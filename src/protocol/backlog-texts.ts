@@ -1,19 +1,22 @@
 import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic } from './names.ts';
-import type { DropCause, DroppedMessages, OldBacklog } from './operations/backlogs.ts';
+import { type DropCause, type DroppedMessages, EXTENDED_RETENTION, type OldBacklog } from './operations/backlogs.ts';
 
 /* Errors, warnings of clients and findings describe a backlog in the same words. */
 
 const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
 /** Names a backlog, and the ways to end it. */
-export function backlogText({ group, topic, messages, oldJob }: OldBacklog): string {
+export function backlogText({ group, topic, messages, pinsDisk, oldJob, stopsWorkers }: OldBacklog): string {
   if (topic === DLQ_TOPIC_PREFIX + group)
     return `consumer group ${group} has ${counted(messages, 'dead letter')}. Replay or export them, then run \`ledgermq dlq purge ${group}\``;
-  if (oldJob !== undefined) {
-    const job = `the message at offset ${oldJob.offset} in queue ${oldJob.queueId} of ${topic}`;
-    return `consumer group ${group} has not finished ${job}, and all later ones are kept with it. Let a consumer acknowledge it, make it a dead letter, or run \`ledgermq message remove MSGID --topic ${topic} --group ${group}\``;
-  }
   const skip = `skip them (\`ledgermq group skip ${group} --topic ${topic}\`)`;
+  if (stopsWorkers === true)
+    return `consumer group ${group} has not finished ${counted(messages, 'message')} of ${topic}, and its workers cannot go on: their results, progress and acknowledgements need space, and the reserve is used up. Enlarge the disks, or remove other files from them. If the jobs may be lost, ${skip}`;
+  if (oldJob !== undefined) {
+    const later = pinsDisk ? ', and all later ones are kept with it' : '';
+    const job = `the message at offset ${oldJob.offset} in queue ${oldJob.queueId} of ${topic}`;
+    return `consumer group ${group} has not finished ${job}${later}. Let a consumer acknowledge it, make it a dead letter, or run \`ledgermq message remove MSGID --topic ${topic} --group ${group}\``;
+  }
   const end =
     isRetryTopic(topic) || isDlqTopic(topic) ? `ledgermq group delete ${group}` : `ledgermq group forget ${group} --topic ${topic}`;
   return `consumer group ${group} has not finished ${counted(messages, 'message')} of ${topic}. Consume them, ${skip}, or run \`${end}\` if it no longer needs the topic`;
@@ -27,6 +30,8 @@ const CAUSES: Readonly<Record<DropCause, string>> = {
 
 export function dropText({ group, topic, messages, logTimeMs, cause }: DroppedMessages): string {
   const time = new Date(logTimeMs).toISOString();
+  if (group === EXTENDED_RETENTION)
+    return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them. Add space, or lower the sizes that \`ledgermq retention list\` shows`;
   return `retention deleted ${counted(messages, 'message')} of ${topic} that consumer group ${group} had not finished, last at ${time}: ${CAUSES[cause]}`;
 }
 

@@ -1,9 +1,11 @@
 import { alignUp } from '../base/bytes.ts';
+import { rangeOf } from '../broker/groups/describe.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { forEachEntry, newEntryView } from '../log/group-codec.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import { baseOf } from '../log/segments/segment.ts';
 import type { GroupHeader } from '../log/types.ts';
+import type { StoredRange } from '../protocol/operations/topics.ts';
 import { bringsMessages } from '../replica/types.ts';
 import { type Gap, LogReplay, type ReplayHooks } from './log-replay.ts';
 import type { LogSource, SegmentFile, SnapshotName } from './source.ts';
@@ -23,7 +25,7 @@ export interface Stretch {
 export interface TopicSummary {
   readonly topic: string;
   readonly incarnation: number;
-  readonly queues: readonly { readonly queueId: number; readonly minOffset: number; readonly maxOffset: number }[];
+  readonly queues: readonly StoredRange[];
 }
 
 export interface LogReport {
@@ -113,7 +115,7 @@ function summaryOf(state: BrokerStateMachine): LogReport['state'] {
     .map(({ name, incarnation, queues }) => ({
       topic: name,
       incarnation,
-      queues: queues.map(({ queueId, minOffset, nextOffset }) => ({ queueId, minOffset, maxOffset: nextOffset })),
+      queues: queues.map(rangeOf),
     }));
   return {
     index: state.appliedIndex,

@@ -2,6 +2,7 @@ import { isIntactEntry } from '../broker/pull/intact-entries.ts';
 import { decodeReference, REFERENCE_BYTES } from '../broker/references/delivery.ts';
 import type { RetainedUnit } from '../broker/retention/extended/retained-unit.ts';
 import { batchesIn, batchesOf } from '../broker/retention/extended/runs.ts';
+import type { Gaps } from '../broker/retention/gaps/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import type { TopicState } from '../broker/topics/state.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
@@ -93,11 +94,11 @@ export async function* retainedMessages(
   const first = head === undefined ? null : await savedState(source, head);
   const state = await latest();
   for (const topic of state.topics.all().filter(isWanted)) {
-    for (const { queueId, retained, logMinOffset } of topic.queues) {
+    for (const { queueId, retained, logMinOffset, gaps } of topic.queues) {
       const inLog = first === null ? logMinOffset : (first.topics.queue(topic.id, queueId)?.nextOffset ?? 0);
       const units = (retained?.units ?? []).filter(({ baseOffset }) => baseOffset < inLog);
-      for await (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of eachBatch(source, batches, units)) {
-        if (baseOffset >= inLog || !isInRange(timeMs)) continue;
+      for await (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of eachBatch(source, batches, units, gaps)) {
+        if (baseOffset >= inLog || !isInRange(timeMs) || gaps.covers(baseOffset, count)) continue;
         const bytes = await source.read(referencePosition, REFERENCE_BYTES);
         const reference = bytes === null ? null : decodeReference(bytes, 0);
         if (reference === null) batches.lostMessages += count;
@@ -109,7 +110,12 @@ export async function* retainedMessages(
 }
 
 /** Replaces each run by the units of its batches. */
-async function* eachBatch(source: LogSource, batches: StoredBatches, units: readonly RetainedUnit[]): AsyncGenerator<RetainedUnit> {
+async function* eachBatch(
+  source: LogSource,
+  batches: StoredBatches,
+  units: readonly RetainedUnit[],
+  gaps: Gaps,
+): AsyncGenerator<RetainedUnit> {
   for (const unit of units) {
     const { run } = unit;
     if (run === undefined) {
@@ -118,6 +124,6 @@ async function* eachBatch(source: LogSource, batches: StoredBatches, units: read
     }
     const entry = await source.read(run.position, run.sizeBytes);
     if (entry !== null && isIntactEntry(entry, run.position)) yield* batchesOf(unit, batchesIn(entry, run));
-    else batches.lostMessages += unit.count;
+    else batches.lostMessages += unit.count - gaps.countBetween(unit.baseOffset, unit.baseOffset + unit.count);
   }
 }

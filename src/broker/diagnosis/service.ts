@@ -18,6 +18,7 @@ import { partlyReadTopics } from '../groups/subscribers.ts';
 import { noteHandlerError } from '../jobs/health/events.ts';
 import { isOutOfRoom } from '../pop/by-key/keyed-pops.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
+import { reported } from '../retention/backlog/old-backlogs.ts';
 import { dropsSeenBy } from '../retention/backlog/service.ts';
 import { NEAR_LIMIT, type RetentionService } from '../retention/service.ts';
 import { waitText } from '../retention/wait-texts.ts';
@@ -145,7 +146,9 @@ export class DiagnosisService {
       ...(general !== null && { general }),
       policies: state.backlogPolicies.all().filter(({ topic }) => access.seesTopic(session, topic)),
       ...(expiring !== null && { expiring }),
-      old: observations.oldBacklogs.filter(({ group }) => access.seesGroup(session, group)),
+      old: observations.oldBacklogs
+        .filter(({ group }) => access.seesGroup(session, group))
+        .map((backlog) => reported(this.#context, backlog)),
       drops: dropsSeenBy(this.#context, session)
         .filter(({ logTimeMs }) => logTimeMs >= sinceMs)
         .slice(0, MAX_DIAGNOSED),

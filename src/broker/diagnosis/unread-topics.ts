@@ -25,7 +25,7 @@ export async function findUnreadTopics(context: BrokerContext): Promise<UnreadTo
     for (const queue of topic.queues) {
       if (queue.minOffset === queue.nextOffset) continue;
       if (scheduler.shouldYield()) await scheduler.pause('background');
-      messages += queue.nextOffset - queue.minOffset;
+      messages += queue.messageCount;
       oldestMs = Math.min(oldestMs, (await oldestTimeMs(queue, 0, unit)) ?? logTimeMs);
     }
     const [ageMs, retentionMs] = [Math.floor(logTimeMs - oldestMs), state.setting('retentionMs')];

@@ -55,11 +55,6 @@ export class RemovedJobs implements LargeStateTable {
     return offsets;
   }
 
-  countBetween(place: Place, from: number, to: number): number {
-    const offsets = this.of(place);
-    return offsets === undefined || from >= to ? 0 : offsets.countBelow(to) - offsets.countBelow(from);
-  }
-
   /** Number of consecutive ones that begin at `from`, up to `max`. */
   countInRow(place: Place, from: number, max: number): number {
     return Math.min(max, (this.of(place)?.firstMissing(from) ?? from) - from);

@@ -14,9 +14,10 @@ export class SkippedStarts {
 
   /** The group is about to begin at `offset`. */
   note(group: string, queue: QueueState, offset: number): void {
-    if (offset <= queue.minOffset) return;
+    const messages = queue.countBetween(queue.minOffset, offset);
+    if (messages === 0) return;
     if (this.#byGroup.size >= MAX_GROUPS && !this.#byGroup.has(group)) this.#byGroup.delete(this.#byGroup.keys().next().value as string);
-    this.#byGroup.set(group, (this.#byGroup.get(group) ?? new Map<QueueState, number>()).set(queue, offset - queue.minOffset));
+    this.#byGroup.set(group, (this.#byGroup.get(group) ?? new Map<QueueState, number>()).set(queue, messages));
   }
 
   /** Call it when the start offsets are committed. */

@@ -99,7 +99,9 @@ export class PopAttempts {
     reads.read(pop, queue, { offset: from, endOffset: from + MAX_POP_MESSAGES, maxMessages: toRead }, done, (read) => {
       // Messages that the filter rejects are taken along with the wanted ones, and do not count towards maxMessages.
       const length = Math.min(MAX_POP_MESSAGES, read.wantedEnd - from);
-      const runnable = this.#runnable(attempt, read, () => Array.from({ length }, (_, i) => from + i));
+      const runnable = this.#runnable(attempt, read, () =>
+        Array.from({ length }, (_, i) => from + i).filter((offset) => !queue.gaps.has(offset)),
+      );
       if (runnable !== null && runnable.offsets.length < maxMessages && read.messages >= toRead && length < MAX_POP_MESSAGES) {
         this.#take(attempt, 2 * toRead);
         return;
@@ -111,9 +113,10 @@ export class PopAttempts {
 
   #planTake({ request }: OpenPop, reservation: Reservation, take: Take, read: ReadResult, runnable: Runnable | null): Planned {
     const { queue, from, count } = take;
-    this.#parts.context.observations.filters.read(request, count, read.raw !== null);
+    const messages = queue.countBetween(from, from + count);
+    this.#parts.context.observations.filters.read(request, messages, read.raw !== null);
     reservation.holdUpTo(from + count);
-    return { queue, from, count, read, runnable, filtered: filteredOf(count, read, runnable) };
+    return { queue, from, count, read, runnable, filtered: filteredOf(messages, read, runnable) };
   }
 
   /**

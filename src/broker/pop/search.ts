@@ -340,7 +340,8 @@ export class PopSearch {
     if (isKeyed(request) || (popped?.waiting.size ?? 0) > 0) return this.#waiting(queue, popped, search, reservedTo !== undefined);
     if ((reservedTo ?? Math.max(popped?.cursor ?? 0, queue.minOffset)) >= queue.nextOffset) return null;
     if (ordered && (reservedTo !== undefined || (popped?.first() ?? null) !== null)) return null;
-    const cursor = reservedTo ?? pop.cursor(group, topicId, queue.queueId, from === 'first' ? queue.minOffset : queue.nextOffset);
+    const initial = from === 'first' ? queue.minOffset : queue.nextOffset;
+    const cursor = reservedTo === undefined ? pop.cursor(group, topicId, queue.queueId, initial) : queue.gaps.skip(reservedTo);
     return cursor < queue.nextOffset ? { group, queue, from: cursor, step: 'take', checkpoint: null } : null;
   }
 

@@ -42,7 +42,7 @@ export class MessageReferences {
 
   async #readUnits(offset: number, maxCount: number): Promise<DeliveryReference | null> {
     this.#references = null;
-    this.#length = await this.#queue.readUnits(offset, UNITS, this.#units);
+    this.#length = await this.#queue.readStoredUnits(offset, UNITS, this.#units);
     const unit = this.#unitOf(offset);
     return unit < 0 ? null : this.#ofUnit(unit, offset, maxCount);
   }

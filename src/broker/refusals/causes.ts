@@ -18,6 +18,7 @@ import { TRANSACTION_CONFLICT_CAUSE } from '../../protocol/operations/transactio
 import { Perm } from '../../protocol/perm.ts';
 import type { BrokerContext } from '../context.ts';
 import { MAX_MEMBER_NAME_CHARACTERS, StateLimits } from '../limits.ts';
+import { reported } from '../retention/backlog/old-backlogs.ts';
 import { DISK_THRESHOLDS } from '../retention/disk-thresholds.ts';
 import { waitText } from '../retention/wait-texts.ts';
 import type { Session } from '../session.ts';
@@ -93,6 +94,8 @@ function rangeText(context: BrokerContext, subject: Subject): string {
   const queue = topicOf(context, subject)?.queues[subject.queueId ?? 0];
   if (queue === undefined || subject.offset === undefined)
     return 'retention has removed the message; raise retentionHours to keep messages longer';
+  if (queue.gaps.has(subject.offset))
+    return `retention has removed the message at offset ${subject.offset} in ${queueText(subject)}, which every consumer group had finished; raise retentionHours to keep messages longer`;
   const has = `offset ${subject.offset} is out of range: ${queueText(subject)} begins at offset ${queue.minOffset}, and its next message gets offset ${queue.nextOffset}`;
   const remedy =
     subject.offset < queue.minOffset ? 'Retention has removed the message (setting retentionHours)' : 'No message has this offset yet';
@@ -116,7 +119,10 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   BUSY: (context) =>
     `${here(context)} has no room for more uncommitted requests (${context.limits.maxPendingCommands} commands, or the setting maxUncommittedBytes), or is handing over its leadership; try again. \`ledgermq cluster status\` shows followers that lag`,
   DISK_FULL: (context) => {
-    const [backlog] = context.observations.oldBacklogs;
+    const [worst] = context.observations.oldBacklogs;
+    const backlog = worst && reported(context, worst);
+    if (backlog?.stopsWorkers === true)
+      return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog)}`;
     const workers = context.observations.disksStopWorkers ? '. Workers have no room either, so they wait until space is freed' : '';
     if (backlog?.pinsDisk === true)
       return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog)}. Larger disks help, too${workers}`;

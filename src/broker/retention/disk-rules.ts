@@ -69,6 +69,13 @@ export function majorityFreeBytes({ spaces, voters }: Volumes): number {
   return ofMajority(values, voters) ?? Number.POSITIVE_INFINITY;
 }
 
+/** Space that is left below the threshold for refusals, on the fullest disk that a commit needs. Promised space is not deducted. */
+export function majoritySpareBytes(volumes: Volumes): number {
+  const disks = usableOf({ ...volumes, promisedBytes: 0 }, Number.POSITIVE_INFINITY);
+  const values = disks.map(({ freeBytes, totalBytes }) => freeBytes - (1 - DISK_THRESHOLDS.refusing / 100) * totalBytes);
+  return Math.max(0, ofMajority(values, volumes.voters) ?? Number.POSITIVE_INFINITY);
+}
+
 /** Used part of the usable space on the fullest disk that a commit needs. */
 export function majorityUsedPercent(volumes: Volumes): number {
   const freePercents = usableOf(volumes, Number.POSITIVE_INFINITY).map((disk) => 100 - usedPercent(disk));

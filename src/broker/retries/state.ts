@@ -145,7 +145,12 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     );
   }
 
-  /** Number of offsets from `from` to before `to` that were sent back. */
+  /** The offsets of a queue that were sent back, from the committed one on. */
+  sentBackIn(group: string, key: number): Pick<OffsetRanges, 'countBetween' | 'offsets'> | undefined {
+    return this.#sentBack.get(group)?.get(key);
+  }
+
+  /** How many of them lie in [from, to). For a queue that can have gaps, use countLeft(). */
   countSentBack(group: string, key: number, from: number, to: number): number {
     return this.#sentBack.get(group)?.get(key)?.countBetween(from, to) ?? 0;
   }

@@ -266,7 +266,9 @@ export class TopicService {
     const missing = topic === undefined ? 'TOPIC_NOT_FOUND' : 'QUEUE_NOT_FOUND';
     if (queue === undefined) throw new LedgerError(missing, causeFor(this.#context, session, missing, request));
     const rangeOf = ([timeOffset, youngOffset]: readonly [number, number | undefined]): ResponseBody<'queueRange'> => {
-      const range = { minOffset: queue.minOffset, maxOffset: queue.nextOffset, timeOffset };
+      const { minOffset, nextOffset: maxOffset, gaps } = queue;
+      const deleted = gaps.countBetween(Math.max(minOffset, request.deletedFrom ?? maxOffset), maxOffset);
+      const range = { minOffset, maxOffset, timeOffset, ...(deleted > 0 && { deleted }) };
       return youngOffset === undefined ? range : { ...range, youngOffset };
     };
     const timeOffset = queue.offsetAtTime(request.timeMs);

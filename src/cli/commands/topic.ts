@@ -6,6 +6,7 @@ import { DEFAULT_TOPIC_QUEUES, newestRecord, openedBy, planUpdate } from '../../
 import { configuredQueues } from '../../client/producing/selector.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
+import { messagesIn } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesField } from '../../protocol/priorities.ts';
 import { AdminSession } from '../connection/admin-session.ts';
@@ -233,7 +234,7 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
     context,
     formatTable(
       ['group', type.priorities === undefined ? 'queue' : 'priority', 'first', 'next', 'messages'],
-      queues.map((queue) => [queue.brokerName, queue.queueId, queue.minOffset, queue.maxOffset, queue.maxOffset - queue.minOffset]),
+      queues.map((queue) => [queue.brokerName, queue.queueId, queue.minOffset, queue.maxOffset, messagesIn([queue])]),
     ),
   );
 }
@@ -286,6 +287,6 @@ function summary(parts: readonly TopicDescription[]): {
     ...prioritiesField(priorities),
     perm: showPerm(perm),
     replication: showReplication(replication),
-    messages: queues.reduce((sum, queue) => sum + queue.maxOffset - queue.minOffset, 0),
+    messages: messagesIn(queues),
   };
 }

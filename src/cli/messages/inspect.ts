@@ -1,5 +1,6 @@
 import type { History } from '../../archive/history.ts';
 import { isKnownGap } from '../../archive/names.ts';
+import { messagesIn } from '../../protocol/operations/topics.ts';
 import { ArchiveSource } from '../../reader/archive-source.ts';
 import { inspect, type LogReport, type Stretch } from '../../reader/inspect.ts';
 import { describeGap } from '../../reader/log-replay.ts';
@@ -54,8 +55,8 @@ function formatReport({
     sizeBytes,
   ];
   const topics = state.topics.map(({ topic, incarnation, queues }) => {
-    const sum = (name: 'minOffset' | 'maxOffset'): number => queues.reduce((all, queue) => all + queue[name], 0);
-    return [topic, incarnation, queues.length, sum('maxOffset') - sum('minOffset'), sum('minOffset')];
+    const deleted = queues.reduce((sum, queue) => sum + queue.minOffset + (queue.deleted ?? 0), 0);
+    return [topic, incarnation, queues.length, messagesIn(queues), deleted];
   });
   const hasFiles = segments.some(({ fileBytes }) => fileBytes !== undefined);
   const fileCells = ({ fileBytes, compressed }: Partial<SegmentFile>): Cell[] =>

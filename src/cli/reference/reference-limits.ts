@@ -66,6 +66,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'runs of up to 1,024 batches of backlogs, and batches of extended retentions, that outlive their segment',
     'old segments stay for a backlog; an extended retention loses its oldest messages',
   ],
+  maxGaps: ['gaps: runs of deleted jobs between unfinished ones', 'finished jobs stay until the older ones of their queue are finished'],
   maxBacklogPolicies: ['topics with their own backlog policy', REFUSED],
   maxDropRecords: ['records of dropped messages, by group and topic', OLDEST_DROPPED],
   maxControlledGroups: ['consumer groups with settings, a pause or limits', REFUSED],

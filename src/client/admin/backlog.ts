@@ -3,6 +3,7 @@ import { topicNotFound } from '../../protocol/names.ts';
 import type { GroupLagResponse, GroupQueue } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
 import { isTransient } from '../client-core.ts';
+import type { MessageQueue } from '../message-queue.ts';
 import { askAll, type FailedGroup, type GroupPort } from './every-group.ts';
 import { retryingOf } from './group-merge.ts';
 
@@ -146,13 +147,17 @@ export async function resetOffsets(
   const done: QueueReset[] = [];
   const move = async (brokerName: string, queueId: number, offset: number): Promise<number> =>
     (await port.askLeader(brokerName, Op.groupResetOffset, { group, topic, queueId, offset }, timeoutMs)).body.previous;
-  const one = async (brokerName: string, queueId: number, progress: ReadonlyMap<number, GroupQueue>): Promise<void> => {
+  const one = async ({ brokerName, queueId, hasGaps }: ChosenQueue, progress: ReadonlyMap<number, GroupQueue>): Promise<void> => {
     const { offset, minOffset } = await targetOffset(port, brokerName, topic, queueId, to, timeoutMs);
     const before = progress.get(queueId);
     const found = scope.dryRun === true ? (before?.committedOffset ?? -1) : await move(brokerName, queueId, offset);
     const previous = found < 0 ? null : found;
-    const reset = { brokerName, queueId, previous, offset, ...distance(previous, offset, minOffset) };
-    done.push(before?.committedOffset === previous ? withDoneAhead(reset, before.doneAhead ?? 0, offset >= before.maxOffset) : reset);
+    const gapsFrom = (from: number): Promise<number> => countGapsFrom(port, { brokerName, topic, queueId }, from, timeoutMs);
+    const gapsAhead = hasGaps && previous !== null ? await gapsFrom(previous) : 0;
+    const passedGaps = hasGaps && previous !== null ? gapsAhead - (await gapsFrom(offset)) : 0;
+    const reset = { brokerName, queueId, previous, offset, ...distance(previous, offset, minOffset, passedGaps) };
+    const doneAhead = Math.max(0, (before?.doneAhead ?? 0) - gapsAhead);
+    done.push(before?.committedOffset === previous ? withDoneAhead(reset, doneAhead, offset >= before.maxOffset) : reset);
   };
   const byGroup = Map.groupBy(placed.queues, ({ brokerName }) => brokerName);
   const { failed } = await askAll([...byGroup.keys()], async (brokerName) => {
@@ -163,9 +168,7 @@ export async function resetOffsets(
       return new Map<number, GroupQueue>();
     });
     for (let at = 0; at < queues.length; at += RESETS_AT_ONCE) {
-      const settled = await Promise.allSettled(
-        queues.slice(at, at + RESETS_AT_ONCE).map(({ queueId }) => one(brokerName, queueId, progress)),
-      );
+      const settled = await Promise.allSettled(queues.slice(at, at + RESETS_AT_ONCE).map((queue) => one(queue, progress)));
       for (const result of settled) if (result.status === 'rejected') throw result.reason;
     }
   });
@@ -173,16 +176,22 @@ export async function resetOffsets(
   return { queues, failed: [...placed.failed, ...failed] };
 }
 
+interface ChosenQueue {
+  readonly brokerName: string;
+  readonly queueId: number;
+  readonly hasGaps: boolean;
+}
+
 async function queuesOf(
   port: GroupPort,
   topic: string,
   { brokerName: wantedGroup, queueId: wantedQueue }: ResetScope,
   timeoutMs: number,
-): Promise<{ found: boolean; queues: { brokerName: string; queueId: number }[]; failed: readonly FailedGroup[] }> {
+): Promise<{ found: boolean; queues: ChosenQueue[]; failed: readonly FailedGroup[] }> {
   const names = wantedGroup === undefined ? await port.brokerNames(topic) : [wantedGroup];
   const { answers, failed } = await askAll(names, async (brokerName) => {
     const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] }, timeoutMs);
-    return (body.topics[0]?.queues ?? []).map(({ queueId }) => ({ brokerName, queueId }));
+    return (body.topics[0]?.queues ?? []).map(({ queueId, deleted }) => ({ brokerName, queueId, hasGaps: deleted !== undefined }));
   });
   const all = answers.flatMap(({ body }) => body);
   return { found: all.length > 0, queues: all.filter(({ queueId }) => wantedQueue === undefined || queueId === wantedQueue), failed };
@@ -203,10 +212,20 @@ async function targetOffset(
   return { offset: to === 'first' ? minOffset : maxOffset, minOffset };
 }
 
-/** Counts the stored messages between two offsets. Deleted messages are neither repeated nor skipped. */
-function distance(previous: number | null, offset: number, minOffset: number): Pick<QueueReset, 'repeats' | 'skips'> {
+/** Number of offsets from this one on whose finished jobs retention has deleted. */
+export async function countGapsFrom(
+  port: GroupPort,
+  { brokerName, topic, queueId }: MessageQueue,
+  deletedFrom: number,
+  timeoutMs: number,
+): Promise<number> {
+  return (await port.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs: 0, deletedFrom }, timeoutMs)).body.deleted ?? 0;
+}
+
+/** Counts the stored messages between two offsets. Deleted messages are neither repeated nor skipped. @param passedGaps negative for a move back */
+function distance(previous: number | null, offset: number, minOffset: number, passedGaps: number): Pick<QueueReset, 'repeats' | 'skips'> {
   if (previous === null) return { repeats: null, skips: null };
-  const moved = Math.max(offset, minOffset) - Math.max(previous, minOffset);
+  const moved = Math.max(offset, minOffset) - Math.max(previous, minOffset) - passedGaps;
   return { repeats: Math.max(0, -moved), skips: Math.max(0, moved) };
 }
 

@@ -2,6 +2,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
+import { messagesIn } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Reply } from '../client-core.ts';
 import { type DelayedInGroup, delayed } from './delay-admin.ts';
@@ -103,7 +104,7 @@ export async function deadLettersAt(port: GroupPort, brokerName: string, timeout
   if (groups.size === 0) return counts;
   for (const { topic, queues } of await topicsAt(port, brokerName, [...groups.keys()], timeoutMs)) {
     const { group, settledLetters = 0 } = groups.get(topic) as GroupSummary;
-    const stored = queues.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0);
+    const stored = messagesIn(queues);
     if (stored > settledLetters) counts.set(group, stored - settledLetters);
   }
   return counts;

@@ -4,6 +4,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { GroupMark } from '../../protocol/group-mark.ts';
 import type { GroupQueue } from '../../protocol/operations/groups.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
+import { messagesIn } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ADMIN_TIMEOUT_MS, type FailedGroup, type GroupPort, groupsOf } from './every-group.ts';
@@ -292,7 +293,7 @@ export class TopicAdmin {
       if (messages > 0) left.push(`group ${group} has ${messages} messages to consume`);
     }
     for (const { topic, queues } of topics) {
-      const messages = queues.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0);
+      const messages = messagesIn(queues);
       if (messages > 0 && !read.has(topic)) left.push(`no consumer group has read the ${messages} messages of ${topic}`);
     }
     const waiting = (await countWaiting()) || waitedBefore;
@@ -469,7 +470,7 @@ function countUnbegun(begun: readonly GroupQueue[], topics: readonly TopicDescri
   let messages = 0;
   for (const { topic, queues } of topics.filter((each) => byTopic.has(each.topic))) {
     const ids = new Set(byTopic.get(topic)?.map(({ queueId }) => queueId));
-    for (const { queueId, minOffset, maxOffset } of queues) if (!ids.has(queueId)) messages += maxOffset - minOffset;
+    messages += messagesIn(queues.filter(({ queueId }) => !ids.has(queueId)));
   }
   return messages;
 }

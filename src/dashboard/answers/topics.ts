@@ -68,12 +68,12 @@ export async function topicPage(sources: Sources, query: Query): Promise<TopicPa
   const [delayed] = await Promise.all([delayedOf(cluster, topic), backlogs.refresh(groups.value.groups.values())]);
   const queues = topic.parts.flatMap((part) =>
     part.queues.map(
-      ({ queueId, minOffset, maxOffset }): TopicQueueRow => ({
+      ({ queueId, minOffset, maxOffset, deleted = 0 }): TopicQueueRow => ({
         brokerName: part.describedBy,
         queueId,
         start: minOffset,
         end: maxOffset,
-        messages: maxOffset - minOffset,
+        messages: maxOffset - minOffset - deleted,
         messagesPerS: topics.value.rates.ofQueue(part, queueId),
       }),
     ),

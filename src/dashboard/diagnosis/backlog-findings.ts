@@ -1,5 +1,5 @@
 import { backlogText, dropText } from '../../protocol/backlog-texts.ts';
-import { ALL_TOPICS, type BacklogPolicy, type BacklogStatus } from '../../protocol/operations/backlogs.ts';
+import { ALL_TOPICS, type BacklogPolicy, type BacklogStatus, EXTENDED_RETENTION } from '../../protocol/operations/backlogs.ts';
 import type { UnreadTopic } from '../../protocol/operations/diagnosis.ts';
 import type { Problem } from '../api/overview.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
@@ -29,7 +29,9 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
       ? ' It also lost messages of other topics: see `ledgermq retention drops`.'
       : '';
     const remedy = `The brokers' ${dropText({ ...last, messages })}.${others} \`ledgermq retention drops --clear ${group}\` ends this report.`;
-    return { ...about(group), severity: 'bad', kind: 'messagesDropped', title: 'Messages lost', remedy };
+    const subject =
+      group === EXTENDED_RETENTION ? { object: last.topic, link: { page: 'topic', name: last.topic } as const } : about(group);
+    return { ...subject, severity: 'bad', kind: 'messagesDropped', title: 'Messages lost', remedy };
   });
   const backlogs = statuses.flatMap(({ old, brokerName }) => old.map((backlog) => ({ ...backlog, brokerName })));
   const old = [...Map.groupBy(backlogs, ({ group }) => group)].map(([group, own]): Finding => {

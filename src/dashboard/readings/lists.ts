@@ -4,6 +4,7 @@ import { listGroups, listTopics, type TopicList } from '../../client/admin/parti
 import type { ScheduleList } from '../../client/admin/schedule-types.ts';
 import { ScheduleAdmin } from '../../client/admin/schedules.ts';
 import { dlqTopicOf, isReservedTopic, retryTopicOf } from '../../protocol/names.ts';
+import { messagesIn } from '../../protocol/operations/topics.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import { type ClusterDiagnosis, readDiagnosis } from '../diagnosis/diagnosis.ts';
 import { type Replicas, replicaStates } from '../diagnosis/replica-states.ts';
@@ -136,6 +137,6 @@ function topicsOf(parts: readonly TopicPart[], rates: Rates): Map<string, TopicS
 
 function topicOf(topic: string, parts: readonly TopicPart[], rates: Rates): TopicState {
   const queues = parts.flatMap((part) => part.queues);
-  const messages = queues.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0);
+  const messages = messagesIn(queues);
   return { topic, system: isReservedTopic(topic), parts, messages, messagesPerS: rates.ofTopic(parts) };
 }

@@ -55,9 +55,9 @@ export async function newestMessages(
   );
   const messages = newestOf(tails);
   const shown = new Set(messages);
-  const rest = tails.map(({ queue, minOffset, end, messages: own }) => {
-    const offsets = own.filter((message) => shown.has(message)).map(({ offset }) => offset);
-    return { name: `${queue.brokerName}/${queue.queueId}`, minOffset, end: Math.min(end, ...offsets) };
+  const rest = tails.map(({ queue, minOffset, from, messages: own }) => {
+    const offsets = own.filter((message) => !shown.has(message)).map(({ offset }) => offset + 1);
+    return { name: `${queue.brokerName}/${queue.queueId}`, minOffset, end: Math.max(from, ...offsets) };
   });
   const isLast = rest.every(({ minOffset, end }) => end <= minOffset);
   // A broker group that does not answer now goes on from the same place later.
@@ -97,53 +97,67 @@ function newestOf(tails: readonly Tail[]): ReceivedMessage[] {
   return all.sort((a, b) => b.storeTimeMs - a.storeTimeMs || b.offset - a.offset).slice(0, PAGE_ROWS);
 }
 
-/** The last messages of a queue before `end`, as far as they were read. */
+/** The last messages of a queue before an offset, as far as they were read. */
 class Tail {
   readonly queue: MessageQueue;
   readonly minOffset: number;
-  readonly end: number;
   readonly messages: ReceivedMessage[] = [];
   bytes = 0;
-  /** Everything from here to `end` was read. */
-  #from: number;
+  /** Everything from here on was read. */
+  from: number;
+  /** Offsets that the next step reads. */
+  #width = 1;
+  /** More messages than the page can show lie between this offset and `from`. */
+  #tooFar = Number.NEGATIVE_INFINITY;
 
   constructor(queue: MessageQueue, minOffset: number, end: number) {
     this.queue = queue;
     this.minOffset = minOffset;
-    this.end = end;
-    this.#from = end;
+    this.from = end;
   }
 
   /** Whether there are older messages that could be on the page. */
   get hasMore(): boolean {
-    return this.#from > this.#first;
+    return this.from > this.minOffset && this.messages.length < PAGE_ROWS;
   }
 
   get oldestMs(): number {
     return this.messages.reduce((oldest, { storeTimeMs }) => Math.min(oldest, storeTimeMs), Number.POSITIVE_INFINITY);
   }
 
-  get #first(): number {
-    return Math.max(this.minOffset, this.end - PAGE_ROWS);
+  /** Retention can leave a few old jobs among millions of offsets. So steps grow over gaps, and shrink when they find too many messages. */
+  async extend(cluster: Cluster): Promise<void> {
+    const from = Math.max(this.minOffset, this.from - this.#width, Math.floor((this.#tooFar + this.from) / 2));
+    const room = PAGE_ROWS - this.messages.length;
+    const found = await this.#read(cluster, from, room + 1);
+    if (found.length > room) {
+      this.#tooFar = from;
+      return;
+    }
+
+    const hasGaps = found.length < this.from - from;
+    this.messages.push(...found);
+    this.from = from;
+    this.#width = hasGaps ? this.#width * GROWTH : Math.min(this.messages.length * (GROWTH - 1), room - found.length);
+    // Retention has deleted those messages meanwhile.
+    if (from <= this.#tooFar) this.#tooFar = Number.NEGATIVE_INFINITY;
   }
 
-  async extend({ messages }: Cluster): Promise<void> {
-    const until = this.#from;
-    this.#from = Math.max(this.#first, this.end - Math.max(1, (this.end - until) * GROWTH));
-    for (let offset = this.#from; offset < until; ) {
-      const pulled = await messages.pull(this.queue, offset, {
-        maxMessages: until - offset,
-        maxBytes: MAX_PULL_BYTES,
-        includeExpired: true,
-      });
+  /** The messages from an offset up to `from`. It stops once it has `max`. */
+  async #read({ messages }: Cluster, first: number, max: number): Promise<ReceivedMessage[]> {
+    const found: ReceivedMessage[] = [];
+    for (let offset = first; offset < this.from && found.length < max; ) {
+      const maxMessages = Math.min(this.from - offset, max - found.length);
+      const pulled = await messages.pull(this.queue, offset, { maxMessages, maxBytes: MAX_PULL_BYTES, includeExpired: true });
       for (const message of pulled.messages) {
-        if (message.offset >= until) break;
-        this.messages.push(message);
+        if (message.offset >= this.from) break;
+        found.push(message);
         this.bytes += message.sizeBytes;
       }
       if (pulled.nextOffset <= offset) break;
       offset = pulled.nextOffset;
     }
+    return found;
   }
 }
 

@@ -5,6 +5,9 @@ import { name, operation } from './operation.ts';
 /** In place of a topic: all topics without a policy of their own. */
 export const ALL_TOPICS = '*';
 
+/** In place of a consumer group, in a drop: the messages were deleted before their extended retention had ended. */
+export const EXTENDED_RETENTION = '%RETENTION%';
+
 const backlogPolicy = oneOf('keep', 'drop');
 /** Whether retention keeps the messages that a consumer group has not finished, or deletes them like consumed ones. */
 export type BacklogPolicy = Value<typeof backlogPolicy>;
@@ -34,6 +37,8 @@ const oldBacklog = map({
   pinsDisk: bool,
   /** Set if nearly all messages after this popped one are finished. */
   oldJob: optional(map({ queueId: u16, offset: u53 })),
+  /** Its workers cannot go on, because the disks have no room for their writes. */
+  stopsWorkers: optional(bool),
 });
 /** A kept backlog that is older than the retention, or pins the disks. */
 export type OldBacklog = Value<typeof oldBacklog>;

@@ -41,11 +41,15 @@ export const queueRange = operation(18, {
     timeMs: u53,
     /** Requests `youngOffset` as well. */
     young: optional(bool),
+    /** Requests `deleted` as well. */
+    deletedFrom: optional(u53),
   }),
   response: map({
     minOffset: u53,
     maxOffset: u53,
     timeOffset: u53,
+    /** Offsets from `deletedFrom` on whose finished jobs retention has deleted, although it keeps earlier ones; missing: none. */
+    deleted: optional(u53),
     /** Offset at which a new group begins by default (GroupBegin `young`). */
     youngOffset: optional(u53),
   }),

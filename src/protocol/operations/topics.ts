@@ -46,11 +46,24 @@ export const topicDelete = operation(32, {
   response: empty,
 });
 
+const storedRange = map({
+  queueId: u16,
+  minOffset: u53,
+  maxOffset: u53,
+  /** Offsets between the two whose finished jobs retention has deleted; missing: none. */
+  deleted: optional(u53),
+});
+export type StoredRange = Value<typeof storedRange>;
+
+/** Number of messages that some queues retain. */
+export const messagesIn = (queues: readonly StoredRange[]): number =>
+  queues.reduce((sum, { minOffset, maxOffset, deleted = 0 }) => sum + maxOffset - minOffset - deleted, 0);
+
 const topicDescription = map({
   ...topicRouteFields,
   replication: int(0, 3),
   /** Of the broker group that answers. */
-  queues: list(map({ queueId: u16, minOffset: u53, maxOffset: u53 })),
+  queues: list(storedRange),
   /** The leader that answers got topicUnordered for it within the last day, and its type is still `normal`. */
   unordered: optional(bool),
   /** If the request has `numbered`: the id of the topic in the log of this broker group. */

@@ -51,7 +51,7 @@ export class AccountChecker {
     const apply = state.apply.bind(state);
     state.apply = (entry) => {
       const command = entry.index > this.#checkedIndex ? countedCommand(state, entry) : null;
-      const claims = command !== null && command.type in TRIM_COMMANDS ? claimsIn(state) : [];
+      const claims = command !== null && (command.type in TRIM_COMMANDS || command.type === 'thin') ? claimsIn(state) : [];
       if (command?.type === 'backlogExpire') this.#noteExpired(state, command, entry.logTimeMs);
       if (entry.index >= this.#checkedIndex) this.#newest = state;
       this.#checkedIndex = Math.max(this.#checkedIndex, entry.index);
@@ -84,7 +84,7 @@ export class AccountChecker {
   #check(state: BrokerStateMachine, config: BrokerConfig, { group, topic, reported, messages }: Claim): void {
     let dropped = 0;
     for (const { queue, offset, isFinished } of messages) {
-      if (offset >= queue.minOffset) continue;
+      if (offset >= queue.minOffset && !queue.gaps.has(offset)) continue;
       if (isFinished) this.#deletedAsFinished.add(nameOf(group, topic.name, queue.queueId, offset));
       else dropped++;
     }
@@ -139,5 +139,5 @@ function messagesOf({ pop, retries }: BrokerStateMachine, { name, offsets }: Gro
     const offset = minOffset + at;
     if (topic.name === dlqTopicOf(name)) return { queue, offset, isFinished: retries.marks(name, offset, offset + 1).length > 0 };
     return { queue, offset, isFinished: offset < passed ? !open.has(offset) : retries.isSentBack(name, key, offset) };
-  }).filter(({ offset }) => removed?.has(offset) !== true);
+  }).filter(({ offset }) => removed?.has(offset) !== true && !queue.gaps.has(offset));
 }

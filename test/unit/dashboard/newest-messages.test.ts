@@ -7,7 +7,7 @@ import { LedgerError } from '../../../src/protocol/errors.ts';
 
 const MB = 1_000_000;
 
-/** A topic with one queue for each list of store times, spread over the broker groups a and b. */
+/** A topic with one queue for each list of store times, spread over the broker groups a and b. Holes in a list are gaps. */
 class Queues {
   readonly topic: TopicState;
   readBytes = 0;
@@ -36,11 +36,14 @@ class Queues {
       pull: async (queue: MessageQueue, offset: number, { maxMessages }: { maxMessages: number }) => {
         if (queue.brokerName === this.lost) throw new LedgerError('NO_ROUTE');
         // An answer has at most three messages, as with large ones.
-        const found = timesOf(queue).slice(offset, offset + Math.min(3, maxMessages));
+        const found = Object.keys(timesOf(queue))
+          .map(Number)
+          .filter((at) => at >= offset)
+          .slice(0, Math.min(3, maxMessages));
         this.readBytes += found.length * this.#messageBytes;
         return {
-          messages: found.map((storeTimeMs, at) => ({ storeTimeMs, offset: offset + at, sizeBytes: this.#messageBytes })),
-          nextOffset: offset + found.length,
+          messages: found.map((at) => ({ storeTimeMs: timesOf(queue)[at], offset: at, sizeBytes: this.#messageBytes })),
+          nextOffset: (found.at(-1) ?? timesOf(queue).length - 1) + 1,
         };
       },
     };
@@ -81,4 +84,16 @@ test('a broker group that stops answering is named, and the page has the message
   );
   queues.lost = 'b';
   expect(await queues.page(null)).toEqual({ times: [3, 1], next: null, failed: ['b'] });
+});
+
+test('the pages continue over gaps of millions of offsets', async () => {
+  const offsets = [3, 900_000, ...Array.from({ length: 120 }, (_, at) => 2_000_000 + at), 5_000_000, 9_000_000];
+  const times: number[] = [];
+  for (const offset of offsets) times[offset] = offset;
+  const queues = new Queues([times], 100);
+
+  const first = await queues.page(null);
+  const second = await queues.page(first.next);
+  const third = await queues.page(second.next);
+  expect([[...first.times, ...second.times, ...third.times], third.next]).toEqual([offsets.toReversed(), null]);
 });

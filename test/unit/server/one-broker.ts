@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
-import { resolveConfig } from '../../../src/config.ts';
+import { type BrokerConfig, resolveConfig } from '../../../src/config.ts';
 import type { Clock } from '../../../src/io/clock.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import type { EventFields, EventName } from '../../../src/metrics/events.ts';
@@ -29,15 +29,20 @@ export class OneBroker {
   /**
    * @param settings may name files that it writes into the directory
    * @param clock default: that of Node.js
+   * @param unchecked settings that are lower than users may set
    */
-  static async start(settings: (directory: string) => Readonly<Record<string, string | number>>, clock?: Clock): Promise<OneBroker> {
+  static async start(
+    settings: (directory: string) => Readonly<Record<string, string | number>>,
+    clock?: Clock,
+    unchecked: Partial<BrokerConfig> = {},
+  ): Promise<OneBroker> {
     const directory = mkdtempSync(join(tmpdir(), 'ledgermq-one-'));
     const port = await freeBasePort('127.0.0.1', 1);
     const config = resolveConfig({ flags: { port, dataDir: join(directory, 'data'), segmentBytes: '16MiB', ...settings(directory) } });
     const io = clock === undefined ? nodeIo() : { ...nodeIo(), clock };
     const events: OneBroker['events'] = [];
     const logger = createLogger({ level: 'silent', fields: {}, clock: io.clock, destination: undefined });
-    const server = await startServer(config, io, { logger, onEvent: (name, fields) => events.push([name, fields]) });
+    const server = await startServer({ ...config, ...unchecked }, io, { logger, onEvent: (name, fields) => events.push([name, fields]) });
     while (server.broker?.ready !== true) await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
     return new OneBroker(directory, port, server, events);
   }

@@ -73,7 +73,7 @@ export function needsPreparing(queue: QueueState, popped: PopQueue | undefined, 
 export function isOutOfRoom(queue: QueueState, popped: PopQueue, room: WaitingRoom): boolean {
   const index = KeyIndex.of(popped);
   if (index === null) return false;
-  const unseen = queue.nextOffset - Math.max(popped.cursor, queue.minOffset);
+  const unseen = queue.countBetween(Math.max(popped.cursor, queue.minOffset), queue.nextOffset);
   return unseen > room.messagesFor(popped) || ((index.hasUnread || unseen > 0) && 16 * room.keysFor(popped) < index.keys.size);
 }
 
@@ -125,7 +125,9 @@ export class KeyedPops {
       // Order by key looks twice as far each time, so it passes a flood in a few entries.
       const wanted = request.perKey === undefined ? Math.max(MAX_POP_MESSAGES, before?.waiting.size ?? 0) : Number.POSITIVE_INFINITY;
       const removed = state.pop.removed.of(placeOf(group, queue))?.lowest(MAX_PASSED_REMOVED + 1, undefined, from);
-      const count = isTrimmed ? 0 : Math.min(wanted, (removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset) - from);
+      // Apply takes a step for each gap, as for each removed job.
+      const end = Math.min(removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset, queue.gaps.startAfter(from, MAX_PASSED_REMOVED));
+      const count = isTrimmed ? 0 : Math.min(wanted, end - from);
       await this.#commands.commit({ type: 'popLook', group, topicId: queue.topic.id, queueId: queue.queueId, from, count });
     }
     if (scheduler.shouldYield()) await scheduler.pause('request');

@@ -31,7 +31,7 @@ export class Losses {
   includeKept = false;
 
   /** The calls for one group and topic must follow each other. */
-  add({ group, queue, isKept }: Backlog, messages: number): void {
+  add({ group, queue, isKept }: Pick<Backlog, 'group' | 'queue' | 'isKept'>, messages: number): void {
     if (messages === 0) return;
     this.messages += messages;
     this.includeKept ||= isKept;
@@ -41,7 +41,7 @@ export class Losses {
   }
 }
 
-/** Counts the messages that retention deleted before a consumer group had finished them. */
+/** Counts the messages that retention deleted before a consumer group had finished them, or before their extended retention ended. */
 export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly name = 'drops';
   readonly level = LevelOf.keptBacklogs;

@@ -8,6 +8,7 @@ import type { Deadline } from '../../deadlines.ts';
 import { findUnreadTopics } from '../../diagnosis/unread-topics.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import { oldestTimeMs } from '../../offsets/backlog.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { QueueState } from '../../topics/state.ts';
 import type { DiskGuard } from '../disk-guard.ts';
 import { DISK_THRESHOLDS } from '../disk-thresholds.ts';
@@ -111,19 +112,28 @@ export class BacklogWatch implements Deadline, Lifecycle {
       if (lengthOf(backlog) > lengthOf(tally.longest)) tally.longest = backlog;
     };
     await scheduler.run(state.backlogs.each(moment, scheduler, visit), { priority: 'background' });
-    const worst = [...tallies.values()].sort(
-      (a, b) => Number(b.pinsDisk) - Number(a.pinsDisk) || lengthOf(b.longest) - lengthOf(a.longest),
-    );
+    const worst = [...tallies.values()].sort((a, b) => Number(b.pinsDisk) - Number(a.pinsDisk) || this.#keptBy(b) - this.#keptBy(a));
     const found: OldBacklog[] = [];
     for (const tally of worst.slice(0, MAX_DIAGNOSED)) found.push(await this.#described(tally, moment.logTimeMs));
     return found;
+  }
+
+  /** Whether the finished jobs behind an unfinished one are deleted. */
+  #isThinned({ topic }: QueueState): boolean {
+    const { featureLevel, retentions } = this.#context.state;
+    return featureLevel >= LevelOf.gaps && retentions.of(topic) === undefined;
+  }
+
+  /** The messages that it keeps in one queue, at most. */
+  #keptBy({ longest, messages }: Tally): number {
+    return this.#isThinned(longest.queue) ? Math.min(messages, lengthOf(longest)) : lengthOf(longest);
   }
 
   async #described({ longest, backlogs, messages, pinsDisk }: Tally, logTimeMs: number): Promise<OldBacklog> {
     let oldestMs = logTimeMs;
     for (const { queue, from } of backlogs) oldestMs = Math.min(oldestMs, await this.#timeOf(queue, from));
     const { group, queue, from, popped } = longest;
-    const isOneJob = popped !== null && messages < OLD_JOB_SHARE * lengthOf(longest);
+    const isOneJob = popped !== null && messages < OLD_JOB_SHARE * lengthOf(longest) && !(pinsDisk && this.#isThinned(queue));
     const ageMs = Math.floor(logTimeMs - oldestMs);
     return {
       group,

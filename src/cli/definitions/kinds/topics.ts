@@ -5,6 +5,7 @@ import { either, recordOf, text, whole, word } from '../../../client/options/fie
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
 import type { Place } from '../../../protocol/operations/routes.ts';
+import { messagesIn } from '../../../protocol/operations/topics.ts';
 import { Op } from '../../../protocol/operations.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesFault, prioritiesField } from '../../../protocol/priorities.ts';
 import { parsePerm, parseReplication, showPerm, showReplication } from '../../input/options.ts';
@@ -144,7 +145,7 @@ export const TOPICS: Kind<Definition, Topic> = {
         },
         isUneven: described.length < placement.length || described.some((each) => each.version !== version),
         placement,
-        messages: described.flatMap((each) => each.queues).reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0),
+        messages: messagesIn(described.flatMap((each) => each.queues)),
       };
     });
   },

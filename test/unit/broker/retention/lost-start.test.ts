@@ -62,3 +62,16 @@ test('a waiting retry whose message was in the lost part does not hold up the ti
   expect([(await disks.read()).toSorted((a, b) => a - b), disks.state.timers.droppedMessages]).toEqual([[20, 21], 1]);
   expect(disks.state.hasPendingBefore(disks.state.endPosition)).toBe(false);
 });
+
+test.each([
+  [FEATURE_LEVELS.v11, []],
+  [FEATURE_LEVELS.v12, ['%RETENTION% jobs 2 disk']],
+])('at feature level %i, the lost part of an extended retention makes the drops %j', async (formedAt, drops) => {
+  const disks = new SmallDisks({ formedAt });
+  disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: 30 * DAY, maxBytes: SEGMENT });
+  disks.sendJobs(2);
+  disks.fill(2);
+  loseFirstSegment(disks);
+  await disks.check();
+  expect([disks.deletedSegments, disks.drops]).toEqual([1, drops]);
+});

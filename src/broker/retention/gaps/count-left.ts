@@ -1,0 +1,35 @@
+import type { ReadonlyRuns } from '../../pop/by-key/offset-runs.ts';
+import type { OffsetRanges } from '../../retries/offset-ranges.ts';
+import type { Gaps } from './gaps.ts';
+
+/** The offsets that a consumer group is going to pass without a delivery. After a reset, an offset can be in all three. */
+export interface Passed {
+  readonly gaps: Gaps;
+  readonly removed: ReadonlyRuns | undefined;
+  readonly sentBack?: Pick<OffsetRanges, 'countBetween' | 'offsets'> | undefined;
+}
+
+/**
+ * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So an offset that were subtracted twice
+ * would hide an unfinished message, and lose it.
+ */
+export function countLeft(from: number, to: number, { gaps, removed, sentBack }: Passed): number {
+  if (from >= to) return 0;
+  const deleted = gaps.countBetween(from, to);
+  let passed = deleted;
+
+  if (removed !== undefined) {
+    passed += removed.countBelow(to) - removed.countBelow(from);
+    // Only a group that has moved back has gaps ahead, so the usual count takes no step for each run.
+    for (const [start, end] of deleted === 0 ? [] : removed.runs(from)) {
+      if (start >= Math.min(to, gaps.end)) break;
+      passed -= gaps.countBetween(Math.max(from, start), Math.min(to, end));
+    }
+  }
+
+  if (sentBack !== undefined) {
+    const isFurther = (offset: number): boolean => offset >= from && offset < to && !gaps.has(offset) && removed?.has(offset) !== true;
+    passed += passed === 0 ? sentBack.countBetween(from, to) : sentBack.offsets().filter(isFurther).length;
+  }
+  return to - from - passed;
+}

@@ -1,0 +1,50 @@
+import { StateLimits } from '../limits.ts';
+import type { Volumes } from './disk-rules.ts';
+
+export interface MadeTrim {
+  /** The start and the end of the log after it. */
+  readonly startPosition: number;
+  readonly endPosition: number;
+  readonly freedBytes: number;
+  /** Its copies out of compressed segments are so much larger than those. */
+  readonly expandedBytes: number;
+}
+
+interface LogExtent {
+  readonly filesBegin: number;
+  readonly endPosition: number;
+  readonly segmentBytes: number;
+}
+
+/**
+ * Space that the last steps seem to have taken, but that returns by itself. It must not begin a refusal of sends. Further copies do not
+ * rely on it.
+ *
+ *  - A follower's report can be two steps old. Their copies count as the log's growth since then, so their trims must count, too.
+ *  - Copies out of compressed segments shrink again when their own segment is sealed.
+ */
+export class ReturningSpace {
+  #trims: readonly MadeTrim[] = [];
+
+  note(trim: MadeTrim): void {
+    this.#trims = [...this.#trims, trim].slice(-StateLimits.maxTrimPlaces);
+  }
+
+  addTo(volumes: Volumes, { filesBegin, endPosition, segmentBytes }: LogExtent): Volumes {
+    const within = (bytes: number): MadeTrim[] => this.#trims.filter((trim) => trim.endPosition > endPosition - bytes);
+    const spaces = volumes.spaces.map((space) => {
+      // While the leader has the files of a trim, their space is deducted from the promised one.
+      const unreported = within(space.grownBytes).filter(({ startPosition }) => startPosition <= filesBegin);
+      return {
+        ...space,
+        grownBytes: Math.max(
+          0,
+          unreported.reduce((left, { freedBytes }) => left - freedBytes, space.grownBytes),
+        ),
+      };
+    });
+
+    const expandedBytes = within(segmentBytes).reduce((sum, trim) => sum + trim.expandedBytes, 0);
+    return { ...volumes, spaces, promisedBytes: Math.max(0, volumes.promisedBytes - Math.min(expandedBytes, segmentBytes)) };
+  }
+}

@@ -1,0 +1,209 @@
+import { describe, expect, test, vi } from 'vitest';
+import { SkippedStarts } from '../../../../../src/broker/offsets/skipped-starts.ts';
+import type { PopReceipt } from '../../../../../src/broker/pop/commands.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import { messagesIn } from '../../../../../src/protocol/operations/topics.ts';
+import { Op } from '../../../../../src/protocol/operations.ts';
+import { Property } from '../../../../../src/protocol/properties.ts';
+import { withStateLimits } from '../../../../sim/state-limits.ts';
+import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
+
+const PLACE = { topicId: 1, queueId: 0 };
+const ALL = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9];
+const OLD = [1, 4, 5, 8];
+
+class Jobs extends SmallDisks {
+  readonly queue = this.state.topics.queue(1, 0) as QueueState;
+
+  constructor(formedAt: number = FEATURE_LEVELS.v12) {
+    super({ formedAt });
+  }
+
+  /** A group takes all new jobs, and finishes all but some. */
+  finishExcept(unfinished: readonly number[], group = 'g'): void {
+    const from = this.state.pop.cursor(group, 1, 0, 0);
+    this.run({ type: 'popTake', group, ...PLACE, from, count: this.queue.nextOffset - from, invisibleMs: 1_000 });
+    const receipts = [...(this.state.pop.queue(group, 1, 0)?.checkpoints.values() ?? [])].flatMap((checkpoint) =>
+      checkpoint.offsetsLeft().flatMap((at): PopReceipt[] => (unfinished.includes(at) ? [] : [[group, 1, 0, checkpoint.id, at]])),
+    );
+    this.run({ type: 'popAck', receipts });
+  }
+
+  async trim(days = 4): Promise<void> {
+    const before = this.deletedSegments;
+    this.fill(3);
+    await this.check(days);
+    expect(this.deletedSegments).toBeGreaterThan(before);
+  }
+
+  async lag(group: string): Promise<number | undefined> {
+    return (await this.ask(Op.groupLag, { group, topic: 'jobs' })).queues[0]?.lag;
+  }
+
+  async list(state: 'waiting' | 'finished'): Promise<unknown[]> {
+    return (await this.ask(Op.jobList, { topic: 'jobs', group: 'g', state, limit: 20, after: [] })).jobs.map(({ offset }) => offset);
+  }
+}
+
+/** Of ten jobs, only OLD are unfinished when their segment is deleted. */
+async function thinnedJobs(jobs = new Jobs()): Promise<Jobs> {
+  jobs.sendJobs(ALL.length);
+  jobs.finishExcept(OLD);
+  await jobs.trim();
+  return jobs;
+}
+
+describe('a trim', () => {
+  test('deletes finished jobs among unfinished ones, and later ones among their copies', async () => {
+    const jobs = await thinnedJobs();
+    expect([await jobs.read(), await jobs.lag('g')]).toEqual([OLD, 4]);
+    jobs.finishExcept([1, 8]);
+    await jobs.trim();
+    expect([await jobs.read(), jobs.state.retained.size, jobs.drops]).toEqual([[1, 8], 1, []]);
+    jobs.expectSameElsewhere();
+  });
+
+  test('makes no gaps below feature level 12', async () => {
+    expect(await (await thinnedJobs(new Jobs(FEATURE_LEVELS.v11))).read()).toEqual(ALL.slice(1));
+  });
+
+  test('keeps all that a stream has not committed', async () => {
+    const jobs = new Jobs();
+    jobs.sendJobs(10);
+    jobs.place('stream', 7);
+    jobs.finishExcept([1]);
+    await jobs.trim();
+    expect(await jobs.read()).toEqual([1, 7, 8, 9]);
+  });
+
+  test('copies finished jobs if the state has no room for their gaps', () =>
+    withStateLimits({ maxGaps: 2 }, async () => {
+      const jobs = await thinnedJobs();
+      jobs.run({ type: 'thin', ...PLACE, to: 10 });
+      expect([await jobs.read(), jobs.state.gaps.size]).toEqual([ALL.slice(1), 0]);
+    }));
+
+  test('is refused for one job, although as many removed jobs lie in gaps', async () => {
+    const jobs = new Jobs();
+    jobs.sendJobs(3);
+    jobs.run({ type: 'popRemove', group: 'g', ...PLACE, offset: 1 });
+    jobs.finishExcept([0]);
+    jobs.run({ type: 'thin', ...PLACE, to: 3 });
+    jobs.place('g', 0);
+    jobs.fill(2);
+    jobs.run({ type: 'trim', position: SEGMENT, expired: SEGMENT, asOf: jobs.state.appliedIndex, cause: 'age', isForced: false });
+    expect([jobs.state.gaps.size, jobs.deletedSegments, await jobs.lag('g')]).toEqual([1, 0, 1]);
+    expect(await jobs.ask(Op.jobCount, { topic: 'jobs', group: 'g' })).toMatchObject({ waiting: 1 });
+  });
+
+  test('by a limit counts only the unfinished jobs as dropped', async () => {
+    const jobs = await thinnedJobs();
+    jobs.place('g', 1);
+    jobs.fill(2);
+    const position = jobs.state.segments.starts.at(-1)?.position as number;
+    jobs.run({ type: 'trim', position, expired: position, asOf: jobs.state.appliedIndex, cause: 'size', isForced: true });
+    expect([jobs.drops, jobs.state.gaps.size]).toEqual([['g jobs 4 size'], 0]);
+  });
+});
+
+describe('an extended retention', () => {
+  test('keeps finished jobs until its time has ended', async () => {
+    const jobs = new Jobs();
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 7 * DAY, maxBytes: SEGMENT });
+    expect(await (await thinnedJobs(jobs)).read()).toEqual(ALL);
+    jobs.sendJobs(2);
+    jobs.finishExcept(OLD);
+    await jobs.trim();
+    expect([await jobs.read(), jobs.state.retained.uses()[0]?.keptMessages, jobs.drops]).toEqual([[...OLD, 10, 11], 6, []]);
+  });
+
+  test('keeps no more of them than its quota, so an old job does not fill the disks', async () => {
+    const jobs = new Jobs();
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: SEGMENT });
+    jobs.sendJobs(1);
+    for (let segments = 0; segments < 40; segments++) {
+      expect(jobs.fill(1, 'jobs')).toBe(true);
+      jobs.finishExcept([0]);
+      await jobs.check(1 / 24);
+    }
+    expect([jobs.queue.minOffset, await jobs.lag('g'), jobs.drops]).toEqual([0, 1, []]);
+  });
+});
+
+describe('gaps are no messages', () => {
+  test('for the size of a topic, and for a search by offset', async () => {
+    const jobs = await thinnedJobs();
+    expect(messagesIn((await jobs.ask(Op.topicList, { topics: ['jobs'] })).topics[0]?.queues ?? [])).toBe(4);
+    expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset: 4 })).toMatchObject({ baseOffset: 4 });
+    expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset: 3 })).toBe('MESSAGE_NOT_FOUND');
+    expect([...jobs.session.details.values()].at(-1)).toMatch(/every consumer group had finished/);
+  });
+
+  test('for the warning of a new group', async () => {
+    const { queue, session } = await thinnedJobs();
+    const starts = new SkippedStarts();
+    starts.note('new', queue, queue.nextOffset);
+    const event = vi.fn();
+    starts.report('new', session, { event } as never);
+    expect(event).toHaveBeenCalledWith('new group skips messages', { group: 'new', topic: 'jobs', messages: 4 });
+  });
+
+  test('for the lists of jobs', async () => {
+    const jobs = await thinnedJobs();
+    jobs.place('g', 2);
+    expect([await jobs.list('waiting'), await jobs.lag('g')]).toEqual([[4, 5, 8], 3]);
+    jobs.finishExcept([]);
+    expect([await jobs.list('finished'), await jobs.lag('g')]).toEqual([OLD.toReversed(), 0]);
+  });
+
+  test('for the waiting room', async () => {
+    const jobs = await thinnedJobs();
+    jobs.run({ type: 'popLook', group: 'keyed', ...PLACE, from: 1, count: 9 });
+    expect([...(jobs.state.pop.queue('keyed', 1, 0)?.waiting.all ?? [])]).toEqual(OLD);
+  });
+
+  test('for the expiry of a stopped backlog', async () => {
+    const jobs = new Jobs();
+    const properties = [[[Property.expiresAtMs, `${jobs.broker.replica.logTimeMs() + 6 * DAY}`] as const]];
+    for (const idLow of ALL) jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ idLow, properties }));
+    jobs.finishExcept(OLD);
+    await jobs.trim();
+    expect(await jobs.read()).toEqual(OLD);
+    await jobs.trim();
+    expect([jobs.queue.minOffset, jobs.drops]).toEqual([10, []]);
+  });
+});
+
+test('a stream can send back a finished job that it got with the batch of an unfinished one', async () => {
+  const jobs = new Jobs();
+  jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 3 }));
+  jobs.finishExcept([0]);
+  await jobs.trim();
+  jobs.place('stream', 0);
+  const { queues } = jobs.broker.join(jobs.session, 'stream', 'm', ['jobs']);
+  const owner = { group: 'stream', member: 'm', epoch: queues[0]?.epoch ?? 0 };
+  const messages = [{ offset: 2, attempts: 1, delayLevel: 0, delayMs: DAY / 2 }];
+  await jobs.ask(Op.sendBack, { ...owner, topic: 'jobs', queueId: 0, maxReconsumeTimes: 9, messages });
+  expect([jobs.queue.gaps.has(2), jobs.state.timers.wheel.pending]).toEqual([true, 1]);
+  expect(await jobs.ask(Op.jobCount, { topic: 'jobs', group: 'stream' })).toMatchObject({ waiting: 1 });
+});
+
+test('gaps are prepared in steps, which change nothing', () => {
+  const jobs = new Jobs();
+  jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 200 }));
+  jobs.finishExcept(Array.from({ length: 100 }, (_, at) => 2 * at));
+  const thin = { type: 'thin', ...PLACE, to: 200 } as const;
+  const steps = [...jobs.state.gaps.prepare(thin, jobs.state.appliedIndex + 1, { shouldYield: () => true })];
+  expect([steps.length > 100, jobs.state.gaps.size]).toEqual([true, 0]);
+  jobs.run(thin);
+  expect(jobs.state.gaps.size).toBe(100);
+});
+
+test('gaps end with their topic', async () => {
+  const jobs = await thinnedJobs();
+  await jobs.ask(Op.topicDelete, { topic: 'jobs' });
+  expect(jobs.state.gaps.size).toBe(0);
+  jobs.expectSameElsewhere();
+});
