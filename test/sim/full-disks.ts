@@ -3,14 +3,19 @@
  * of a send advises. Sends must then resume for longer than the disks hold, every replica must return, and no job or reminder may be lost.
  *
  * Other seeds check the manual's rule for sizing: while all that must be kept fits into its share of the volume, sends go on without an
- * operator. They draw volumes from the smallest allowed one on, and backlogs of more single sends than the state has units.
+ * operator. They draw volumes from the smallest allowed one on, and backlogs of more single sends than the state has units. No send
+ * of a producer that is slower than the copying may fail.
+ *
+ * Both kinds draw a job queue with waiting retries, results and resets (`full-disks-hooks.ts`), and invoices with an extended retention.
  */
 
 import type { LedgerClient } from '../../src/client/ledger-client.ts';
 import type { Message } from '../../src/client/types.ts';
 import type { Io } from '../../src/io/io.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
+import { EXTENDED_RETENTION } from '../../src/protocol/operations/backlogs.ts';
 import { Violation } from './checkers/violation.ts';
+import { Hooks, RETRY_MS } from './full-disks-hooks.ts';
 import { Prng } from './prng.ts';
 import { SEGMENT_BYTES, SmallDisks } from './small-disks.ts';
 import { withStateLimits } from './state-limits.ts';
@@ -30,8 +35,18 @@ const REMINDER_MS = 20 * 86_400_000;
 /** Longest time for which sends may be refused while the operator follows the advice. */
 const PATIENCE_MS = 120_000;
 const PHASE_MS = 600_000;
-/** The same within the rule, where a refusal only waits for copies. */
+/** The same within the rule, for a producer that is faster than the copying. */
 const PAUSE_MS = 25_000;
+/** A fast producer fills two segments in a second, and steps copy one. */
+const FAST_MS = 30;
+/** A slow one would fill the volume in this time. It is slower during steps, which free nothing for up to half a minute. */
+const SLOW_FILL_MS = 80_000;
+const STEP_MS = 1_000;
+const SMALL_SEND_MS = 400;
+/** For how long the sends of a producer may be refused. */
+const PATIENCES_MS = { beyondRule: PATIENCE_MS, fast: PAUSE_MS, slow: 0 } as const;
+type Pace = keyof typeof PATIENCES_MS;
+const INVOICE_BYTES = 7_600;
 /** The rule of docs/operations/scaling.md: [segments of the volume at least, the share that may have to be kept]. */
 const KEPT_SHARES = [
   [5, 1 / 10],
@@ -56,10 +71,19 @@ class Run {
   readonly #prng: Prng;
   /** Ids of the confirmed messages that no handler has had yet. */
   readonly owed = { jobs: new Set<string>(), reminders: new Set<string>(), import: new Set<string>() };
+  /** If set, it gets the traffic in place of the events. */
+  readonly hooks: Hooks | null;
+  readonly #pace: Pace;
+  readonly #group: SmallDisks;
+  /** Of the log, when a slow producer last looked. */
+  #startPosition = 0;
   #hasWorker = false;
 
-  constructor(prng: Prng) {
+  constructor(group: SmallDisks, prng: Prng, pace: Pace = 'beyondRule', hasHooks = false) {
+    this.#group = group;
     this.#prng = prng;
+    this.#pace = pace;
+    this.hooks = hasHooks ? new Hooks(prng.fork()) : null;
   }
 
   /** Every topic has a group of its own name. */
@@ -68,6 +92,17 @@ class Run {
       await insist(io, () => client.admin().createTopic(topic, { queues: topic === 'import' ? IMPORT_QUEUES : 1 }));
       await insist(io, () => client.admin().resetOffsets(topic, topic, 'first'));
     }
+    await this.hooks?.setUp(client, io);
+  }
+
+  /** Sends so many bytes to a topic without a group, whose retention outlasts the run. */
+  async invoice(client: LedgerClient, io: Io, bytes: number): Promise<void> {
+    if (bytes === 0) return;
+    await insist(io, () => client.admin().createTopic('invoices', { queues: 1 }));
+    await insist(io, () => client.admin().setRetention('invoices', { retentionMs: 2 * REMINDER_MS, maxBytes: 2 ** 30 }));
+    const producer = producerOf(client);
+    for (let left = Math.floor(bytes / (INVOICE_BYTES + OVERHEAD_BYTES)); left > 0; left--)
+      await producer.send(this.#message('invoices', INVOICE_BYTES));
   }
 
   async load(client: LedgerClient, io: Io, load: Load): Promise<void> {
@@ -108,29 +143,59 @@ class Run {
     for (let left = Math.floor(bytes / (lanes * (bodyBytes + OVERHEAD_BYTES))); left > 0; left--) {
       const topic = prng.chance(reminderShare) ? 'reminders' : 'import';
       await Promise.all(Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes, randomShare)));
-      if (prng.chance(eventShare / 4)) await this.traffic(client, io, 1 / LARGE_PER_SEGMENT, PAUSE_MS, producer);
+      await this.#slowDown(producer, io, lanes * (bodyBytes + OVERHEAD_BYTES));
+      if (prng.chance(eventShare / 4)) await this.#sendLarge(client, io, 1, producer);
     }
   }
 
   async #sendKept(producer: Producer, io: Io, topic: 'reminders' | 'import', bytes: number, randomShare: number): Promise<void> {
     const message = { ...this.#message(topic, bytes, randomShare), ...(topic === 'reminders' && { delayMs: REMINDER_MS }) };
-    for (const endMs = io.clock.monotonicMs() + PAUSE_MS; ; await sleep(io, 500)) {
+    for (const endMs = io.clock.monotonicMs() + PATIENCES_MS[this.#pace]; ; await sleep(io, 500)) {
       const sent = await producer.send(message).catch(refusalOf);
       if (typeof sent !== 'string') return void this.owed[topic].add(sent.msgId);
-      if (io.clock.monotonicMs() > endMs) throw new Violation('full for good', `within the rule: ${sent}`);
+      if (io.clock.monotonicMs() >= endMs) throw new Violation('full for good', `within the rule: ${sent}`);
     }
   }
 
-  /** Sends events, which their group finishes at once. */
-  async traffic(client: LedgerClient, io: Io, segments: number, patienceMs = PATIENCE_MS, producer = producerOf(client)): Promise<void> {
+  /** Sends events or hooks, which their groups finish at once. */
+  async traffic(client: LedgerClient, io: Io, segments: number): Promise<void> {
+    const producer = this.#pace === 'slow' ? client.producer({ compressType: 'none' }) : producerOf(client);
+    const addHook = await this.hooks?.start(client, io);
+    await this.#sendLarge(client, io, segments * LARGE_PER_SEGMENT, producer, addHook);
+    if (this.hooks !== null && this.#prng.chance(0.5)) await this.hooks.reset(client, io);
+  }
+
+  async #sendLarge(
+    client: LedgerClient,
+    io: Io,
+    count: number,
+    producer: Producer,
+    addHook?: (body: Uint8Array) => Promise<void>,
+  ): Promise<void> {
     let takenMs = io.clock.monotonicMs();
-    for (let left = segments * LARGE_PER_SEGMENT; left > 0; ) {
-      const sent = await producer.send(this.#message('events', LARGE_BYTES)).catch(refusalOf);
+    for (let left = count; left > 0; ) {
+      const message = this.#message('events', LARGE_BYTES);
+      const sent = await (addHook?.(message.body) ?? producer.send(message)).catch(refusalOf);
       if (typeof sent === 'string' || left % 4 === 1) await client.admin().resetOffsets('events', 'events', 'last').catch(refusalOf);
       if (typeof sent !== 'string') [left, takenMs] = [left - 1, io.clock.monotonicMs()];
-      else if (io.clock.monotonicMs() - takenMs > patienceMs) throw new Violation('full for good', sent);
+      else if (io.clock.monotonicMs() - takenMs >= PATIENCES_MS[this.#pace]) throw new Violation('full for good', sent);
       else await this.#follow(client, sent).catch(refusalOf);
-      await sleep(io, typeof sent === 'string' ? 500 : 30);
+      await sleep(io, typeof sent === 'string' ? 500 : FAST_MS);
+      await this.#slowDown(producer, io, LARGE_BYTES);
+    }
+  }
+
+  /** For as long as trims follow each other, a slow producer sends only small events. */
+  async #slowDown(producer: Producer, io: Io, sentBytes: number): Promise<void> {
+    if (this.#pace !== 'slow') return;
+    if (!this.#group.isRoomy) await sleep(io, Math.ceil((SLOW_FILL_MS * sentBytes) / this.#group.volumeBytes));
+    while (this.#startPosition < this.#group.state.startPosition()) {
+      this.#startPosition = this.#group.state.startPosition();
+      for (let ms = 0; ms < 2 * STEP_MS; ms += SMALL_SEND_MS) {
+        const sent = await producer.send(this.#message('events', 4)).catch(refusalOf);
+        if (typeof sent === 'string') throw new Violation('full for good', `during steps: ${sent}`);
+        await sleep(io, SMALL_SEND_MS);
+      }
     }
   }
 
@@ -151,7 +216,7 @@ class Run {
   }
 
   /** No compression shrinks the random part. */
-  #message(topic: string, bytes: number, randomShare = 1): Message {
+  #message(topic: string, bytes: number, randomShare = 1): Message & { readonly body: Uint8Array } {
     const words = new Uint32Array(bytes / 4);
     for (let at = 0; at < randomShare * words.length; at++) words[at] = this.#prng.u32();
     return { topic, body: new Uint8Array(words.buffer) };
@@ -170,7 +235,7 @@ function refusalOf(error: unknown): string {
 /** @returns the log's size in segments when a peak that follows the group's start is refused */
 export async function peakAtStart(seed: number, volumes: readonly number[]): Promise<number> {
   const group = new SmallDisks(seed, volumes);
-  const run = new Run(new Prng(seed));
+  const run = new Run(group, new Prng(seed));
   await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
   await group.act('peak', PHASE_MS, (client, io) => run.load(client, io, 'peak'));
   return group.state.endPosition / SEGMENT_BYTES;
@@ -179,7 +244,7 @@ export async function peakAtStart(seed: number, volumes: readonly number[]): Pro
 /** After a peak, other files take the disks into their reserve. A slow worker must still lead out. @throws Violation */
 export async function workInReserve(seed: number, freeSegments: number): Promise<void> {
   const group = new SmallDisks(seed, [12]);
-  const run = new Run(new Prng(seed));
+  const run = new Run(group, new Prng(seed));
   await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
   // Behind reminders, the worker has to write more than a segment before a trim pays.
   for (const load of ['reminders', 'peak'] as const) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
@@ -197,25 +262,37 @@ export function fillDisks(seed: number, chosen?: readonly Load[]): Promise<void>
   return chosen === undefined && line >= 0 ? keepWithinRule(seed, line) : overfill(seed, chosen);
 }
 
+/** In place of what a seed draws. */
+interface Chosen {
+  readonly import?: Import;
+  readonly isSlow?: boolean;
+  readonly hasHooks?: boolean;
+}
+
 /** @param line of KEPT_SHARES @throws Violation */
-export function keepWithinRule(seed: number, line: number, chosen?: Import): Promise<void> {
+export function keepWithinRule(seed: number, line: number, chosen: Chosen = {}): Promise<void> {
   return withStateLimits({ maxRetainedUnits: RETAINED_UNITS }, async () => {
     const prng = new Prng(seed);
     const [least, share] = KEPT_SHARES[line] as (typeof KEPT_SHARES)[number];
     const size = least + (prng.chance(0.6) ? 0 : prng.between(1, 4));
     const volumes = prng.chance(0.5) ? [size] : prng.shuffle([size, size, size + prng.between(0, 4)]);
     const group = new SmallDisks(seed, volumes);
-    const run = new Run(prng.fork());
+    const { isSlow = prng.chance(0.7), hasHooks = prng.chance(0.6) } = chosen;
+    const run = new Run(group, prng.fork(), isSlow ? 'slow' : 'fast', hasHooks);
+    const keptBytes = share * size * SEGMENT_BYTES;
+    const invoiceBytes = prng.pick([0, 0.1]) * keptBytes;
     await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
-    await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, share * size * SEGMENT_BYTES, chosen));
+    await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
+    await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, keptBytes - invoiceBytes, chosen.import));
     for (const round of [1, 2]) {
-      await group.act(`sends go on, round ${round}`, PHASE_MS, (client, io) => run.traffic(client, io, size / 2, PAUSE_MS));
+      await group.act(`sends go on, round ${round}`, PHASE_MS, (client, io) => run.traffic(client, io, size / 2));
       // More than the volume holds has been written by now, so the import must have been copied.
       if (round === 2 && group.state.retained.size === 0) throw new Violation('full for good', 'the import was never copied');
       if (prng.chance(0.5)) group.restartLeader();
     }
     await group.act('the import is done', PHASE_MS, (client, io) => run.finish(client, io, 'import'));
-    await finishReminders(group, run);
+    await finishWaiting(group, run);
+    if (deletedInvoices(group) > 0) throw new Violation('backlog deleted', `within the rule: ${deletedInvoices(group)} invoices`);
   });
 }
 
@@ -225,17 +302,30 @@ async function overfill(seed: number, chosen?: readonly Load[]): Promise<void> {
   const volumes = prng.chance(0.25) ? [size] : prng.shuffle([size, size + prng.between(0, 4), size - prng.between(0, 5)]);
   const loads = chosen ?? LOADS.filter((_, at) => at === seed % KINDS || prng.chance(0.3));
   const group = new SmallDisks(seed, volumes);
-  const run = new Run(prng.fork());
+  const run = new Run(group, prng.fork(), 'beyondRule', chosen === undefined && prng.chance(0.5));
+  const invoiceBytes = chosen === undefined ? prng.pick([0, 0.25, 3]) * SEGMENT_BYTES : 0;
   await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+  await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
   for (const load of loads) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
   if (prng.chance(0.5)) group.restartLeader();
   await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, size + 4));
   await group.act('all jobs are done', PHASE_MS, (client, io) => run.finish(client, io, 'jobs'));
-  await finishReminders(group, run);
+  await finishWaiting(group, run);
+
+  const reported = group.state.drops.of(EXTENDED_RETENTION)?.get('invoices')?.messages ?? 0;
+  if (reported !== deletedInvoices(group))
+    throw new Violation('drops miscounted', `${deletedInvoices(group)} invoices are deleted, and ${reported} reported`);
 }
 
-async function finishReminders(group: SmallDisks, run: Run): Promise<void> {
+const deletedInvoices = ({ state }: SmallDisks): number => state.topics.named('invoices')?.queues[0]?.minOffset ?? 0;
+
+async function finishWaiting(group: SmallDisks, run: Run): Promise<void> {
   await group.allCatchUp(PATIENCE_MS);
+  const { hooks } = run;
+  if (hooks !== null) {
+    await group.skip(RETRY_MS);
+    await group.act('all hooks are done', PHASE_MS, (client, io) => hooks.finish(client, io));
+  }
   if (run.owed.reminders.size === 0) return;
   await group.skip(REMINDER_MS);
   await group.act('all reminders arrive', PHASE_MS, (client, io) => run.finish(client, io, 'reminders'));

@@ -29,6 +29,8 @@ export class SmallDisks {
   readonly #net: SimNet;
   readonly #members: readonly Member[];
   readonly #account: AccountChecker;
+  /** By index: the number of gaps after that entry, at the replica that applied it first. */
+  readonly #gaps: number[] = [];
   #processes = 0;
 
   /** @param volumes for each replica, in segments */
@@ -55,6 +57,16 @@ export class SmallDisks {
   get state(): BrokerStateMachine {
     const states = this.#members.flatMap(({ handle }) => handle?.state() ?? []);
     return states.reduce((a, b) => (b.appliedIndex > a.appliedIndex ? b : a));
+  }
+
+  /** Of the smallest disk. */
+  get volumeBytes(): number {
+    return Math.min(...this.#members.map(({ process }) => process.disk.capacityBytes));
+  }
+
+  /** Far from the first trim. */
+  get isRoomy(): boolean {
+    return this.#members.every(({ process: { disk } }) => disk.usedBytes() < 0.75 * disk.capacityBytes - 4 * SEGMENT_BYTES);
   }
 
   /** Free segments of each disk, for a failure's message. */
@@ -119,13 +131,29 @@ export class SmallDisks {
     return new SimProcess(++this.#processes, name, scheduler, this.#net, disk, (_, error) => scheduler.fail(error));
   }
 
+  /** The next trim would make lost gaps again, and so hide that a restarted replica could not read its queues meanwhile. */
+  #compareGaps(state: BrokerStateMachine): void {
+    const apply = state.apply.bind(state);
+    state.apply = (entry) => {
+      const expected = this.#gaps[entry.index - 1] ?? state.gaps.size;
+      if (state.gaps.size !== expected)
+        this.#scheduler.fail(
+          new Violation('gaps lost', `a replica has ${state.gaps.size} gaps before entry ${entry.index}, not ${expected}`),
+        );
+      apply(entry);
+      this.#gaps[entry.index] ??= state.gaps.size;
+    };
+  }
+
   #start(member: Member): void {
     const fail = (error: unknown): void => this.#scheduler.fail(error);
     member.process.start((io) => {
       startWith({ fillScale: SEGMENT_BYTES / SMALLEST_REAL_SEGMENT_BYTES }, io, member.config, fail, () => {}).then((handle) => {
         member.handle = handle;
         const state = handle.state();
-        if (state !== null) this.#account.watch(state, member.config);
+        if (state === null) return;
+        this.#account.watch(state, member.config);
+        this.#compareGaps(state);
       }, fail);
     });
   }

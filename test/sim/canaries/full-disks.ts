@@ -1,12 +1,29 @@
+import { OffsetRuns } from '../../../src/broker/pop/by-key/offset-runs.ts';
+import type { Backlog } from '../../../src/broker/retention/backlog/backlogs.ts';
 import { CopyCosts, type Survey } from '../../../src/broker/retention/backlog/copy-costs.ts';
 import { BacklogExpiry } from '../../../src/broker/retention/backlog/expiry.ts';
 import { DiskGuard } from '../../../src/broker/retention/disk-guard.ts';
+import { GapPlanner, NO_PLANNED_GAPS } from '../../../src/broker/retention/gaps/planner.ts';
+import { GapTable } from '../../../src/broker/retention/gaps/state.ts';
 import type { Cost } from '../../../src/broker/retention/plan.ts';
 import { TrimCosts } from '../../../src/broker/retention/trim-costs.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
 import { fillDisks, keepWithinRule, workInReserve } from '../full-disks.ts';
 import { SEGMENT_BYTES } from '../small-disks.ts';
 import { type Canary, patch } from './canary.ts';
+
+const withOldJobs = (seed: number): Promise<void> => keepWithinRule(seed, 0, { hasHooks: true });
+
+/** Changes the backlogs that gaps spare, for the leader's plan and for apply. */
+const spareOnly = (change: (backlogs: Backlog[]) => unknown[]) => () =>
+  patch(
+    GapTable.prototype,
+    'backlogsIn',
+    (original) =>
+      function (this: GapTable, ...args: never[]) {
+        return change(original.apply(this, args));
+      },
+  );
 
 export const FULL_DISK_CANARIES: readonly Canary[] = [
   {
@@ -43,8 +60,10 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
         'admits',
         (original) =>
           function (this: DiskGuard, command: PlainCommand) {
-            // The room for copies is half of the free space.
-            return original.call(this, command) && (command.type !== 'popTake' || 2 * this.roomBytes >= SEGMENT_BYTES);
+            // While sends are refused, the room for copies is half of the free space.
+            return (
+              original.call(this, command) && (command.type !== 'popTake' || !this.refusesSends || 2 * this.roomBytes >= SEGMENT_BYTES)
+            );
           },
       ),
   },
@@ -63,5 +82,38 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
             return { ...cost, hasRows: cost.waitingBytes === 0 };
           },
       ),
+  },
+  {
+    name: 'no gaps are made',
+    breaks: 'sends go on while a few old jobs wait among finished ones',
+    caughtBy: ['full for good'],
+    scenario: withOldJobs,
+    plant: () => patch(GapPlanner.prototype, 'plan', () => () => Promise.resolve(NO_PLANNED_GAPS)),
+  },
+  {
+    name: 'gaps ignore a group',
+    breaks: 'a job is deleted only when every group has finished it',
+    caughtBy: ['drops miscounted', 'backlog deleted'],
+    scenario: withOldJobs,
+    plant: spareOnly((backlogs) => backlogs.slice(0, 1)),
+  },
+  {
+    name: 'gaps ignore the waiting room',
+    breaks: 'a job that waits for its key is kept',
+    caughtBy: ['drops miscounted', 'backlog deleted'],
+    scenario: withOldJobs,
+    plant: spareOnly((backlogs) =>
+      backlogs.map(({ from, popped }) => ({
+        from,
+        popped: popped && { cursor: popped.cursor, checkpoints: popped.checkpoints, waiting: new OffsetRuns() },
+      })),
+    ),
+  },
+  {
+    name: 'snapshots omit gaps',
+    breaks: 'a restarted replica reads across gaps',
+    caughtBy: ['gaps lost'],
+    scenario: withOldJobs,
+    plant: () => patch(GapTable.prototype, 'unpack', () => () => {}),
   },
 ];
