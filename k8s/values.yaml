@@ -35,7 +35,7 @@ definitions: {}
 
 # Kubernetes allows no change of these after the installation. docs/operations/kubernetes.md#volumes has the way around it.
 storage:
-  # A new broker group takes a 64th of this as the size of its log's segments, at most 1 GiB, and keeps that if the volumes grow.
+  # A new broker group takes a 32nd of this as the size of its log's segments, at most 1 GiB, and keeps that if the volumes grow.
   size: 10Gi
   # Empty: the default class.
   className: ''

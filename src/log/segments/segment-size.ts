@@ -11,8 +11,11 @@ import { DEFAULT_SEGMENT_BYTES, segmentBytesIn } from './segment.ts';
 const MIB = 1024 * 1024;
 /** The least that the setting `segmentBytes` allows. It holds the largest write group three times. */
 const MIN_SEGMENT_BYTES = 16 * MIB;
-/** A log has at most this many places for trims, so smaller segments would not let retention take smaller steps. */
-const SEGMENTS_PER_VOLUME = 64;
+/**
+ * Backlogs may fill half of a volume of 20 segments or more. But each segment also keeps a snapshot, and millions of deduplication keys
+ * make that a hundredth of the chart's volume. With twice as many segments, those snapshots would take the other half.
+ */
+const SEGMENTS_PER_VOLUME = 32;
 
 /** The size for a new broker group. It is one that the setting allows, too. */
 export function segmentBytesFor(volumeBytes: number): number {

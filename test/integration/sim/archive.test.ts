@@ -55,7 +55,7 @@ describe('a restore', () => {
     for (const host of hosts) world.empty(host, 2 ** 40);
     await world.restore('d1', world.configOf('d1', hosts, 'drill'), {});
     await world.form(hosts, 'drill');
-    expect(hosts.map((host) => world.servers.get(host)?.segmentBytes)).toEqual([2 ** 25, 2 ** 25]);
+    expect(hosts.map((host) => world.servers.get(host)?.segmentBytes)).toEqual([2 ** 26, 2 ** 26]);
   });
 
   test('as a drill has the state of the original, and never contacts it', async () => {

@@ -41,7 +41,7 @@ async function trimmed(): Promise<Group> {
 
 describe('a new group', () => {
   test.for<[string, number[], Partial<BrokerConfig>, number]>([
-    ['a 64th of its smallest volume, in whole MiB', [100, 9.74, 20], {}, 155 * MIB],
+    ['a 32nd of its smallest volume, in whole MiB', [100, 9.74, 20], {}, 311 * MIB],
     ['at least 16 MiB', [0.25, 0.25, 0.25], {}, 16 * MIB],
     ['at most 1 GiB', [100, 200, 300], {}, GIB],
     ['the setting of one replica', [10, 10, 10], { segmentBytes: 512 * MIB }, 512 * MIB],
@@ -76,10 +76,10 @@ describe('a new group', () => {
       expect(group.events.get(3)).not.toContain('failed');
       group.kill(3, death === 'power' ? 'power' : 'kill');
       start(group, 3, 40);
-      await expectWhole(group, 160 * MIB);
+      await expectWhole(group, 320 * MIB);
       expect(group.events.get(3)).not.toContain('directory set aside');
     }
-    expect([...reached]).toEqual(['forming', 'no log, 320 MiB', 'no log, 160 MiB', 'running']);
+    expect([...reached]).toEqual(['forming', 'no log, 640 MiB', 'no log, 320 MiB', 'running']);
   });
 });
 
@@ -88,7 +88,7 @@ describe('a group keeps its size', () => {
     const group = new Group(1, UNSET);
     for (const volumeGib of [10, 500]) {
       for (const id of ALL) start(group, id, volumeGib);
-      await expectWhole(group, 160 * MIB);
+      await expectWhole(group, 320 * MIB);
       for (const id of ALL) group.kill(id);
     }
   });
