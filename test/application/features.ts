@@ -13,6 +13,7 @@ import { independence } from './features/independence.ts';
 import { keyRates } from './features/key-rates.ts';
 import { limits } from './features/limits.ts';
 import { longBatches } from './features/long-batches.ts';
+import { oldJobs } from './features/old-jobs.ts';
 import { order } from './features/order.ts';
 import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
@@ -38,6 +39,7 @@ export const FEATURES: readonly Feature[] = [
   limits,
   longBatches,
   batchResults,
+  oldJobs,
   order,
   postponing,
   priorities,
