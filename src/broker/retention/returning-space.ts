@@ -1,6 +1,9 @@
 import { StateLimits } from '../limits.ts';
 import type { Volumes } from './disk-rules.ts';
 
+/** A follower may not have deleted the files of a trim until the log has grown by this share of a segment. */
+const DELETING_SHARE = 1 / 8;
+
 export interface MadeTrim {
   /** The start and the end of the log after it. */
   readonly startPosition: number;
@@ -27,21 +30,18 @@ export class ReturningSpace {
   #trims: readonly MadeTrim[] = [];
 
   note(trim: MadeTrim): void {
-    this.#trims = [...this.#trims, trim].slice(-StateLimits.maxTrimPlaces);
+    this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(-StateLimits.maxTrimPlaces);
   }
 
   addTo(volumes: Volumes, { filesBegin, endPosition, segmentBytes }: LogExtent): Volumes {
     const within = (bytes: number): MadeTrim[] => this.#trims.filter((trim) => trim.endPosition > endPosition - bytes);
     const spaces = volumes.spaces.map((space) => {
+      const { freeBytes, grownBytes } = space;
+      if (grownBytes === 0) return space;
       // While the leader has the files of a trim, their space is deducted from the promised one.
-      const unreported = within(space.grownBytes).filter(({ startPosition }) => startPosition <= filesBegin);
-      return {
-        ...space,
-        grownBytes: Math.max(
-          0,
-          unreported.reduce((left, { freedBytes }) => left - freedBytes, space.grownBytes),
-        ),
-      };
+      const unreported = within(grownBytes + DELETING_SHARE * segmentBytes).filter(({ startPosition }) => startPosition <= filesBegin);
+      const freedBytes = unreported.reduce((sum, trim) => sum + trim.freedBytes, 0);
+      return { ...space, freeBytes: freeBytes + Math.min(freedBytes, grownBytes + segmentBytes) };
     });
 
     const expandedBytes = within(segmentBytes).reduce((sum, trim) => sum + trim.expandedBytes, 0);
