@@ -1,3 +1,4 @@
+import type { Gaps } from '../../src/broker/retention/gaps/gaps.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
 import type { BrokerStateMachine } from '../../src/broker/state/state-machine.ts';
 import { type BrokerConfig, type ReplicaAddress, resolveConfig } from '../../src/config.ts';
@@ -282,6 +283,11 @@ export class BrokerGroup {
       const status = process.paused ? null : (handle?.status() ?? null);
       if (status !== null) this.referee.saw(status);
     }
+  }
+
+  /** The gaps of a queue, at each replica. */
+  gaps(topic: string, queueId: number): Gaps[] {
+    return this.replicas.flatMap(({ handle }) => handle?.state()?.topics.named(topic)?.queues[queueId]?.gaps ?? []);
   }
 
   /** First retained offset: the highest that any replica reports. */

@@ -45,6 +45,8 @@ export async function pullAll(
         if (place.nextOffset >= place.maxOffset) break;
         place = await pullOnce(replica, queue, place.nextOffset, messages);
       }
+      if (messages.length < place.maxOffset - minOffset && startOf(topic, queueId) > minOffset)
+        throw new LedgerError('NOT_READY', `retention made a gap in ${queue.name} during the reads`);
       queues.set(queue.name, { minOffset, messages });
     }
   }

@@ -191,7 +191,7 @@ export class World {
 
   readonly #retained: Retained = ({ brokerName, topic, queueId, offset }, consumers) => {
     const group = this.#groups.find((other) => other.brokerName === brokerName) as BrokerGroup;
-    if (offset >= group.minOffset(topic, queueId)) return true;
+    if (offset >= group.minOffset(topic, queueId) && !group.gaps(topic, queueId).some((gaps) => gaps.has(offset))) return true;
     return consumers !== undefined && group.referee.account.isOwed(consumers, topic, queueId, offset);
   };
 
@@ -475,7 +475,9 @@ export class World {
       this.#groups.forEach((group, at) => {
         for (const url of group.endpoints) {
           const replica = new WireClient(io, url, this.#stage.login.credentials);
-          const minOffset = (topic: string, queueId: number): number => group.minOffset(topic, queueId);
+          // The account and the workloads check the jobs between gaps.
+          const minOffset = (topic: string, queueId: number): number =>
+            Math.max(group.minOffset(topic, queueId), ...group.gaps(topic, queueId).map(({ end }) => end));
           const pull = (): void => {
             pullAll(replica, group.brokerName, topics, QUEUES, minOffset).then(
               (log) => {

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { BrokerContext } from '../../../../src/broker/context.ts';
 import type { ReadRange } from '../../../../src/broker/pull/pull-result.ts';
 import { Reader } from '../../../../src/broker/pull/reader.ts';
+import { Gaps } from '../../../../src/broker/retention/gaps/gaps.ts';
 import type { QueueState } from '../../../../src/broker/topics/state.ts';
 import type { UnitBatch } from '../../../../src/log/indexes/consume-queue-types.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
@@ -39,6 +40,7 @@ test('of the columns that many pulls read into at once, 64 are kept for the next
   const reader = new Reader({ limits: {} } as BrokerContext);
   const used = new Set<UnitBatch>();
   const queue = {
+    gaps: Gaps.NONE,
     readUnits: async (_offset: number, _maxUnits: number, into: UnitBatch) => {
       used.add(into);
       return 0;
