@@ -9,6 +9,7 @@ import { refusalCode } from '../context.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { type DeliveryReference, encodeDelivery } from '../references/delivery.ts';
 import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
+import { isTrim, preparesTrim } from '../retention/commands.ts';
 import { LevelOf } from '../settings/feature-level.ts';
 import { type Command, encodeCommand, levelOf, type Once, type PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
@@ -133,17 +134,24 @@ export class PendingCommands implements Lifecycle {
     if (refusal !== null) return refusal;
     if (this.#waiting.size >= this.#context.limits.maxPendingCommands) return 'BUSY';
     if (!this.#hasRoomFor(command)) return this.#context.replica.handsOverForSpace?.() === true ? 'BUSY' : 'DISK_FULL';
-    // A trim that was planned without an extended retention would remove messages that an operator was told are retained.
-    const isTrim = command.type === 'cut' || command.type === 'cutCarried' || command.type === 'trim' || command.type === 'trimLost';
-    if ((isTrim && this.#retentions.size > 0) || (command.type === 'retentionSet' && this.#trims.size > 0)) return 'NOT_READY';
+    const conflict = this.#retentionConflict(command);
+    if (conflict !== null) return conflict;
     // A replica of an older release could not decode it.
     if (levelOf(command) > this.#context.state.featureLevel && command.type !== 'featureLevelRaise') return 'FEATURE_LEVEL';
     const index = this.#append(this.#named(command, asked), references, asked.mayWait === true);
     if (typeof index === 'string') return index;
     this.#waiting.set(index, [{ command, done }]);
-    if (isTrim) this.#trims.set(index, command.position);
+    if (isTrim(command)) this.#trims.set(index, command.position);
     if (command.type === 'retentionSet') this.#retentions.add(index);
     return index;
+  }
+
+  /** What was planned without an extended retention would delete messages that an operator was told are retained. */
+  #retentionConflict(command: PlainCommand): ErrorCode | null {
+    if (command.type === 'retentionSet') return this.#trims.size > 0 || this.some(({ type }) => type === 'thin') ? 'NOT_READY' : null;
+    if (this.#retentions.size === 0) return null;
+    if (isTrim(command)) return 'NOT_READY';
+    return preparesTrim(command) ? 'FENCED' : null;
   }
 
   /**
