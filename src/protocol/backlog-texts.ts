@@ -31,7 +31,7 @@ const CAUSES: Readonly<Record<DropCause, string>> = {
 export function dropText({ group, topic, messages, logTimeMs, cause }: DroppedMessages): string {
   const time = new Date(logTimeMs).toISOString();
   if (group === EXTENDED_RETENTION)
-    return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them. Add space, or lower the sizes that \`ledgermq retention list\` shows`;
+    return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them, or the broker group had reached its limit of kept batches. Add space or a broker group, or lower the sizes that \`ledgermq retention list\` shows`;
   return `retention deleted ${counted(messages, 'message')} of ${topic} that consumer group ${group} had not finished, last at ${time}: ${CAUSES[cause]}`;
 }
 

@@ -31,6 +31,13 @@ export class OffsetRanges {
     return count;
   }
 
+  /** The parts of the set from `from` to before `to`, ascending. */
+  *between(from: number, to: number): Iterable<readonly [start: number, end: number]> {
+    const bounds = this.#bounds;
+    for (let at = this.#firstEndingAfter(from); at < bounds.length && (bounds[at] as number) < to; at += 2)
+      yield [Math.max(from, bounds[at] as number), Math.min(to, bounds[at + 1] as number)];
+  }
+
   /** Adds the offsets from `from` to before `to`. @returns how many of them were missing */
   add(from: number, to: number): number {
     const bounds = this.#bounds;

@@ -146,7 +146,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   /** The offsets of a queue that were sent back, from the committed one on. */
-  sentBackIn(group: string, key: number): Pick<OffsetRanges, 'countBetween' | 'offsets'> | undefined {
+  sentBackIn(group: string, key: number): Pick<OffsetRanges, 'between'> | undefined {
     return this.#sentBack.get(group)?.get(key);
   }
 

@@ -14,7 +14,7 @@ import { type Canary, patch } from './canary.ts';
 
 const withOldJobs = (seed: number): Promise<void> => keepWithinRule(seed, 0, { hasHooks: true });
 
-/** Changes the backlogs that gaps spare, for the leader's plan and for apply. */
+/** Changes the backlogs that gaps spare at apply. */
 const spareOnly = (change: (backlogs: Backlog[]) => unknown[]) => () =>
   patch(
     GapTable.prototype,

@@ -1,9 +1,9 @@
-import type { DropCause } from '../../../protocol/operations/backlogs.ts';
+import { type DropCause, EXTENDED_RETENTION } from '../../../protocol/operations/backlogs.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../../state/state-table.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { QueueState, TopicState } from '../../topics/state.ts';
 import type { DROP_COMMANDS } from '../commands.ts';
 import type { Backlog } from './backlogs.ts';
 
@@ -38,6 +38,11 @@ export class Losses {
     const last = this.drops.at(-1);
     if (last?.group === group && last.topic === queue.topic.name) last.messages += messages;
     else if (this.drops.length < StateLimits.maxDropRecords) this.drops.push({ group, topic: queue.topic.name, messages });
+  }
+
+  /** Adds messages that the queue's extended retention was to keep. */
+  addExtended(queue: QueueState, messages: number): void {
+    this.add({ group: EXTENDED_RETENTION, queue, isKept: false }, messages);
   }
 }
 

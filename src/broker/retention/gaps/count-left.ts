@@ -6,11 +6,11 @@ import type { Gaps } from './gaps.ts';
 export interface Passed {
   readonly gaps: Gaps;
   readonly removed: ReadonlyRuns | undefined;
-  readonly sentBack?: Pick<OffsetRanges, 'countBetween' | 'offsets'> | undefined;
+  readonly sentBack?: Pick<OffsetRanges, 'between'> | undefined;
 }
 
 /**
- * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So an offset that were subtracted twice
+ * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So subtracting an offset twice
  * would hide an unfinished message, and lose it.
  */
 export function countLeft(from: number, to: number, { gaps, removed, sentBack }: Passed): number {
@@ -27,9 +27,6 @@ export function countLeft(from: number, to: number, { gaps, removed, sentBack }:
     }
   }
 
-  if (sentBack !== undefined) {
-    const isFurther = (offset: number): boolean => offset >= from && offset < to && !gaps.has(offset) && removed?.has(offset) !== true;
-    passed += passed === 0 ? sentBack.countBetween(from, to) : sentBack.offsets().filter(isFurther).length;
-  }
+  for (const [start, end] of sentBack?.between(from, to) ?? []) passed += countLeft(start, end, { gaps, removed });
   return to - from - passed;
 }

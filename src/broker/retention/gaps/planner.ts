@@ -33,16 +33,18 @@ export class GapPlanner {
     const { scheduler, state } = this.#context;
     if (state.featureLevel < LevelOf.gaps) return NO_PLANNED_GAPS;
     const ends = await scheduler.run(state.segments.offsetsAt(upTo, scheduler), { priority: 'background' });
+    const byQueue = await scheduler.run(state.gaps.backlogsOf(kept.keys(), scheduler), { priority: 'background' });
     const planned = new Map(NO_PLANNED_GAPS);
     let room = StateLimits.maxGaps - state.gaps.size;
 
-    for (const [queue, from] of kept) {
+    for (const [queue, backlogs] of byQueue) {
       if (scheduler.shouldYield()) await scheduler.pause('background');
+      const from = kept.get(queue) as number;
       const end = Math.max(queue.logMinOffset, ends.get(queue.topic.id)?.[queue.queueId] ?? 0);
-      if (from >= end || queue.topic.internal || state.gaps.backlogsIn(queue).every(({ popped }) => popped === null)) continue;
+      if (from >= end || backlogs.every(({ popped }) => popped === null)) continue;
 
       const to = Math.min(end, await this.#extendedFrom(queue, upTo));
-      const gaps = await scheduler.run(thinned(queue, state.gaps.backlogsIn(queue), to, scheduler), { priority: 'background' });
+      const gaps = await scheduler.run(thinned(queue, backlogs, to, scheduler), { priority: 'background' });
       const added = Math.max(0, gaps.length - queue.gaps.length);
       if (added > room || gaps.countBetween(from, to) <= queue.gaps.countBetween(from, to)) continue;
       room -= added;
@@ -51,7 +53,10 @@ export class GapPlanner {
     return planned;
   }
 
-  /** The first offset that is within the time and the quota of the queue's extended retention; Infinity without one. */
+  /**
+   * The first offset that is within the time and the quota of the queue's extended retention; Infinity without one. It is a forecast: a
+   * shorter trim leaves more within the quota, so the relocation decides again.
+   */
   async #extendedFrom(queue: QueueState, upTo: number): Promise<number> {
     const { replica, state } = this.#context;
     const retention = state.retentions.of(queue.topic);

@@ -19,16 +19,21 @@ import type { CommandsIn } from '../../state/command.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 import { type CommandHandler, type CommandResult, type LargeStateTable, refused, resultOf } from '../../state/state-table.ts';
 import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../../topics/state.ts';
-import type { Backlog, Backlogs } from '../backlog/backlogs.ts';
+import type { Backlog, Backlogs, Moment } from '../backlog/backlogs.ts';
+import { type Drops, Losses } from '../backlog/drops.ts';
 import type { GAP_COMMANDS } from '../commands.ts';
 import { Gaps } from './gaps.ts';
 import { thinned } from './thinned.ts';
 
 type Thin = CommandsIn<typeof GAP_COMMANDS>;
 
+/** The moment matters only for dead letters, and internal topics get no gaps. */
+const ANY_MOMENT: Moment = { logTimeMs: 0, upTo: 0 };
+
 export interface GapSources {
   readonly topics: Topics;
   readonly backlogs: Backlogs;
+  readonly drops: Drops;
 }
 
 export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMMANDS> {
@@ -50,9 +55,20 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     return this.#size;
   }
 
-  /** The backlogs that gaps must spare. The moment matters only for dead letters, and internal topics get no gaps. */
+  /** The backlogs that gaps must spare. */
   backlogsIn(queue: QueueState): Backlog[] {
-    return this.#state.backlogs.in(queue, { logTimeMs: 0, upTo: 0 });
+    return this.#state.backlogs.in(queue, ANY_MOMENT);
+  }
+
+  /** The same for many queues, in one pass over the groups. */
+  *backlogsOf(queues: Iterable<QueueState>, budget: Budget): Task<ReadonlyMap<QueueState, readonly Backlog[]>> {
+    const found = new Map<QueueState, Backlog[]>();
+    for (const queue of queues) {
+      if (!queue.topic.internal) found.set(queue, []);
+      if (budget.shouldYield(1)) yield;
+    }
+    yield* this.#state.backlogs.each(ANY_MOMENT, budget, (backlog) => found.get(backlog.queue)?.push(backlog));
+    return found;
   }
 
   *prepare({ topicId, queueId, to }: Thin, index: number, budget: Budget): Task {
@@ -60,7 +76,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     if (queue !== undefined) this.#prepared = { index, gaps: yield* thinned(queue, this.backlogsIn(queue), to, budget) };
   }
 
-  handle({ topicId, queueId, to }: Thin, { index }: AppliedEntry): CommandResult {
+  handle({ topicId, queueId, to, wantedFrom, cause }: Thin, { index, logTimeMs }: AppliedEntry): CommandResult {
     const prepared = this.#prepared?.index === index ? this.#prepared.gaps : null;
     this.#prepared = null;
     const queue = this.#state.topics.queue(topicId, queueId);
@@ -70,6 +86,11 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     const gaps = prepared ?? atOnce(thinned(queue, this.backlogsIn(queue), to, NO_LIMIT));
     // The leader plans within the limit, so more jobs have been finished since.
     if (this.#size - queue.gaps.length + gaps.length > StateLimits.maxGaps) return refused('FENCED');
+
+    const losses = new Losses();
+    const from = Math.max(wantedFrom, queue.minOffset);
+    losses.addExtended(queue, gaps.countBetween(from, to) - queue.gaps.countBetween(from, to));
+    this.#state.drops.record(losses, cause, logTimeMs);
     this.#set(queue, gaps);
     return resultOf(null, [gaps.length, queue.messageCount]);
   }

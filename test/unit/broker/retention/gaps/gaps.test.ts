@@ -11,6 +11,7 @@ import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
 
 const PLACE = { topicId: 1, queueId: 0 };
+const THIN = { type: 'thin', ...PLACE, wantedFrom: 1_000, cause: 'age' } as const;
 const ALL = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9];
 const OLD = [1, 4, 5, 8];
 
@@ -81,7 +82,7 @@ describe('a trim', () => {
   test('copies finished jobs if the state has no room for their gaps', () =>
     withStateLimits({ maxGaps: 2 }, async () => {
       const jobs = await thinnedJobs();
-      jobs.run({ type: 'thin', ...PLACE, to: 10 });
+      jobs.run({ ...THIN, to: 10 });
       expect([await jobs.read(), jobs.state.gaps.size]).toEqual([ALL.slice(1), 0]);
     }));
 
@@ -90,7 +91,7 @@ describe('a trim', () => {
     jobs.sendJobs(3);
     jobs.run({ type: 'popRemove', group: 'g', ...PLACE, offset: 1 });
     jobs.finishExcept([0]);
-    jobs.run({ type: 'thin', ...PLACE, to: 3 });
+    jobs.run({ ...THIN, to: 3 });
     jobs.place('g', 0);
     jobs.fill(2);
     jobs.run({ type: 'trim', position: SEGMENT, expired: SEGMENT, asOf: jobs.state.appliedIndex, cause: 'age', isForced: false });
@@ -119,6 +120,29 @@ describe('an extended retention', () => {
     expect([await jobs.read(), jobs.state.retained.uses()[0]?.keptMessages, jobs.drops]).toEqual([[...OLD, 10, 11], 6, []]);
   });
 
+  test('does not end earlier because a job waits', async () => {
+    const jobs = new Jobs();
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 30 * DAY, maxBytes: SEGMENT });
+    jobs.sendJobs(10);
+    jobs.fill(10);
+    jobs.broker.replica.passTime(DAY / 24);
+    // These exceed the quota, but need no copies yet.
+    jobs.fill(2, 'jobs');
+    jobs.finishExcept([0]);
+    jobs.fill(5);
+    await jobs.check();
+    expect([jobs.queue.logMinOffset, jobs.queue.messageCount]).toEqual([10, 18]);
+  });
+
+  test('counts the finished jobs that become gaps before its end', () => {
+    const jobs = new Jobs();
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 30 * DAY, maxBytes: SEGMENT });
+    jobs.sendJobs(10);
+    jobs.finishExcept([0]);
+    jobs.run({ ...THIN, to: 8, wantedFrom: 3 });
+    expect(jobs.drops).toEqual(['%RETENTION% jobs 5 age']);
+  });
+
   test('keeps no more of them than its quota, so an old job does not fill the disks', async () => {
     const jobs = new Jobs();
     jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: SEGMENT });
@@ -127,6 +151,7 @@ describe('an extended retention', () => {
       expect(jobs.fill(1, 'jobs')).toBe(true);
       jobs.finishExcept([0]);
       await jobs.check(1 / 24);
+      for (let steps = 0; steps < 20 && jobs.state.endPosition > (jobs.deletedSegments + 16) * SEGMENT; steps++) await jobs.check();
     }
     expect([jobs.queue.minOffset, await jobs.lag('g'), jobs.drops]).toEqual([0, 1, []]);
   });
@@ -194,11 +219,18 @@ test('gaps are prepared in steps, which change nothing', () => {
   const jobs = new Jobs();
   jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 200 }));
   jobs.finishExcept(Array.from({ length: 100 }, (_, at) => 2 * at));
-  const thin = { type: 'thin', ...PLACE, to: 200 } as const;
+  const thin = { ...THIN, to: 200 } as const;
   const steps = [...jobs.state.gaps.prepare(thin, jobs.state.appliedIndex + 1, { shouldYield: () => true })];
   expect([steps.length > 100, jobs.state.gaps.size]).toEqual([true, 0]);
   jobs.run(thin);
   expect(jobs.state.gaps.size).toBe(100);
+});
+
+test('a survey does not search the groups for each queue', async () => {
+  const jobs = await thinnedJobs();
+  const search = vi.spyOn(jobs.state.groups, 'consumersOf');
+  await jobs.trim();
+  expect(search).not.toHaveBeenCalled();
 });
 
 test('gaps end with their topic', async () => {

@@ -1,0 +1,61 @@
+import { expect, test } from 'vitest';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import { withStateLimits } from '../../../../sim/state-limits.ts';
+import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
+
+class KeptJobs extends SmallDisks {
+  readonly queue = this.state.topics.queue(1, 0) as QueueState;
+
+  constructor() {
+    super({ formedAt: FEATURE_LEVELS.v12 });
+    this.keep('jobs', 30 * DAY);
+  }
+
+  keep(name: string, retentionMs: number): void {
+    this.run({ type: 'retentionSet', name, retentionMs, maxBytes: 100 * SEGMENT });
+  }
+}
+
+test.each([
+  { trim: 'follows', deleted: 12 },
+  { trim: 'is called off', deleted: 10 },
+])('copies that full disks give up are counted once if the trim $trim', async ({ trim, deleted }) => {
+  const jobs = new KeptJobs();
+  jobs.sendJobs(10);
+  jobs.fill(3);
+  await jobs.check(4);
+  jobs.keep('clicks', 30 * DAY);
+  jobs.sendJobs(3);
+  jobs.place('stream', 12);
+  jobs.fill(20);
+  jobs.foreign = [0.5, 0.5, 0.5];
+
+  const { retained, retentions } = jobs.state;
+  const handle = retained.handle.bind(retained);
+  retained.handle = (command, ...rest) => {
+    if (trim === 'is called off' && 'from' in command && command.topicId === 1 && command.from === 12)
+      retentions.handle({ type: 'retentionRemove', name: 'clicks' });
+    return handle(command, ...rest);
+  };
+  for (let checks = 0; checks < 5; checks++) await jobs.check();
+
+  expect(jobs.drops).toContain(`%RETENTION% jobs ${deleted} disk`);
+  expect([jobs.queue.logMinOffset, await jobs.read()]).toEqual([13, [10, 11, 12].filter((job) => job >= deleted)]);
+});
+
+test.each([0, 60_000])('messages for which the state has no units are counted (sent %i ms apart)', (apartMs) =>
+  withStateLimits({ maxRetainedUnits: 4 }, async () => {
+    const jobs = new KeptJobs();
+    for (const count of [7, 3]) {
+      for (let sent = 0; sent < count; sent++) {
+        jobs.sendJobs(1);
+        jobs.broker.replica.passTime(apartMs);
+      }
+      jobs.fill(3);
+      await jobs.check(4);
+      expect([jobs.queue.messageCount, jobs.drops]).toEqual([4, [`%RETENTION% jobs ${jobs.queue.minOffset} age`]]);
+    }
+    jobs.expectSameElsewhere();
+  }),
+);
