@@ -188,7 +188,9 @@ class Run {
   /** For as long as trims follow each other, a slow producer sends only small events. */
   async #slowDown(producer: Producer, io: Io, sentBytes: number): Promise<void> {
     if (this.#pace !== 'slow') return;
-    if (!this.#group.isRoomy) await sleep(io, Math.ceil((SLOW_FILL_MS * sentBytes) / this.#group.volumeBytes));
+    // Idle time is most of a run's cost.
+    const fillMs = this.#group.isRoomy ? SLOW_FILL_MS / 3 : SLOW_FILL_MS;
+    await sleep(io, Math.ceil((fillMs * sentBytes) / this.#group.volumeBytes));
     while (this.#startPosition < this.#group.state.startPosition()) {
       this.#startPosition = this.#group.state.startPosition();
       for (let ms = 0; ms < 2 * STEP_MS; ms += SMALL_SEND_MS) {
