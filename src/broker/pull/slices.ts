@@ -22,6 +22,9 @@ const MAX_OPENED_BYTES = 8 * 1024 * 1024;
 /** A full cache shrinks to this size at once: V8 finds the first key of a Map only after skipping all that were deleted before it. */
 const SHRUNK_BYTES = (MAX_OPENED_BYTES * 7) / 8;
 
+/** Bounds the header of an answer. */
+const MAX_EXACT_PARTS = 256;
+
 const ANY: BatchFilter = { tagHashes: [], sql: null };
 
 /** Consecutive messages of a batch, from…to−1. */
@@ -40,7 +43,7 @@ export interface Slice {
   /** Number of wanted messages; all of them when the whole batch is sent without a filter. */
   readonly messages: number;
   /**
-   * Index after the last message that the reader has dealt with; below the batch's count when `maxMessages` was reached within the batch.
+   * Index after the last message that the reader has dealt with; below the batch's count when a limit was reached within the batch.
    */
   readonly end: number;
   /** Bytes of bodies that were decompressed for it. */
@@ -58,6 +61,8 @@ export interface SliceRange {
   readonly maxMessages: number;
   /** Send a part even if it saves no bytes. Only fitSeries() may decide that: it knows that the part is not too large. */
   readonly isAlwaysSliced?: boolean;
+  /** Send no other messages than the wanted ones, because the reader cannot tell them apart. The slice may end early instead. */
+  readonly isExact?: boolean;
 }
 
 /** The messages of a series (reference-series.ts) that are sent as one batch. */
@@ -83,7 +88,7 @@ export class Slicer {
    */
   of(bytes: Uint8Array, at: number, sizeBytes: number, position: number, range: SliceRange): Slice | null {
     const count = batchCount(bytes, at);
-    const { from, to, filter, maxMessages } = range;
+    const { from, to, filter, maxMessages, isExact = false } = range;
     const only = range.only?.length === to - from ? undefined : range.only;
     const isFiltered = filter.sql !== null || filter.tagHashes.length > 0 || only !== undefined;
     if (!isFiltered && from === 0 && to === count && maxMessages >= count) return wholeBatch(sizeBytes, count, count);
@@ -95,13 +100,17 @@ export class Slicer {
       const first = only === undefined ? firstWanted(bytes, at, filter, i, to) : firstWantedOf(bytes, at, filter, only, i);
       if (first < 0) break;
       const last = isFiltered ? first + 1 : Math.min(to, first + maxMessages);
+      if (isExact && messages > 0 && !fitsExact(parts, partsBytes + partBytes(bytes, at, first, last))) {
+        end = first;
+        break;
+      }
       messages += last - first;
-      partsBytes += addPart(parts, bytes, at, first, last);
+      partsBytes += addPart(parts, bytes, at, first, last, isExact ? 0 : GAP_BYTES);
       i = last;
       if (messages >= maxMessages) end = last;
     }
     if (messages === 0) return null;
-    if (partsBytes * MIN_SAVING > sizeBytes && range.isAlwaysSliced !== true) return wholeBatch(sizeBytes, messages, end);
+    if (partsBytes * MIN_SAVING > sizeBytes && range.isAlwaysSliced !== true && !isExact) return wholeBatch(sizeBytes, messages, end);
     const opened = batchCodec(bytes, at) === Codec.none ? null : this.#open(bytes, at, sizeBytes, position);
     if (opened?.bodies === null) return wholeBatch(sizeBytes, messages, end);
     const bodies = opened?.bodies ?? bodiesWithin(bytes, at);
@@ -193,6 +202,10 @@ function firstWantedOf(bytes: Uint8Array, at: number, filter: BatchFilter, index
   return -1;
 }
 
+/** Parts are not compressed, so they could exceed what a client accepts. */
+const fitsExact = (parts: readonly Part[], sizeBytes: number): boolean =>
+  parts.length < MAX_EXACT_PARTS && sizeBytes <= DEFAULT_BATCH_LIMITS.maxBatchBytes;
+
 const wholeBatch = (sizeBytes: number, messages: number, end: number): Slice => ({
   parts: null,
   bodies: null,
@@ -203,9 +216,9 @@ const wholeBatch = (sizeBytes: number, messages: number, end: number): Slice => 
 });
 
 /** Adds messages to the last part if they are near, else as a new part. @returns the number of bytes that this adds */
-function addPart(parts: Part[], bytes: Uint8Array, at: number, from: number, to: number): number {
+function addPart(parts: Part[], bytes: Uint8Array, at: number, from: number, to: number, nearBytes: number): number {
   const before = parts.at(-1);
-  const isNear = before !== undefined && (before.to === from || partBytes(bytes, at, before.to, from) <= GAP_BYTES + BATCH_HEADER_BYTES);
+  const isNear = before !== undefined && (before.to === from || partBytes(bytes, at, before.to, from) <= nearBytes + BATCH_HEADER_BYTES);
   if (!isNear) {
     const sizeBytes = partBytes(bytes, at, from, to);
     parts.push({ from, to, sizeBytes });

@@ -3,6 +3,8 @@ import type { LedgerClient } from '../../../src/index.ts';
 export const OLD_TOPIC = 'hooks';
 export const OLD_QUEUE = { topic: OLD_TOPIC, brokerName: 'a', queueId: 0 };
 export const JOB_COUNT = 30;
+/** The first jobs share a batch. */
+const BATCHED_JOBS = 12;
 /** Offsets. Finished jobs lie before, between and behind them. */
 export const OLD_JOBS = [2, 9, 10, 25];
 
@@ -10,7 +12,8 @@ export const OLD_JOBS = [2, 9, 10, 25];
 export async function leaveOldJobs(client: LedgerClient): Promise<void> {
   await client.admin().createTopic(OLD_TOPIC, { queues: 1 });
   const queue = client.jobs(OLD_TOPIC);
-  for (let offset = 0; offset < JOB_COUNT; offset++) await queue.add(`${offset}`);
+  await queue.addMany(Array.from({ length: BATCHED_JOBS }, (_, offset) => ({ body: `${offset}` })));
+  for (let offset = BATCHED_JOBS; offset < JOB_COUNT; offset++) await queue.add(`${offset}`);
 
   const allBegun = Promise.withResolvers<void>();
   let runs = 0;

@@ -6,7 +6,7 @@
  *  - Apply works out the gaps from its own tables. So a gap never takes a message that a group needs, whatever the leader knew.
  *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../pop/state.ts`). So gaps never shrink. They end
  *    when the queue begins behind them.
- *  - Batches are copied and sent whole. So a pull may still return a finished job that shares its batch with an unfinished one.
+ *  - Batches are copied whole, so readers leave out the gaps within them. Nothing would keep such a message for a stream's retry.
  */
 
 import { assert } from '../../../base/assert.ts';

@@ -3,9 +3,12 @@ import { SkippedStarts } from '../../../../../src/broker/offsets/skipped-starts.
 import type { PopReceipt } from '../../../../../src/broker/pop/commands.ts';
 import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import { ReceivedBatch } from '../../../../../src/client/message.ts';
+import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { messagesIn } from '../../../../../src/protocol/operations/topics.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { Property } from '../../../../../src/protocol/properties.ts';
+import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
 import { withStateLimits } from '../../../../sim/state-limits.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
@@ -37,6 +40,30 @@ class Jobs extends SmallDisks {
     this.fill(3);
     await this.check(days);
     expect(this.deletedSegments).toBeGreaterThan(before);
+  }
+
+  /** The offsets of all messages that a reader gets. */
+  async pullAll(): Promise<number[]> {
+    const offsets: number[] = [];
+    for (let offset = 0; offset < this.queue.nextOffset; ) {
+      const id = this.broker.pull(this.session, { topic: 'jobs', queueId: 0, offset, maxMessages: 4_096, series: true });
+      await this.settle();
+      const { batches, nextOffset } = this.session.answers.get(id) as PullResponse;
+      let raw = this.session.raws.get(id) as Uint8Array;
+      for (const { baseOffset, sizeBytes, reference } of batches) {
+        const batch = new ReceivedBatch(
+          raw.subarray(0, sizeBytes),
+          { topic: 'jobs', brokerName: 'a', queueId: 0 },
+          baseOffset,
+          0,
+          reference,
+        );
+        raw = raw.subarray(sizeBytes);
+        for (let at = Math.max(offset, baseOffset); at < batch.endOffset; at++) offsets.push(at);
+      }
+      offset = nextOffset;
+    }
+    return offsets;
   }
 
   async lag(group: string): Promise<number | undefined> {
@@ -201,7 +228,35 @@ describe('gaps are no messages', () => {
   });
 });
 
-test('a stream can send back a finished job that it got with the batch of an unfinished one', async () => {
+describe.each(['memory', 'files'])('a pull from %s leaves out the gaps within a batch', (source) => {
+  const pulled = (jobs: Jobs): Promise<number[]> => {
+    jobs.broker.replica.hotFrom = source === 'files' ? jobs.state.endPosition : 0;
+    return jobs.pullAll();
+  };
+
+  test.each([null, { flag: BatchFlag.delayLevel, delay: 1 }])('before and after it is copied (deferral: %j)', async (deferral) => {
+    const jobs = new Jobs();
+    jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 10, deferral }));
+    await jobs.check(1);
+    const unfinished = [0, 1, 2, 4, 5, 6, 7, 8];
+    jobs.finishExcept(unfinished);
+    jobs.run({ ...THIN, to: 10 });
+    expect(await pulled(jobs)).toEqual(unfinished);
+    await jobs.trim();
+    expect(await pulled(jobs)).toEqual(unfinished);
+  });
+
+  test('that has more parts than one answer takes', async () => {
+    const jobs = new Jobs();
+    for (const count of [600, 2]) jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count, bodyBytes: 1 }));
+    const unfinished = Array.from({ length: 301 }, (_, at) => 2 * at);
+    jobs.finishExcept(unfinished);
+    jobs.run({ ...THIN, to: 602 });
+    expect(await pulled(jobs)).toEqual(unfinished);
+  });
+});
+
+test('a stream can send back a job in a gap while its batch is stored', async () => {
   const jobs = new Jobs();
   jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 3 }));
   jobs.finishExcept([0]);
