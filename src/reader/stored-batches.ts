@@ -1,6 +1,7 @@
 import { readU16, readU32 } from '../base/bytes.ts';
 import { isIntactBatchEntry } from '../broker/pull/intact-entries.ts';
 import { type DeliveryReference, decodeReference, REFERENCE_BYTES, WHOLE_BATCH } from '../broker/references/delivery.ts';
+import type { Gaps } from '../broker/retention/gaps/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../log/layout.ts';
@@ -16,6 +17,8 @@ export interface FoundBatch {
   readonly cursor: Cursor;
   /** Consumers may never have seen the messages, or saw them at other offsets than the batch has. */
   readonly isUncertain?: boolean;
+  /** Messages within these are deleted, although the batch has their bytes. */
+  readonly gaps?: Gaps;
   /** The messages are delayed, and in no queue yet. */
   readonly waiting?: { readonly dueMs: number; readonly cancelled: readonly number[] };
 }

@@ -4,7 +4,7 @@ import type { RetainedUnit } from '../broker/retention/extended/retained-unit.ts
 import { batchesIn, batchesOf } from '../broker/retention/extended/runs.ts';
 import type { Gaps } from '../broker/retention/gaps/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { TopicState } from '../broker/topics/state.ts';
+import type { QueueState, TopicState } from '../broker/topics/state.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import { LogReplay, lastState, newestSnapshot, type ReplayHooks } from './log-replay.ts';
 import { savedState } from './offline-state.ts';
@@ -24,6 +24,7 @@ export class TopicMessages {
   readonly #source: LogSource;
   readonly #incarnation: Incarnation;
   readonly #latest: () => Promise<BrokerStateMachine>;
+  readonly #firstOffsets = lazily(() => firstOffsetsIn(this.#source));
 
   constructor(source: LogSource, incarnation: Incarnation) {
     this.#source = source;
@@ -53,6 +54,14 @@ export class TopicMessages {
         }
       }
     }
+  }
+
+  /** Number of offsets in [from, to) that read() passes as gaps. A source that begins before a gap's messages still has them. */
+  async countGaps(queueId: number, from: number, to: number): Promise<number> {
+    const queue = (await this.#latest()).topics.queue(this.#incarnation.topicId, queueId);
+    if (queue === undefined || queue.gaps.length === 0) return 0;
+    const firstInLog = await this.#firstOffsets();
+    return queue.gaps.countBetween(from, Math.min(to, firstInLog(queue)));
   }
 
   /** The state at the end of the range, or directly before the topic was deleted. @throws SourceError at a gap */
@@ -90,12 +99,12 @@ export async function* retainedMessages(
   isInRange: (timeMs: number) => boolean = () => true,
 ): AsyncGenerator<FoundBatch> {
   if (source.startPosition === BLOCK_BYTES) return;
-  const head = source.snapshots.find(({ position }) => position === source.startPosition);
-  const first = head === undefined ? null : await savedState(source, head);
+  const firstInLog = await firstOffsetsIn(source);
   const state = await latest();
   for (const topic of state.topics.all().filter(isWanted)) {
-    for (const { queueId, retained, logMinOffset, gaps } of topic.queues) {
-      const inLog = first === null ? logMinOffset : (first.topics.queue(topic.id, queueId)?.nextOffset ?? 0);
+    for (const queue of topic.queues) {
+      const { queueId, retained, gaps } = queue;
+      const inLog = firstInLog(queue);
       const units = (retained?.units ?? []).filter(({ baseOffset }) => baseOffset < inLog);
       for await (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of eachBatch(source, batches, units, gaps)) {
         if (baseOffset >= inLog || !isInRange(timeMs) || gaps.covers(baseOffset, count)) continue;
@@ -103,10 +112,18 @@ export async function* retainedMessages(
         const reference = bytes === null ? null : decodeReference(bytes, 0);
         if (reference === null) batches.lostMessages += count;
         const batch = reference && (await batches.ofReference(reference, { topic: topic.name, queueId, baseOffset, timeMs }, state));
-        if (batch !== null) yield { batch, cursor: [RETAINED, topic.id * 2 ** 16 + queueId, baseOffset] };
+        if (batch !== null) yield { batch, gaps, cursor: [RETAINED, topic.id * 2 ** 16 + queueId, baseOffset] };
       }
     }
   }
+}
+
+/** @returns for a queue of the latest state, the first offset that the source has where it was stored */
+async function firstOffsetsIn(source: LogSource): Promise<(queue: QueueState) => number> {
+  if (source.startPosition === BLOCK_BYTES) return () => 0;
+  const head = source.snapshots.find(({ position }) => position === source.startPosition);
+  const first = head === undefined ? null : await savedState(source, head);
+  return ({ topic, queueId, logMinOffset }) => (first === null ? logMinOffset : (first.topics.queue(topic.id, queueId)?.nextOffset ?? 0));
 }
 
 /** Replaces each run by the units of its batches. */

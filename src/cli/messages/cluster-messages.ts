@@ -16,6 +16,16 @@ const PULL = { maxBytes: 1024 * 1024, maxMessages: 4_096, waitMs: 0, group: '', 
 export interface QueuePart extends MessageQueue {
   readonly from: number;
   readonly to: number;
+  /** How many of them lay in gaps when the export began; missing: none. */
+  readonly deleted?: number;
+}
+
+/** Number of a part's offsets, from one on, that lie in gaps now. */
+async function countGaps(session: AdminSession, { topic, brokerName, queueId, to }: QueuePart, from: number): Promise<number> {
+  const countFrom = async (deletedFrom: number): Promise<number> =>
+    (await session.leader(Op.queueRange, { topic, queueId, timeMs: 0, deletedFrom }, brokerName)).body.deleted ?? 0;
+  const all = from < to ? await countFrom(from) : 0;
+  return all === 0 ? 0 : Math.max(0, all - (await countFrom(to)));
 }
 
 /**
@@ -41,12 +51,13 @@ export async function queueParts(
   if (described.length === 0) throw topicNotFound(topic);
   const parts: QueuePart[] = [];
   for (const { brokerName, queues } of described.filter((each) => each.brokerName === (only ?? each.brokerName))) {
-    for (const { queueId, minOffset, maxOffset } of queues.filter((queue) => queue.maxOffset > queue.minOffset)) {
+    for (const { queueId, minOffset, maxOffset, deleted } of queues.filter((queue) => queue.maxOffset > queue.minOffset)) {
       const offsetAt = async (timeMs: number): Promise<number> =>
         (await session.leader(Op.queueRange, { topic, queueId, timeMs }, brokerName)).body.timeOffset;
       const from = sinceMs === undefined ? minOffset : await offsetAt(sinceMs);
       const to = untilMs === undefined ? maxOffset : Math.min(maxOffset, await offsetAt(untilMs + 1));
-      if (from < to) parts.push({ topic, brokerName, queueId, from, to });
+      const part = { topic, brokerName, queueId, from, to };
+      if (from < to) parts.push(deleted === undefined ? part : { ...part, deleted: await countGaps(session, part, from) });
     }
   }
   return parts;
@@ -59,6 +70,8 @@ export class ClusterMessages {
   readonly #session: AdminSession;
   readonly #maker: LineMaker;
   readonly #filter: MessageFilter | null;
+  /** Offsets in the rest of the current part that are known to lie in gaps. They are counted already, or were never to be read. */
+  #knownGaps = 0;
 
   constructor(session: AdminSession, maker: LineMaker, filter: MessageFilter | null) {
     this.#session = session;
@@ -72,12 +85,20 @@ export class ClusterMessages {
     let done = 0;
     for (const [at, part] of parts.entries()) {
       let offset = at < first ? part.to : Math.max(part.from, at === first ? written + 1 : 0);
+      this.#knownGaps = offset === part.from ? (part.deleted ?? 0) : await countGaps(this.#session, part, offset);
       while (offset < part.to) {
         offset = yield* this.#pull(part, at, offset);
         onRead(done + Math.min(offset, part.to) - part.from);
       }
       done += part.to - part.from;
     }
+  }
+
+  /** Counts the new gaps from `offset` on, before the export continues at `nextOffset`. @param trimmed unread offsets before the queue's start */
+  async #countDeleted(part: QueuePart, offset: number, nextOffset: number, trimmed: number): Promise<void> {
+    const gaps = await countGaps(this.#session, part, offset);
+    this.expiredMessages += Math.max(0, trimmed + gaps - this.#knownGaps);
+    this.#knownGaps = gaps === 0 ? 0 : await countGaps(this.#session, part, nextOffset);
   }
 
   /** @returns the next offset */
@@ -91,15 +112,24 @@ export class ClusterMessages {
     if (answer instanceof LedgerError) {
       const { minOffset } = (await this.#session.leader(Op.queueRange, { topic, queueId, timeMs: 0 }, brokerName)).body;
       if (minOffset <= offset) throw answer;
-      this.expiredMessages += Math.min(minOffset, part.to) - offset;
+      await this.#countDeleted(part, minOffset, minOffset, Math.min(minOffset, part.to) - offset);
       return minOffset;
     }
+
     let from = 0;
-    for (const { baseOffset, logTimeMs, sizeBytes, reference } of answer.body.batches) {
+    let passed = answer.body.nextOffset - offset;
+    const batches = answer.body.batches.map(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
       const batch = new ReceivedBatch(answer.raw.subarray(from, from + sizeBytes), part, baseOffset, logTimeMs, reference);
       from += sizeBytes;
-      yield* this.#maker.linesOf({ batch, cursor: [at] }, offset, part.to);
-    }
+      passed -= batch.endOffset - Math.max(offset, baseOffset);
+      return batch;
+    });
+    // A pull from before the queue's start begins there.
+    const start = Math.max(offset, Math.min(answer.body.minOffset, batches[0]?.baseOffset ?? answer.body.nextOffset, part.to));
+    // An answer does not tell gaps from messages that the filter has left out.
+    if (passed > 0) await this.#countDeleted(part, start, answer.body.nextOffset, start - offset);
+
+    for (const batch of batches) yield* this.#maker.linesOf({ batch, cursor: [at] }, offset, part.to);
     if (answer.body.nextOffset > offset) return answer.body.nextOffset;
     throw new LedgerError(
       'OFFSET_OUT_OF_RANGE',

@@ -92,7 +92,8 @@ export class RevivedTopic {
         for (const { name: group, offsets } of state.groups.all()) {
           const committed = offsets.get(queueKey(incarnation.topicId, queueId));
           if (committed === undefined) continue;
-          const offset = isMixed ? 0 : Math.max(0, replayed - (nextOffset - committed));
+          const ahead = nextOffset - committed - (await messages.countGaps(queueId, committed, nextOffset));
+          const offset = isMixed ? 0 : Math.max(0, replayed - ahead);
           await this.#session.leader(Op.groupResetOffset, { group, topic: this.#name, queueId, offset }, brokerName);
           groups.add(group);
         }

@@ -1,13 +1,13 @@
-import { oldestOffsetOf } from '../../client/admin/backlog.ts';
 import { JobAdmin } from '../../client/admin/jobs.ts';
 import { findByAnyId, type SeenMessage } from '../../client/admin/message-search.ts';
 import type { ReceivedMessage } from '../../client/message.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { isUnfinished, type JobState } from '../../protocol/operations/jobs.ts';
+import type { JobState } from '../../protocol/operations/jobs.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { ConsumedBy, MessagePage, MessageRow, MessagesPage } from '../api/messages.ts';
+import type { MessagePage, MessageRow, MessagesPage } from '../api/messages.ts';
 import { ANSWER_MS } from '../cluster.ts';
 import type { Reader } from '../readings/backlogs.ts';
+import { GroupPositions } from '../readings/group-positions.ts';
 import type { Query } from '../rows.ts';
 import { bodyStartOf, contentOf, labelsOf } from '../search/content.ts';
 import { anyIdOf, messageAt } from '../search/find-message.ts';
@@ -24,9 +24,10 @@ export async function messagesPage(sources: Sources, query: Query): Promise<Mess
   const readers = new Map<string, readonly Reader[]>();
   for (const topic of topics) readers.set(topic, await freshReaders(sources, topic));
   const readable = new ReadableTopics(sources);
+  const positions = new GroupPositions(sources.cluster);
   const rows = messages.map(async ({ message, pendingUntilMs }): Promise<MessageRow[]> => {
     const [isReadable, jobs] = await Promise.all([readable.has(message.topic), jobsOf(sources, message)]);
-    const row = rowOf(message, pendingUntilMs, readers.get(message.queue.topic) ?? [], jobs?.groups);
+    const row = await rowOf(positions, message, pendingUntilMs, readers.get(message.queue.topic) ?? [], jobs?.groups);
     if (isReadable) return [row];
     // Among a group's retries and dead letters, a match would tell that the key exists.
     return query.text('key') === null || sources.viewer.isReadOnly ? [withoutContent(row)] : [];
@@ -42,7 +43,7 @@ function withoutContent({ jobs, ...row }: MessageRow): MessageRow {
 export async function messagePage(sources: Sources, query: Query): Promise<MessagePage> {
   const { message, pendingUntilMs } = await wantedMessage(sources, query);
   const [readers, jobs] = await Promise.all([freshReaders(sources, message.queue.topic), jobsOf(sources, message)]);
-  const row = rowOf(message, pendingUntilMs, readers, jobs?.groups);
+  const row = await rowOf(new GroupPositions(sources.cluster), message, pendingUntilMs, readers, jobs?.groups);
   const knowsGroups = sources.backlogs.knowsAll((await sources.lists.groups.get()).value.groups.values());
   const { bornTimeMs: bornMs, expiresAtMs: expiresMs, priority } = message;
   const sent = {
@@ -119,12 +120,18 @@ async function freshReaders({ backlogs, lists }: Sources, topic: string): Promis
   return (backlogs.readers().get(topic) ?? []).filter(({ group }) => groups.includes(group));
 }
 
-function rowOf(message: ReceivedMessage, dueMs: number | null, readers: readonly Reader[], jobs?: readonly JobState[]): MessageRow {
+async function rowOf(
+  positions: GroupPositions,
+  message: ReceivedMessage,
+  dueMs: number | null,
+  readers: readonly Reader[],
+  jobs?: readonly JobState[],
+): Promise<MessageRow> {
   const { msgId, brokerName, queueId, offset, storeTimeMs, reconsumeTimes: attempts } = message;
   // A retry is in the retry topic of its group.
   const { topic } = dueMs === null ? message.queue : message;
   const jobOf = ({ group }: Reader): JobState | undefined => jobs?.find((job) => job.group === group);
-  const consumers = dueMs === null ? readers.map((reader) => consumedBy(reader, message, jobOf(reader))) : [];
+  const consumers = dueMs === null ? await Promise.all(readers.map((reader) => positions.of(reader, message, jobOf(reader)))) : [];
   const orderingKey = message.hasSoundProperties ? (message.orderingKey ?? null) : null;
   return {
     topic,
@@ -141,14 +148,4 @@ function rowOf(message: ReceivedMessage, dueMs: number | null, readers: readonly
     consumers,
     ...(jobs !== undefined && { jobs: jobs.slice(0, MAX_CONSUMERS) }),
   };
-}
-
-function consumedBy({ group, queues }: Reader, { brokerName, queueId, offset }: ReceivedMessage, job: JobState | undefined): ConsumedBy {
-  // The offset of a group of workers stays at its oldest unfinished job, also when later ones have ended.
-  if (job !== undefined && job.state !== 'unknown' && !isUnfinished(job)) return { group, state: 'committed', before: 0 };
-  const queue = queues.find((each) => each.brokerName === brokerName && each.queueId === queueId);
-  if (queue === undefined) return { group, state: 'unknown', before: 0 };
-  // Without a commit, the group begins with the first stored message.
-  const position = oldestOffsetOf(queue);
-  return offset < position ? { group, state: 'committed', before: 0 } : { group, state: 'waiting', before: offset - position };
 }

@@ -1,6 +1,9 @@
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
-import { JOB_COUNT, leaveOldJobs, OLD_JOBS, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
+import { JOB_COUNT, leaveOldJobs, OLD_JOBS, OLD_QUEUE, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
+import { cli } from '../../unit/cli/run.ts';
 import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
 import { until } from '../e2e/test-cluster.ts';
@@ -44,6 +47,20 @@ test('the figures of a reset leave out gaps', async () => {
   const reset = async (to: 'first' | 'last') => (await today.admin().resetOffsets('moved', OLD_TOPIC, to)).queues;
   await reset('last');
   expect([await reset('first'), await reset('last')]).toMatchObject([[{ repeats: OLD_JOBS.length }], [{ skips: OLD_JOBS.length }]]);
+});
+
+test('a topic that is revived from a data directory has no finished jobs, and its groups repeat none', async () => {
+  await today.admin().resetOffset('halfway', OLD_QUEUE, OLD_JOBS[2] as number);
+  // A later write records that the reset is committed.
+  await today.producer().send({ topic: 'filler', body: 'later' });
+  const copy = join(broker.directory, 'copy');
+  cpSync(join(broker.directory, 'data'), copy, { recursive: true, filter: (path) => !/lock/i.test(path.slice(broker.directory.length)) });
+
+  const flags = ['--from', copy, '--into', 'back', '--create', '--groups', '--progress-file', join(broker.directory, 'progress')];
+  const ran = await cli(['archive', 'replay', OLD_TOPIC, ...flags, '--json', '--endpoint', broker.endpoint]);
+  expect(ran.exit, ran.stderr).toBe(0);
+  expect(JSON.parse(ran.stdout)).toMatchObject({ messages: OLD_JOBS.length });
+  expect(await today.pullConsumer().committed('halfway', { ...OLD_QUEUE, topic: 'back' })).toBe(2);
 });
 
 test.each([1, 32])('a classic client pulls across gaps, %i messages at a time', async (maxMsgNums) => {
