@@ -59,3 +59,25 @@ test.each([0, 60_000])('messages for which the state has no units are counted (s
     jobs.expectSameElsewhere();
   }),
 );
+
+test('full disks give up a retention although one of its jobs waits, and count the finished ones', async () => {
+  const jobs = new KeptJobs();
+  jobs.sendJobs(1);
+  jobs.fill(20, 'jobs');
+  const take = { type: 'popTake', group: 'g', topicId: 1, queueId: 0, invisibleMs: DAY } as const;
+  jobs.run({ ...take, from: 0, count: jobs.queue.nextOffset });
+  const [checkpoint] = jobs.state.pop.queue('g', 1, 0)?.checkpoints.values() ?? [];
+  jobs.run({
+    type: 'popAck',
+    receipts:
+      checkpoint
+        ?.offsetsLeft()
+        .slice(1)
+        .map((offset) => ['g', 1, 0, checkpoint.id, offset]) ?? [],
+  });
+  for (let checks = 0; checks < 5; checks++) await jobs.check();
+
+  const { minOffset, nextOffset, messageCount } = jobs.queue;
+  expect([minOffset, jobs.drops, jobs.fill(1)]).toEqual([0, [`%RETENTION% jobs ${nextOffset - messageCount} disk`], true]);
+  jobs.expectSameElsewhere();
+});
