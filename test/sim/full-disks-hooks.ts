@@ -16,6 +16,7 @@ type Group = (typeof GROUPS)[number];
 
 /** Longer than a run's traffic. */
 export const RETRY_MS = 2 * 3_600_000;
+export const LATE_RETRIES = { retryBackoffBaseMs: RETRY_MS, retryBackoffCapMs: RETRY_MS, retryJitter: false, onError: () => {} };
 /** With their overhead, they take less than a fiftieth of a segment. */
 const MAX_WAITING = 24;
 const WAITING_BYTES = 4;
@@ -41,11 +42,10 @@ export class Hooks {
 
   /** Starts the workers. @returns a function that adds a large job, and now and then one that is going to wait */
   async start(client: LedgerClient, io: Io): Promise<(body: Uint8Array) => Promise<void>> {
-    const options = { retryBackoffBaseMs: RETRY_MS, retryBackoffCapMs: RETRY_MS, retryJitter: false, onError: () => {} };
     const queue = client.jobs<Uint8Array>(HOOKS, { producer: { compressType: 'none' } });
     const handler = (job: Job): void => void this.#handle(AUDIT, job);
-    await insist(io, () => queue.work((job) => this.#handle(HOOKS, job), options));
-    await insist(io, () => client.popConsumer({ ...options, group: AUDIT, topic: HOOKS, ordered: 'key', handler }).start());
+    await insist(io, () => queue.work((job) => this.#handle(HOOKS, job), LATE_RETRIES));
+    await insist(io, () => client.popConsumer({ ...LATE_RETRIES, group: AUDIT, topic: HOOKS, ordered: 'key', handler }).start());
 
     return async (body) => {
       if (this.#sent < MAX_WAITING && (this.#sent < 2 * GROUPS.length || this.#prng.chance(0.1))) {

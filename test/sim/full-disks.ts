@@ -15,7 +15,7 @@ import type { Io } from '../../src/io/io.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
 import { EXTENDED_RETENTION } from '../../src/protocol/operations/backlogs.ts';
 import { Violation } from './checkers/violation.ts';
-import { Hooks, RETRY_MS } from './full-disks-hooks.ts';
+import { Hooks, LATE_RETRIES, RETRY_MS } from './full-disks-hooks.ts';
 import { Prng } from './prng.ts';
 import { SEGMENT_BYTES, SmallDisks } from './small-disks.ts';
 import { withStateLimits } from './state-limits.ts';
@@ -39,10 +39,8 @@ const PHASE_MS = 600_000;
 const PAUSE_MS = 25_000;
 /** A fast producer fills two segments in a second, and steps copy one. */
 const FAST_MS = 30;
-/** A slow one would fill the volume in this time. It is slower during steps, which free nothing for up to half a minute. */
-const SLOW_FILL_MS = 80_000;
-const STEP_MS = 1_000;
-const SMALL_SEND_MS = 400;
+/** A slow one sends at a steady rate, which fills a segment in this time. Steps can free nothing for half a minute. */
+const SLOW_SEGMENT_MS = 20_000;
 /** For how long the sends of a producer may be refused. */
 const PATIENCES_MS = { beyondRule: PATIENCE_MS, fast: PAUSE_MS, slow: 0 } as const;
 type Pace = keyof typeof PATIENCES_MS;
@@ -75,8 +73,6 @@ class Run {
   readonly hooks: Hooks | null;
   readonly #pace: Pace;
   readonly #group: SmallDisks;
-  /** Of the log, when a slow producer last looked. */
-  #startPosition = 0;
   #hasWorker = false;
 
   constructor(group: SmallDisks, prng: Prng, pace: Pace = 'beyondRule', hasHooks = false) {
@@ -95,7 +91,7 @@ class Run {
     await this.hooks?.setUp(client, io);
   }
 
-  /** Sends so many bytes to a topic without a group, whose retention outlasts the run. */
+  /** Sends so many bytes to a topic whose retention outlasts the run. It may have workers, which finish all invoices but the first. */
   async invoice(client: LedgerClient, io: Io, bytes: number): Promise<void> {
     if (bytes === 0) return;
     await insist(io, () => client.admin().createTopic('invoices', { queues: 1 }));
@@ -103,6 +99,14 @@ class Run {
     const producer = producerOf(client);
     for (let left = Math.floor(bytes / (INVOICE_BYTES + OVERHEAD_BYTES)); left > 0; left--)
       await producer.send(this.#message('invoices', INVOICE_BYTES));
+    if (this.#prng.chance(0.3)) return;
+
+    const handler = ({ offset }: { readonly offset: number }): void => {
+      if (offset === 0) throw new Error('the customer is down');
+    };
+    await insist(io, () => client.admin().resetOffsets('invoices', 'invoices', 'first'));
+    await insist(io, () => client.jobs('invoices').work(handler, LATE_RETRIES));
+    while ((await insist(io, () => client.admin().lag('invoices'))) > 1) await sleep(io, 200);
   }
 
   async load(client: LedgerClient, io: Io, load: Load): Promise<void> {
@@ -143,7 +147,7 @@ class Run {
     for (let left = Math.floor(bytes / (lanes * (bodyBytes + OVERHEAD_BYTES))); left > 0; left--) {
       const topic = prng.chance(reminderShare) ? 'reminders' : 'import';
       await Promise.all(Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes, randomShare)));
-      await this.#slowDown(producer, io, lanes * (bodyBytes + OVERHEAD_BYTES));
+      await this.#slowDown(io, lanes * (bodyBytes + OVERHEAD_BYTES));
       if (prng.chance(eventShare / 4)) await this.#sendLarge(client, io, 1, producer);
     }
   }
@@ -181,24 +185,16 @@ class Run {
       else if (io.clock.monotonicMs() - takenMs >= PATIENCES_MS[this.#pace]) throw new Violation('full for good', sent);
       else await this.#follow(client, sent).catch(refusalOf);
       await sleep(io, typeof sent === 'string' ? 500 : FAST_MS);
-      await this.#slowDown(producer, io, LARGE_BYTES);
+      await this.#slowDown(io, LARGE_BYTES);
     }
   }
 
-  /** For as long as trims follow each other, a slow producer sends only small events. */
-  async #slowDown(producer: Producer, io: Io, sentBytes: number): Promise<void> {
+  /** Idle time is most of a run's cost, so the producer is faster until the disks first get crowded. */
+  async #slowDown(io: Io, sentBytes: number): Promise<void> {
     if (this.#pace !== 'slow') return;
-    // Idle time is most of a run's cost.
-    const fillMs = this.#group.isRoomy ? SLOW_FILL_MS / 3 : SLOW_FILL_MS;
-    await sleep(io, Math.ceil((fillMs * sentBytes) / this.#group.volumeBytes));
-    while (this.#startPosition < this.#group.state.startPosition()) {
-      this.#startPosition = this.#group.state.startPosition();
-      for (let ms = 0; ms < 2 * STEP_MS; ms += SMALL_SEND_MS) {
-        const sent = await producer.send(this.#message('events', 4)).catch(refusalOf);
-        if (typeof sent === 'string') throw new Violation('full for good', `during steps: ${sent}`);
-        await sleep(io, SMALL_SEND_MS);
-      }
-    }
+    const isEarly = this.#group.isRoomy && this.#group.state.startPosition() < SEGMENT_BYTES;
+    const segmentMs = isEarly ? SLOW_SEGMENT_MS / 8 : SLOW_SEGMENT_MS;
+    await sleep(io, Math.ceil((segmentMs * sentBytes) / SEGMENT_BYTES));
   }
 
   /** The manual's ways out. */
@@ -319,7 +315,10 @@ async function overfill(seed: number, chosen?: readonly Load[]): Promise<void> {
     throw new Violation('drops miscounted', `${deletedInvoices(group)} invoices are deleted, and ${reported} reported`);
 }
 
-const deletedInvoices = ({ state }: SmallDisks): number => state.topics.named('invoices')?.queues[0]?.minOffset ?? 0;
+function deletedInvoices({ state }: SmallDisks): number {
+  const queue = state.topics.named('invoices')?.queues[0];
+  return queue === undefined ? 0 : queue.nextOffset - queue.messageCount;
+}
 
 async function finishWaiting(group: SmallDisks, run: Run): Promise<void> {
   await group.allCatchUp(PATIENCE_MS);

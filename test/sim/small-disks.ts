@@ -59,11 +59,6 @@ export class SmallDisks {
     return states.reduce((a, b) => (b.appliedIndex > a.appliedIndex ? b : a));
   }
 
-  /** Of the smallest disk. */
-  get volumeBytes(): number {
-    return Math.min(...this.#members.map(({ process }) => process.disk.capacityBytes));
-  }
-
   /** Far from the first trim. */
   get isRoomy(): boolean {
     return this.#members.every(({ process: { disk } }) => disk.usedBytes() < 0.75 * disk.capacityBytes - 4 * SEGMENT_BYTES);
