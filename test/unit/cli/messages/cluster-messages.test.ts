@@ -35,6 +35,7 @@ test.each([
   if (deletion === 'a further gap') thin(5);
   if (deletion === 'a trim') await disks.check(4);
   const messages = new ClusterMessages(session, new LineMaker(), null);
-  const read = await Array.fromAsync(messages.read(parts, [], () => {}));
+  const read: unknown[] = [];
+  for await (const line of messages.read(parts, [], () => {})) read.push(line);
   expect([read.length, messages.expiredMessages]).toEqual([lines, 7 - lines]);
 });
