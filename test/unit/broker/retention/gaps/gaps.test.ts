@@ -189,8 +189,11 @@ describe('gaps are no messages', () => {
     const jobs = await thinnedJobs();
     expect(messagesIn((await jobs.ask(Op.topicList, { topics: ['jobs'] })).topics[0]?.queues ?? [])).toBe(4);
     expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset: 4 })).toMatchObject({ baseOffset: 4 });
-    expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset: 3 })).toBe('MESSAGE_NOT_FOUND');
-    expect([...jobs.session.details.values()].at(-1)).toMatch(/every consumer group had finished/);
+    // One gap lies between the copies, and one behind the last.
+    for (const offset of [3, 9]) {
+      expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset })).toBe('MESSAGE_NOT_FOUND');
+      expect([...jobs.session.details.values()].at(-1)).toMatch(/every consumer group had finished/);
+    }
   });
 
   test('for the warning of a new group', async () => {
