@@ -89,7 +89,7 @@ export class Slicer {
   of(bytes: Uint8Array, at: number, sizeBytes: number, position: number, range: SliceRange): Slice | null {
     const count = batchCount(bytes, at);
     const { from, to, filter, maxMessages, isExact = false } = range;
-    const only = range.only?.length === to - from ? undefined : range.only;
+    const only = range.only?.length === to - from && !isExact ? undefined : range.only;
     const isFiltered = filter.sql !== null || filter.tagHashes.length > 0 || only !== undefined;
     if (!isFiltered && from === 0 && to === count && maxMessages >= count) return wholeBatch(sizeBytes, count, count);
     const parts: Part[] = [];

@@ -249,6 +249,14 @@ describe.each(['memory', 'files'])('a pull from %s leaves out the gaps within a 
     expect(await pulled(jobs)).toEqual(unfinished);
   });
 
+  test('whose only gap is where the pull begins', async () => {
+    const jobs = new Jobs();
+    jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 10 }));
+    jobs.finishExcept(ALL.slice(2));
+    jobs.run({ ...THIN, to: 10 });
+    expect(await pulled(jobs)).toEqual(ALL.slice(2));
+  });
+
   test('that has more parts than one answer takes', async () => {
     const jobs = new Jobs();
     for (const count of [600, 2]) jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count, bodyBytes: 1 }));
