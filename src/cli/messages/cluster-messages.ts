@@ -20,6 +20,9 @@ export interface QueuePart extends MessageQueue {
   readonly deleted?: number;
 }
 
+/** Number of a part's messages when the export began. */
+export const messagesInPart = ({ from, to, deleted = 0 }: QueuePart): number => to - from - deleted;
+
 /** Number of a part's offsets, from one on, that lie in gaps now. */
 async function countGaps(session: AdminSession, { topic, brokerName, queueId, to }: QueuePart, from: number): Promise<number> {
   const countFrom = async (deletedFrom: number): Promise<number> =>
@@ -79,8 +82,8 @@ export class ClusterMessages {
     this.#filter = filter;
   }
 
-  /** @param onRead called with the number of offsets that are done */
-  async *read(parts: readonly QueuePart[], after: Cursor, onRead: (offsets: number) => void): AsyncGenerator<Placed<MessageLine>> {
+  /** @param onRead called with the number of messages that are done */
+  async *read(parts: readonly QueuePart[], after: Cursor, onRead: (messages: number) => void): AsyncGenerator<Placed<MessageLine>> {
     const [first = 0, written = -1] = after;
     let done = 0;
     for (const [at, part] of parts.entries()) {
@@ -88,9 +91,10 @@ export class ClusterMessages {
       this.#knownGaps = offset === part.from ? (part.deleted ?? 0) : await countGaps(this.#session, part, offset);
       while (offset < part.to) {
         offset = yield* this.#pull(part, at, offset);
-        onRead(done + Math.min(offset, part.to) - part.from);
+        const left = Math.max(0, part.to - offset - this.#knownGaps);
+        onRead(done + messagesInPart(part) - left);
       }
-      done += part.to - part.from;
+      done += messagesInPart(part);
     }
   }
 

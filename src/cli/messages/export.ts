@@ -6,7 +6,7 @@ import type { ClientFlags } from '../input/options.ts';
 import type { SelectionFlags, SourceFlags } from '../input/source-flags.ts';
 import { noteFailure } from '../output/failure.ts';
 import { grouped, note, Progress } from '../output/output.ts';
-import { ClusterMessages, type QueuePart, queueParts } from './cluster-messages.ts';
+import { ClusterMessages, messagesInPart, type QueuePart, queueParts } from './cluster-messages.ts';
 import { Coverage } from './coverage.ts';
 import { LineOutput } from './line-output.ts';
 import { LineMaker } from './message-line.ts';
@@ -42,7 +42,7 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
   using session = await AdminSession.open(context, flags);
   const only = flags.brokerGroup === undefined ? null : session.broker(flags.brokerGroup).brokerName;
   const parts = output.plan ?? (await queueParts(session, topic, range, only));
-  const total = parts.reduce((sum, { from, to }) => sum + to - from, 0);
+  const total = parts.reduce((sum, part) => sum + messagesInPart(part), 0);
   const filter = filterOf(flags);
   const maker = new LineMaker(filter);
   const cluster = new ClusterMessages(session, maker, filter);

@@ -36,6 +36,8 @@ test.each([
   if (deletion === 'a trim') await disks.check(4);
   const messages = new ClusterMessages(session, new LineMaker(), null);
   const read: unknown[] = [];
-  for await (const line of messages.read(parts, [], () => {})) read.push(line);
+  const progress: number[] = [];
+  for await (const line of messages.read(parts, [], (done) => progress.push(done))) read.push(line);
   expect([read.length, messages.expiredMessages]).toEqual([lines, 7 - lines]);
+  expect(progress).toEqual([7]);
 });
