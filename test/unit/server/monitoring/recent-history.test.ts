@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from 'vitest';
+import { Gaps } from '../../../../src/broker/retention/gaps/gaps.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { queueKey } from '../../../../src/broker/topics/state.ts';
 import { RecentHistory } from '../../../../src/server/monitoring/recent-history.ts';
@@ -19,7 +20,7 @@ beforeEach(() => {
 
 /** The parts of the state that are noted: one topic with one queue, and one group. */
 function state(): BrokerStateMachine {
-  const queue = { topic: { id: 1 }, queueId: 0, nextOffset: stored, minOffset: 0 };
+  const queue = { topic: { id: 1 }, queueId: 0, nextOffset: stored, minOffset: 0, gaps: Gaps.NONE };
   const topic = { id: 1, name: 'orders', queues: [queue] };
   const offsets = new Map([[queueKey(1, 0), committed]]);
   const group = { name: 'billing', offsets, owned: new Map(), members: new Map([['worker', {}]]), plan: { strategy: 'sticky' } };
