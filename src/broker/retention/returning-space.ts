@@ -24,7 +24,7 @@ interface LogExtent {
  * rely on it.
  *
  *  - A follower's report can be two steps old. Their copies count as the log's growth since then, so their trims must count, too.
- *  - Copies out of compressed segments shrink again when their own segment is sealed.
+ *  - Copies out of compressed segments shrink again when their own segment is compressed, which is while the next one is written.
  */
 export class ReturningSpace {
   #trims: readonly MadeTrim[] = [];
@@ -44,7 +44,8 @@ export class ReturningSpace {
       return { ...space, freeBytes: freeBytes + Math.min(freedBytes, grownBytes + segmentBytes) };
     });
 
-    const expandedBytes = within(segmentBytes).reduce((sum, trim) => sum + trim.expandedBytes, 0);
+    const uncompressed = within(segmentBytes + (endPosition % segmentBytes));
+    const expandedBytes = uncompressed.reduce((sum, trim) => sum + trim.expandedBytes, 0);
     return { ...volumes, spaces, promisedBytes: Math.max(0, volumes.promisedBytes - Math.min(expandedBytes, segmentBytes)) };
   }
 }

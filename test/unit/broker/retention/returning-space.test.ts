@@ -7,12 +7,13 @@ test.each([
   ['a report from before the trim', 60, LOG, 330, 60],
   ['a report from just after it, before its files were deleted', 45, LOG, 330, 60],
   ['a later report', 20, LOG, 300, 60],
-  ['a current measurement', 0, { ...LOG, endPosition: 1_000 }, 300, 60],
+  ['a current measurement', 0, { ...LOG, endPosition: 1_001 }, 300, 60],
   ['files that the leader has not deleted either', 60, { ...LOG, filesBegin: 0 }, 300, 60],
-  ['copies whose segment is sealed', 0, { ...LOG, endPosition: 1_100 }, 300, 100],
+  ['copies whose segment is being compressed', 0, { ...LOG, endPosition: 1_190 }, 300, 60],
+  ['copies whose segment is compressed', 0, { ...LOG, endPosition: 1_200 }, 300, 100],
 ])('the space that sends can expect with %s', (_name, grownBytes, log, freeBytes, promisedBytes) => {
   const returning = new ReturningSpace();
-  returning.note({ startPosition: 100, endPosition: 1_000, freedBytes: 30, expandedBytes: 40 });
+  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 40 });
   const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes }], voters: 1, reserveBytes: 200, promisedBytes: 100 };
   expect(returning.addTo(volumes, log)).toMatchObject({ spaces: [{ freeBytes }], promisedBytes });
 });
