@@ -81,3 +81,21 @@ test('full disks give up a retention although one of its jobs waits, and count t
   expect([minOffset, jobs.drops, jobs.fill(1)]).toEqual([0, [`%RETENTION% jobs ${nextOffset - messageCount} disk`], true]);
   jobs.expectSameElsewhere();
 });
+
+test('a retention is not given up before the followers have reported their disks after a peak', async () => {
+  const jobs = new KeptJobs();
+  jobs.fill(1, 'jobs');
+  await jobs.check();
+  jobs.foreign = [0, 16, 16];
+  jobs.delayReports();
+  jobs.foreign = [0, 0, 0];
+  jobs.fill(6);
+  await jobs.settle();
+  jobs.broker.clock.advance(1_000);
+  await jobs.settle();
+  expect([jobs.fill(1), jobs.drops]).toEqual([false, []]);
+
+  jobs.delayReports();
+  await jobs.check();
+  expect([jobs.fill(1), jobs.drops, jobs.queue.messageCount]).toEqual([true, [], 4]);
+});
