@@ -2,6 +2,7 @@ import type { BrokerStateMachine } from '../../src/broker/state/state-machine.ts
 import { LedgerClient } from '../../src/client/ledger-client.ts';
 import { type BrokerConfig, resolveConfig } from '../../src/config.ts';
 import type { Io } from '../../src/io/io.ts';
+import { indexFileSizesFor } from '../../src/log/indexes/index-files.ts';
 import type { BrokerHandle } from './broker-hook.ts';
 import { startWith } from './broker-process.ts';
 import { AccountChecker } from './checkers/account.ts';
@@ -14,6 +15,9 @@ import { SimScheduler } from './scheduler.ts';
 
 export const SEGMENT_BYTES = 512 * 1024;
 const SMALLEST_REAL_SEGMENT_BYTES = 16 * 1024 * 1024;
+const SCALE = SEGMENT_BYTES / SMALLEST_REAL_SEGMENT_BYTES;
+const REAL_INDEX_SIZES = indexFileSizesFor(SMALLEST_REAL_SEGMENT_BYTES);
+const INDEX_SIZES = { slots: SCALE * REAL_INDEX_SIZES.slots, capacity: SCALE * REAL_INDEX_SIZES.capacity };
 const PORT = 7460;
 const POLL_MS = 100;
 
@@ -143,7 +147,7 @@ export class SmallDisks {
   #start(member: Member): void {
     const fail = (error: unknown): void => this.#scheduler.fail(error);
     member.process.start((io) => {
-      startWith({ fillScale: SEGMENT_BYTES / SMALLEST_REAL_SEGMENT_BYTES }, io, member.config, fail, () => {}).then((handle) => {
+      startWith({ fillScale: SCALE, indexFileSizes: INDEX_SIZES }, io, member.config, fail, () => {}).then((handle) => {
         member.handle = handle;
         const state = handle.state();
         if (state === null) return;

@@ -46,6 +46,15 @@ const MAX_STEPS = 100_000;
 /** Number of consecutive message ids of one client that share an item. */
 export const ID_BLOCK = 64;
 
+/**
+ * A file is deleted only with its last entry, so most of the oldest one can be garbage. It takes at most a quarter of a segment, because
+ * the rule for sizing the disks counts in segments. It still has room for the items of any entry.
+ */
+export function indexFileSizesFor(segmentBytes: number): IndexFileSizes {
+  const capacity = Math.min(DEFAULT_SIZES.capacity, Math.max(MAX_STEPS, Math.floor(segmentBytes / 128)));
+  return { slots: Math.floor(capacity / 4), capacity };
+}
+
 /** Index hash of a block of message ids. @param at offset of the 8 raw bytes of the ids' high half */
 export function messageIdHash(bytes: Uint8Array, at: number, block: number): number {
   return mix(shortCrc32(bytes, at, at + 8) ^ Math.imul(block >>> 0, 0x9e3779b1) ^ Math.floor(block / 2 ** 32));

@@ -3,6 +3,7 @@
 import { assert } from '../../base/assert.ts';
 import { LevelOf } from '../../broker/settings/feature-level.ts';
 import { BrokerStateMachine } from '../../broker/state/state-machine.ts';
+import { indexFileSizesFor } from '../../log/indexes/index-files.ts';
 import type { GroupMembership } from '../../replica/membership/membership.ts';
 import { type Recovered, type RecoverOptions, recoverReplica } from '../../replica/recovery/recover.ts';
 import { RepairService } from '../../replica/repair/repair-service.ts';
@@ -16,7 +17,8 @@ import type { Host, Storage } from './parts.ts';
 export async function openState(host: Host): Promise<Pick<Storage, 'derived' | 'stateMachine'>> {
   const { config, io, options, descriptors } = host;
   const damaged = (what: string, cause: Error): void => host.event('derived file damaged', { what, cause: cause.message });
-  const derived = await DerivedStores.open(io.disk, config.dataDir, damaged, options.indexFileSizes, descriptors.queueFiles, io.scheduler);
+  const sizes = options.indexFileSizes ?? indexFileSizesFor(host.directory.segmentBytes);
+  const derived = await DerivedStores.open(io.disk, config.dataDir, damaged, sizes, descriptors.queueFiles, io.scheduler);
   const stateMachine = new BrokerStateMachine({
     brokerName: config.brokerName,
     queues: derived,

@@ -1,10 +1,16 @@
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
-import { IndexFiles, type IndexFilesOptions, keyIndexHash, messageIdHash } from '../../../../src/log/indexes/index-files.ts';
+import {
+  IndexFiles,
+  type IndexFilesOptions,
+  indexFileSizesFor,
+  keyIndexHash,
+  messageIdHash,
+} from '../../../../src/log/indexes/index-files.ts';
 import { hookedDisk, spoiledDisk, tempDisk } from '../../../tools/support/temp-disk.ts';
 
 const FOREVER = Number.MAX_SAFE_INTEGER;
@@ -411,4 +417,17 @@ describe('IndexFile', () => {
     failing = false;
     await expect(index.flush(5000)).rejects.toThrow('EIO');
   });
+});
+
+test('the items of deleted entries take less than a quarter of the smallest segment', async () => {
+  const segmentBytes = 16 * 1024 * 1024;
+  const items = 250_000;
+  const { open, root } = setup();
+  const index = await open({ sizes: indexFileSizesFor(segmentBytes) });
+  for (let position = 0; position < items; position++) index.put(position, position, 0);
+  await index.flush(items);
+  await index.trimBefore(items);
+  await index.close();
+
+  expect(readdirSync(root).reduce((sum, name) => sum + statSync(join(root, name)).size, 0)).toBeLessThan(segmentBytes / 4);
 });
