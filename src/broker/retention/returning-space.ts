@@ -28,6 +28,8 @@ interface LogExtent {
  */
 export class ReturningSpace {
   #trims: readonly MadeTrim[] = [];
+  /** `expandedBytes` of the trim whose copies are being written. */
+  expandingBytes = 0;
 
   note(trim: MadeTrim): void {
     this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(-StateLimits.maxTrimPlaces);
@@ -45,7 +47,7 @@ export class ReturningSpace {
     });
 
     const uncompressed = within(segmentBytes + (endPosition % segmentBytes));
-    const expandedBytes = uncompressed.reduce((sum, trim) => sum + trim.expandedBytes, 0);
+    const expandedBytes = uncompressed.reduce((sum, trim) => sum + trim.expandedBytes, this.expandingBytes);
     return { ...volumes, spaces, promisedBytes: Math.max(0, volumes.promisedBytes - Math.min(expandedBytes, segmentBytes)) };
   }
 }

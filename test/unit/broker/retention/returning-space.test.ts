@@ -17,3 +17,13 @@ test.each([
   const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes }], voters: 1, reserveBytes: 200, promisedBytes: 100 };
   expect(returning.addTo(volumes, log)).toMatchObject({ spaces: [{ freeBytes }], promisedBytes });
 });
+
+test('copies that are being written count like finished ones, up to a segment in all', () => {
+  const returning = new ReturningSpace();
+  const volumes = { spaces: [], voters: 1, reserveBytes: 200, promisedBytes: 170 };
+  returning.expandingBytes = 60;
+  expect(returning.addTo(volumes, LOG).promisedBytes).toBe(110);
+
+  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 20, expandedBytes: 60 });
+  expect(returning.addTo(volumes, LOG).promisedBytes).toBe(70);
+});
