@@ -7,7 +7,7 @@ const SEEDS = Number(process.env['LEDGERMQ_DISK_SEEDS'] ?? KINDS);
 
 test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed));
 
-test.each([1.3, 1.5])('a slow worker leads out of disks that have %f segments free', (free) => workInReserve(2, free));
+test.each([1.2, 1.5])('a slow worker leads out of disks that have %f segments free', (free) => workInReserve(2, free));
 
 test.each([false, true])('sends go on beside a backlog whose copies are larger than its compressed segments (slow: %s)', (isSlow) =>
   keepWithinRule(6, 1, { import: IMPORTS.text, isSlow }),

@@ -53,7 +53,7 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
     name: 'workers stop at one free segment',
     breaks: 'a full disk is never final: consuming leads out of it',
     caughtBy: ['full for good'],
-    scenario: (seed) => workInReserve(seed, 1.4),
+    scenario: (seed) => workInReserve(seed, 1.2),
     plant: () =>
       patch(
         DiskGuard.prototype,
