@@ -5,9 +5,7 @@ import { simulate } from '../jobs/cluster.ts';
 // One of the two brokers relays the connection to c.
 test.each(['a', 'b'])('a relayed consumer keeps its queues in c when the machine of %s is lost', (lost) =>
   simulate(1, ['a', 'b', 'c'], async ({ client, options, sleep, kill }) => {
-    await client()
-      .admin()
-      .createTopic('T', { queues: 1 }, ['c']);
+    await client().admin().createTopic('T', { queues: 1 }, ['c']);
     const relayed = new LedgerClient({ ...options, endpoints: ['ws://a:7460', 'ws://b:7460'], relay: 'always' });
     const tokens: number[] = [];
     await relayed.consumer({ group: 'g', topic: 'T', handler: (_, { fencingToken }) => tokens.push(fencingToken) }).start();
