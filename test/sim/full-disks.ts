@@ -40,7 +40,7 @@ const PAUSE_MS = 25_000;
 /** A fast producer fills two segments in a second, and steps copy one. */
 const FAST_MS = 30;
 /** A slow one sends at a steady rate, which fills a segment in this time. Steps can free nothing for half a minute. */
-const SLOW_SEGMENT_MS = 20_000;
+const SLOW_SEGMENT_MS = 10_000;
 /** For how long the sends of a producer may be refused. */
 const PATIENCES_MS = { beyondRule: PATIENCE_MS, fast: PAUSE_MS, slow: 0 } as const;
 type Pace = keyof typeof PATIENCES_MS;
@@ -193,7 +193,7 @@ class Run {
   async #slowDown(io: Io, sentBytes: number): Promise<void> {
     if (this.#pace !== 'slow') return;
     const isEarly = this.#group.isRoomy && this.#group.state.startPosition() < SEGMENT_BYTES;
-    const segmentMs = isEarly ? SLOW_SEGMENT_MS / 8 : SLOW_SEGMENT_MS;
+    const segmentMs = isEarly ? SLOW_SEGMENT_MS / 4 : SLOW_SEGMENT_MS;
     await sleep(io, Math.ceil((segmentMs * sentBytes) / SEGMENT_BYTES));
   }
 
