@@ -352,6 +352,7 @@ export class Broker implements RequestHandler, ApplyListener {
 
   onBatch(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
     if (error === 0 && baseOffset > DROPPED) this.onPlaced(entry.topicId, entry.queueId);
+    if (error === 0 && baseOffset >= 0) this.#services.jobs.ends.batchApplied(entry, baseOffset);
     this.#services.produce.applied(entry, error, baseOffset, logTimeMs);
   }
 

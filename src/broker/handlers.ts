@@ -126,7 +126,7 @@ function jobHandlers({ jobs, jobLists, jobHealth }: Services, { metrics }: Broke
     jobQueueRegister: (body, { session }) => jobs.registration.register(session, body),
     jobQueueMark: (body) => jobs.notes.mark(body).then(() => ({})),
     jobNote: (body) => jobs.notes.read(body),
-    jobOutcomes: (body) => jobs.notes.outcomes.of(body),
+    jobOutcomes: (body) => jobs.ends.outcomes.of(body),
     jobQueueList: (body, { session }) => jobs.registration.list(body, session),
     jobQueueHealth: (body, { session }) => jobHealth.list(body, session),
     jobFailures: (body) => jobs.failures(body),

@@ -286,6 +286,6 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     services.lists,
     services.pulls,
     services.pops,
-    services.jobs.notes,
+    services.jobs.ends,
   ].filter((service) => service !== null);
 }

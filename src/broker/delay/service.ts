@@ -46,10 +46,13 @@ export interface WaitingPlace {
 }
 
 /** One message of a delayed batch. */
-interface Waiting extends WaitingPlace {
+export interface DelayedMessage extends WaitingPlace {
   /** Position at which the batch was stored first. */
   readonly stored: number;
   readonly messageIndex: number;
+}
+
+interface Waiting extends DelayedMessage {
   /** Places the message in its queue. */
   readonly reference: DeliveryReference;
 }
@@ -249,6 +252,13 @@ export class DelayService {
       return { ...place, stored: readU53(entry, Entry.position), messageIndex, reference: referenceTo(entry, messageIndex) };
     }
     return found ? 'ALREADY_DELIVERED' : 'MESSAGE_NOT_FOUND';
+  }
+
+  /** Whether it is neither delivered, cancelled nor moved within the log. It reads only the state. */
+  stillWaits({ level, dueMs, timerPosition, stored, messageIndex }: DelayedMessage): boolean {
+    const { relocated, timers } = this.#context.state;
+    if (timers.cancelled.has(stored, messageIndex) || relocated.isMoved(timerPosition)) return false;
+    return level === 0 ? timers.isWaiting(dueMs, timerPosition) : timers.levels.isPending(level, timerPosition);
   }
 
   /** Whether this message of a waiting batch was cancelled. */

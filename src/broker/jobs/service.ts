@@ -13,8 +13,10 @@ import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import type { QueueState, TopicState } from '../topics/state.ts';
 import { EarlyRetries } from './early-retries.ts';
+import { EndService } from './ends/service.ts';
 import { failureAt, failuresOf, LetterFailures } from './failures.ts';
 import { JobStates, sightingsFor } from './job-state.ts';
+import { NoteReader } from './notes/note-reader.ts';
 import { NoteService } from './notes/service.ts';
 import { Readership } from './readership.ts';
 import { WorkerRegistration } from './registration.ts';
@@ -58,6 +60,7 @@ export class JobService {
   readonly #retries: EarlyRetries;
   #running = 0;
   readonly registration: WorkerRegistration;
+  readonly ends: EndService;
   readonly notes: NoteService;
 
   constructor(parts: JobParts) {
@@ -66,7 +69,9 @@ export class JobService {
     this.#tracer = new Tracer(parts);
     this.#states = new JobStates(parts.context, parts.pops.registry);
     this.#readership = new Readership(parts.context, parts.pops.registry);
-    this.notes = new NoteService({ ...parts, tracer: this.#tracer, states: this.#states, readership: this.#readership });
+    const notes = new NoteReader(parts.ids, parts.entries);
+    this.ends = new EndService({ ...parts, notes, tracer: this.#tracer, states: this.#states, readership: this.#readership });
+    this.notes = new NoteService({ ...parts, notes, ends: this.ends });
     this.#retries = new EarlyRetries(parts.context, parts.commands, parts.pops.receipts);
   }
 

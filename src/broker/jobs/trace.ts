@@ -10,7 +10,7 @@ import { BATCH_HEADER_BYTES, BatchFlag, batchFlags } from '../../protocol/record
 import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { timeOfDayOf } from '../delay/clock-wait.ts';
-import type { DelayService } from '../delay/service.ts';
+import type { DelayedMessage, DelayService } from '../delay/service.ts';
 import { DELAY_FLAGS } from '../delay/state.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
@@ -30,6 +30,8 @@ export interface Sighting {
   readonly queue: QueueState;
   /** null: it waits for a timer. */
   readonly offset: number | null;
+  /** Set while it waits for its delay. */
+  readonly timer?: DelayedMessage;
   /** Log time at which it entered the queue, or is due to. */
   readonly timeMs: number;
   /** Failed attempts before. */
@@ -51,8 +53,8 @@ export interface Trace {
   readonly storedPosition: number;
   /** The group whose workers store its result. */
   readonly resultGroup: string | undefined;
-  /** It has no place yet, because its transaction has not ended. */
-  readonly isInTransaction: boolean;
+  /** Set if it has no place yet, because its transaction has not ended. */
+  readonly halfPosition: number | undefined;
   /** Its transaction has ended without giving it a place. */
   readonly isRolledBack: boolean;
 }
@@ -102,9 +104,9 @@ export class Tracer {
         const isComplete = all.every(({ read }) => read.size < MAX_REFERENCES);
         const cancellations = sightings.length === 0 && isComplete ? all.flatMap((stored) => this.#pastCancellation(stored)) : [];
         if (cancellations.length > 0 && !(await this.#wasDelivered(all))) sightings.push(...cancellations);
-        const isInTransaction = all.some(({ entry }) => halfMessages.get(readU53(entry, Entry.position)) !== undefined);
-        const isRolledBack = !isInTransaction && all.some((stored) => isUncommitted(stored, topic));
-        const verdict = judge({ topic, sightings, isComplete, isInTransaction, isRolledBack, ...originOf(all) });
+        const halfPosition = all.map(({ entry }) => readU53(entry, Entry.position)).find((at) => halfMessages.get(at) !== undefined);
+        const isRolledBack = halfPosition === undefined && all.some((stored) => isUncommitted(stored, topic));
+        const verdict = judge({ topic, sightings, isComplete, halfPosition, isRolledBack, ...originOf(all) });
         if ((await this.#readReferences(all)) === 0) return verdict;
       }
       throw new LedgerError('NOT_READY', 'the message is retried faster than its state can be read; try again');
@@ -174,9 +176,9 @@ export class Tracer {
     }
     const delay = found.length === 0 && !delays.hasRunEarly(entry, index) ? await delays.placeOf(entry) : null;
     if (delay === null) return found;
-    return [
-      { ...shared, queue: home, offset: null, timeMs: timeOfDayOf(batch) || delay.dueMs, isCancelled: delays.isCancelled(entry, index) },
-    ];
+    const timer = { ...delay, stored: readU53(entry, Entry.position), messageIndex: index };
+    const timeMs = timeOfDayOf(batch) || delay.dueMs;
+    return [{ ...shared, queue: home, offset: null, timer, timeMs, isCancelled: delays.isCancelled(entry, index) }];
   }
 
   /**
@@ -242,12 +244,12 @@ function originOf(all: readonly Stored[]): Pick<Trace, 'storedPosition' | 'resul
   return { storedPosition: Math.max(-1, ...positions), resultGroup: groups.find((group) => group !== undefined) };
 }
 
-function propertyOf(batch: Uint8Array, index: number, name: string): string | undefined {
+export function propertyOf(batch: Uint8Array, index: number, name: string): string | undefined {
   const bytes = findMessageProperty(batch, index, name);
   return bytes === null ? undefined : DECODER.decode(bytes);
 }
 
-function propertiesOf(batch: Uint8Array, index: number): Pick<Sighting, 'expiresAtMs' | 'isReplay' | 'onlyGroup'> {
+export function propertiesOf(batch: Uint8Array, index: number): Pick<Sighting, 'expiresAtMs' | 'isReplay' | 'onlyGroup'> {
   const textOf = (name: string): string | undefined => propertyOf(batch, index, name);
   const expires = textOf(Property.expiresAtMs) ?? '';
   return {

@@ -37,7 +37,8 @@ export interface Acks {
   /** The command needs an entry of its own. */
   readonly isAlone?: boolean;
   command(topicId: number): PlainCommand;
-  respond(results: readonly number[]): void;
+  /** @param isRepeated an earlier attempt of the request was applied instead */
+  respond(results: readonly number[], isRepeated: boolean): void;
 }
 
 /** The messages [from, to) of a checkpoint. */
@@ -102,10 +103,10 @@ export class PopAcks {
       parked.wakeOrdered(topic, group);
       gate.settled(group, topic);
     };
-    const done: CommandDone = (error, results) => {
+    const done: CommandDone = (error, results, _index, before) => {
       isPending = false;
       endFreeing?.();
-      if (error === null) acks.respond(results);
+      if (error === null) acks.respond(results, before !== null);
       else refuse(context, session, requestId, error, { group, topic });
       wake();
     };

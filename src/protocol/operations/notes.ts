@@ -13,7 +13,6 @@ export const MAX_NOTE_BYTES: Readonly<Record<NoteKind, number>> = { result: 64 *
 /** The notes of a request share an entry, which is read whole for each of them. So a request is small. */
 export const MAX_NOTES = { count: 256, bytes: 128 * 1024 } as const;
 export const MAX_OUTCOMES = 1_000;
-/** Only a result ends the wait for an outcome early. The next request finds any other end. */
 export const MAX_OUTCOME_WAIT_MS = 2_000;
 
 const jobId = textUpTo(32);
@@ -72,7 +71,7 @@ export const jobOutcomes = operation(252, {
     group: name,
     ids: list(jobId, MAX_OUTCOMES),
     wantsResults: bool,
-    /** How long to wait for the result of the first job. */
+    /** How long to wait for the end of the first job. */
     waitMs: int(0, MAX_OUTCOME_WAIT_MS),
   }),
   response: map({ ends: list(endOfJob, MAX_OUTCOMES), isUnfinished: bool }),

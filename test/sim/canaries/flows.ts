@@ -1,4 +1,4 @@
-import { Outcomes } from '../../../src/broker/jobs/notes/outcomes.ts';
+import { Outcomes } from '../../../src/broker/jobs/ends/outcomes.ts';
 import { NoteTable } from '../../../src/broker/jobs/notes/state.ts';
 import { PopService } from '../../../src/broker/pop/service.ts';
 import { PopTable } from '../../../src/broker/pop/state.ts';

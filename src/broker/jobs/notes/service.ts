@@ -8,30 +8,27 @@ import { Op, type RequestBody, type ResponseBody } from '../../../protocol/opera
 import type { RequestKey } from '../../../protocol/request-key.ts';
 import { refuse } from '../../answers.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Lifecycle } from '../../lifecycle.ts';
 import { StateLimits } from '../../limits.ts';
 import type { PopRange } from '../../pop/commands.ts';
 import { popRefusal } from '../../pop/pop-receipts.ts';
 import type { PopService } from '../../pop/service.ts';
-import type { MessageIdIndex } from '../../ports.ts';
 import type { CommandDone, PendingCommands } from '../../proposals/pending-commands.ts';
-import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state.ts';
+import type { EndService } from '../ends/service.ts';
 import type { StoredNote } from './commands.ts';
-import { NoteReader } from './note-reader.ts';
-import { type OutcomeParts, Outcomes } from './outcomes.ts';
-import { ResultWaits } from './result-waits.ts';
+import type { NoteReader } from './note-reader.ts';
 
 const UPPER_CASE_ID = /^[0-9A-F]{32}$/;
 
 type NotesRequest = RequestBody<'popNotes'>;
 
-interface Parts extends Omit<OutcomeParts, 'notes' | 'waits'> {
-  readonly ids: MessageIdIndex;
-  readonly entries: StoredEntries;
+interface Parts {
+  readonly context: BrokerContext;
+  readonly notes: NoteReader;
+  readonly ends: EndService;
   readonly commands: PendingCommands;
   readonly pops: PopService;
   refusesSends(): boolean;
@@ -43,24 +40,18 @@ interface Parts extends Omit<OutcomeParts, 'notes' | 'waits'> {
  * A worker writes a note to the log under the id of its job. Apply checks the receipt, and puts the entry into the key index (`state.ts`).
  * No job changes and nothing is counted, so a note costs no state. It stays for as long as its segment: retention never copies it.
  *
- * A job with `keepResult` is acknowledged by its result. So a job that its group has passed without one has not finished (`outcomes.ts`).
- *
  * The brokers do not know which jobs wait for others. The worker asks for the outcomes before it calls the handler, and returns the job
  * if one is missing (`client/results/earlier-jobs.ts`).
  */
-export class NoteService implements Lifecycle {
-  readonly outcomes: Outcomes;
+export class NoteService {
   readonly #parts: Parts;
   readonly #context: BrokerContext;
   readonly #notes: NoteReader;
-  readonly #waits: ResultWaits;
 
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#context = parts.context;
-    this.#notes = new NoteReader(parts.ids, parts.entries);
-    this.#waits = new ResultWaits(parts.context.clock);
-    this.outcomes = new Outcomes({ ...parts, notes: this.#notes, waits: this.#waits });
+    this.#notes = parts.notes;
   }
 
   write(session: Session, requestId: number, request: NotesRequest, key: RequestKey | null): void {
@@ -72,8 +63,8 @@ export class NoteService implements Lifecycle {
     }
     const notes = request.notes.map(({ queueId, checkpoint, offset, id, json }): StoredNote => [queueId, checkpoint, offset, id, json]);
     const command = (topicId: number): PlainCommand => ({ type: 'popNotes', group, topicId, kind, notes });
-    const respond = (expired: readonly number[]): void => {
-      this.#written(request, expired);
+    const respond = (expired: readonly number[], isRepeated: boolean): void => {
+      if (!isRepeated) this.#written(request, expired);
       session.respond(Op.popNotes, requestId, { expired });
     };
     if (kind === 'result') {
@@ -81,8 +72,8 @@ export class NoteService implements Lifecycle {
       this.#parts.pops.acks.acknowledge(session, requestId, key, { group, topic, ranges, mayWait: false, isAlone: true, command, respond });
       return;
     }
-    const done: CommandDone = (error, expired) =>
-      error === null ? respond(expired) : refuse(this.#context, session, requestId, error, { group, topic });
+    const done: CommandDone = (error, expired, _index, before) =>
+      error === null ? respond(expired, before !== null) : refuse(this.#context, session, requestId, error, { group, topic });
     if (this.#parts.commands.repeated(key, done)) return;
     const topicId = this.#context.state.topics.named(topic)?.id;
     const refusal = popRefusal(this.#context, group) ?? (this.#parts.refusesSends() ? 'DISK_FULL' : null);
@@ -90,11 +81,12 @@ export class NoteService implements Lifecycle {
     else this.#parts.commands.propose(command(topicId), done, [], { key });
   }
 
-  #written({ group, topic, kind, notes }: NotesRequest, expired: readonly number[]): void {
+  #written({ group, topic: name, kind, notes }: NotesRequest, expired: readonly number[]): void {
     const { metrics, state } = this.#context;
     metrics.notesWritten(kind, notes.length - expired.length);
-    const topicId = state.topics.named(topic)?.id ?? 0;
-    if (kind === 'result') for (const { id } of notes) this.#waits.arrived(topicId, group, id);
+    const topic = state.topics.named(name);
+    if (kind !== 'result' || topic === undefined) return;
+    for (const [at, { id, json }] of notes.entries()) if (!expired.includes(at)) this.#parts.ends.finished(topic, group, id, json);
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, BAD_REQUEST, FEATURE_LEVEL, REPAIRING */
@@ -137,14 +129,6 @@ export class NoteService implements Lifecycle {
     if (featureLevel >= LevelOf.jobNotes) return topic;
     const cause = `results and progress of jobs need feature level ${LevelOf.jobNotes}, and broker group ${brokerName} has ${featureLevel}`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
-  }
-
-  leadershipLost(): void {
-    this.#waits.endAll();
-  }
-
-  close(): void {
-    this.#waits.endAll();
   }
 }
 

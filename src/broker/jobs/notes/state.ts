@@ -68,6 +68,10 @@ export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMAND
     return checkpoint?.contains(offset) === true && !checkpoint.isAcked(offset);
   }
 
+  hasMarksOf(topicId: number): boolean {
+    return this.#marks.has(topicId);
+  }
+
   /** @param id of the only topic to drop; default: all */
   dropGroup(group: string, id?: number): void {
     for (const [topicId, groups] of this.#marks)

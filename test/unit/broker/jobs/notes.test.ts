@@ -1,44 +1,10 @@
 import { expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
-import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { noteHash } from '../../../../src/protocol/note-hash.ts';
-import type { NoteKind } from '../../../../src/protocol/operations/notes.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { Property } from '../../../../src/protocol/properties.ts';
 import { keyHash } from '../../../../src/protocol/record-batch-encoder.ts';
-import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { SmallDisks } from '../retention/backlog/small-disks.ts';
-
-const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
-const JOBS = { topic: 'jobs', group: 'g' };
-const idOf = (low: number) => formatMessageId({ high: idHigh, low });
-
-class Notes extends SmallDisks {
-  constructor(formedAt: number = FEATURE_LEVELS.v11) {
-    super({ formedAt });
-    this.place('g', 0);
-  }
-
-  add(...lows: number[]): void {
-    for (const idLow of lows)
-      this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, idLow, properties: [[[Property.keepResult, 'g']]] }));
-  }
-
-  async take() {
-    const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1, knowsNotes: true });
-    return { queueId, checkpoint, offset };
-  }
-
-  async write(kind: NoteKind, low: number, json: string) {
-    return this.ask(Op.popNotes, { ...JOBS, kind, notes: [{ ...(await this.take()), id: idOf(low), json }] });
-  }
-
-  async ends(...lows: number[]): Promise<string[]> {
-    const { ends } = await this.ask(Op.jobOutcomes, { ...JOBS, ids: lows.map(idOf), wantsResults: true, waitMs: 0 });
-    return ends.map(({ state, json }) => json ?? state);
-  }
-}
+import { idOf, JOBS, Notes } from './noted-jobs.ts';
 
 test('a mark refuses the waiting and the later pops of an older worker, but not those of another group', async () => {
   const notes = new Notes();

@@ -1,0 +1,97 @@
+import { parseMessageId } from '../../../protocol/message-id.ts';
+import { isUnfinished } from '../../../protocol/operations/jobs.ts';
+import type { EndOfJob } from '../../../protocol/operations/notes.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { Reader } from '../../pull/reader.ts';
+import type { TopicState } from '../../topics/state.ts';
+import { LetterFailures } from '../failures.ts';
+import type { JobStates, State } from '../job-state.ts';
+import type { NoteReader } from '../notes/note-reader.ts';
+import type { Trace, Tracer } from '../trace.ts';
+import type { Place, Places } from './places.ts';
+import type { RecentJobs } from './recent-jobs.ts';
+
+export type Finding = EndOfJob | { readonly state: 'unfinished'; readonly place: Place | null };
+
+export interface EndReaderParts {
+  readonly context: BrokerContext;
+  readonly reader: Reader;
+  readonly notes: NoteReader;
+  readonly tracer: Tracer;
+  readonly states: JobStates;
+  readonly places: Places;
+  readonly recent: RecentJobs;
+}
+
+/** Tells how one job has ended, or where it is. A result answers alone. Only a job without one is traced. Ids are in upper case. */
+export class EndReader {
+  readonly #parts: EndReaderParts;
+
+  constructor(parts: EndReaderParts) {
+    this.#parts = parts;
+  }
+
+  /** @returns undefined if only read() can tell */
+  known(topic: TopicState, group: string, id: string, wantsResult: boolean): Finding | undefined {
+    const job = this.#parts.recent.find(topic, group, id);
+    if (job === undefined) return undefined;
+    if (job.json !== undefined) return finishedWith(job.json, wantsResult);
+    return this.#parts.places.holds(job.place, topic, group) ? { state: 'unfinished', place: job.place } : undefined;
+  }
+
+  /** @throws as Tracer.follow() */
+  async read(topic: TopicState, group: string, id: string, wantsResult: boolean): Promise<Finding> {
+    return (await this.#finished(topic, group, id, wantsResult)) ?? (await this.#traced(topic, group, id, wantsResult));
+  }
+
+  async #finished(topic: TopicState, group: string, id: string, wantsResult: boolean): Promise<EndOfJob | null> {
+    const json = await this.#parts.notes.newest(topic, group, id, 'result');
+    return json === undefined ? null : finishedWith(json, wantsResult);
+  }
+
+  async #traced(topic: TopicState, group: string, id: string, wantsResult: boolean): Promise<Finding> {
+    const { context, places, states, tracer } = this.#parts;
+    const [trace, state] = await tracer.follow(topic, parseMessageId(id), [group], (each) => [each, states.of(group, each)] as const);
+    if (trace.halfPosition !== undefined && trace.resultGroup === group) return this.#unfinished(trace, group, id);
+    if (trace.sightings.length === 0 && trace.isComplete && trace.storedPosition < 0) return { state: 'absent' };
+
+    const mayRun = isUnfinished(state) && places.hasGroup(topic, group);
+    // A key can put such a job into a list of `after`, as the original of a duplicate. It has no result, but must be waited for.
+    if (trace.resultGroup !== group && (wantsResult || !mayRun)) return { state: 'withoutResult' };
+    if (mayRun) return this.#unfinished(trace, group, id);
+
+    // The job may have finished since the search for its result.
+    const finished = await this.#finished(topic, group, id, wantsResult);
+    if (finished !== null) return finished;
+    if (state.letter !== undefined)
+      return endOf({ ...state, ...(await new LetterFailures(this.#parts, group).at(state.letter.offset)) }, trace);
+
+    // A result lies behind its job in the log. So its absence proves something only while the job's own entry is there.
+    const wasPassed = state.state === 'finished' || state.state === 'notRetained';
+    return wasPassed && trace.storedPosition < context.state.startPosition() ? NOT_RETAINED : endOf(state, trace);
+  }
+
+  #unfinished(trace: Trace, group: string, id: string): Finding {
+    const { context, places, recent } = this.#parts;
+    const place = places.in(trace, group);
+    if (place !== null && trace.resultGroup === group && context.leadership.ready) recent.placed(trace.topic, group, id, place);
+    return { state: 'unfinished', place };
+  }
+}
+
+const finishedWith = (json: string, wantsResult: boolean): EndOfJob =>
+  wantsResult && json !== '' ? { state: 'finished', json } : { state: 'finished' };
+
+const NOT_RETAINED: EndOfJob = { state: 'unknown', reason: 'retention has deleted its end' };
+
+/** The end of a job that has no result in the log. */
+function endOf({ state, reason }: State, { isComplete, isRolledBack }: Trace): EndOfJob {
+  if (state === 'deadLetter') return { state, ...(reason !== undefined && { reason }) };
+  if (state === 'removed') return { state: 'skipped', reason: 'it was removed' };
+  if (state === 'notRetained' && isRolledBack) return { state: 'skipped', reason: 'its transaction was rolled back' };
+  if (state === 'expired') return { state: 'skipped', reason: 'it has expired' };
+  if (state === 'finished') return { state: 'skipped', reason: 'it was passed without a run: removed, expired, filtered or skipped' };
+  if (state === 'unknown' && reason !== undefined) return { state: 'skipped', reason };
+  if (isUnfinished({ state })) return { state: 'unknown', reason: 'its group was deleted' };
+  return isComplete ? NOT_RETAINED : { state: 'unknown', reason: 'its batch has too many retries to follow' };
+}

@@ -1,0 +1,157 @@
+import { AssertionError } from '../../../base/assert.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { TopicState } from '../../topics/state.ts';
+import type { EndReader, Finding } from './end-reader.ts';
+import type { Place, Places } from './places.ts';
+import { Rounds } from './rounds.ts';
+
+const MAX_READING = 8;
+/** Pauses between the reads of a job that could not be read, or has no place. */
+const AGAIN = { firstMs: 100, maxMs: 15_000 } as const;
+
+/** `unfinished` is told once at most. The others end the watch; `unknown` means that it cannot go on. */
+export type News = 'unfinished' | 'ended' | 'unknown';
+/** It may be called before watch() returns. */
+export type Listener = (news: News) => void;
+/** Safe to repeat. */
+export type Unwatch = () => void;
+
+export interface WatchedJob {
+  readonly topic: string;
+  readonly group: string;
+  /** In upper case. */
+  readonly msgId: string;
+}
+
+interface Watch {
+  readonly key: string;
+  readonly topic: TopicState;
+  readonly group: string;
+  readonly msgId: string;
+  readonly listeners: Set<Listener>;
+  place: Place | null;
+  isUnfinished: boolean;
+  /** Without a place: the monotonic time of the next read, and the pause after it. */
+  readAtMs: number;
+  pauseMs: number;
+}
+
+const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${id} ${msgId} ${group}`;
+
+/**
+ * Tells when jobs of this broker group end. A result reports itself. All other ends are found by comparing the jobs' places with the
+ * state, so no path of removal, expiry or reset has to know of watches. Their owners bound their number.
+ */
+export class EndWatches {
+  readonly #context: BrokerContext;
+  readonly #ends: EndReader;
+  readonly #places: Places;
+  readonly #watches = new Map<string, Watch>();
+  readonly #rounds: Rounds<Watch>;
+  readonly #unread = new Set<Watch>();
+  #reading = 0;
+
+  constructor(context: BrokerContext, ends: EndReader, places: Places) {
+    this.#context = context;
+    this.#ends = ends;
+    this.#places = places;
+    this.#rounds = new Rounds(context, this.#watches, (watch) => this.#visit(watch));
+  }
+
+  watch({ topic: name, group, msgId }: WatchedJob, listener: Listener): Unwatch {
+    const { leadership, state } = this.#context;
+    const topic = state.topics.named(name);
+    if (topic === undefined || !leadership.ready) {
+      listener(leadership.ready ? 'ended' : 'unknown');
+      return () => undefined;
+    }
+
+    const key = keyOf(topic, group, msgId);
+    const known = this.#watches.get(key);
+    const watch = known ?? { key, topic, group, msgId, listeners: new Set(), place: null, isUnfinished: false, readAtMs: 0, pauseMs: 0 };
+    watch.listeners.add(listener);
+    if (known === undefined) {
+      this.#watches.set(key, watch);
+      this.#rounds.start();
+      this.#find(watch);
+    } else if (known.isUnfinished) listener('unfinished');
+
+    return () => {
+      if (watch.listeners.delete(listener) && watch.listeners.size === 0) this.#end(watch, 'unknown');
+    };
+  }
+
+  finished(topic: TopicState, group: string, msgId: string): void {
+    const watch = this.#watches.size === 0 ? undefined : this.#watches.get(keyOf(topic, group, msgId));
+    if (watch !== undefined) this.#end(watch, 'ended');
+  }
+
+  stateChanged(): void {
+    this.#rounds.hasten();
+  }
+
+  endAll(): void {
+    for (const watch of this.#watches.values()) this.#end(watch, 'unknown');
+  }
+
+  #visit(watch: Watch): void {
+    const { place, topic, group, readAtMs } = watch;
+    if (place === null ? this.#context.clock.monotonicMs() >= readAtMs : !this.#places.holds(place, topic, group)) this.#find(watch);
+  }
+
+  #find(watch: Watch): void {
+    const { topic, group, msgId } = watch;
+    const isDeleted = this.#context.state.topics.withId(topic.id) !== topic;
+    const known: Finding | undefined = isDeleted ? { state: 'absent' } : this.#ends.known(topic, group, msgId, false);
+    if (known !== undefined) {
+      this.#found(watch, known);
+      return;
+    }
+
+    watch.place = null;
+    watch.readAtMs = Number.POSITIVE_INFINITY;
+    this.#unread.add(watch);
+    if (this.#reading < MAX_READING) void this.#readAll();
+  }
+
+  async #readAll(): Promise<void> {
+    const { scheduler } = this.#context;
+    this.#reading++;
+    for (const watch of this.#unread) {
+      this.#unread.delete(watch);
+      const finding = await this.#ends.read(watch.topic, watch.group, watch.msgId, false).catch((error: unknown) => {
+        if (error instanceof AssertionError) throw error;
+      });
+      if (finding === undefined) this.#readLater(watch);
+      else this.#found(watch, finding);
+      if (scheduler.shouldYield()) await scheduler.pause('request');
+    }
+    this.#reading--;
+  }
+
+  #found(watch: Watch, finding: Finding): void {
+    if (finding.state !== 'unfinished') {
+      this.#end(watch, 'ended');
+      return;
+    }
+
+    watch.place = finding.place;
+    if (finding.place === null) this.#readLater(watch);
+    if (watch.isUnfinished) return;
+    watch.isUnfinished = true;
+    for (const listener of watch.listeners) listener('unfinished');
+  }
+
+  #readLater(watch: Watch): void {
+    watch.readAtMs = this.#context.clock.monotonicMs() + watch.pauseMs;
+    watch.pauseMs = Math.min(Math.max(2 * watch.pauseMs, AGAIN.firstMs), AGAIN.maxMs);
+  }
+
+  #end(watch: Watch, news: News): void {
+    if (this.#watches.get(watch.key) !== watch) return;
+    this.#watches.delete(watch.key);
+    this.#unread.delete(watch);
+    for (const listener of watch.listeners) listener(news);
+    watch.listeners.clear();
+  }
+}

@@ -1,0 +1,51 @@
+import { isUnfinished } from '../../../protocol/operations/jobs.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { DelayService } from '../../delay/service.ts';
+import type { TopicState } from '../../topics/state.ts';
+import { type JobStates, sightingsFor } from '../job-state.ts';
+import type { Readership } from '../readership.ts';
+import type { Sighting, Trace } from '../trace.ts';
+
+/** Where an unfinished job is: in a queue, at a timer, or in an open transaction. */
+export type Place = Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
+
+export interface PlaceParts {
+  readonly context: BrokerContext;
+  readonly delays: DelayService;
+  readonly states: JobStates;
+  readonly readership: Readership;
+}
+
+/** Finding the place of a job needs the disk. Whether the job is still there can be told from the state alone. */
+export class Places {
+  readonly #parts: PlaceParts;
+
+  constructor(parts: PlaceParts) {
+    this.#parts = parts;
+  }
+
+  /** @returns null if the job has moved on since the trace, or waits where holds() cannot see it, as the retry of a stream does */
+  in(trace: Trace, group: string): Place | null {
+    const { halfPosition, topic } = trace;
+    if (halfPosition !== undefined) return { halfPosition };
+    return sightingsFor(group, trace).find((sighting) => this.holds(sighting, topic, group)) ?? null;
+  }
+
+  /** true: the job is unfinished. false: it has ended or moved. */
+  holds(place: Place, topic: TopicState, group: string): boolean {
+    const { context, delays, states } = this.#parts;
+    const { topics, transactions } = context.state;
+    if (topics.withId(topic.id) !== topic) return false;
+    if ('halfPosition' in place) return transactions.halfMessages.get(place.halfPosition) !== undefined;
+
+    const { queue, offset, timer, expiresAtMs } = place;
+    const isThere = offset === null ? timer !== undefined && delays.stillWaits(timer) : offset >= queue.minOffset;
+    if (!isThere || topics.queue(queue.topic.id, queue.queueId) !== queue || !this.hasGroup(topic, group)) return false;
+    return isUnfinished(states.at(group, { queue, offset, expiresAtMs, timeMs: 0, attempts: 0, isCancelled: false }));
+  }
+
+  /** A group that is marked but not registered gets its jobs when its first worker starts. */
+  hasGroup(topic: TopicState, group: string): boolean {
+    return this.#parts.context.state.notes.isMarked(group, topic.id) || this.#parts.readership.reads(group, topic);
+  }
+}

@@ -1,0 +1,62 @@
+import { BatchFlag, batchFlags } from '../../../protocol/record-batch.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { Lifecycle } from '../../lifecycle.ts';
+import type { TopicState } from '../../topics/state.ts';
+import { EndReader, type EndReaderParts } from './end-reader.ts';
+import { EndWatches } from './end-watches.ts';
+import { Outcomes } from './outcomes.ts';
+import { type PlaceParts, Places } from './places.ts';
+import { RecentJobs } from './recent-jobs.ts';
+
+/**
+ * # The ends of jobs
+ *
+ * A job with `keepResult` is acknowledged by its result. So a job that its group has passed without one has not finished. The log can
+ * always tell which it is (`end-reader.ts`), but that takes several reads, and callers ask again and again while they wait.
+ *
+ * The leader therefore remembers where recent jobs are, and their results (`recent-jobs.ts`). Whether a job is still at its place needs
+ * only the state (`places.ts`). `end-watches.ts` checks that for each job that somebody waits for. None of this is replicated.
+ */
+export class EndService implements Lifecycle {
+  readonly outcomes: Outcomes;
+  readonly watches: EndWatches;
+  readonly #context: BrokerContext;
+  readonly #recent: RecentJobs;
+
+  constructor(parts: PlaceParts & Omit<EndReaderParts, 'places' | 'recent'>) {
+    const { context } = parts;
+    const places = new Places(parts);
+    this.#context = context;
+    this.#recent = new RecentJobs(context.state);
+    const ends = new EndReader({ ...parts, places, recent: this.#recent });
+    this.watches = new EndWatches(context, ends, places);
+    this.outcomes = new Outcomes(context, ends, this.watches);
+  }
+
+  /** @param baseOffset of a half message, it is the number of its transaction */
+  batchApplied({ topicId, queueId, body }: AppliedEntry, baseOffset: number): void {
+    const { leadership, state } = this.#context;
+    const queue = leadership.ready && state.notes.hasMarksOf(topicId) ? state.topics.queue(topicId, queueId) : undefined;
+    if (queue !== undefined && (batchFlags(body, 0) & BatchFlag.half) === 0) this.#recent.stored(queue, body, baseOffset);
+  }
+
+  /** Apply has accepted a result. */
+  finished(topic: TopicState, group: string, id: string, json: string): void {
+    this.#recent.finished(topic, group, id, json);
+    this.watches.finished(topic, group, id);
+  }
+
+  afterApply(): void {
+    this.watches.stateChanged();
+  }
+
+  leadershipLost(): void {
+    this.close();
+  }
+
+  close(): void {
+    this.#recent.clear();
+    this.watches.endAll();
+  }
+}
