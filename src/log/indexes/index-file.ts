@@ -1,6 +1,9 @@
 import { assert } from '../../base/assert.ts';
 import { readU32, readU53, writeU32, writeU53 } from '../../base/bytes.ts';
 import { shortCrc32 } from '../../base/short-crc.ts';
+import type { Scheduler } from '../../io/scheduler.ts';
+import { BloomFilter } from './bloom-filter.ts';
+import type { IndexBlocks } from './index-blocks.ts';
 import type { OpenFiles } from './open-files.ts';
 
 /** "LMQI". */
@@ -29,6 +32,12 @@ const Item = { hash: 0, position: 4, timeDeltaMs: 12, previous: 16, checksum: 20
 const LOAD_ITEMS = 8192;
 /** Items per read when a search continues in the middle of a chain. */
 const SCAN_ITEMS = 512;
+/** Items per read along a chain. */
+const BLOCK_ITEMS = 256;
+/** Items per read when a filter is built. They take about half a millisecond. */
+const FILTER_ITEMS = 4096;
+/** A full file has four items for each slot, so a longer chain has a frequent hash. */
+const SHORT_CHAIN_ITEMS = 32;
 const FIRST_ITEMS = 64;
 const MAX_TIME_DELTA_MS = 0xffff_ffff;
 
@@ -56,6 +65,19 @@ export interface IndexFileSizes {
   readonly slots: number;
   /** Items per file. */
   readonly capacity: number;
+}
+
+/** Consecutive items. They are verified when they are used, because a search uses few of them. */
+interface Block {
+  /** Number of items before it. */
+  readonly first: number;
+  readonly bytes: Uint8Array;
+}
+
+/** What the files of one index share. */
+export interface IndexCaches {
+  readonly files: OpenFiles;
+  readonly blocks: IndexBlocks;
 }
 
 export interface Found {
@@ -90,13 +112,19 @@ export class IndexFile {
   /** Number of items at the last sync. */
   #syncedItems = 0;
   readonly #files: OpenFiles;
+  readonly #blocks: IndexBlocks;
   /** null when the file is sealed: the slots are then on disk. */
   #slots: Uint32Array | null;
   #flushedItems = 0;
   #pending: Uint8Array = new Uint8Array(0);
+  /** It takes new items from the start of its build on. */
+  #filter: BloomFilter | null = null;
+  #isFilterComplete = false;
+  #isRemoved = false;
 
-  private constructor(files: OpenFiles, path: string, sizes: IndexFileSizes, startPosition: number, slots: Uint32Array | null) {
-    this.#files = files;
+  private constructor(caches: IndexCaches, path: string, sizes: IndexFileSizes, startPosition: number, slots: Uint32Array | null) {
+    this.#files = caches.files;
+    this.#blocks = caches.blocks;
     this.path = path;
     this.sizes = sizes;
     this.startPosition = startPosition;
@@ -105,14 +133,14 @@ export class IndexFile {
     this.#slots = slots;
   }
 
-  static make(files: OpenFiles, path: string, sizes: IndexFileSizes, startPosition: number): IndexFile {
-    return new IndexFile(files, path, sizes, startPosition, new Uint32Array(sizes.slots));
+  static make(caches: IndexCaches, path: string, sizes: IndexFileSizes, startPosition: number): IndexFile {
+    return new IndexFile(caches, path, sizes, startPosition, new Uint32Array(sizes.slots));
   }
 
   /** Reads the header and, if the file is not sealed, the items. @throws DamagedIndexError */
-  static async load(files: OpenFiles, path: string): Promise<IndexFile> {
+  static async load(caches: IndexCaches, path: string): Promise<IndexFile> {
     const header = new Uint8Array(HEADER_BYTES);
-    await files.read(path, header, 0);
+    await caches.files.read(path, header, 0);
     if (readU32(header, Header.checksum) !== shortCrc32(header, 0, Header.checksum))
       throw new DamagedIndexError(`${path}: the header is damaged`);
     if (readU32(header, Header.magic) !== MAGIC || readU32(header, Header.version) !== VERSION) {
@@ -121,7 +149,7 @@ export class IndexFile {
     const sizes = { slots: readU32(header, Header.slots), capacity: readU32(header, Header.capacity) };
     const isSealed = readU32(header, Header.sealed) === 1;
     const startPosition = readU53(header, Header.startPosition);
-    const loaded = new IndexFile(files, path, sizes, startPosition, isSealed ? null : new Uint32Array(sizes.slots));
+    const loaded = new IndexFile(caches, path, sizes, startPosition, isSealed ? null : new Uint32Array(sizes.slots));
     loaded.beginTimeMs = readU53(header, Header.beginTimeMs);
     loaded.endTimeMs = readU53(header, Header.endTimeMs);
     loaded.itemCount = readU32(header, Header.itemCount);
@@ -167,6 +195,7 @@ export class IndexFile {
     this.itemCount++;
     // Item numbers start at 1, because 0 ends a chain.
     slots[slot] = this.itemCount;
+    this.#filter?.add(hash);
   }
 
   #grow(): void {
@@ -233,6 +262,51 @@ export class IndexFile {
     return bytes;
   }
 
+  /** false: no item has this hash. Reads nothing. */
+  mayHave(hash: number): boolean {
+    return this.#filter === null || !this.#isFilterComplete || this.#filter.mayHave(hash);
+  }
+
+  /** The memory that the filter takes, or would take. */
+  get filterBytes(): number {
+    return this.#filter?.sizeBytes ?? BloomFilter.sizeBytesFor(this.isSealed ? this.itemCount : this.sizes.capacity);
+  }
+
+  /** Reads all items, unless there is a filter. dropFilter() ends it early. @throws DamagedIndexError, DiskError */
+  async buildFilter(scheduler: Scheduler): Promise<void> {
+    if (this.#filter !== null) return;
+    const filter = new BloomFilter(this.filterBytes);
+    const count = this.itemCount;
+    this.#filter = filter;
+
+    try {
+      for (let first = 0; first < count; first += FILTER_ITEMS) {
+        const items = await this.#items(first, Math.min(FILTER_ITEMS, count - first));
+        for (let at = 0; at < items.length; at += ITEM_BYTES) filter.add(readU32(items, at + Item.hash));
+        if (scheduler.shouldYield()) await scheduler.pause('background');
+        if (this.#filter !== filter) return;
+      }
+      this.#isFilterComplete = true;
+    } catch (error) {
+      // A read may fail because the file was removed or truncated meanwhile.
+      if (this.#filter !== filter) return;
+      this.dropFilter();
+      throw error;
+    }
+  }
+
+  dropFilter(): void {
+    this.#filter = null;
+    this.#isFilterComplete = false;
+  }
+
+  /** Call it before the file is removed. A later read would open it again, and a new file of this name would get that handle. */
+  endReads(): void {
+    this.#isRemoved = true;
+    this.dropFilter();
+    this.#blocks.clear();
+  }
+
   /**
    * Follows the chain of `hash`, newest first, from the newest item of an entry before `beforePosition`. Calls `take` for each item with
    * this hash until it returns false.
@@ -241,37 +315,48 @@ export class IndexFile {
    */
   async walk(hash: number, maxSteps: number, take: (found: Found) => boolean, beforePosition = Number.MAX_SAFE_INTEGER): Promise<Walked> {
     const slot = hash % this.sizes.slots;
-    let number = await this.#newestBefore(slot, beforePosition);
+    let number = await (beforePosition === Number.MAX_SAFE_INTEGER ? this.#slot(slot) : this.#newestBefore(slot, beforePosition));
     let steps = 0;
     let position = Number.MAX_SAFE_INTEGER;
+    let block: Block | undefined;
     while (number !== 0 && steps < maxSteps) {
-      const item = await this.#item(number);
-      const itemHash = readU32(item, Item.hash);
-      const previous = readU32(item, Item.previous);
-      if (itemHash % this.sizes.slots !== slot || previous >= number) throw new DamagedIndexError(`${this.path}: chain of slot ${slot}`);
+      if (block === undefined || number <= block.first) block = await this.#blockWith(number);
+      const item = this.#itemIn(block, number);
+      number = this.#previousOf(item, number, slot);
       steps++;
       position = readU53(item, Item.position);
-      if (itemHash === hash) {
+      if (readU32(item, Item.hash) === hash) {
         const logTimeMs = this.beginTimeMs + readU32(item, Item.timeDeltaMs);
         if (!take({ position, logTimeMs })) return { steps, restBefore: null };
       }
-      number = previous;
     }
     return { steps, restBefore: number === 0 ? null : position + 1 };
   }
 
+  #previousOf(item: Uint8Array, number: number, slot: number): number {
+    const previous = readU32(item, Item.previous);
+    if (readU32(item, Item.hash) % this.sizes.slots !== slot || previous >= number)
+      throw new DamagedIndexError(`${this.path}: chain of slot ${slot}`);
+    return previous;
+  }
+
   /** Number of the newest item in a slot's chain whose entry is before `position`; 0 = none. */
   async #newestBefore(slot: number, position: number): Promise<number> {
-    if (this.itemCount === 0 || (await this.#positionOf(this.itemCount)) < position) return this.#slot(slot);
+    let number = await this.#slot(slot);
+    for (let steps = 0; number !== 0 && steps < SHORT_CHAIN_ITEMS; steps++) {
+      const item = await this.#item(number);
+      if (readU53(item, Item.position) < position) return number;
+      number = this.#previousOf(item, number, slot);
+    }
+
     let low = 0;
-    let high = this.itemCount - 1;
+    let high = number;
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
       if ((await this.#positionOf(middle + 1)) >= position) high = middle;
       else low = middle + 1;
     }
-    // A chain can be entered only at its head, so this scans backwards for one of its items. A search that continues here had a long chain,
-    // so the next item is near.
+    // A chain can be entered only at its head, so this scans backwards for one of its items. The chain is long, so that is usually near.
     for (let end = low; end > 0; ) {
       const first = Math.max(0, end - SCAN_ITEMS);
       const items = await this.#items(first, end - first);
@@ -303,22 +388,46 @@ export class IndexFile {
 
   async #slot(slot: number): Promise<number> {
     if (this.#slots !== null) return this.#slots[slot] as number;
-    const bytes = new Uint8Array(4);
-    const at = HEADER_BYTES + this.sizes.capacity * ITEM_BYTES + slot * 4;
-    const read = await this.#files.read(this.path, bytes, at);
-    if (read !== 4) throw new DamagedIndexError(`${this.path}: the file is truncated`);
-    return readU32(bytes, 0);
+    return readU32(await this.#read(HEADER_BYTES + this.sizes.capacity * ITEM_BYTES + slot * 4, 4), 0);
   }
 
   async #item(number: number): Promise<Uint8Array> {
+    return this.#itemIn(await this.#blockWith(number), number);
+  }
+
+  #itemIn({ first, bytes }: Block, number: number): Uint8Array {
+    const at = (number - 1 - first) * ITEM_BYTES;
+    if (!itemIsWhole(bytes, at)) throw new DamagedIndexError(`${this.path}: item ${number}`);
+    return bytes.subarray(at, at + ITEM_BYTES);
+  }
+
+  async #blockWith(number: number): Promise<Block> {
     if (number > this.itemCount) throw new DamagedIndexError(`${this.path}: item ${number} of ${this.itemCount}`);
-    return this.#items(number - 1, 1);
+    const start = number - 1 - ((number - 1) % BLOCK_ITEMS);
+    if (number > this.#flushedItems) {
+      const first = Math.max(start, this.#flushedItems);
+      return { first, bytes: await this.#items(first, number - first) };
+    }
+
+    const key = `${this.startPosition} ${start}`;
+    let bytes = this.#blocks.get(key, (number - start) * ITEM_BYTES);
+    if (bytes === undefined) {
+      const sizeBytes = Math.min(BLOCK_ITEMS, this.#flushedItems - start) * ITEM_BYTES;
+      bytes = this.#read(HEADER_BYTES + start * ITEM_BYTES, sizeBytes);
+      this.#blocks.set(key, sizeBytes, bytes);
+    }
+    return { first: start, bytes: await bytes };
+  }
+
+  async #read(at: number, sizeBytes: number): Promise<Uint8Array> {
+    if (this.#isRemoved) throw new Error(`${this.path}: the file was removed`);
+    const bytes = new Uint8Array(sizeBytes);
+    if ((await this.#files.read(this.path, bytes, at)) !== sizeBytes) throw new DamagedIndexError(`${this.path}: the file is truncated`);
+    return bytes;
   }
 
   async #readItems(first: number, count: number): Promise<Uint8Array> {
-    const bytes = new Uint8Array(count * ITEM_BYTES);
-    const read = await this.#files.read(this.path, bytes, HEADER_BYTES + first * ITEM_BYTES);
-    if (read !== bytes.length) throw new DamagedIndexError(`${this.path}: the file is truncated`);
+    const bytes = await this.#read(HEADER_BYTES + first * ITEM_BYTES, count * ITEM_BYTES);
     for (let at = 0; at < bytes.length; at += ITEM_BYTES) {
       if (!itemIsWhole(bytes, at)) throw new DamagedIndexError(`${this.path}: item ${first + at / ITEM_BYTES + 1}`);
     }
@@ -371,6 +480,8 @@ export class IndexFile {
     this.#syncedPosition = Math.min(this.#syncedPosition, position);
     this.itemCount = low;
     this.#flushedItems = low;
+    this.dropFilter();
+    this.#blocks.clear();
     this.coveredPosition = Math.min(this.coveredPosition, position);
     // The header must not count items that later ones will overwrite.
     await this.flush(position, this.coveredPosition, false);

@@ -4,7 +4,9 @@ import type { Disk } from '../../io/disk.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { DAMAGED, markDamaged } from './damage-mark.ts';
 import { FileWork } from './file-work.ts';
-import { DamagedIndexError, type Found, IndexFile, type IndexFileSizes } from './index-file.ts';
+import { IndexBlocks } from './index-blocks.ts';
+import { DamagedIndexError, type Found, type IndexCaches, IndexFile, type IndexFileSizes } from './index-file.ts';
+import { type FilterOptions, IndexFilters } from './index-filters.ts';
 import { OpenFiles } from './open-files.ts';
 
 export interface IndexFilesOptions {
@@ -17,6 +19,8 @@ export interface IndexFilesOptions {
   readonly maxOpenFiles?: number;
   /** Limit for the items that one search reads. Default: MAX_STEPS. */
   readonly maxSteps?: number;
+  /** Without them, a search reads in every file. */
+  readonly filters?: FilterOptions;
 }
 
 export interface IndexRange {
@@ -85,9 +89,10 @@ function mix(value: number): number {
 export class IndexFiles {
   readonly #options: IndexFilesOptions;
   readonly #sizes: IndexFileSizes;
-  readonly #files: OpenFiles;
+  readonly #caches: IndexCaches;
+  readonly #filters: IndexFilters | undefined;
   /** Oldest first. New items go into the last one. */
-  #list: IndexFile[] = [];
+  readonly #list: IndexFile[] = [];
   /** Start of the next file while there are no files. */
   #startPosition = 0;
   readonly #unsynced = new Set<IndexFile>();
@@ -99,7 +104,8 @@ export class IndexFiles {
     this.#options = options;
     this.#sizes = options.sizes ?? DEFAULT_SIZES;
     this.#maxSteps = options.maxSteps ?? MAX_STEPS;
-    this.#files = new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES);
+    this.#caches = { files: new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES), blocks: new IndexBlocks() };
+    this.#filters = options.filters && new IndexFilters(options.filters, this.#list, (cause) => this.#damaged(cause));
   }
 
   /** Opens the index. Removes damaged files and those after them; covers() then returns false. Rejects with a DiskError. */
@@ -111,7 +117,7 @@ export class IndexFiles {
     let isWhole = !found.includes(DAMAGED);
     for (const name of names) {
       const path = `${options.directory}/${name}`;
-      const file: IndexFile | null = isWhole ? await loadOrNull(index.#files, path) : null;
+      const file: IndexFile | null = isWhole ? await loadOrNull(index.#caches, path) : null;
       const previous: IndexFile | undefined = index.#list.at(-1);
       // There is a gap if the previous file covers less than up to the start of this one.
       isWhole =
@@ -164,7 +170,7 @@ export class IndexFiles {
 
   #make(startPosition: number): IndexFile {
     const path = `${this.#options.directory}/${String(startPosition).padStart(20, '0')}`;
-    const file = IndexFile.make(this.#files, path, this.#sizes, startPosition);
+    const file = IndexFile.make(this.#caches, path, this.#sizes, startPosition);
     this.#list.push(file);
     return file;
   }
@@ -185,11 +191,12 @@ export class IndexFiles {
       if (logTimeMs <= toTimeMs && positions.at(-1) !== position) positions.push(position);
       return positions.length < max;
     };
-    for (const file of [...this.#list].reverse()) {
+    for (const file of this.#list.toReversed()) {
       if (positions.length >= max) break;
       if (file.itemCount === 0 || file.beginTimeMs > toTimeMs || file.endTimeMs < fromTimeMs) continue;
-      if (file.startPosition >= beforePosition) continue;
+      if (file.startPosition >= beforePosition || !file.mayHave(hash)) continue;
       if (steps >= this.#maxSteps) return { positions, restBefore: newer };
+      this.#filters?.request(file);
       try {
         const walked = await file.walk(hash, this.#maxSteps - steps, take, beforePosition);
         steps += walked.steps;
@@ -200,12 +207,16 @@ export class IndexFiles {
       } catch (error) {
         // Retention removed the file during the search, and its entries, too.
         if (!this.#list.includes(file)) break;
-        this.#options.onDamage(error as Error);
-        this.#markDamaged();
+        this.#damaged(error as Error);
         throw new LedgerError('INTERNAL', `cannot read the message index: ${(error as Error).message}`);
       }
     }
     return { positions, restBefore: positions.length >= max && max > 0 ? (positions.at(-1) as number) : null };
+  }
+
+  /** Resolves when the filters that earlier searches have asked for are built, or have failed. */
+  async filtersBuilt(): Promise<void> {
+    await this.#filters?.built();
   }
 
   /** Like one call of search(), for entries at any position. */
@@ -253,7 +264,8 @@ export class IndexFiles {
   }
 
   /** Makes the next start rebuild the index from the log. It would not find the damage itself, because it does not read sealed files. */
-  #markDamaged(): void {
+  #damaged(cause: Error): void {
+    this.#options.onDamage(cause);
     // The next flush() rejects with the same error.
     this.#work.runPoisoning(() => markDamaged(this.#options.disk, this.#options.directory)).catch(() => undefined);
   }
@@ -269,19 +281,18 @@ export class IndexFiles {
       const keepBefore = this.coveredPosition < position ? 0 : position;
       for (let file = this.#list.at(-1); file !== undefined && file.startPosition >= keepBefore; file = this.#list.at(-1)) {
         this.#list.pop();
-        this.#unsynced.delete(file);
-        await this.#removeFile(file.path);
+        await this.#remove(file);
       }
       try {
         await this.#list.at(-1)?.truncateFrom(position);
       } catch (error) {
         if (!(error instanceof DamagedIndexError)) throw error;
         isWhole = false;
-        this.#unsynced.clear();
-        for (const file of this.#list.splice(0).reverse()) await this.#removeFile(file.path);
+        for (const file of this.#list.splice(0).reverse()) await this.#remove(file);
       }
       if (this.#list.length === 0) this.#startPosition = position;
       this.#lastPosition = position - 1;
+      this.#filters?.truncated();
     });
     return isWhole;
   }
@@ -290,27 +301,32 @@ export class IndexFiles {
   trimBefore(position: number): Promise<void> {
     return this.#work.run(async () => {
       for (let next = this.#list[1]; next !== undefined && next.startPosition <= position; next = this.#list[1]) {
-        const file = this.#list.shift() as IndexFile;
-        this.#unsynced.delete(file);
-        await this.#removeFile(file.path);
+        await this.#remove(this.#list.shift() as IndexFile);
       }
     });
   }
 
   /** Waits for running work and closes the files. */
-  close(): Promise<void> {
-    return this.#work.run(() => this.#files.closeAll());
+  async close(): Promise<void> {
+    await this.#filters?.close();
+    await this.#work.run(() => this.#caches.files.closeAll());
+  }
+
+  #remove(file: IndexFile): Promise<void> {
+    file.endReads();
+    this.#unsynced.delete(file);
+    return this.#removeFile(file.path);
   }
 
   async #removeFile(path: string): Promise<void> {
-    await this.#files.closeUnder(path);
+    await this.#caches.files.closeUnder(path);
     await this.#options.disk.remove(path);
   }
 }
 
-async function loadOrNull(files: OpenFiles, path: string): Promise<IndexFile | null> {
+async function loadOrNull(caches: IndexCaches, path: string): Promise<IndexFile | null> {
   try {
-    return await IndexFile.load(files, path);
+    return await IndexFile.load(caches, path);
   } catch (error) {
     if (error instanceof DamagedIndexError) return null;
     throw error;

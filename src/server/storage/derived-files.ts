@@ -48,7 +48,13 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
       ...(scheduler && { scheduler }),
     });
     const openIndex = (name: string): Promise<IndexFiles> =>
-      IndexFiles.open({ disk, directory: `${dataDirectory}/${name}`, onDamage: (cause) => onDamage(name, cause), ...(sizes && { sizes }) });
+      IndexFiles.open({
+        disk,
+        directory: `${dataDirectory}/${name}`,
+        onDamage: (cause) => onDamage(name, cause),
+        ...(sizes && { sizes }),
+        ...(scheduler && { filters: { scheduler } }),
+      });
     return new DerivedStores(queues, await openIndex('index'), await openIndex('keyindex'));
   }
 
