@@ -191,18 +191,20 @@ export class IndexFiles {
       if (logTimeMs <= toTimeMs && positions.at(-1) !== position) positions.push(position);
       return positions.length < max;
     };
+    // If the last entry found has further items, they need not be read: the next search continues before that entry.
+    const cutAt = (position: number): IndexHits => ({ positions, restBefore: Math.min(position, positions.at(-1) ?? position) });
+
     for (const file of this.#list.toReversed()) {
       if (positions.length >= max) break;
       if (file.itemCount === 0 || file.beginTimeMs > toTimeMs || file.endTimeMs < fromTimeMs) continue;
-      if (file.startPosition >= beforePosition || !file.mayHave(hash)) continue;
-      if (steps >= this.#maxSteps) return { positions, restBefore: newer };
+      // A file can begin with the last items of the entry at startPosition − 1.
+      if (file.startPosition > beforePosition || !file.mayHave(hash)) continue;
+      if (steps >= this.#maxSteps) return cutAt(newer);
       this.#filters?.request(file);
       try {
         const walked = await file.walk(hash, this.#maxSteps - steps, take, beforePosition);
         steps += walked.steps;
-        // If the last entry found has further items, they need not be read: the next search continues before that entry.
-        if (walked.restBefore !== null)
-          return { positions, restBefore: Math.min(walked.restBefore, positions.at(-1) ?? walked.restBefore) };
+        if (walked.restBefore !== null) return cutAt(walked.restBefore);
         newer = file.startPosition;
       } catch (error) {
         // Retention removed the file during the search, and its entries, too.
