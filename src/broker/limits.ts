@@ -125,6 +125,8 @@ export const StateLimits = {
   maxPopCheckpointsPerQueue: 4_096,
   /** Those of one group and topic that wait for a retry. From feature level 9 on, they count here and not for their queue. */
   maxPopRetries: 150_000,
+  /** From feature level 12 on, a queue with fewer checkpoints delivers beyond both totals. It may have the jobs that the others wait for. */
+  popCheckpointFloor: 256,
   /**
    * Messages that wait in the line of their ordering key, 32 bytes each at the leader, and their keys, about 450 bytes each. One group and
    * queue gets half at most; beyond, later messages of the queue wait too.

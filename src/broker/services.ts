@@ -1,3 +1,4 @@
+import type { JobHintPort } from '../routing/job-hints.ts';
 import type { Accounts } from './access/accounts.ts';
 import type { FirstCatchUp } from './access/first-catch-up.ts';
 import { Revocation } from './access/revocation.ts';
@@ -81,6 +82,8 @@ export interface ServiceOptions {
   readonly clusterTopics?: ClusterTopics;
   /** Access to the users of other broker groups; missing: this group repairs nothing by itself. */
   readonly clusterUsers?: ClusterUsers;
+  /** Default: there are no other groups. */
+  readonly hints?: JobHintPort;
   /** Default: the log is not archived. */
   readonly archive?: ArchivePort | undefined;
 }
@@ -136,7 +139,7 @@ export interface Services {
 
 export function createServices(context: BrokerContext, options: ServiceOptions, accounts: Accounts, catchUp: FirstCatchUp): Services {
   const { scheduler, state, access } = context;
-  const { brokerName, ids, clusterTopics, clusterUsers } = options;
+  const { brokerName, ids, clusterTopics, clusterUsers, hints } = options;
   const disks = new DiskGuard(context, options.diskWatermark ?? null);
   const commands = new PendingCommands(context, (command) => disks.admits(command));
   const gathered = new GatheredCommands(context, commands);
@@ -157,7 +160,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     () => disks.refusesSends,
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
-  const jobParts = { context, commands, reader, entries, ids, delays, pops, refusesSends: () => disks.refusesSends };
+  const jobParts = { context, commands, reader, entries, ids, delays, pops, hints, refusesSends: () => disks.refusesSends };
   const ofJobs = createJobs(jobParts, produce, retryCounts);
   return {
     commands,
@@ -225,10 +228,10 @@ function createJobs(
   produce: ProduceService,
   retryCounts: RetryCounts,
 ): Pick<Services, 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
-  const { context, commands, reader, entries, pops } = parts;
+  const { context, commands, reader, pops } = parts;
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
-  const jobLists = new JobListService({ context, reader, entries, delayedCounts, retryCounts, commands, pops, notes: jobs.notes });
+  const jobLists = new JobListService({ ...parts, delayedCounts, retryCounts, notes: jobs.notes, sleepers: jobs.flows.sleepers });
   const jobHealth = new HealthService({ context, pops }, delayedCounts, commands);
   return { jobs, sends: new UniqueSends(context, commands, produce, jobs), delayedCounts, jobLists, jobHealth };
 }
@@ -286,6 +289,8 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     services.lists,
     services.pulls,
     services.pops,
+    // Before the ends, whose watches would otherwise wake all sleeping jobs when a leadership ends.
+    resting(services.jobs.flows),
     services.jobs.ends,
   ].filter((service) => service !== null);
 }

@@ -53,7 +53,7 @@ export const Property = {
   retriedLetter: '__RMQ.TRANSIENT.RETRIED_LETTER',
   /** The group whose workers store the result of the job. */
   keepResult: '__RMQ.TRANSIENT.KEEP_RESULT',
-  /** The jobs that must end before that group runs this one (src/client/results/after-list.ts). */
+  /** The jobs that must end before that group runs this one (after-list.ts). */
   after: '__RMQ.TRANSIENT.AFTER',
   /** In the replay of a dead letter: the consumers of all other groups skip it. */
   onlyGroup: '__RMQ.TRANSIENT.ONLY_GROUP',

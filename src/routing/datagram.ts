@@ -66,6 +66,8 @@ export const DatagramType = {
   userEqual: 13,
   // Sent to the discovery address, always encrypted: IP address (length u16, bytes) and port u16 at which to greet the sender.
   announce: 14,
+  // Between leaders; see job-hints.ts.
+  jobHints: 15,
 } as const;
 
 export interface DatagramSender extends BrokerKey {

@@ -12,6 +12,7 @@ import type { GossipOptions } from './gossip-options.ts';
 import type { Evidence, OwnBrokerChange } from './gossip-port.ts';
 import { IdentityConflicts } from './identity-conflicts.ts';
 import { itemsOf, stateItem } from './items.ts';
+import { JobHints } from './job-hints.ts';
 import { destinationOf, MAX_MEMBERS, type MemberRow, MemberTable, readsEncrypted } from './member-table.ts';
 import { Outbox } from './outbox.ts';
 import { generationOf, OwnRecord } from './own-record.ts';
@@ -60,6 +61,7 @@ export class Gossip {
   readonly #reassembly = new Reassembly();
   readonly #antiEntropy: AntiEntropy;
   readonly users: UserExchange;
+  readonly jobHints: JobHints;
   readonly #probing: Probing;
   readonly contacts: Contacts;
   readonly #retirement: Retirement;
@@ -102,6 +104,7 @@ export class Gossip {
     this.#antiEntropy = new AntiEntropy(clock, this.#fingerprints, routes);
     this.users = new UserExchange(clock, options.secret !== '', { ...exchange, foreignBroker: () => this.#foreignBroker() });
     this.#timers = new Timers(clock);
+    this.jobHints = new JobHints({ ...exchange, clock, timers: this.#timers, members: this.members, table: this.table });
     this.#quickSyncs = new QuickSyncs(this.#timers, () => this.#syncWithSomebody());
     this.#identityConflicts = new IdentityConflicts(clock, this.#timers, this.own, 0x8000_0000, {
       ask: (row, probe) => this.#probing.ask(row, probe),
@@ -163,6 +166,7 @@ export class Gossip {
     this.#retirement.stop();
     this.#antiEntropy.stop();
     this.users.stop();
+    this.jobHints.stop();
     this.#timers.stop();
   }
 
@@ -312,6 +316,9 @@ export class Gossip {
         break;
       case DatagramType.equal:
         this.#quickSyncs.end();
+        break;
+      case DatagramType.jobHints:
+        if (row !== null) this.jobHints.receive(row, body);
         break;
       default:
         // Unknown types come from later versions and are skipped.

@@ -5,6 +5,7 @@ import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import { isUnfinished, type JobState, MAX_JOB_GROUPS, type NotedState } from '../../protocol/operations/jobs.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
+import type { JobHintPort } from '../../routing/job-hints.ts';
 import { placeOf } from '../pop/pop-queue.ts';
 import type { PopService } from '../pop/service.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
@@ -15,6 +16,7 @@ import type { QueueState, TopicState } from '../topics/state.ts';
 import { EarlyRetries } from './early-retries.ts';
 import { EndService } from './ends/service.ts';
 import { failureAt, failuresOf, LetterFailures } from './failures.ts';
+import { FlowService } from './flows/service.ts';
 import { JobStates, sightingsFor } from './job-state.ts';
 import { NoteReader } from './notes/note-reader.ts';
 import { NoteService } from './notes/service.ts';
@@ -40,6 +42,7 @@ export interface JobParts extends TracerParts {
   readonly reader: Reader;
   readonly commands: PendingCommands;
   readonly pops: PopService;
+  readonly hints?: JobHintPort | undefined;
   refusesSends(): boolean;
 }
 
@@ -61,6 +64,7 @@ export class JobService {
   #running = 0;
   readonly registration: WorkerRegistration;
   readonly ends: EndService;
+  readonly flows: FlowService;
   readonly notes: NoteService;
 
   constructor(parts: JobParts) {
@@ -71,6 +75,7 @@ export class JobService {
     this.#readership = new Readership(parts.context, parts.pops.registry);
     const notes = new NoteReader(parts.ids, parts.entries);
     this.ends = new EndService({ ...parts, notes, tracer: this.#tracer, states: this.#states, readership: this.#readership });
+    this.flows = new FlowService({ ...parts, watches: this.ends.watches });
     this.notes = new NoteService({ ...parts, notes, ends: this.ends });
     this.#retries = new EarlyRetries(parts.context, parts.commands, parts.pops.receipts);
   }
@@ -83,10 +88,11 @@ export class JobService {
       if (group !== '') checkUserGroupName(group);
       const groups = group === '' ? await scheduler.run(this.#readership.groupsOf(topic, viewer), { priority: 'request' }) : [group];
       const listed = groups.slice(0, MAX_JOB_GROUPS);
-      const states = await this.#tracer.follow(topic, parseMessageId(id), listed, (trace) =>
-        trace.sightings.length === 0 && trace.isComplete ? null : listed.map((each) => this.#states.of(each, trace)),
-      );
-      if (states === null) return { hasMore: false };
+      const { trace, states } = await this.#tracer.follow(topic, parseMessageId(id), listed, (trace) => ({
+        trace,
+        states: listed.map((each) => this.#states.of(each, trace)),
+      }));
+      if (trace.sightings.length === 0 && trace.isComplete) return { hasMore: false };
       if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state))) this.#readership.checkReads(group, topic);
       const explained: NotedState[] = [];
       for (const { failurePosition, ...state } of states) {
@@ -94,7 +100,8 @@ export class JobService {
         const mayRead = access.mayRead(viewer, name);
         const failure = mayRead && (await failureAt(this.#parts, failurePosition));
         const ofLetter = state.letter && (await new LetterFailures(this.#parts, state.group).at(state.letter.offset));
-        explained.push({ ...state, ...ofLetter, ...failure, ...(mayRead && (await this.notes.of(topic, id, state))) });
+        const wait = mayRead && state.state === 'waiting' ? await this.flows.noteOf(trace, state.group) : undefined;
+        explained.push({ ...state, ...ofLetter, ...failure, ...(mayRead && (await this.notes.of(topic, id, state, wait))) });
       }
       return { groups: explained, hasMore: groups.length > MAX_JOB_GROUPS };
     });

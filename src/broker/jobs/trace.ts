@@ -53,6 +53,8 @@ export interface Trace {
   readonly storedPosition: number;
   /** The group whose workers store its result. */
   readonly resultGroup: string | undefined;
+  /** The value of that property. */
+  readonly after: string | undefined;
   /** Set if it has no place yet, because its transaction has not ended. */
   readonly halfPosition: number | undefined;
   /** Its transaction has ended without giving it a place. */
@@ -238,10 +240,11 @@ async function placeIn(
 const isUncommitted = ({ entry, references }: Stored, { id }: TopicState): boolean =>
   (batchFlags(entry, ENTRY_HEADER_BYTES) & BatchFlag.half) !== 0 && ![...references.values()].some(({ topicId }) => topicId === id);
 
-function originOf(all: readonly Stored[]): Pick<Trace, 'storedPosition' | 'resultGroup'> {
+function originOf(all: readonly Stored[]): Pick<Trace, 'storedPosition' | 'resultGroup' | 'after'> {
   const positions = all.map(({ entry }) => (entry[Entry.type] === EntryType.relocated ? -1 : readU53(entry, Entry.position)));
-  const groups = all.map(({ entry, index }) => propertyOf(entry.subarray(ENTRY_HEADER_BYTES), index, Property.keepResult));
-  return { storedPosition: Math.max(-1, ...positions), resultGroup: groups.find((group) => group !== undefined) };
+  const first = (name: string): string | undefined =>
+    all.map(({ entry, index }) => propertyOf(entry.subarray(ENTRY_HEADER_BYTES), index, name)).find((value) => value !== undefined);
+  return { storedPosition: Math.max(-1, ...positions), resultGroup: first(Property.keepResult), after: first(Property.after) };
 }
 
 export function propertyOf(batch: Uint8Array, index: number, name: string): string | undefined {

@@ -14,6 +14,8 @@ export const Phase = {
   returned: 3,
   /** The same for one message. In a fair group, its ordering key starts nothing while it is invisible. From feature level 10 on. */
   resting: 4,
+  /** One job, returned until the jobs in its `after` have ended. From feature level 12 on. */
+  sleeping: 5,
 } as const;
 export type PhaseNumber = (typeof Phase)[keyof typeof Phase];
 
@@ -79,6 +81,10 @@ export class Checkpoint {
   /** Whether a consumer has the messages, or had them until their invisible time ended. */
   get isHeld(): boolean {
     return this.delivery.phase <= Phase.isolated;
+  }
+
+  get isSleeping(): boolean {
+    return this.delivery.phase === Phase.sleeping;
   }
 
   /** Acknowledged messages, one bit each: 32 in a number, lowest bit first. */

@@ -190,6 +190,19 @@ export const POP_COMMANDS = {
   popReturn: command(55, LevelOf.popReturns, RETURN_FIELDS),
   /** The same, with the phase `resting`. */
   popBackOff: command(103, LevelOf.popBackOff, RETURN_FIELDS),
+  /** The same, with the phase `sleeping`. */
+  popSleep: command(253, LevelOf.sleepingJobs, RETURN_FIELDS),
+  /**
+   * Joins the jobs that still sleep into one returned checkpoint, which is visible `invisibleMs` after this entry. They have equal attempts
+   * and deaths, and are listed by offset.
+   */
+  popWake: command(255, LevelOf.sleepingJobs, {
+    group: text,
+    topicId: number,
+    queueId: number,
+    checkpoints: field<readonly number[]>(),
+    invisibleMs: number,
+  }),
   /**
    * Forgets what the group popped from a queue, unless some of it is still invisible. The next pop begins at the group's offset at that
    * time. An offset in the command would undo acknowledgements, or an operator's reset, that were applied shortly before it.

@@ -52,6 +52,7 @@ export class PopQueue {
   /** Missing from #byOffset until that is next used: a series of acknowledgements then moves its checkpoint once. */
   #acking: Checkpoint | null = null;
   #heldCount = 0;
+  #sleepingCount = 0;
   /** No checkpoint spans more offsets. It bounds a search, and is no part of the state. */
   #largestCount = 0;
 
@@ -114,10 +115,15 @@ export class PopQueue {
     return this.#heldCount;
   }
 
+  get sleepingCount(): number {
+    return this.#sleepingCount;
+  }
+
   put(checkpoint: Checkpoint): void {
     assert(!this.#checkpoints.has(checkpoint.id), 'an entry makes at most one checkpoint in a queue');
     this.#checkpoints.set(checkpoint.id, checkpoint);
     if (checkpoint.isHeld) this.#heldCount++;
+    if (checkpoint.isSleeping) this.#sleepingCount++;
     this.#largestCount = Math.max(this.#largestCount, checkpoint.count);
     this.#byTime.add(checkpoint);
     this.#byOffset.add(checkpoint);
@@ -127,6 +133,7 @@ export class PopQueue {
   remove(checkpoint: Checkpoint): void {
     this.#checkpoints.delete(checkpoint.id);
     if (checkpoint.isHeld) this.#heldCount--;
+    if (checkpoint.isSleeping) this.#sleepingCount--;
     this.#byTime.delete(checkpoint);
     if (checkpoint === this.#acking) this.#acking = null;
     else this.#byOffset.delete(checkpoint);
@@ -166,9 +173,11 @@ export class PopQueue {
     return (this.#byTime.first?.invisibleUntilMs ?? Number.POSITIVE_INFINITY) <= logTimeMs;
   }
 
-  /** Whether the invisible time of any checkpoint still lasts. */
+  /** Whether the invisible time of any checkpoint still lasts. That of a sleeping job does not count: no consumer has chosen it. */
   hasInvisible(logTimeMs: number): boolean {
-    return (this.#byTime.last?.invisibleUntilMs ?? Number.NEGATIVE_INFINITY) > logTimeMs;
+    if (this.#sleepingCount === this.#checkpoints.size) return false;
+    for (const { isSleeping } of this.visibleAfter(logTimeMs)) if (!isSleeping) return true;
+    return false;
   }
 
   /** All messages below are done: acknowledged, dead, or deleted by retention. */

@@ -55,9 +55,10 @@ export class PopReceipts {
     this.#parts.gate.settled(group, topic);
   }
 
-  /** Retries were made due before their time. */
-  hastened(topic: string, group: string): void {
-    this.#parts.parked.visibleIn(topic, group, 0);
+  /** Jobs are due before their time. */
+  hastened(topic: string, group: string, inMs = 0): void {
+    if (inMs > 0) this.#parts.parked.visibleIn(topic, group, inMs);
+    else this.#parts.parked.wakeGroup(this.#parts.context.state.topics.named(topic)?.id ?? 0, group);
   }
 
   #holderOf(group: string, topicId: number, queueId: number, id: number): KnownConsumer | undefined {
@@ -80,8 +81,10 @@ export class PopReceipts {
 
   change(session: Session, requestId: number, request: PopChangeRequest, key: RequestKey | null): void {
     const { context, commands, parked } = this.#parts;
-    const { group, topic, invisibleMs, count } = request;
+    const { group, topic, count } = request;
     const isReturn = request.begun === false;
+    const sleeps = isReturn && request.isWaiting === true && (count ?? 1) === 1 && context.state.featureLevel >= LevelOf.sleepingJobs;
+    const invisibleMs = sleeps ? MAX_INVISIBLE_MS : request.invisibleMs;
     const kept = this.#keeping(session, request);
     const done = (error: ErrorCode | null, _results: readonly number[], index: number): void => {
       if (error === null) kept(context.state.tokens.of(index));
@@ -100,9 +103,8 @@ export class PopReceipts {
       return;
     }
     const [, topicId, queueId, checkpoint, offset] = receipt;
-    const command: PlainCommand = isReturn
-      ? { type: 'popReturn', group, topicId, queueId, checkpoint, from: offset, to: offset + (count ?? 1), invisibleMs }
-      : this.#changeOf(receipt, request);
+    const returned = { group, topicId, queueId, checkpoint, from: offset, to: offset + (count ?? 1), invisibleMs };
+    const command: PlainCommand = isReturn ? { type: sleeps ? 'popSleep' : 'popReturn', ...returned } : this.#changeOf(receipt, request);
     const isFailure = !isReturn && command.type !== 'popChange' && request.state !== 'isolated';
     if (isFailure) this.#noteFailure(receipt);
     if (isReturn && request.isWaiting === true) this.#parts.gate.refund(topic, receipt);

@@ -5,6 +5,8 @@ import type { BrokerStateMachine } from '../state/state-machine.ts';
 
 const UNUSED_GROUPS = 'delete unused consumer groups (`ledgermq group delete NAME`), or lower groupIdleHours';
 const FEWER_RETRIES = 'fix what makes them fail, or lower maxAttempts or the retry delays';
+const STUCK_PARTS =
+  'A delayed or retried part that is behind them in this queue cannot run: remove some waiting jobs, and give parts a queue of their own';
 
 export const SENT_BACK_CAUSE = `too many messages have failed behind an unfinished one: the limit is ${StateLimits.maxSentBackPerQueue} for a consumer group in one queue, and ${StateLimits.maxSentBack} for all groups together. Finish the earlier message; \`ledgermq group explain GROUP\` shows it`;
 
@@ -33,11 +35,15 @@ export function groupLimitCause(state: BrokerStateMachine, group: string, topic:
     reached.push(
       `pop consumers use ${StateLimits.maxPopQueues} pairs of group and queue in broker group ${brokerName}, the maximum: ${UNUSED_GROUPS}`,
     );
+  const { id = -1, queues = [] } = topics.named(topic) ?? {};
+  const sleeping = queues.reduce((sum, queue) => sum + (pop.queue(group, id, queue.queueId)?.sleepingCount ?? 0), 0);
+  const isAtLimit = pop.checkpointCount >= StateLimits.maxPopCheckpoints || pop.retryCount(group, id) >= StateLimits.maxPopRetries;
+  if (isAtLimit && 2 * sleeping > pop.retryCount(group, id))
+    return `${sleeping} jobs of ${topic} wait for other jobs, the most that broker group ${brokerName} has room for, so consumer group ${group} gets no new ones. ${STUCK_PARTS}`;
   if (pop.checkpointCount >= StateLimits.maxPopCheckpoints)
     reached.push(
       `broker group ${brokerName} has ${StateLimits.maxPopCheckpoints} unacknowledged deliveries and waiting retries, the maximum: acknowledge messages, or ${FEWER_RETRIES}`,
     );
-  const { id = -1, queues = [] } = topics.named(topic) ?? {};
   if (pop.retryCount(group, id) >= StateLimits.maxPopRetries)
     reached.push(
       `${StateLimits.maxPopRetries} messages of ${topic} wait for a retry in consumer group ${group}, the maximum, so it gets no new ones: ${FEWER_RETRIES}`,

@@ -24,7 +24,11 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxPopQueues: ['pairs of a group of workers and a queue', REFUSED],
   maxPopCheckpoints: ['unfinished pops, with those that wait for a retry', 'delivery waits'],
   maxPopCheckpointsPerQueue: ['pops in progress, of a group in a queue', 'delivery waits'],
-  maxPopRetries: ['popped messages of a group and topic that wait for a retry', 'new messages wait'],
+  maxPopRetries: ['popped messages of a group and topic that wait for a retry or for other jobs', 'new messages wait'],
+  popCheckpointFloor: [
+    'unfinished pops that each queue may still have when others have reached those limits, up to a fifth more in all',
+    'delivery waits',
+  ],
   maxPopWaiting: ['messages that wait for their ordering key; half for a group in a queue', 'later messages of the queue wait'],
   maxPopKeys: ['ordering keys of those messages; half for a group in a queue', 'later messages of the queue wait'],
   maxKeyRetries: ['waiting retries of one ordering key in a fair group', 'the key starts no new job'],

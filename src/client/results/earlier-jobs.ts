@@ -1,7 +1,7 @@
+import { type AfterList, decodeAfter, type EarlierJob, type NamedJob } from '../../protocol/after-list.ts';
 import type { EndOfJob } from '../../protocol/operations/notes.ts';
 import type { ClientCore } from '../client-core.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
-import { type AfterList, decodeAfter, type EarlierJob, type NamedJob } from './after-list.ts';
 import { endsOf, outcomeOf } from './ends.ts';
 import { type WaitNote, waitNoteOf } from './note-json.ts';
 import type { JobOutcome } from './types.ts';

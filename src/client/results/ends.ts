@@ -1,9 +1,9 @@
+import type { NamedJob } from '../../protocol/after-list.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { type EndOfJob, MAX_OUTCOMES } from '../../protocol/operations/notes.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ANSWER_GRACE_MS } from '../link.ts';
-import type { NamedJob } from './after-list.ts';
 import { valueOfNote } from './note-json.ts';
 import type { JobOutcome } from './types.ts';
 

@@ -1,13 +1,15 @@
 // The dashboard's page uses these types, so this file must not need those of Node.
 import type { JobState as BrokerJobState } from '../../protocol/operations/jobs.ts';
 
-/** What a job with `after` waited for when a worker last looked. */
+/** What a job with `after` waits for. */
 export interface JobWait {
   /** Number of jobs in its list. */
   readonly jobs: number;
-  /** Number of leading jobs that had ended. Later ones may have ended, too. */
+  /** Number of leading jobs that have ended: the position of `next` in the list. */
   readonly ended: number;
-  /** The first job that had not ended. */
+  /** Number of jobs that have not ended. Missing while the leader cannot tell, as when the broker group of one is down. */
+  readonly remaining?: number;
+  /** The first job that has not ended. */
   readonly next: { readonly topic: string; readonly group: string; readonly msgId: string };
 }
 

@@ -49,12 +49,19 @@ export function waitNoteOf(json: string | undefined): WaitNote | null {
   return isValid && hasNext ? (note as WaitNote) : null;
 }
 
+const waitOf = ({ jobs, ended, remaining, next }: WaitNote): JobWait => ({
+  jobs,
+  ended,
+  ...(typeof remaining === 'number' && { remaining }),
+  next,
+});
+
 export function valuesOfNotes(notes: JobNotes = {}): Pick<JobState, 'progress' | 'result' | 'waitsFor'> {
   const wait = waitNoteOf(notes.wait);
   return {
     ...(notes.progress !== undefined && { progress: valueOfNote(notes.progress) }),
     ...(notes.result !== undefined && { result: valueOfNote(notes.result) }),
-    ...(wait !== null && wait.ended < wait.jobs && { waitsFor: { jobs: wait.jobs, ended: wait.ended, next: wait.next } }),
+    ...(wait !== null && wait.ended < wait.jobs && { waitsFor: waitOf(wait) }),
   };
 }
 

@@ -1,11 +1,12 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec';
+import type { NamedJob } from '../../protocol/after-list.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../protocol/message-id.ts';
 import { type EndOfJob, MAX_OUTCOME_WAIT_MS } from '../../protocol/operations/notes.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ifTooOldTo } from '../older-brokers.ts';
 import { parseChecked } from '../typed/json-body.ts';
-import { ADDED_JOB, type NamedJob, withoutResult } from './after-list.ts';
+import { ADDED_JOB, withoutResult } from './after-list.ts';
 import { askForEnds, brokerNamesOf, outcomeOf } from './ends.ts';
 import type { AddedJob, JobOutcome, WaitOptions } from './types.ts';
 import { poll } from './waiting.ts';

@@ -1,4 +1,6 @@
 /** The worker's side of `after`. */
+
+import { type EarlierJob, isAfterFor } from '../../protocol/after-list.ts';
 import type { LedgerError } from '../../protocol/errors.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -8,11 +10,10 @@ import { NonRetryableError } from '../non-retryable-error.ts';
 import type { PopSettings } from '../pop/pop-settings.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
 import type { ErrorListener, Handler, HandlerResult, JobContext } from '../types.ts';
-import { type EarlierJob, isAfterFor } from './after-list.ts';
 import { EarlierJobs } from './earlier-jobs.ts';
 import { isLasting } from './waiting.ts';
 
-/** A job is returned for a share of its age: it starts little late, and a long wait costs few looks. */
+/** Below feature level 12, no leader wakes a job. It is returned for a share of its age, so a long wait costs few looks. */
 const DELAY = { shareOfAge: 1 / 20, minMs: 100, maxMs: 30_000 } as const;
 
 /** Called with one job. */

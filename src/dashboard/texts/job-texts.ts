@@ -27,7 +27,8 @@ export function noteText(value: unknown): string {
   return json.length > MAX_NOTE_CHARACTERS ? `${json.slice(0, MAX_NOTE_CHARACTERS).toWellFormed()}…` : json;
 }
 
-export const waitText = ({ ended, jobs, next }: JobWait): string => `job ${ended + 1} of ${jobs} (${next.msgId} in ${next.topic})`;
+export const waitText = ({ ended, jobs, next, remaining = 1 }: JobWait): string =>
+  `job ${ended + 1} of ${jobs} (${next.msgId} in ${next.topic})${remaining > 1 ? ` and ${remaining - 1} more` : ''}`;
 
 /** What is known besides the state, for the page and the command line. It has users' text. */
 export function jobDetails(job: JobState, timeText: (ms: number) => string, noun: 'message' | 'job' = 'message'): string {

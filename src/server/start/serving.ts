@@ -71,6 +71,7 @@ function makeBroker(host: Host, connected: Connected, replica: Replica, archiver
     archive: archiver,
     clusterTopics: gossip.routing,
     clusterUsers: gossip.routing,
+    hints: gossip.routing.gossip.jobHints,
     defaultReplication: ReplicationMode[config.replication],
     autoCreateTopics: config.autoCreateTopics === 'on',
     ...(options.access === undefined ? {} : { access: options.access }),

@@ -136,6 +136,7 @@ test('a worker goes on with one broker group when the other dies with a backlog'
 test('a worker hears when waiting retries stop its topic', () =>
   simulate(1, ['a'], async ({ client, sleep, warnings }) => {
     vi.spyOn(StateLimits as { maxPopRetries: number }, 'maxPopRetries', 'get').mockReturnValue(5);
+    vi.spyOn(StateLimits as { popCheckpointFloor: number }, 'popCheckpointFloor', 'get').mockReturnValue(1);
     const app = client();
     await app.admin().createTopic('T', { queues: 1 });
     await app.admin().setGroupSettings('g', { retryDelaysMs: [3_600_000] });

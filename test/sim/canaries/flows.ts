@@ -1,4 +1,5 @@
 import { Outcomes } from '../../../src/broker/jobs/ends/outcomes.ts';
+import { Sleepers } from '../../../src/broker/jobs/flows/sleepers.ts';
 import { NoteTable } from '../../../src/broker/jobs/notes/state.ts';
 import { PopService } from '../../../src/broker/pop/service.ts';
 import { PopTable } from '../../../src/broker/pop/state.ts';
@@ -78,6 +79,14 @@ export const FLOW_CANARIES: readonly Canary[] = [
             return Promise.resolve({ body: { ends: request.ids.map(() => ({ state: 'absent' })), isUnfinished: false } });
           },
       ),
+  },
+  {
+    name: 'a new leader forgets the sleeping jobs',
+    breaks: 'a job starts when its parts have ended',
+    ...IN_FLOWS,
+    caughtBy: ['liveness', 'lost'],
+    faults: ['kill'],
+    plant: () => patch(Sleepers.prototype, 'rebuild', () => function* () {}),
   },
   {
     name: 'a marked queue serves an older worker',

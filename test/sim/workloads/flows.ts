@@ -203,7 +203,7 @@ export function makeFlows(): Workload {
   const referee = new FlowReferee();
   return {
     actors: [add, work, workLate, workAsOlder, operate].map((actor) => (io, stage) => actor(io, stage, referee)),
-    // Each job of a chain starts up to a twentieth of its age late.
+    // Below feature level 12, each job of a chain starts up to a twentieth of its age late. A job that is never woken takes hours.
     graceMs: 120_000,
     watch: (brokerName, state) => {
       referee.states.set(state, brokerName);

@@ -34,7 +34,7 @@ export class Attempts {
 
 /** The attempts of all job queues. Those of a deleted group or topic are collected with it. */
 export class AttemptTable {
-  /** Checkpoints of jobs that wait for other jobs. A new leader learns of each at its next look, within 30 s. */
+  /** Checkpoints of jobs that wait for other jobs without sleeping. A new leader learns of each at its next look, within 30 s. */
   readonly dependent: WeakSet<Checkpoint> = new WeakSet();
   readonly #byGroup = new WeakMap<GroupState, WeakMap<TopicState, Attempts>>();
 

@@ -41,7 +41,7 @@ export function noteReturned(context: BrokerContext, request: PopChangeRequest, 
   const attempts = attemptsOf(context, group, topicId);
   const checkpoint = state.pop.queue(group, topicId, queueId)?.checkpoints.get(id);
   attempts.returned += count;
-  if (isWaiting && checkpoint !== undefined) observations.attempts.dependent.add(checkpoint);
+  if (isWaiting && checkpoint?.isSleeping === false) observations.attempts.dependent.add(checkpoint);
   if (!isWaiting && invisibleMs > 0) attempts.postponements.add(count, clock.monotonicMs());
 }
 

@@ -109,7 +109,7 @@ function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState
         const [jobState, left] = [stateOfCheckpoint(checkpoint, logTimeMs), checkpoint.leftFrom(queue.minOffset)];
         const isDue = checkpoint.invisibleUntilMs <= logTimeMs;
         if (jobState !== 'waiting') sum[isDue ? 'dueRetries' : jobState] += left;
-        else if (!isDue) sum[observations.attempts.dependent.has(checkpoint) ? 'dependent' : 'postponed'] += left;
+        else if (!isDue) sum[checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint) ? 'dependent' : 'postponed'] += left;
       }
     }
     if (scheduler.shouldYield(lagCostOf(popped))) yield;

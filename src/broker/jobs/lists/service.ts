@@ -20,6 +20,7 @@ import { refusalError } from '../../refusals/causes.ts';
 import type { RetryCounts } from '../../retries/retry-counts.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
+import type { Sleepers } from '../flows/sleepers.ts';
 import { JobStates } from '../job-state.ts';
 import type { NoteService } from '../notes/service.ts';
 import { Readership } from '../readership.ts';
@@ -42,6 +43,7 @@ interface Parts {
   readonly commands: PendingCommands;
   readonly pops: PopService;
   readonly notes: NoteService;
+  readonly sleepers: Sleepers;
 }
 
 interface Page {
@@ -128,9 +130,13 @@ export class JobListService {
   }
 
   async #withNotes({ topic, group }: Scope, state: ListedState | 'finished', row: Row): Promise<Row> {
+    const { context, notes, sleepers } = this.#parts;
     const { job } = row;
-    if (state !== 'inProgress' && (state !== 'waiting' || job.dueAtMs === undefined)) return row;
-    return { ...row, job: { ...job, ...(await this.#parts.notes.of(topic, job.msgId, { group, state })) } };
+    const { queueId, offset = -1 } = job;
+    const queue = context.state.pop.queue(group, topic.id, queueId);
+    const isReturned = job.dueAtMs !== undefined || queue?.checkpointWith(offset)?.isSleeping === true;
+    if (state !== 'inProgress' && (state !== 'waiting' || !isReturned)) return row;
+    return { ...row, job: { ...job, ...(await notes.of(topic, job.msgId, { group, state }, queue && sleepers.noteOf(queue, offset))) } };
   }
 
   /** It passes at least one place, however long that takes, so every page makes progress. */

@@ -35,13 +35,10 @@ interface Parts {
 }
 
 /**
- * # Notes: results, progress, and jobs that wait for jobs
+ * # Notes: results, progress, and the place in a list of `after`
  *
  * A worker writes a note to the log under the id of its job. Apply checks the receipt, and puts the entry into the key index (`state.ts`).
  * No job changes and nothing is counted, so a note costs no state. It stays for as long as its segment: retention never copies it.
- *
- * The brokers do not know which jobs wait for others. The worker asks for the outcomes before it calls the handler, and returns the job
- * if one is missing (`client/results/earlier-jobs.ts`).
  */
 export class NoteService {
   readonly #parts: Parts;
@@ -95,8 +92,8 @@ export class NoteService {
     return json === undefined ? {} : { json };
   }
 
-  /** The notes that belong to a state. @throws LedgerError REPAIRING */
-  async of(topic: TopicState, id: string, job: JobState): Promise<Pick<NotedState, 'notes'>> {
+  /** The notes that belong to a state. @param wait replaces the stored note of that kind @throws LedgerError REPAIRING */
+  async of(topic: TopicState, id: string, job: JobState, wait?: string): Promise<Pick<NotedState, 'notes'>> {
     const { featureLevel } = this.#context.state;
     if (featureLevel < LevelOf.jobNotes) return {};
     const kinds: NoteKind[] = ['progress'];
@@ -104,7 +101,7 @@ export class NoteService {
     if (job.state === 'waiting') kinds.push('wait');
     const notes: { [Kind in NoteKind]?: string } = {};
     for (const kind of kinds) {
-      const json = await this.#notes.newest(topic, job.group, id.toUpperCase(), kind);
+      const json = kind === 'wait' && wait !== undefined ? wait : await this.#notes.newest(topic, job.group, id.toUpperCase(), kind);
       if (json !== undefined && json !== '') notes[kind] = json;
     }
     return Object.keys(notes).length === 0 ? {} : { notes };

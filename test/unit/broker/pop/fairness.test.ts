@@ -119,9 +119,9 @@ async function withLimit(
   value: number,
   run: () => Promise<void>,
 ) {
-  const before = StateLimits[name];
-  Object.assign(StateLimits, { [name]: value });
-  await run().finally(() => Object.assign(StateLimits, { [name]: before }));
+  const before = { ...StateLimits };
+  Object.assign(StateLimits, { [name]: value, popCheckpointFloor: 0 });
+  await run().finally(() => Object.assign(StateLimits, before));
 }
 
 const manyKeys = (count: number): string[] => Array.from({ length: count }, (_, at) => `key ${at}`);

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { Phase } from '../../../../src/broker/pop/checkpoints.ts';
 import type { QueueState } from '../../../../src/broker/topics/state.ts';
@@ -37,4 +37,15 @@ test('below feature level 9 retries count for their queue, and the refusal says 
   const worker = broker.session();
   expect(await broker.pop(worker)).toBe('TOO_MANY');
   expect([...worker.details.values()]).toEqual([expect.stringContaining('includes messages that wait for a retry')]);
+});
+
+test.each([
+  [11, 1, 'TOO_MANY'],
+  [12, 1, expect.objectContaining({ count: 8 })],
+  [12, 1.2, 'TOO_MANY'],
+])('at feature level %i and %f times the limit on checkpoints, the floor decides for another group', async (level, share, answer) => {
+  const limit = vi.spyOn(StateLimits as { maxPopCheckpoints: number }, 'maxPopCheckpoints', 'get').mockReturnValue(1_000);
+  onTestFinished(() => limit.mockRestore());
+  const broker = withRetries(share * 1_000, level);
+  expect(await broker.pop(broker.session(), { group: 'other' })).toEqual(answer);
 });

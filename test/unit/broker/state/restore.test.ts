@@ -128,6 +128,7 @@ test.each([
     const machine = machineWith('old', 3);
     machine.restore(snapshot);
     vi.spyOn(StateLimits as Record<typeof limit, number>, limit, 'get').mockReturnValue(max);
+    vi.spyOn(StateLimits as { popCheckpointFloor: number }, 'popCheckpointFloor', 'get').mockReturnValue(0);
     return ADD_ROW[limit](machine);
   });
   expect(errors).toEqual([ERRORS.TOO_MANY.number, 0]);

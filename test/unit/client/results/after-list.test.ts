@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { decodeAfter, encodeAfter, isAfterFor, MAX_AFTER_JOBS } from '../../../../src/client/results/after-list.ts';
+import { encodeAfter } from '../../../../src/client/results/after-list.ts';
+import { decodeAfter, isAfterFor, MAX_AFTER_JOBS } from '../../../../src/protocol/after-list.ts';
 import { joinMessageId } from '../../../../src/protocol/message-id.ts';
 
 const jobOf = (topic: string, queueId: number, client: number, low: number) => ({

@@ -1,0 +1,90 @@
+import { isAfterFor } from '../../../protocol/after-list.ts';
+import type { JobHintPort } from '../../../routing/job-hints.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { Lifecycle } from '../../lifecycle.ts';
+import { placeOf } from '../../pop/pop-queue.ts';
+import type { Reader } from '../../pull/reader.ts';
+import type { EndWatches } from '../ends/end-watches.ts';
+import type { Trace } from '../trace.ts';
+import { PartPool } from './part-watch.ts';
+import { RemoteQuestions } from './remote-questions.ts';
+import { RemoteWatches } from './remote-watches.ts';
+import { Sleepers } from './sleepers.ts';
+import { WaitReports } from './wait-reports.ts';
+import { type WakeParts, Wakes } from './wakes.ts';
+
+interface Parts extends WakeParts {
+  readonly reader: Reader;
+  readonly watches: EndWatches;
+  /** Default: there are no other broker groups. */
+  readonly hints?: JobHintPort | undefined;
+}
+
+const NO_HINTS: JobHintPort = { termOf: () => 0, send: () => undefined, listen: () => undefined };
+
+/**
+ * # Flows: jobs that wait for other jobs, their *parts*
+ *
+ * A worker asks for the ends of the parts before it calls the handler (`client/results/earlier-jobs.ts`). Only this *look* lets a job
+ * start. If a part is unfinished, the worker returns the job, and it sleeps: its checkpoint has that phase, and the longest invisible time.
+ *
+ * The leader reads the list of each sleeping job (`sleepers.ts`), watches the parts (`part-watch.ts`), and makes the job due when they
+ * have ended (`wakes.ts`). For parts in another broker group it exchanges datagrams with that group's leader (`remote-watches.ts`).
+ *
+ * All of that is only in memory, and decides nothing but the time of the next look. A wake that comes too early costs one look. One that
+ * never comes delays the job until its invisible time ends. Below feature level 12 no job sleeps, and workers look at intervals.
+ */
+export class FlowService implements Lifecycle {
+  readonly sleepers: Sleepers;
+  readonly #context: BrokerContext;
+  readonly #wakes: Wakes;
+  readonly #reports: WaitReports;
+
+  constructor(parts: Parts) {
+    const { context, reader, watches, hints = NO_HINTS } = parts;
+    const { leadership, scheduler, state } = context;
+    const remote = new RemoteWatches(context, hints);
+    const pool = new PartPool(scheduler, (part, listener) =>
+      (part.brokerName === state.brokerName ? watches : remote).watch(part, listener),
+    );
+    this.#context = context;
+    this.#wakes = new Wakes(parts);
+    this.#reports = new WaitReports(context, pool);
+    this.sleepers = new Sleepers({ context, reader, pool, wakes: this.#wakes });
+
+    const questions = new RemoteQuestions(context, hints, watches);
+    hints.listen((hint, job) => {
+      if (!leadership.ready) return;
+      if (hint === 'question') questions.asked(job);
+      else remote.answered(job, hint);
+    });
+    state.pop.onSleep = (queue, checkpoint) => {
+      if (leadership.ready) this.sleepers.add(queue, checkpoint);
+    };
+  }
+
+  /** What a job waits for now, as PartWatch.note() tells it. The worker's own note is as old as its last look. */
+  async noteOf({ after, sightings }: Trace, group: string): Promise<string | undefined> {
+    if (!isAfterFor(after, group)) return undefined;
+    for (const { queue, offset } of sightings) {
+      const note = offset === null ? undefined : this.sleepers.noteOf(placeOf(group, queue), offset);
+      if (note !== undefined) return note;
+    }
+    return this.#reports.noteOf(after, group);
+  }
+
+  becameReady(): void {
+    const { leadership, scheduler } = this.#context;
+    scheduler.spawn(this.sleepers.rebuild(), { priority: 'background', signal: leadership.signal });
+  }
+
+  leadershipLost(): void {
+    this.close();
+  }
+
+  close(): void {
+    this.sleepers.clear();
+    this.#reports.clear();
+    this.#wakes.clear();
+  }
+}

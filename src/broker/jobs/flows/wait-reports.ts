@@ -1,0 +1,71 @@
+import { within } from '../../../io/waits.ts';
+import type { BrokerContext } from '../../context.ts';
+import { Rounds } from '../ends/rounds.ts';
+import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
+
+const MAX_LISTS = 1_000;
+/** A progress bar asks again and again, so a list stays watched for this long. */
+const LEASE_MS = 10_000;
+/** The first request for a list waits this long for news of all its parts. */
+const FIRST_NEWS_MS = 1_000;
+
+interface Report {
+  readonly after: string;
+  readonly watch: PartWatch;
+  readonly firstNews: Promise<unknown>;
+  /** Monotonic. */
+  askedMs: number;
+}
+
+/** Counts the unfinished parts of a job that somebody asks for. It need not sleep: it may stand in its queue behind its own parts. */
+export class WaitReports {
+  readonly #context: BrokerContext;
+  readonly #pool: PartPool;
+  readonly #reports = new Map<string, Report>();
+  readonly #rounds: Rounds<Report>;
+
+  constructor(context: BrokerContext, pool: PartPool) {
+    this.#context = context;
+    this.#pool = pool;
+    this.#rounds = new Rounds(context, this.#reports, (report) => {
+      if (context.clock.monotonicMs() - report.askedMs >= LEASE_MS) this.#forget(report);
+    });
+  }
+
+  /** As PartWatch.note(). @param after the job's property, which the group obeys */
+  async noteOf(after: string, group: string): Promise<string | undefined> {
+    const report = this.#reports.get(after) ?? this.#add(after, group);
+    if (report === undefined) return undefined;
+    report.askedMs = this.#context.clock.monotonicMs();
+    await report.firstNews;
+    return report.watch.note();
+  }
+
+  clear(): void {
+    for (const report of this.#reports.values()) this.#forget(report);
+  }
+
+  #add(after: string, group: string): Report | undefined {
+    const { clock, leadership } = this.#context;
+    const [oldest] = this.#reports.values();
+    if (oldest !== undefined && this.#reports.size >= MAX_LISTS) this.#forget(oldest);
+    const parts = partsOf(after, group);
+    if (parts.length === 0 || !leadership.ready || !this.#pool.hasRoom(parts, 'report')) return undefined;
+
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const watch = new PartWatch(this.#pool, parts, (news) => {
+      if (news === 'unknown') this.#reports.delete(after);
+      resolve();
+    });
+    const report = { after, watch, firstNews: within(clock, FIRST_NEWS_MS, promise), askedMs: 0 };
+    this.#reports.set(after, report);
+    this.#rounds.start();
+    watch.start();
+    return report;
+  }
+
+  #forget({ after, watch }: Report): void {
+    this.#reports.delete(after);
+    watch.close();
+  }
+}

@@ -1,0 +1,96 @@
+import { BoundedMap } from '../../../base/bounded-map.ts';
+import { take } from '../../../base/take.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { Deadline } from '../../deadlines.ts';
+import type { Checkpoint } from '../../pop/checkpoints.ts';
+import type { Place } from '../../pop/pop-queue.ts';
+import type { PopService } from '../../pop/service.ts';
+import type { PendingCommands } from '../../proposals/pending-commands.ts';
+
+/** Jobs whose commands are in flight together, and the offsets that one checkpoint of woken jobs may span. */
+const MAX_WAKING = 256;
+const RETRY_MS = 500;
+/** A job that comes back although the leader sees nothing to wait for pauses for longer each time. */
+const FRUITLESS = { firstMs: 100, maxMs: 30_000, remembered: 100_000 } as const;
+
+export interface SleepingJob {
+  /** From keyOfPlace(). */
+  readonly key: string;
+  readonly queue: Place;
+  readonly checkpoint: Checkpoint;
+}
+
+interface Wake extends SleepingJob {
+  readonly pauseMs: number;
+}
+
+export interface WakeParts {
+  readonly context: BrokerContext;
+  readonly commands: PendingCommands;
+  readonly pops: PopService;
+}
+
+export const keyOfPlace = ({ group, topicId, queueId }: Place, offset: number): string => `${offset} ${queueId} ${topicId} ${group}`;
+
+/** Jobs of one kind can share a checkpoint. */
+const kindOf = ({ queue, checkpoint: { attempts, baseOffset, delivery }, pauseMs }: Wake): string =>
+  `${attempts} ${delivery.deaths} ${pauseMs} ${keyOfPlace(queue, Math.floor(baseOffset / MAX_WAKING))}`;
+
+/** Makes sleeping jobs due. Neighbours get one checkpoint, so that one pop takes them all. */
+export class Wakes {
+  readonly #parts: WakeParts;
+  readonly #due = new Set<Wake>();
+  readonly #pausesMs = new BoundedMap<number>(FRUITLESS.remembered);
+  readonly #retry: Deadline = { dueMs: 0, slot: -1, due: () => this.#proposeSome() };
+  #inFlight = 0;
+
+  constructor(parts: WakeParts) {
+    this.#parts = parts;
+  }
+
+  /** @param hasWaited the leader has seen one of its parts unfinished */
+  add({ key, queue, checkpoint }: SleepingJob, hasWaited: boolean): void {
+    const pauseMs = hasWaited ? 0 : (this.#pausesMs.peek(key) ?? 0);
+    if (!hasWaited) this.#pausesMs.set(key, Math.min(Math.max(2 * pauseMs, FRUITLESS.firstMs), FRUITLESS.maxMs));
+    this.#due.add({ key, queue, checkpoint, pauseMs });
+    if (this.#due.size === 1) this.#parts.context.clock.defer(() => this.#proposeSome());
+  }
+
+  clear(): void {
+    this.#due.clear();
+    this.#parts.context.deadlines.remove(this.#retry);
+  }
+
+  #proposeSome(): void {
+    if (this.#inFlight > 0 || this.#retry.slot >= 0) return;
+    const some = [...take(this.#due, MAX_WAKING)].sort((a, b) => a.checkpoint.baseOffset - b.checkpoint.baseOffset);
+    for (const wake of some) this.#due.delete(wake);
+
+    const kinds = Map.groupBy(some, kindOf);
+    this.#inFlight = kinds.size;
+    for (const alike of kinds.values()) this.#propose(alike);
+  }
+
+  #propose(alike: readonly Wake[]): void {
+    const { commands, context, pops } = this.#parts;
+    const { queue, pauseMs } = alike[0] as Wake;
+    const { group, topicId, queueId } = queue;
+    const checkpoints = alike.map(({ checkpoint }) => checkpoint.id);
+
+    commands.propose({ type: 'popWake', group, topicId, queueId, checkpoints, invisibleMs: pauseMs }, (error, _results, index) => {
+      this.#inFlight--;
+      if (!context.leadership.ready) return;
+      if (error !== null) {
+        for (const wake of alike) this.#due.add(wake);
+        context.deadlines.set(this.#retry, RETRY_MS);
+        return;
+      }
+
+      const { pop, tokens, topics } = context.state;
+      const woken = pop.queue(group, topicId, queueId)?.checkpoints.get(tokens.of(index));
+      if (woken !== undefined && pauseMs > 0) context.observations.attempts.dependent.add(woken);
+      pops.receipts.hastened(topics.withId(topicId)?.name ?? '', group, pauseMs);
+      if (this.#inFlight === 0 && this.#due.size > 0) context.clock.defer(() => this.#proposeSome());
+    });
+  }
+}
