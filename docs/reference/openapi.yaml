@@ -29,7 +29,7 @@ paths:
         - { name: dedupWindowMs, in: query, schema: { $ref: '#/components/schemas/Duration' } }
         - { name: dedupUntil, in: query, schema: { enum: [started, finished] }, description: Makes the key follow its job. }
         - { name: dedupUntilFinishedBy, in: query, schema: { type: string }, description: The key is also free once this group has finished its job. }
-        - { name: keepResult, in: query, schema: { type: boolean }, description: Stores what the handler returns. }
+        - { name: keepResult, in: query, schema: { oneOf: [{ type: boolean }, { type: string, enum: [state] }] }, description: 'Stores what the handler returns, or with `state` only how the job has ended.' }
         - { name: Idempotency-Key, in: header, schema: { type: string }, description: 'Of the jobs with one key, one is stored in each window, by default five minutes.' }
         - { name: traceparent, in: header, schema: { type: string }, description: W3C Trace Context. }
         - $ref: '#/components/parameters/prefer'

@@ -92,7 +92,7 @@ export class Workers {
 }
 
 function handlerOf({ call }: DecoratedMethod): Handler {
-  return (popped, context) => completed(call(popped, context), context, (popped as PoppedMessage).keepsResult);
+  return (popped, context) => completed(call(popped, context), context, (popped as PoppedMessage).keepsValue);
 }
 
 function plainWorker(client: LedgerClient, method: DecoratedMethod): Worker {
@@ -146,17 +146,17 @@ function named<T>(method: string, work: Promise<T>): Promise<T> {
 
 /**
  * Subscribes to an observable, also to one that a promise gives. Otherwise its work would never run, and the message would count as done.
- * @param keepsResult its last value is the result of the job
+ * @param keepsValue its last value is the result of the job
  */
-function completed(result: unknown, context: ConsumeContext, keepsResult: boolean): HandlerResult {
-  if (isPromiseLike(result)) return result.then((value) => completed(value, context, keepsResult));
+function completed(result: unknown, context: ConsumeContext, keepsValue: boolean): HandlerResult {
+  if (isPromiseLike(result)) return result.then((value) => completed(value, context, keepsValue));
   if (!isSubscribable(result)) return result as HandlerResult;
   return new Promise<unknown>((resolve, error) => {
     const abandonment = abandonmentOf(context);
     abandonment.throwIfAborted();
     let last: unknown;
     const next = (value: unknown): void => {
-      if (keepsResult) last = value;
+      if (keepsValue) last = value;
     };
     const subscription = result.subscribe({ next, error, complete: () => resolve(last) });
     abandonment.addEventListener('abort', () => {

@@ -53,11 +53,20 @@ export const Property = {
   retriedLetter: '__RMQ.TRANSIENT.RETRIED_LETTER',
   /** The group whose workers store the result of the job. */
   keepResult: '__RMQ.TRANSIENT.KEEP_RESULT',
+  /** Beside `keepResult`: they store an empty result, whatever the handler returns. Workers of version 0.5.0 ignore it. */
+  stateOnly: '__RMQ.TRANSIENT.STATE_ONLY',
   /** The jobs that must end before that group runs this one (after-list.ts). */
   after: '__RMQ.TRANSIENT.AFTER',
   /** In the replay of a dead letter: the consumers of all other groups skip it. */
   onlyGroup: '__RMQ.TRANSIENT.ONLY_GROUP',
 } as const;
+
+/** The properties of a job that is added with this value of `keepResult`. */
+export function resultProperties(keepResult: boolean | 'state', group: string): [name: string, value: string][] {
+  const properties: [string, string][] = keepResult === false ? [] : [[Property.keepResult, group]];
+  if (keepResult === 'state') properties.push([Property.stateOnly, '1']);
+  return properties;
+}
 
 /** All names that RocketMQ reserves. Users may not set these; RocketMQ's clients reject them too. */
 const RESERVED = new Set(

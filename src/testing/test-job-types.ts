@@ -15,8 +15,8 @@ export interface TestJob {
   readonly keys?: readonly string[];
   /** As in add(). */
   readonly properties?: Readonly<Record<string, string>>;
-  /** Checks and keeps the handler's result. Default false. */
-  readonly keepResult?: boolean;
+  /** Checks and keeps the handler's result; `'state'` ignores it. Default false. */
+  readonly keepResult?: boolean | 'state';
   /** The number of this attempt. Default 1. */
   readonly attempt?: number;
   /** The progress that an earlier attempt has stored. */
@@ -29,7 +29,7 @@ export interface TestJob {
 export interface TestedAttempt {
   /** `finished`, `retrying`, `deadLetter`, or `postponed` if the job comes again without having used an attempt. */
   readonly state: 'finished' | 'retrying' | 'deadLetter' | 'postponed';
-  /** Of a finished job with `keepResult`. */
+  /** Of a finished job with `keepResult: true`. */
   readonly result?: unknown;
   /** The last error that the worker has reported, such as the one that the handler threw. */
   readonly error?: unknown;

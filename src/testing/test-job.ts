@@ -2,7 +2,7 @@ import type { ClientCore } from '../client/client-core.ts';
 import { Expiry } from '../client/consuming/expiry.ts';
 import { type WorkOptions, workerOptions } from '../client/jobs/job-options.ts';
 import { ReceivedBatch } from '../client/message.ts';
-import { asGiven, type Field, flag, list, refused } from '../client/options/field.ts';
+import { asGiven, type Field, list, refused } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import { PopHandlers } from '../client/pop/pop-handlers.ts';
 import { PopReceipts } from '../client/pop/pop-receipts.ts';
@@ -15,11 +15,12 @@ import { bytesOf, checkFields, MESSAGE, propertyList, withoutObject } from '../c
 import { guardedOnError, Recipient } from '../client/recipient.ts';
 import { noteJsonOf } from '../client/results/note-json.ts';
 import { ReceiptNotes } from '../client/results/receipt-notes.ts';
+import { KEEP_RESULT } from '../client/results/result-options.ts';
 import { nameOf } from '../client/typed/typed-topic.ts';
 import type { AnyMessage, ErrorListener, JobContext, Message } from '../client/types.ts';
 import { nodeIo } from '../io/node/io.ts';
 import { MessageIdGenerator } from '../protocol/message-id.ts';
-import { Property, type PropertyList } from '../protocol/properties.ts';
+import { type PropertyList, resultProperties } from '../protocol/properties.ts';
 import { encodeBatch } from '../protocol/record-batch-encoder.ts';
 import { RecordingCore } from './recording-core.ts';
 import type { TestedAttempt, TestJob } from './test-job-types.ts';
@@ -39,7 +40,7 @@ const TEST_JOB = new Shape<TestJob>(
     orderingKey: MESSAGE.fields.orderingKey,
     keys: MESSAGE.fields.keys,
     properties: MESSAGE.fields.properties,
-    keepResult: flag,
+    keepResult: KEEP_RESULT,
     attempt: POP_ATTEMPTS,
     lastProgress: ENCODED,
     earlier: list(asGiven('an outcome'), 'outcomes like { msgId, state, result }'),
@@ -96,7 +97,7 @@ function handlerOf({ router }: ClientCore, { handler, handlers, batchHandler, on
 function poppedOf(core: ClientCore, { group, typedTopics, onError }: PopSettings, job: TestJob): PoppedMessage {
   const { keepResult = false, attempt = 1, earlier = [], lastProgress: _, ...fields } = job;
   const message = withoutObject(fields as AnyMessage);
-  const batch = batchOf(core, message, keepResult ? [[Property.keepResult, group]] : []);
+  const batch = batchOf(core, message, resultProperties(keepResult, group));
   batch.recipient = new Recipient(core, typedTopics);
 
   const receipts = new PopReceipts(core, group, message.topic, BROKER_NAME);

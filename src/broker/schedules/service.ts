@@ -60,6 +60,7 @@ export class ScheduleService {
       checkScheduleName(name);
       checkTemplate(request.message);
       this.#checkSkipping(request.timing);
+      if (request.message.keepResult !== undefined) this.#needLevel(LevelOf.scheduledStates, "keepResult: 'state' in a schedule");
       if (moved !== undefined && Math.max(moved.lastDueMs, moved.nextDueMs) > MAX_MOVED_DUE_MS)
         throw new LedgerError('BAD_REQUEST', `the due times of the moved schedule ${name} must be ms since 1970, before the year 4000`);
       const { priority = 0, orderingKey } = request.message;
@@ -82,9 +83,13 @@ export class ScheduleService {
   #checkSkipping({ skipIfUnfinishedIn: group }: ScheduleTiming): void {
     if (group === undefined) return;
     checkUserGroupName(group);
+    this.#needLevel(LevelOf.skippedOccurrences, 'skipping occurrences');
+  }
+
+  #needLevel(level: number, feature: string): void {
     const { brokerName, featureLevel } = this.#context.state;
-    if (featureLevel >= LevelOf.skippedOccurrences) return;
-    const cause = `skipping occurrences needs feature level ${LevelOf.skippedOccurrences}, and broker group ${brokerName} has ${featureLevel}`;
+    if (featureLevel >= level) return;
+    const cause = `${feature} needs feature level ${level}, and broker group ${brokerName} has ${featureLevel}`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
   }
 

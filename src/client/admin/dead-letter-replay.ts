@@ -175,7 +175,7 @@ export function replayMessage(
 
 /** In its own topic, a job still has its outcome, and waits again for the jobs before it. */
 function noteProperties(message: DeadLetter['message']): PropertyList {
-  return [Property.keepResult, Property.after].flatMap((name): PropertyList => {
+  return [Property.keepResult, Property.stateOnly, Property.after].flatMap((name): PropertyList => {
     const value = message.property(name);
     return value === undefined ? [] : [[name, value]];
   });

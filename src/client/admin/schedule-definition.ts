@@ -39,6 +39,13 @@ const textUpTo = (most: number): Field<string> => ({
     return value.trim();
   },
 });
+const stateOnly: Field<'state'> = {
+  allowed: "'state', beside keepResultIn",
+  read(value, name) {
+    if (value !== 'state') throw refused(name, "'state' (to store values, give only keepResultIn, with the name of a group)", value);
+    return value;
+  },
+};
 
 const NO_DELAY = 'startAt or the times of the schedule: its messages cannot be delayed';
 export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
@@ -53,6 +60,7 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
     ttlMs: TTL_MS,
     priority: PRIORITY,
     keepResultIn: text,
+    keepResult: stateOnly,
   },
   {
     required: ['topic', 'body'],
@@ -64,7 +72,6 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
       expiresAt: 'ttlMs, which counts from each due time',
       queue: 'orderingKey: a schedule may move to another broker group',
       data: 'body',
-      keepResult: 'keepResultIn, with the name of a group',
     },
   },
 );

@@ -11,6 +11,8 @@ export interface ScheduledMessage extends Pick<Message, 'topic' | 'tag' | 'keys'
   readonly ttlMs?: number;
   /** A group of workers, which then store each result as for a job with `keepResult`. */
   readonly keepResultIn?: string;
+  /** With `keepResultIn`: that group stores only how each job has ended. Needs feature level 12. */
+  readonly keepResult?: 'state';
 }
 
 /** Times by a cron pattern. */

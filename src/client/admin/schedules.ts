@@ -48,6 +48,10 @@ export class ScheduleAdmin {
     if (request.message.keepResultIn !== undefined) await this.#mark(record, request.message.keepResultIn);
     const brokerNames = copies.length > 0 ? liveOnes(copies) : [homeOf(record, name, request.message)];
     const set = await this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
+    if (request.message.keepResult !== undefined && set.message?.keepResult === undefined) {
+      const cause = `schedule ${name} is set, but its jobs store values: the release of broker group ${set.brokerName} lacks keepResult: 'state'`;
+      throw new LedgerError('FEATURE_LEVEL', `${cause}. Upgrade its brokers`);
+    }
     if (request.timing.skipIfUnfinishedIn === undefined || set.skipIfUnfinishedIn !== undefined) return set;
     const cause = `schedule ${name} is set, but stores every occurrence: the release of broker group ${set.brokerName} cannot skip them`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}. Upgrade its brokers`);

@@ -7,7 +7,7 @@ import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
 import { Shape } from '../options/shape.ts';
 import { type ProducerOptions, withDefaults } from '../options.ts';
 import type { JobBatchHandler, PopConsumerOptions } from '../pop/pop-settings.ts';
-import type { ResultOptions } from '../results/result-options.ts';
+import { KEEP_RESULT, type ResultOptions } from '../results/result-options.ts';
 import type { ErrorListener, ErrorReporter, Message } from '../types.ts';
 
 /** Options of client.jobs(). */
@@ -19,15 +19,15 @@ export interface JobQueueOptions {
    * workers. It never moves an existing group. Default: `first`.
    */
   readonly consumeFromWhere?: 'first' | 'last';
-  /** Stores the results of all jobs and schedules that this handle adds, unless a job says otherwise. Default false. */
-  readonly keepResult?: boolean;
+  /** `keepResult` for all jobs and schedules that this handle adds, unless a job says otherwise. Default false. */
+  readonly keepResult?: boolean | 'state';
   /** Options of the producer that adds the jobs. */
   readonly producer?: ProducerOptions;
 }
 
 export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions>(
   'options of jobs()',
-  { group: text, consumeFromWhere: FIRST_OR_LAST, keepResult: flag, producer: PRODUCER_OPTIONS },
+  { group: text, consumeFromWhere: FIRST_OR_LAST, keepResult: KEEP_RESULT, producer: PRODUCER_OPTIONS },
   { known: { defaultJobOptions: 'the options of add()', concurrency: 'the options of work()' } },
 );
 
@@ -100,7 +100,7 @@ export type JobTimes = (CronTimes | IntervalTimes) &
   };
 
 /** The job of each occurrence. */
-export type ScheduledJob<Body = JobBody> = Omit<ScheduledMessage, 'topic' | 'body' | 'keepResultIn'> &
+export type ScheduledJob<Body = JobBody> = Omit<ScheduledMessage, 'topic' | 'body' | 'keepResultIn' | 'keepResult'> &
   Pick<ResultOptions, 'keepResult'> & { readonly body: Body };
 
 /** When to add which job. */
@@ -111,7 +111,7 @@ export function scheduleDefinitionOf(
   schedule: JobTimes & { readonly job?: object },
   topic: unknown,
   group: string,
-  keepsByDefault: boolean,
+  keepsByDefault: boolean | 'state',
 ): ScheduleDefinition {
   if (!isObject(schedule)) throw refused('schedule', 'an object with cron or everyMs', schedule);
   if ('message' in schedule && schedule.job === undefined)
@@ -120,6 +120,7 @@ export function scheduleDefinitionOf(
   if (!isObject(job)) throw refused('job', 'an object like { body, tag }', job);
   const skipping = flag.read(skipIfUnfinished, 'skipIfUnfinished') && { skipIfUnfinishedIn: group };
   const { keepResult = keepsByDefault, ...message } = job as ResultOptions;
-  const keeping = flag.read(keepResult, 'keepResult') && { keepResultIn: group };
+  const kept = KEEP_RESULT.read(keepResult, 'keepResult');
+  const keeping = kept !== false && { keepResultIn: group, ...(kept === 'state' && { keepResult: kept }) };
   return { ...times, ...skipping, message: { body: {}, ...message, ...keeping, topic } } as ScheduleDefinition;
 }

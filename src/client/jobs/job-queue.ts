@@ -76,7 +76,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   readonly #from: 'first' | 'last';
   /** How long a call waits for a broker to register the queue. */
   readonly #timeoutMs: number;
-  readonly #keepsResults: boolean;
+  readonly #keepsResults: boolean | 'state';
   readonly #target: OrderedTarget<AddOptions & { readonly body: unknown }>;
 
   /** @internal @throws LedgerError BAD_NAME, BAD_REQUEST */

@@ -176,7 +176,7 @@ export class JobBatches {
   }
 
   #reportMissingResults(entries: readonly Entry[], value: unknown): void {
-    if (!isUnmatchedList(value, entries.length) || !entries.some(({ job }) => job.isHeld && job.keepsResult)) return;
+    if (!isUnmatchedList(value, entries.length) || !entries.some(({ job }) => job.isHeld && job.keepsValue)) return;
     const cause = `batchHandler returned ${value.length} results for a batch of ${entries.length}, so its jobs have no result`;
     this.#settings.onError(new LedgerError('BAD_REQUEST', `${cause}: return one for each job, in their order`));
   }

@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
-import { Property, type PropertyList } from '../../protocol/properties.ts';
-import { flag, list, word } from '../options/field.ts';
+import { Property, resultProperties } from '../../protocol/properties.ts';
+import { type Field, flag, list, refused, word } from '../options/field.ts';
 import { JOB_PROPERTIES, type JobMessage } from '../producing/dedup.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
 import { ADDED_JOB, encodeAfter } from './after-list.ts';
@@ -8,23 +8,41 @@ import type { AddedJob } from './types.ts';
 
 /** The options of add() for results, and for jobs that wait for jobs. */
 export interface ResultOptions {
-  /** Stores the value that the handler returns, so that outcome() and `after` can name the job. Default: as in the options of jobs(). */
-  readonly keepResult?: boolean;
+  /**
+   * Lets result(), outcome() and `after` name the job. `true` stores the value that the handler returns, and `'state'` only how the job has
+   * ended. Default: as in the options of jobs().
+   */
+  readonly keepResult?: boolean | 'state';
   /** The job starts when all of these have ended: up to 10,000 results of add(), of any queues, each added with `keepResult`. */
   readonly after?: Iterable<AddedJob>;
   /** What happens if one of them has not finished: the job becomes a `deadLetter` (default), or its handler is `run`. */
   readonly afterFailures?: 'deadLetter' | 'run';
 }
 
+export const KEEP_RESULT: Field<boolean | 'state'> = {
+  allowed: "true, false or 'state'",
+  read(value, name) {
+    try {
+      return value === 'state' ? value : flag.read(value, name);
+    } catch {
+      throw refused(name, KEEP_RESULT.allowed, value);
+    }
+  },
+};
 const AFTER = list(ADDED_JOB, 'results of add()');
 const AFTER_FAILURES = word(['deadLetter', 'run']);
 
 export const hasResultOptions = (job: object): boolean => 'keepResult' in job || 'after' in job || 'afterFailures' in job;
 
 /** Exchanges the options for reserved properties. @param topic its name @throws LedgerError BAD_REQUEST, MESSAGE_TOO_LARGE */
-export function withNoteProperties(job: AnyMessage & ResultOptions, topic: string, group: string, keepsByDefault: boolean): AnyMessage {
+export function withNoteProperties(
+  job: AnyMessage & ResultOptions,
+  topic: string,
+  group: string,
+  keepsByDefault: boolean | 'state',
+): AnyMessage {
   const { keepResult = keepsByDefault, after, afterFailures, ...message } = job;
-  const properties: PropertyList[number][] = flag.read(keepResult, 'keepResult') ? [[Property.keepResult, group]] : [];
+  const properties = resultProperties(KEEP_RESULT.read(keepResult, 'keepResult'), group);
   if (after === undefined && afterFailures !== undefined) throw new LedgerError('BAD_REQUEST', 'afterFailures needs after');
   const runs = afterFailures !== undefined && AFTER_FAILURES.read(afterFailures, 'afterFailures') === 'run';
   const earlier = after === undefined ? [] : AFTER.read(after, 'after');

@@ -37,6 +37,13 @@ const flag: Reader = (value, name) => {
   return FLAGS[word] as boolean;
 };
 
+const flagOrState: Reader = (value, name) => {
+  const word = value.toLowerCase();
+  if (word === 'state') return word;
+  if (!Object.hasOwn(FLAGS, word)) throw bad(`${name} must be state, true or false, not ${shown(value)}`);
+  return FLAGS[word] as boolean;
+};
+
 const duration: Reader = (value, name) => {
   const ms = parseDurationMs(value, 1);
   if (Number.isNaN(ms)) throw bad(`${name} must be a number of ms, or a duration like 90s, 5m or 2h, not ${shown(value)}`);
@@ -68,7 +75,7 @@ export const QUERIES = {
     dedupWindowMs: duration,
     dedupUntil: text,
     dedupUntilFinishedBy: text,
-    keepResult: flag,
+    keepResult: flagOrState,
   },
   GET: { group: text },
   DELETE: { group: text, force: flag },
@@ -123,7 +130,7 @@ export function addOptionsOf(options: AddOptions, headers: JobHead['headers'], w
   return {
     ...options,
     ...(dedupKey !== undefined && { dedupKey }),
-    ...(waits && { keepResult: true }),
+    ...(waits && { keepResult: options.keepResult ?? true }),
     ...(traceparent !== undefined && { properties: { traceparent, ...(tracestate !== undefined && { tracestate }) } }),
   };
 }

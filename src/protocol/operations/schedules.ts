@@ -47,6 +47,8 @@ export const messageTemplate = map({
   priority: optional(int(0, 255)),
   /** A group. From feature level 11 on; older brokers drop the field. */
   keepResultIn: optional(name),
+  /** From feature level 12 on; older brokers drop the field. */
+  keepResult: optional(oneOf('state')),
 });
 export type MessageTemplate = Value<typeof messageTemplate>;
 
