@@ -9,6 +9,7 @@ import { ifTooOldTo } from '../older-brokers.ts';
 import type { Copy, CopySender } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 import { type ReplayedLetter, replayMessage } from './dead-letter-replay.ts';
+import { originQueueOf } from './flow-order.ts';
 
 /** The reserved properties that make a copy the same job. Its expiry is not among them: a job that is retried on purpose must run. */
 const KEPT_PROPERTIES = [Property.dedupKey, Property.dedupWindowMs, Property.dedupGroup, Property.dedupUntil, OCCURRENCE_PROPERTY];
@@ -40,7 +41,7 @@ export async function retryLetters(
     if (retry instanceof LedgerError) outcomes.set(letter, retry);
     else if (retry !== null) retries.push(retry);
   }
-  const byQueue = Map.groupBy(retries, ({ letter: { origin } }) => `${origin.topic}/${origin.brokerName}/${origin.queueId}`);
+  const byQueue = Map.groupBy(retries, ({ letter }) => originQueueOf(letter));
   const ends = await copies.serially(() => Promise.allSettled([...byQueue.values()].map((own) => retryInQueue(copies, own, outcomes))));
   for (const end of ends) if (end.status === 'rejected') throw end.reason;
   return outcomes;

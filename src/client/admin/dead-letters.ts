@@ -13,11 +13,15 @@ import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { type DeadLetterChanges, type ReplayedLetter, Replayer } from './dead-letter-replay.ts';
 import { type RetryOutcome, retryLetters } from './dead-letter-retry.ts';
 import { askAll, type FailedGroup, groupsOf, warnOfMissed } from './every-group.ts';
+import { inFlowOrder, partsOf } from './flow-order.ts';
 
 /** Long enough for an election to complete. */
 const TIMEOUT_MS = 15_000;
 const PAGE_DEAD_LETTERS = 100;
 const PULL_BYTES = 1024 * 1024;
+const RETRY_PAGE = { letters: PAGE_DEAD_LETTERS, bytes: PULL_BYTES };
+/** For a page with a job that has waited for others. Those may come much later, from another broker group. */
+const FLOW_PAGE = { letters: 50_000, bytes: 64 * 1024 * 1024 };
 
 type Mark = ResponseBody<'deadLetterMarks'>['marks'][number];
 type Reason = NonNullable<ResponseBody<'deadLetterMarks'>['reasons']>[number];
@@ -218,14 +222,22 @@ export class DeadLetters {
   async *retryEach(filter: (letter: DeadLetter) => boolean | Promise<boolean>): AsyncGenerator<[DeadLetter, RetryOutcome]> {
     const page: DeadLetter[] = [];
     let sizeBytes = 0;
+    let limit = RETRY_PAGE;
     for await (const letter of this) {
       if (letter.replays > 0 || !(await filter(letter))) continue;
       sizeBytes += letter.message.hasBody ? letter.message.body.length : 0;
-      if (page.push(letter) < PAGE_DEAD_LETTERS && sizeBytes < PULL_BYTES) continue;
-      yield* await retryLetters(this.#copies, this.group, page.splice(0));
+      if (limit === RETRY_PAGE && partsOf(letter, this.group).length > 0) limit = FLOW_PAGE;
+      if (page.push(letter) < limit.letters && sizeBytes < limit.bytes) continue;
+      yield* this.#retryPage(page.splice(0));
       sizeBytes = 0;
+      limit = RETRY_PAGE;
     }
-    yield* await retryLetters(this.#copies, this.group, page);
+    yield* this.#retryPage(page);
+  }
+
+  async *#retryPage(page: readonly DeadLetter[]): AsyncGenerator<[DeadLetter, RetryOutcome]> {
+    for (const round of inFlowOrder(page, this.group))
+      while (round.length > 0) yield* await retryLetters(this.#copies, this.group, round.splice(0, PAGE_DEAD_LETTERS));
   }
 
   /** @internal Safe to repeat. @returns false if the letter was retried, replayed or deleted before */

@@ -9,6 +9,8 @@ import type { JobOutcome } from './types.ts';
 /** An unchanged note is written again after this time, so that retention does not delete it. */
 const REWRITE_MS = 3_600_000;
 const ENDS = { deadLetter: 'is a dead letter', skipped: 'was skipped', unknown: 'has an unknown outcome' } as const;
+/** The reason of a job that has failed with its part. Workers of version 0.5.0 nest these, so the last match names the origin. */
+const PASSED_ON = /^(?:.*: )?\d+ of the \d+ jobs before it did not finish\. The (?:first|cause), (?<origin>.+)$/s;
 
 /** The note of the waiting job. */
 export interface WaitNotes {
@@ -91,6 +93,9 @@ export class EarlierJobs {
     const { topic, msgId } = jobs[at] as NamedJob;
     const { state, reason } = outcomeOf(msgId, end);
     const count = `${this.#failures.size} of the ${jobs.length} jobs before it did not finish`;
+    // A reason has a limited length, so nested ones would soon lose the error.
+    const origin = PASSED_ON.exec(reason ?? '')?.groups?.['origin'];
+    if (origin !== undefined) return `${count}. The cause, ${origin}`;
     return `${count}. The first, ${msgId} of ${topic}, ${ENDS[state as keyof typeof ENDS]}: ${reason}`;
   }
 
