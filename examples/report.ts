@@ -11,7 +11,7 @@ const PAGES = 4;
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 const parts = client.jobs<{ region: string }>('report-parts', { keepResult: true });
-const mails = client.jobs<{ to: string }>('report-mails', { keepResult: true });
+const mails = client.jobs<{ to: string }>('report-mails', { keepResult: 'state' });
 
 /** @param afterPage called when a page is written and its progress stored */
 function exportParts(afterPage: (page: number) => unknown = () => {}): Promise<unknown> {
@@ -40,17 +40,17 @@ if (process.argv[2] === 'crash') {
 
   const north = await parts.add({ region: 'north' });
   const [, signal] = await once(fork(import.meta.filename, ['crash']), 'exit');
-  console.log(`the worker died of ${signal} after page ${(await parts.state(north.msgId))?.progress}`);
+  console.log(`the worker died of ${signal} after page ${(await parts.state(north))?.progress}`);
 
   const others = await parts.addMany([{ body: { region: 'south' } }, { body: { region: 'west' } }]);
   const mail = await mails.add({ to: 'ann@example.com' }, { after: [north, ...others] });
 
   await mails.work(async (job) => {
     const files = (await job.earlier<{ file: string }>()).map(({ result }) => result?.file);
-    return `mailed ${files.join(', ')} to ${job.data.to}`;
+    console.log(`mailed ${files.join(', ')} to ${job.data.to}`);
   });
   await exportParts();
 
-  const { state, result, reason } = await mails.outcome(mail, { timeoutMs: 120_000 });
-  console.log(`${state}: ${result ?? reason}`);
+  await mails.result(mail, { timeoutMs: 120_000 });
+  console.log('the report is done');
 }

@@ -59,7 +59,7 @@ export type {
   RemovedJobs,
   StartedRetries,
 } from './client/admin/job-list-types.ts';
-export type { JobId, JobStates, RemoveOptions } from './client/admin/jobs.ts';
+export type { JobStates, RemoveOptions } from './client/admin/jobs.ts';
 export type { MessageQuery, MessageQueryResult, SearchedGroup, SearchStatus } from './client/admin/message-search.ts';
 export type { DelayedList, GroupDetails, GroupList, TopicList, TransactionList } from './client/admin/partial-lists.ts';
 export type { GroupQuota, QuotaLimits, QuotaSubject } from './client/admin/quotas.ts';
@@ -102,6 +102,7 @@ export { type RedisCommands, RedisMarks, type RedisScripts } from './client/idem
 export { SqliteMarks, type SqliteMarksOptions } from './client/idempotent/sqlite-marks.ts';
 export type { RetriedJobs, RetryAllOptions } from './client/jobs/dead-jobs.ts';
 export type { FoundJob } from './client/jobs/found-job.ts';
+export type { JobListing } from './client/jobs/job-listing.ts';
 export type {
   AddOptions,
   BatchWorkOptions,
@@ -114,6 +115,7 @@ export type {
   WorkOptions,
 } from './client/jobs/job-options.ts';
 export { JobQueue } from './client/jobs/job-queue.ts';
+export type { JobId, JobRef } from './client/jobs/job-ref.ts';
 export type { KindHandler, KindHandlers, NewTaggedJob, TaggedJob, TaggedJobQueue } from './client/jobs/tagged-queue.ts';
 export { type ConnectOptions, LedgerClient } from './client/ledger-client.ts';
 export type { ReceivedMessage } from './client/message.ts';
@@ -147,6 +149,7 @@ export { PartlyAddedError, PartlySentError } from './client/producing/bulks/part
 export { Producer } from './client/producing/producer.ts';
 export { selectByOrderingKeyHash } from './client/producing/selector.ts';
 export type { RequestOptions } from './client/replies/requests.ts';
+export { JobFailedError } from './client/results/job-failed-error.ts';
 export type { JobState, JobWait } from './client/results/job-state.ts';
 export type { ResultOptions } from './client/results/result-options.ts';
 export type { AddedJob, JobOutcome, WaitOptions } from './client/results/types.ts';

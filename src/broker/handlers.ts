@@ -82,9 +82,10 @@ function trafficHandlers(services: Services): { readonly [Name in TrafficOperati
 /** Requests that look up, cancel and schedule messages. */
 function messageHandlers(services: Services, context: BrokerContext): Handlers<MessageOperation> {
   const { access, metrics } = context;
-  const { delayedCounts, delays, messages, schedules, searches, transactions } = services;
+  const { delayedCounts, delays, messages, newestJobs, schedules, searches, transactions } = services;
   return {
     dedupKeyGet: (body) => getDedupKey(context, body),
+    dedupKeyNewest: (body) => newestJobs.find(body),
     messageGet: (body, { session }) => {
       if (body.id === '') access.check(session, 'messageGet', [onTopic(body.topic, 'Sub')]);
       return messages.get(body).then(({ response, batch }) => {

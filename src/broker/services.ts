@@ -11,6 +11,7 @@ import type { BrokerContext } from './context.ts';
 import { ControlChanges } from './controls/control-changes.ts';
 import { ControlService } from './controls/service.ts';
 import { KeySweeper } from './dedup/key-sweeper.ts';
+import { NewestJobs } from './dedup/newest-jobs.ts';
 import { UniqueSends } from './dedup/unique-sends.ts';
 import { DelayService } from './delay/service.ts';
 import { TimerDelivery } from './delay/timer-delivery.ts';
@@ -111,6 +112,7 @@ export interface Services {
   readonly keySweeper: KeySweeper;
   readonly lists: ListQueue;
   readonly locks: LockService;
+  readonly newestJobs: NewestJobs;
   readonly messages: MessageGet;
   readonly pops: PopService;
   readonly produce: ProduceService;
@@ -194,6 +196,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     backlogWatch,
     users: new UserService(context, accounts),
     messages: new MessageGet(context, reader, entries, ids, delays),
+    newestJobs: new NewestJobs(context, entries, ids),
     searches: new MessageQuery(context, reader, entries, ids, delays),
     sendBacks: new RetryService(context, commands, reader, groups.order),
     transactions,

@@ -138,7 +138,7 @@ export class LedgerClient {
    * @param topic its name, or a result of defineTopic() or defineJobs() @throws LedgerError BAD_NAME, BAD_REQUEST
    */
   jobs<T extends TypedTopic>(topic: T, options?: JobQueueOptions): JobQueue<BodyOf<T>, DataOf<T>, ReplyBodyOf<T>, ReplyDataOf<T>>;
-  jobs<Data = unknown>(topic: string, options?: JobQueueOptions): JobQueue<Data & JobBody, Data>;
+  jobs<Data = unknown, Result = unknown>(topic: string, options?: JobQueueOptions): JobQueue<Data & JobBody, Data, unknown, Result>;
   jobs<Kinds>(topic: TaggedJobs<Kinds>, options?: JobQueueOptions): TaggedJobQueue<Kinds>;
   jobs(topic: string | TypedTopic, options?: JobQueueOptions): JobQueue;
   jobs(given: string | TypedTopic | TaggedJobs, options: JobQueueOptions = {}): object {

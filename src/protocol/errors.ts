@@ -100,6 +100,7 @@ export const ERRORS = {
   IN_PROGRESS: define(74, 'same', 'Another attempt is processing the same idempotence key.'),
   INVALID_BODY: define(95, 'no', 'The body does not match the schema of its typed topic. The property `issues` names the values.'),
   REQUEST_FAILED: define(96, 'no', 'A consumer has given the request up. The detail has the error of its last attempt.'),
+  JOB_FAILED: define(99, 'no', 'The job has not finished, or its end is unknown. The properties `state` and `reason` tell more.'),
   USER_CONFLICT: define(125, 'no', 'Another administrator changed the user at the same time. Nothing was changed. Try again.'),
   USER_NOT_FOUND: define(126, 'no', 'The user does not exist.'),
   USER_EXISTS: define(127, 'no', 'A user with this name exists.'),

@@ -11,7 +11,7 @@ import {
 } from './operations/backlogs.ts';
 import { clusterStatus, groupMark, routeDrop } from './operations/cluster.ts';
 import { authenticate, type GoAwayPush, goAway, hello, ping, relay } from './operations/connection.ts';
-import { dedupKeyGet, sendDeduplicated, sendJobs, sendUnique } from './operations/dedup.ts';
+import { dedupKeyGet, dedupKeyNewest, sendDeduplicated, sendJobs, sendUnique } from './operations/dedup.ts';
 import { delayCancel, delayCount, delayList } from './operations/delays.ts';
 import { diagnose, groupHandlerError } from './operations/diagnosis.ts';
 import {
@@ -102,6 +102,7 @@ export const OPERATIONS = {
   send,
   sendDeduplicated,
   dedupKeyGet,
+  dedupKeyNewest,
   sendUnique,
   sendJobs,
   sendRetries,

@@ -336,6 +336,7 @@ test('the value of a method, or the last one of its observable, is the result of
   const sums = app.get<TaggedJobQueue<{ part: object; total: object }>>(jobsToken(Sums));
   const total = await sums.add({}, { tag: 'total', after: [await sums.add({}, { tag: 'part' })] });
   expect((await sums.outcome(total)).result).toEqual([2]);
+  expect(await sums.result(await sums.add({}, { tag: 'part', keepResult: 'state' }))).toBeUndefined();
 });
 
 test.each([

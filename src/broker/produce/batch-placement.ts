@@ -40,6 +40,7 @@ export interface PlacementPorts {
   readonly producers: Producers;
   readonly guards: BatchGuards;
   readonly jobKeys: JobKeys;
+  readonly dedupHashes: (entry: AppliedEntry, guard: BatchGuard | null) => readonly number[];
   readonly timers: Timers;
   readonly pinned: PinnedSegments;
   readonly relocated: RelocatedBatches;
@@ -61,6 +62,7 @@ export class BatchPlacement {
   readonly #producers: Producers;
   readonly #guards: BatchGuards;
   readonly #jobKeys: JobKeys;
+  readonly #dedupHashes: PlacementPorts['dedupHashes'];
   readonly #timers: Timers;
   readonly #pinned: PinnedSegments;
   readonly #relocated: RelocatedBatches;
@@ -79,6 +81,7 @@ export class BatchPlacement {
     this.#producers = ports.producers;
     this.#guards = ports.guards;
     this.#jobKeys = ports.jobKeys;
+    this.#dedupHashes = ports.dedupHashes;
     this.#timers = ports.timers;
     this.#pinned = ports.pinned;
     this.#relocated = ports.relocated;
@@ -107,6 +110,7 @@ export class BatchPlacement {
     const baseOffset = deferral === 0 ? queue.nextOffset : deferredOffset(deferral, entry);
     this.#advanceSequence(entry, queue, count, baseOffset);
     guard?.admitted(entry, baseOffset);
+    if (guard !== undefined) this.indexDedupKeys(entry, guard);
     if (deferral === 0) this.#place(entry, queue, count);
     else this.#batchDone(entry, 0, baseOffset, entry.logTimeMs);
   }
@@ -187,6 +191,12 @@ export class BatchPlacement {
     this.#ids.putIds(batchIdHigh(body, 0), batchIdLow(body, 0), batchCount(body, 0), position, logTimeMs);
     batchKeyHashes(body, 0, this.#keyHashes);
     if (this.#keyHashes.length > 0) this.#ids.putKeys(topicId, this.#keyHashes, position, logTimeMs);
+  }
+
+  /** @param guard which has admitted the batch; null for a copy that retention has made */
+  indexDedupKeys(entry: AppliedEntry, guard: BatchGuard | null): void {
+    const hashes = this.#dedupHashes(entry, guard);
+    if (hashes.length > 0) this.#ids.putKeys(entry.topicId, hashes, entry.position, entry.logTimeMs);
   }
 
   #batchDone(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {

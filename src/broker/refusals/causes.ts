@@ -53,6 +53,7 @@ type ExplainedInPlace =
   | 'IN_PROGRESS'
   | 'INVALID_BODY'
   | 'UNKNOWN_TAG'
+  | 'JOB_FAILED'
   | 'KEY_TAKEN'
   | 'MESSAGE_TOO_LARGE'
   | 'NO_ROUTE'

@@ -82,6 +82,14 @@ export class StoredEntries {
     }
   }
 
+  /** The log time of the entry at a position; for a copy, that of the copying. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
+  async timeAt(position: number): Promise<number> {
+    const header =
+      this.#context.replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
+    // The reader reports the damage, and throws.
+    return readU53(isHeaderAt(header, position) ? header : this.#reader.verified(header, position), Entry.logTimeMs);
+  }
+
   /**
    * @returns null when retention removed it, or an entry begins at that position
    * @throws LedgerError REPAIRING when it is damaged on this replica, OFFSET_OUT_OF_RANGE

@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
-import { JobAdmin, type JobId } from '../../client/admin/jobs.ts';
+import { JobAdmin } from '../../client/admin/jobs.ts';
 import { ANY_MESSAGE_ID, findByAnyId, isOwnMessageId } from '../../client/admin/message-search.ts';
+import type { JobId } from '../../client/jobs/job-ref.ts';
 import type { JobState } from '../../client/results/job-state.ts';
 import { DUPLICATE_ID_HINT, JOB_STATE_TEXTS, jobDetails } from '../../dashboard/texts/job-texts.ts';
 import { LedgerError } from '../../protocol/errors.ts';

@@ -11,6 +11,7 @@ import { Op, type RequestOp, type Requests, type ResponseBody, type Responses } 
 import { Perm } from '../../protocol/perm.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesField } from '../../protocol/priorities.ts';
 import type { ClientCore } from '../client-core.ts';
+import type { JobRef } from '../jobs/job-ref.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { QUEUE } from '../options/consumer-fields.ts';
@@ -64,7 +65,7 @@ import { mergeGroups } from './group-merge.ts';
 import type { JobCounts, JobFilter, JobPage, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
 import { JobRemoval } from './job-removal.ts';
-import { JobAdmin, type JobId, type JobStates, type RemoveOptions } from './jobs.ts';
+import { JobAdmin, type JobStates, type RemoveOptions } from './jobs.ts';
 import { findMessage, foundMessage, type MessageQuery, type MessageQueryResult, queryMessages } from './message-search.ts';
 import {
   type DelayedList,
@@ -499,12 +500,12 @@ export class Admin {
    * @throws LedgerError TOPIC_NOT_FOUND; GROUP_NOT_FOUND if the group does not read the topic; the error of a broker group that does not
    * answer, unless another one has the message
    */
-  jobState(group: string, topic: string | TypedTopic, job: JobId): Promise<JobState | null> {
+  jobState(group: string, topic: string | TypedTopic, job: JobRef): Promise<JobState | null> {
     return this.#jobs.state(group, nameOf(topic), job);
   }
 
   /** Like jobState(), for all consumer groups of the topic that the user may see. */
-  jobStates(topic: string | TypedTopic, job: JobId): Promise<JobStates | null> {
+  jobStates(topic: string | TypedTopic, job: JobRef): Promise<JobStates | null> {
     return this.#jobs.states(nameOf(topic), job);
   }
 
@@ -515,7 +516,7 @@ export class Admin {
    * @throws LedgerError JOB_RUNNING; GROUP_MODE_CONFLICT unless the group pops; TOPIC_NOT_FOUND, TOO_MANY, FEATURE_LEVEL; the error of
    * a broker group that does not answer, unless another one has removed the job
    */
-  removeJob(group: string, topic: string | TypedTopic, job: JobId, options: RemoveOptions = {}): Promise<boolean> {
+  removeJob(group: string, topic: string | TypedTopic, job: JobRef, options: RemoveOptions = {}): Promise<boolean> {
     return this.#jobs.remove(group, nameOf(topic), job, options);
   }
 
@@ -546,7 +547,7 @@ export class Admin {
    * @returns false if the job is in another state, or there is none
    * @throws LedgerError GROUP_MODE_CONFLICT for the retry of a group that does not pop; TOO_MANY, FEATURE_LEVEL, and as jobState()
    */
-  runJobNow(group: string, topic: string | TypedTopic, job: JobId): Promise<boolean> {
+  runJobNow(group: string, topic: string | TypedTopic, job: JobRef): Promise<boolean> {
     return this.#jobs.runNow(group, nameOf(topic), job);
   }
 

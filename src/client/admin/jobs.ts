@@ -3,8 +3,9 @@ import { checkUserGroupName } from '../../protocol/names.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import { JOB_STATES } from '../../protocol/operations/jobs.ts';
 import { Op, type RequestBody, type Responses } from '../../protocol/operations.ts';
+import { type JobRef, jobIdOf } from '../jobs/job-ref.ts';
 import { ifTooOldTo } from '../older-brokers.ts';
-import { flag, refused, text } from '../options/field.ts';
+import { flag, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { JobState } from '../results/job-state.ts';
 import { stateWithNotes } from '../results/note-json.ts';
@@ -12,9 +13,6 @@ import { findDedupKey } from './dedup-keys.ts';
 import { askAll, type GroupPort } from './every-group.ts';
 import type { JobPage } from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
-
-/** Names a job: the `msgId` from send(), or a deduplication key that is taken. A free key names its newest dead letter. */
-export type JobId = string | { readonly dedupKey: string };
 
 /** What has become of a message in the consumer groups of its topic. */
 export interface JobStates {
@@ -32,8 +30,6 @@ export interface RemoveOptions {
 }
 
 const REMOVE_OPTIONS = new Shape<RemoveOptions>('options of remove()', { force: flag });
-const MESSAGE_ID = /^[0-9A-F]{32}$/i;
-const BY_KEY = new Shape<Exclude<JobId, string>>('job ids', { dedupKey: text }, { required: ['dedupKey'], known: { jobId: 'dedupKey' } });
 
 /** The dead letters cannot be listed: for this user, in this group, or by brokers of an earlier release. */
 const UNLISTED: ReadonlySet<ErrorCode> = new Set(['NO_PERMISSION', 'GROUP_NOT_FOUND', 'FEATURE_LEVEL']);
@@ -48,15 +44,16 @@ export class JobAdmin {
     this.#timeoutMs = timeoutMs;
   }
 
-  async state(group: string, topic: string, job: JobId): Promise<JobState | null> {
+  async state(group: string, topic: string, job: JobRef): Promise<JobState | null> {
     checkUserGroupName(text.read(group, 'group'));
     return (await this.states(topic, job, group))?.groups[0] ?? null;
   }
 
   /** @param group default: all */
-  async states(topic: string, job: JobId, group = ''): Promise<JobStates | null> {
+  async states(topic: string, job: JobRef, group = ''): Promise<JobStates | null> {
     const taken = await this.#idOf(topic, job, group);
-    const id = taken ?? (typeof job === 'string' || group === '' ? null : await this.#deadWith(group, topic, job.dedupKey));
+    const id =
+      taken ?? (typeof job === 'string' || 'msgId' in job || group === '' ? null : await this.#deadWith(group, topic, job.dedupKey));
     if (id === null) return null;
     const answers = await this.#ask(Op.jobState, { id, topic, group }, ({ groups }) => groups !== undefined);
     if (answers.length === 0) return null;
@@ -65,7 +62,7 @@ export class JobAdmin {
     return { msgId: id, groups, hasMore: answers.some(({ hasMore }) => hasMore) };
   }
 
-  async remove(group: string, topic: string, job: JobId, options: RemoveOptions = {}): Promise<boolean> {
+  async remove(group: string, topic: string, job: JobRef, options: RemoveOptions = {}): Promise<boolean> {
     checkUserGroupName(text.read(group, 'group'));
     // Programs pass the method to map(), which adds an index.
     const forced = typeof options === 'object' && REMOVE_OPTIONS.read(options).force === true && { force: true };
@@ -73,20 +70,17 @@ export class JobAdmin {
     return id !== null && (await this.#ask(Op.jobRemove, { id, topic, group, ...forced }, ({ isRemoved }) => isRemoved)).length > 0;
   }
 
-  async runNow(group: string, topic: string, job: JobId): Promise<boolean> {
+  async runNow(group: string, topic: string, job: JobRef): Promise<boolean> {
     checkUserGroupName(text.read(group, 'group'));
     const id = await this.#idOf(topic, job, group);
     return id !== null && (await this.#ask(Op.jobRun, { id, topic, group }, ({ isStarted }) => isStarted)).length > 0;
   }
 
   /** A key is resolved once, so that a repeated request cannot remove the next job with that key. */
-  async #idOf(topic: string, job: JobId, group: string): Promise<string | null> {
+  async #idOf(topic: string, job: JobRef, group: string): Promise<string | null> {
     text.read(topic, 'topic');
-    if (typeof job === 'object' && job !== null && 'msgId' in job) throw refused('job', "an id: pass the job's msgId", job);
-    if (typeof job === 'object' && job !== null)
-      return (await findDedupKey(this.#port, topic, BY_KEY.read(job, 'job').dedupKey, this.#timeoutMs, group))?.msgId ?? null;
-    if (typeof job === 'string' && MESSAGE_ID.test(job.trim())) return job.trim().toUpperCase();
-    throw refused('job', 'a msgId of 32 hexadecimal digits, or { dedupKey } for an id of your own', job);
+    const id = jobIdOf(job, topic);
+    return typeof id === 'string' ? id : ((await findDedupKey(this.#port, topic, id.dedupKey, this.#timeoutMs, group))?.msgId ?? null);
   }
 
   /** A dead letter has given up its key, so the brokers search their list. @returns the id of the newest one that was not retried */

@@ -3,10 +3,10 @@ import type { JobState } from '../../protocol/operations/jobs.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { DeadLetter } from '../admin/dead-letter.ts';
 import { DeadLetters } from '../admin/dead-letters.ts';
-import type { JobId } from '../admin/jobs.ts';
 import type { ClientCore } from '../client-core.ts';
 import { callable } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
+import type { JobId } from './job-ref.ts';
 
 /** Options of retryAll(). */
 export interface RetryAllOptions {

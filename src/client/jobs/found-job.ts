@@ -1,9 +1,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { Admin } from '../admin/admin.ts';
-import type { JobId } from '../admin/jobs.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { JobState } from '../results/job-state.ts';
 import { isTypedTopic, nameOf, type TypedTopic } from '../typed/typed-topic.ts';
+import type { JobId } from './job-ref.ts';
 
 /** The result of get(): the state of a job, and the job itself. */
 export interface FoundJob<Data = unknown> extends JobState {
@@ -15,7 +15,7 @@ export interface FoundJob<Data = unknown> extends JobState {
 /** @returns null if there is no such job, or no longer */
 export async function findJob(admin: Admin, group: string, topic: string | TypedTopic, job: JobId): Promise<FoundJob | null> {
   // A key is resolved once, so that state and body are those of one job.
-  const msgId = typeof job === 'string' ? job.trim() : (await admin.jobStates(topic, job))?.msgId;
+  const msgId = typeof job === 'string' ? job : (await admin.jobStates(topic, job))?.msgId;
   const state = msgId === undefined ? null : await admin.jobState(group, nameOf(topic), msgId);
   if (msgId === undefined || state === null) return null;
   try {

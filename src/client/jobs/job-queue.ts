@@ -3,8 +3,8 @@ import { checkTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { BusyKeyList } from '../admin/busiest-keys.ts';
 import type { Fairness, GroupLimit, PauseOptions } from '../admin/group-controls-types.ts';
-import type { JobCounts, JobFilter, JobPage, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from '../admin/job-list-types.ts';
-import type { JobId, RemoveOptions } from '../admin/jobs.ts';
+import type { JobCounts, JobFilter, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from '../admin/job-list-types.ts';
+import type { RemoveOptions } from '../admin/jobs.ts';
 import type { Schedule } from '../admin/schedule-types.ts';
 import type { ClientCore } from '../client-core.ts';
 import { refused } from '../options/field.ts';
@@ -15,6 +15,7 @@ import type { CallOrder, OrderedTarget } from '../producing/bulks/call-order.ts'
 import { PartlyAddedError } from '../producing/bulks/partial-errors.ts';
 import { copyOf, withoutObject } from '../producing/message-checks.ts';
 import type { Producer } from '../producing/producer.ts';
+import { JobFailedError } from '../results/job-failed-error.ts';
 import type { JobState } from '../results/job-state.ts';
 import { awaitOutcome, wantedJobOf } from '../results/outcome.ts';
 import { addedJobOf, hasResultOptions, isNoted, withNoteProperties } from '../results/result-options.ts';
@@ -26,6 +27,7 @@ import { type FoundJob, findJob } from './found-job.ts';
 import { untilIdle } from './idle.ts';
 import { warnOfIgnored, warnOfTopic } from './ignored-options.ts';
 import { addWithKey } from './job-keys.ts';
+import { type JobListing, listingOf } from './job-listing.ts';
 import {
   type AddOptions,
   type BatchWorkOptions,
@@ -40,6 +42,7 @@ import {
   type WorkOptions,
   workerOptions,
 } from './job-options.ts';
+import { type JobRef, jobIdOf } from './job-ref.ts';
 import { changePause } from './queue-pause.ts';
 import type { QueueNames } from './register-workers.ts';
 import type { Registration } from './registration.ts';
@@ -60,7 +63,7 @@ export interface JobQueuePorts {
 
 /**
  * A queue of jobs: a topic, and the consumer group of its workers. It exists from the first add() or work() on, and needs no closing.
- * `Body` is what add() takes, `Data` what a handler gets as `job.data`, and `Result` what outcome() returns.
+ * `Body` is what add() takes, `Data` what a handler gets as `job.data`, and `Result` what result() returns.
  */
 export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = unknown> {
   /** The name of the topic. */
@@ -162,22 +165,35 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     if (failed !== undefined) throw failed.error;
   }
 
-  /** Tells what has become of a job. @param job its `msgId`, or `{ dedupKey }` @returns null if there is no such job, or no longer */
-  state(job: JobId): Promise<JobState | null> {
+  /**
+   * Tells what has become of a job.
+   * @param job the result of add(), its `msgId`, or `{ dedupKey }` @returns null if there is no such job, or no longer
+   */
+  state(job: JobRef): Promise<JobState | null> {
     return this.#ports.admin.jobState(this.group, this.name, job);
   }
 
   /** Returns a job with its whole body, as `message`, and its state. @returns null if there is no such job, or no longer */
-  get(job: JobId): Promise<FoundJob<Data> | null> {
-    return findJob(this.#ports.admin, this.group, this.#topic, job) as Promise<FoundJob<Data> | null>;
+  async get(job: JobRef): Promise<FoundJob<Data> | null> {
+    return findJob(this.#ports.admin, this.group, this.#topic, jobIdOf(job, this.name)) as Promise<FoundJob<Data> | null>;
   }
 
   /**
-   * Waits until a job with `keepResult` has ended, in whatever way, and returns its `state` with its `result` or a `reason`.
-   * @param job the result of add(), or its `msgId` @param options `timeoutMs`, by default 30 s, and `signal`
+   * Waits until a job with `keepResult` has finished, and returns its handler's value; undefined with `keepResult: 'state'`.
+   * @param job the result of add(), its `msgId`, or `{ dedupKey }` for the newest job with that key
+   * @param options `timeoutMs`, by default 30 s, and `signal` @throws JobFailedError for any other end, and as outcome()
+   */
+  async result(job: AddedJob | JobRef, options: WaitOptions = {}): Promise<Result> {
+    const outcome = await this.outcome(job, options);
+    if (outcome.state !== 'finished') throw new JobFailedError(this.name, outcome);
+    return outcome.result;
+  }
+
+  /**
+   * Like result(), but resolves for any end of the job: with its `state`, and its `result` or a `reason`.
    * @throws LedgerError DEADLINE_EXCEEDED; BAD_REQUEST for a job without `keepResult`
    */
-  async outcome(job: AddedJob | string, options: WaitOptions = {}): Promise<JobOutcome<Result>> {
+  async outcome(job: AddedJob | JobRef, options: WaitOptions = {}): Promise<JobOutcome<Result>> {
     const schema = typeof this.#topic === 'string' ? undefined : this.#topic.replySchema;
     return (await awaitOutcome(this.#ports.core, wantedJobOf(job, this.name, this.group), options, schema)) as JobOutcome<Result>;
   }
@@ -195,9 +211,12 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     return this.#ports.admin.countJobs(this.group, this.name);
   }
 
-  /** Returns one page of the jobs in a state. It takes no job, and counts no attempt. @param query pass `next` as its `cursor` to go on */
-  list(query: JobQuery): Promise<JobPage> {
-    return this.#ports.admin.listJobs(this.group, this.name, query);
+  /**
+   * Lists the jobs in a state: `await` gives one page, and `for await` the jobs of all pages. It takes no job, and counts no attempt.
+   * @param query pass a page's `next` as its `cursor` to go on
+   */
+  list(query: JobQuery): JobListing {
+    return listingOf(query, (page) => this.#ports.admin.listJobs(this.group, this.name, page));
   }
 
   /**
@@ -205,7 +224,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * all groups. Safe to repeat.
    * @returns false if the job is in another state, or there is none
    */
-  runNow(job: JobId): Promise<boolean> {
+  runNow(job: JobRef): Promise<boolean> {
     return this.#ports.admin.runJobNow(this.group, this.name, job);
   }
 
@@ -222,8 +241,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @param options `force: true` also removes a running job, whose worker then aborts its `signal`
    * @returns false if the job has ended in another way, or there is none @throws LedgerError JOB_RUNNING
    */
-  async remove(job: JobId, options: RemoveOptions = {}): Promise<boolean> {
-    return (await this.#ports.admin.removeJob(this.group, this.name, job, options)) || this.#dead.remove(job);
+  async remove(job: JobRef, options: RemoveOptions = {}): Promise<boolean> {
+    return (await this.#ports.admin.removeJob(this.group, this.name, job, options)) || this.#dead.remove(jobIdOf(job, this.name));
   }
 
   /**
@@ -236,11 +255,11 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /**
    * Runs a dead letter again, for this group alone. The job keeps its id, key and schedule, and gets all its attempts. Safe to repeat.
-   * @param job its `msgId`, or `{ dedupKey }` for the newest dead letter with that key
+   * @param job the result of add(), its `msgId`, or `{ dedupKey }` for the newest dead letter with that key
    * @returns false if the job is no dead letter now @throws LedgerError KEY_TAKEN if a newer job has its key
    */
-  retry(job: JobId): Promise<boolean> {
-    return this.#dead.retry(job);
+  async retry(job: JobRef): Promise<boolean> {
+    return this.#dead.retry(jobIdOf(job, this.name));
   }
 
   /** Retries the jobs that are dead letters now, as retry() does. One that is refused does not stop the others. Safe to repeat. */

@@ -1,5 +1,5 @@
 /** The types of a job queue from defineJobs(). At run time it is an ordinary JobQueue. */
-import type { JobId } from '../admin/jobs.ts';
+
 import type { Schedule } from '../admin/schedule-types.ts';
 import type { PopConsumer } from '../pop/pop-consumer.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
@@ -9,6 +9,7 @@ import type { HandlerResult, JobContext } from '../types.ts';
 import type { FoundJob } from './found-job.ts';
 import type { AddOptions, JobTimes, ScheduledJob, WorkOptions } from './job-options.ts';
 import type { JobQueue } from './job-queue.ts';
+import type { JobRef } from './job-ref.ts';
 
 declare const RESULT: unique symbol;
 
@@ -17,7 +18,7 @@ type DataIn<Kind> = Kind extends { readonly data: infer Data } ? Data : object;
 type ResultIn<Kind> = Kind extends { readonly result: infer Result } ? Result : unknown;
 type AnyData<Kinds> = DataIn<Kinds[keyof Kinds]>;
 
-/** The result of add(), which tells outcome() the type of the job's result. */
+/** The result of add(), which tells result() and outcome() the type of the job's result. */
 export interface TaggedJob<Result> extends AddedJob {
   /** Only for the compiler. */
   readonly [RESULT]?: Result;
@@ -52,14 +53,15 @@ type JobOfSchedule<Kinds, Name> = Name extends keyof Kinds
   : { readonly job: WithTag<Kinds> };
 
 /** A job queue whose tags have types. JobQueue describes the methods. */
-export interface TaggedJobQueue<Kinds> extends Omit<JobQueue, 'add' | 'addMany' | 'work' | 'outcome' | 'get' | 'setSchedule'> {
+export interface TaggedJobQueue<Kinds> extends Omit<JobQueue, 'add' | 'addMany' | 'work' | 'result' | 'outcome' | 'get' | 'setSchedule'> {
   add<Tag extends TagOf<Kinds>>(
     body: NoInfer<DataIn<Kinds[Tag]>>,
     options: AddOptions & { readonly tag: Tag },
   ): Promise<TaggedJob<ResultIn<Kinds[Tag]>>>;
   addMany<Job extends NewTaggedJob<Kinds>>(jobs: Iterable<Job>): Promise<TaggedJob<ResultIn<Kinds[Job['tag']]>>[]>;
   work(handlers: KindHandlers<Kinds>, options?: WorkOptions<AnyData<Kinds>>): Promise<PopConsumer<AnyData<Kinds>>>;
-  outcome<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | string, options?: WaitOptions): Promise<JobOutcome<Result>>;
-  get(job: JobId): Promise<FoundJob<AnyData<Kinds>> | null>;
+  result<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | JobRef, options?: WaitOptions): Promise<NoInfer<Result>>;
+  outcome<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | JobRef, options?: WaitOptions): Promise<JobOutcome<Result>>;
+  get(job: JobRef): Promise<FoundJob<AnyData<Kinds>> | null>;
   setSchedule<Name extends string>(name: Name, schedule: JobTimes & NoInfer<JobOfSchedule<Kinds, Name>>): Promise<Schedule>;
 }

@@ -3,12 +3,12 @@ import type { EndOfJob } from '../../protocol/operations/notes.ts';
 import type { ClientCore } from '../client-core.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { endsOf, outcomeOf } from './ends.ts';
+import { FAILED_ENDS } from './job-failed-error.ts';
 import { type WaitNote, waitNoteOf } from './note-json.ts';
 import type { JobOutcome } from './types.ts';
 
 /** An unchanged note is written again after this time, so that retention does not delete it. */
 const REWRITE_MS = 3_600_000;
-const ENDS = { deadLetter: 'is a dead letter', skipped: 'was skipped', unknown: 'has an unknown outcome' } as const;
 /** The reason of a job that has failed with its part. Workers of version 0.5.0 nest these, so the last match names the origin. */
 const PASSED_ON = /^(?:.*: )?\d+ of the \d+ jobs before it did not finish\. The (?:first|cause), (?<origin>.+)$/s;
 
@@ -96,7 +96,7 @@ export class EarlierJobs {
     // A reason has a limited length, so nested ones would soon lose the error.
     const origin = PASSED_ON.exec(reason ?? '')?.groups?.['origin'];
     if (origin !== undefined) return `${count}. The cause, ${origin}`;
-    return `${count}. The first, ${msgId} of ${topic}, ${ENDS[state as keyof typeof ENDS]}: ${reason}`;
+    return `${count}. The first, ${msgId} of ${topic}, ${FAILED_ENDS[state as keyof typeof FAILED_ENDS]}: ${reason}`;
   }
 
   /** Call it after a look has allowed the run. The failures are those of that look, even if one was retried since. @throws as askForEnds() */

@@ -1,14 +1,17 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 import type { NamedJob } from '../../protocol/after-list.ts';
+import { checkDedupKey } from '../../protocol/dedup.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../protocol/message-id.ts';
 import { type EndOfJob, MAX_OUTCOME_WAIT_MS } from '../../protocol/operations/notes.ts';
 import type { ClientCore } from '../client-core.ts';
+import { type JobRef, jobIdOf } from '../jobs/job-ref.ts';
 import { ifTooOldTo } from '../older-brokers.ts';
 import { parseChecked } from '../typed/json-body.ts';
 import { ADDED_JOB, withoutResult } from './after-list.ts';
 import { askForEnds, brokerNamesOf, outcomeOf } from './ends.ts';
-import type { AddedJob, JobOutcome, WaitOptions } from './types.ts';
+import { findNewestJob, type KeyedJob } from './newest-job.ts';
+import type { JobOutcome, WaitOptions } from './types.ts';
 import { poll } from './waiting.ts';
 
 /** For a leader at which too many requests wait. */
@@ -19,32 +22,58 @@ const ABSENT: EndOfJob = { state: 'absent' };
 type WantedJob = Omit<NamedJob, 'brokerName'> & { readonly brokerName?: string };
 
 /** @throws LedgerError BAD_REQUEST */
-export function wantedJobOf(job: AddedJob | string, topic: string, group: string): WantedJob {
-  if (typeof job === 'string') return { topic, group, msgId: formatMessageId(parseMessageId(job.trim())) };
-  const { topic: itsTopic, resultGroup, brokerName, msgId } = ADDED_JOB.read(job, 'job');
-  if (itsTopic === topic && resultGroup === group) return { topic, group, brokerName, msgId };
-  throw new LedgerError('BAD_REQUEST', `job ${msgId} was added to ${itsTopic} for group ${resultGroup}: call outcome() of that queue`);
+export function wantedJobOf(job: JobRef, topic: string, group: string): WantedJob | KeyedJob {
+  if (typeof job === 'object' && job !== null && 'resultGroup' in job) {
+    const { topic: itsTopic, resultGroup, brokerName, msgId } = ADDED_JOB.read(job, 'job');
+    if (itsTopic === topic && resultGroup === group) return { topic, group, brokerName, msgId };
+    throw new LedgerError('BAD_REQUEST', `job ${msgId} was added to ${itsTopic} for group ${resultGroup}: call outcome() of that queue`);
+  }
+
+  const id = jobIdOf(job, topic);
+  if (typeof id === 'string') return { topic, group, msgId: formatMessageId(parseMessageId(id)) };
+  checkDedupKey(id.dedupKey, 'dedupKey');
+  return { topic, group, dedupKey: id.dedupKey };
 }
 
 /**
- * Waits until a job has ended.
+ * Waits until a job has ended. A key is resolved once, or a steady stream of jobs with that key would never let the wait end.
  * @param schema converts the result @throws LedgerError BAD_REQUEST for a job without `keepResult`, INVALID_BODY, and as poll()
  */
-export async function awaitOutcome(core: ClientCore, job: WantedJob, options: WaitOptions, schema?: StandardSchemaV1): Promise<JobOutcome> {
-  let { brokerName: home } = job;
-  const ask = async (brokerName: string): Promise<EndOfJob | undefined> => {
-    const { ends } = await askForEnds(core, [{ ...job, brokerName }], true, MAX_OUTCOME_WAIT_MS).catch((error: LedgerError) => {
-      throw ifTooOldTo('store results', brokerName, error);
+export function awaitOutcome(
+  core: ClientCore,
+  wanted: WantedJob | KeyedJob,
+  options: WaitOptions,
+  schema?: StandardSchemaV1,
+): Promise<JobOutcome> {
+  let job = wanted;
+  const ask = async (placed: NamedJob): Promise<EndOfJob | undefined> => {
+    const { ends } = await askForEnds(core, [placed], true, MAX_OUTCOME_WAIT_MS).catch((error: LedgerError) => {
+      throw ifTooOldTo('store results', placed.brokerName, error);
     });
-    if (ends[0]?.state !== 'absent') home = brokerName;
+    if (ends[0]?.state !== 'absent') job = placed;
     return ends[0];
   };
-  const look = async (): Promise<EndOfJob | undefined> =>
-    firstPresent((home === undefined ? await brokerNamesOf(core, job.topic) : [home]).map(ask));
-  const end = await poll(core, options, { look, intervalMs: () => INTERVAL_MS, missing: () => `job ${job.msgId} has not ended` });
-  if (end.state === 'withoutResult') throw withoutResult(job.msgId);
-  if (end.state !== 'finished' || end.json === undefined || schema === undefined) return outcomeOf(job.msgId, end);
-  return { msgId: job.msgId, state: end.state, result: parseChecked(schema, end.json, `the result of ${job.msgId}`) };
+
+  const look = async (): Promise<EndOfJob | undefined> => {
+    if ('dedupKey' in job) job = (await findNewestJob(core, job)) ?? job;
+    if ('dedupKey' in job) return { state: 'unknown', reason: `there is no ${nameOf(job)}, or retention has deleted it` };
+
+    const { brokerName: home, ...named } = job;
+    const brokerNames = home === undefined ? await brokerNamesOf(core, named.topic) : [home];
+    return firstPresent(brokerNames.map((brokerName) => ask({ ...named, brokerName })));
+  };
+
+  const ended = poll(core, options, { look, intervalMs: () => INTERVAL_MS, missing: () => `${nameOf(job)} has not ended` });
+  return ended.then((end) => checkedOutcome('msgId' in job ? job.msgId : '', end, schema));
+}
+
+const nameOf = (job: WantedJob | KeyedJob): string =>
+  'msgId' in job ? `job ${job.msgId}` : `job with the key ${JSON.stringify(job.dedupKey)}`;
+
+function checkedOutcome(msgId: string, end: EndOfJob, schema: StandardSchemaV1 | undefined): JobOutcome {
+  if (end.state === 'withoutResult') throw withoutResult(msgId);
+  if (end.state !== 'finished' || end.json === undefined || schema === undefined) return outcomeOf(msgId, end);
+  return { msgId, state: end.state, result: parseChecked(schema, end.json, `the result of ${msgId}`) };
 }
 
 /** The answer of the broker group that has the job. It does not wait for the others, but the job is absent only if all of them say so. */

@@ -10,13 +10,13 @@ export interface AddedJob extends SendResult {
   readonly isDelayed?: true;
 }
 
-/** How a job with `keepResult` has ended. */
+/** How a job with `keepResult` has ended. `msgId` is empty if no job was found for a `dedupKey`. */
 export type JobOutcome<Result = unknown> = { readonly msgId: string } & (
   | { readonly state: 'finished'; readonly result: Result; readonly reason?: undefined }
   | { readonly state: 'deadLetter' | 'skipped' | 'unknown'; readonly result?: undefined; readonly reason: string }
 );
 
-/** Options of outcome() and idle(). */
+/** Options of result(), outcome() and idle(). */
 export interface WaitOptions {
   /** How long to wait; Infinity: without a limit. The timeout does not affect any job. Default 30 s. */
   readonly timeoutMs?: number;

@@ -49,6 +49,24 @@ export const dedupKeyGet = operation(201, {
   response: map({ stored: optional(storedKey) }),
 });
 
+const newestJob = map({
+  msgId: textUpTo(32),
+  /** Log time at which it took the key; 0 if the log no longer tells. */
+  storedMs: u53,
+  /** The last log time at which it is known to have had the key. */
+  hadKeyMs: u53,
+});
+export type NewestJob = Value<typeof newestJob>;
+
+/** Finds the last job that has taken a key, for `group` or with a window, even if the key is free again. From feature level 12 on. */
+export const dedupKeyNewest = operation(207, {
+  needs: { topic: 'Sub' },
+  answeredBy: 'currentLeader',
+  request: map({ topic: name, group: name, key: textUpTo(MAX_DEDUP_KEY_BYTES) }),
+  /** Jobs from before `logStartMs` may be forgotten. */
+  response: map({ job: optional(newestJob), logStartMs: u53 }),
+});
+
 /** Deduplication in one topic and broker group. */
 export const dedupUse = map({
   /** Keys whose window is open, and those that follow a job and are not swept yet. */

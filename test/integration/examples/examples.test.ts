@@ -44,7 +44,8 @@ describe.concurrent('examples', () => {
     expect(await run('report')).toEqual([
       'the worker died of SIGKILL after page 2',
       'north: goes on after page 2',
-      'finished: mailed north.csv, south.csv, west.csv to ann@example.com',
+      'mailed north.csv, south.csv, west.csv to ann@example.com',
+      'the report is done',
     ]);
   });
 

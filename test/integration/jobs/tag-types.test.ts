@@ -5,7 +5,7 @@ import { beforeAll, expect, test } from 'vitest';
 import { type CompilerError, compile } from '../../external/package/compile.ts';
 
 const HEAD = `
-import { defineJobs, type JobQueue, type LedgerClient } from ${JSON.stringify(join(import.meta.dirname, '../../../src/index.js'))};
+import { defineJobs, JobFailedError, type JobId, type JobPage, type JobQueue, type LedgerClient } from ${JSON.stringify(join(import.meta.dirname, '../../../src/index.js'))};
 interface Order { order: number }
 interface Kinds { welcome: { data: { to: string } }; receipt: { data: Order; result: { url: string } }; cleanup: {} }
 declare const client: LedgerClient;
@@ -25,6 +25,14 @@ const RIGHT = [
   "client.jobs<Order>('orders') satisfies JobQueue<Order, Order>",
   "await client.jobs<Order>('orders').work({ any: { handler: ({ data }) => data.order, consumeTimeoutMs: 5000 } })",
   "await client.jobs(JSON.parse('')).add('x')",
+  "(await mails.result(await mails.add({ order: 7 }, { tag: 'receipt', keepResult: true }))).url satisfies string",
+  "await mails.setSchedule('cleanup', { everyMs: 1000, job: { keepResult: 'state' } })",
+  "{ const job = await mails.add({}, { tag: 'cleanup', keepResult: 'state' }); await mails.get(job); await mails.remove(job) }",
+  "(await client.jobs<Order, number>('orders').result({ dedupKey: '7' })).toFixed()",
+  "for await (const job of mails.list({ state: 'deadLetter' })) await mails.retry(job)",
+  "mails.list({ state: 'waiting' }) satisfies Promise<JobPage>",
+  "(id: JobId): string => (typeof id === 'string' ? id : id.dedupKey)",
+  "(error: unknown) => error instanceof JobFailedError && error.state === 'skipped' && error.reason.length",
 ];
 
 const WRONG: readonly (readonly [line: string, message: string])[] = [
@@ -42,6 +50,9 @@ const WRONG: readonly (readonly [line: string, message: string])[] = [
   ["(await mails.outcome(await mails.add({ order: 7 }, { tag: 'receipt' }))).result?.link", "Property 'link' does not exist"],
   ["await mails.setSchedule('nightly', { cron: '@daily' })", "Property 'job' is missing"],
   ["await mails.setSchedule('welcome', { cron: '@daily' })", "Property 'job' is missing"],
+  ["(await client.jobs<Order, number>('orders').result('')).url", "Property 'url' does not exist on type 'number'"],
+  ["await mails.add({}, { tag: 'cleanup', keepResult: 'value' })", '"state"'],
+  ["await mails.state(mails.add({}, { tag: 'cleanup' }))", 'JobRef'],
   ["defineJobs<{ sms: { data: string } }>('texts')", "Type 'string' is not assignable to type 'object'"],
 ];
 

@@ -10,6 +10,7 @@ const WORKER = { maxAttempts: 3, retryBackoffBaseMs: 700, retryJitter: false };
 
 test.each<[string, JobHandler, TestJob, object]>([
   ['returns', () => new Set(), {}, { state: 'finished' }],
+  ['returns a value that is not wanted', () => 7n, { keepResult: 'state' }, { state: 'finished', result: undefined }],
   ['returns a result', () => [new Date(0)], { keepResult: true }, { state: 'finished', result: ['1970-01-01T00:00:00.000Z'] }],
   ['throws', fail, { attempt: 2 }, { state: 'retrying', delayMs: 1_400, error, reason }],
   ['throws in its last attempt', fail, { attempt: 3 }, { state: 'deadLetter', error, reason }],

@@ -23,6 +23,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   route: 'login',
   send: [['Pub Topic:t']],
   sendDeduplicated: [['Pub Topic:t']],
+  dedupKeyNewest: [['Sub Topic:t']],
   dedupKeyGet: [['Pub Topic:t'], ['Sub Topic:t']],
   sendUnique: [['Pub Topic:t']],
   sendJobs: [['Pub Topic:t']],

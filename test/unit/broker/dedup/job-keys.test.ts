@@ -8,7 +8,7 @@ import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts
 import { type DedupUntil, JOB_KEY_BOUND_MS } from '../../../../src/protocol/dedup.ts';
 import { errorCodeOf } from '../../../../src/protocol/errors.ts';
 import { DROPPED } from '../../../../src/protocol/operations/send.ts';
-import { Op } from '../../../../src/protocol/operations.ts';
+import { Op, type SendOp } from '../../../../src/protocol/operations.ts';
 import { Property, type PropertyList } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { type BatchOptions, makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -154,6 +154,39 @@ describe('a key that follows its job', () => {
     await disks.ask(Op.popAck, { group: 'g', topic: 'jobs', receipts: [{ queueId: 0, checkpoint, offset: 0 }] });
     expect(await holder()).toBeUndefined();
     disks.expectSameElsewhere();
+  });
+
+  test('names its newest job after trims, and never an older one that retention has kept', async () => {
+    const disks = new SmallDisks();
+    const newest = async (key: string) => (await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key })).job?.msgId;
+    const send = (op: SendOp, idLow: number, properties: PropertyList, delay: number) => {
+      const batch = makeBatch({ idLow, properties: [properties], deferral: { flag: BatchFlag.delayMs, delay } });
+      disks.broker.request(
+        disks.session,
+        op,
+        { oneWay: false, replication: 0, parts: [{ topic: 'jobs', queueId: 0, sizeBytes: batch.length }] },
+        batch,
+      );
+    };
+    const finishOne = async (offset: number) => {
+      const { checkpoint } = await disks.pop();
+      await disks.ask(Op.popAck, { group: 'g', topic: 'jobs', receipts: [{ queueId: 0, checkpoint, offset }] });
+    };
+    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
+    send(Op.sendJobs, 1, keyed('long'), 10 * DAY);
+    send(Op.sendDeduplicated, 2, [[Property.dedupKey, 'reused']], 30 * DAY);
+    await disks.check(1);
+    send(Op.sendDeduplicated, 3, [[Property.dedupKey, 'reused']], 1);
+    await disks.check(1);
+    await finishOne(0);
+    expect(await newest('reused')).toBe(idOf(3));
+
+    disks.fill(3);
+    await disks.check(7);
+    await disks.check(2);
+    await finishOne(1);
+    expect(disks.deletedSegments).toBeGreaterThan(0);
+    expect([await newest('long'), await newest('reused')]).toEqual([idOf(1), undefined]);
   });
 
   test('costs one entry and no read when it is used again', async () => {

@@ -89,6 +89,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.send]: 'repeatable',
   [Op.sendDeduplicated]: 'repeatable',
   [Op.dedupKeyGet]: 'reads',
+  [Op.dedupKeyNewest]: 'reads',
   [Op.sendUnique]: 'repeatable',
   [Op.sendJobs]: 'repeatable',
   [Op.sendRetries]: 'repeatable',

@@ -17,6 +17,7 @@ test.each([
   [`deliverAt=${TWO_O_CLOCK / 1_000}`, { deliverAt: TWO_O_CLOCK }],
   ['deliverAt=+15m&expiresAt=now+1h', { deliverAt: NOW_MS + 900_000, expiresAt: NOW_MS + 3_600_000 }],
   ['keepResult', { keepResult: true }],
+  ['keepResult=state', { keepResult: 'state' }],
   ['keepResult=False', { keepResult: false }],
   [`tag=${asBytes('grüß')}&dedupKey=YQ==`, { tag: 'grüß', dedupKey: 'YQ==' }],
 ])('the query %s is read', (query, options) => {
@@ -62,4 +63,5 @@ test.each(['"für \\"7\\""', 'für "7"', asBytes('für "7"')])('Idempotency-Key:
 test('headers that contradict the query are refused', () => {
   expect(() => addOptionsOf({ dedupKey: 'a' }, { 'idempotency-key': 'b' }, false)).toThrow(/differ/);
   expect(() => addOptionsOf({ keepResult: false }, {}, true)).toThrow(/keepResult/);
+  expect(addOptionsOf({ keepResult: 'state' }, {}, true)).toEqual({ keepResult: 'state' });
 });

@@ -1,0 +1,91 @@
+import { equalBytes, readU32, readU53 } from '../../base/bytes.ts';
+import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry, GROUP_HEADER_BYTES } from '../../log/layout.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import { topicNotFound } from '../../protocol/names.ts';
+import type { NewestJob } from '../../protocol/operations/dedup.ts';
+import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
+import { batchCount } from '../../protocol/record-batch.ts';
+import type { BrokerContext } from '../context.ts';
+import type { MessageIdIndex } from '../ports.ts';
+import type { StoredEntries } from '../search/stored-entries.ts';
+import { LevelOf } from '../settings/feature-level.ts';
+import { holderOf, msgIdOf, type ScopedKey, scopedKeyHash, scopedKeyOf } from './indexed-keys.ts';
+
+/** Requests that read the log at a time. Clients repeat the others. */
+const MAX_READING = 256;
+/** The first hit is nearly always the job, and a key can have thousands of older ones. */
+const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as const;
+/** In a segment: behind its own header, and that of its first write group. */
+const FIRST_ENTRY_AT = BLOCK_BYTES + GROUP_HEADER_BYTES;
+
+type Answer = ResponseBody<'dedupKeyNewest'>;
+
+/** Finds the last job that has taken a key, also if the key is free again (indexed-keys.ts). */
+export class NewestJobs {
+  readonly #context: BrokerContext;
+  readonly #entries: StoredEntries;
+  readonly #ids: MessageIdIndex;
+  #reading = 0;
+
+  constructor(context: BrokerContext, entries: StoredEntries, ids: MessageIdIndex) {
+    this.#context = context;
+    this.#entries = entries;
+    this.#ids = ids;
+  }
+
+  /** Call it behind a read barrier. @throws LedgerError FEATURE_LEVEL, TOPIC_NOT_FOUND, TOO_MANY, NOT_READY, REPAIRING */
+  find({ topic, group, key }: RequestBody<'dedupKeyNewest'>): Promise<Answer> {
+    const { brokerName, featureLevel, topics } = this.#context.state;
+    if (featureLevel < LevelOf.indexedDedupKeys) {
+      const cause = `an outcome by dedupKey needs feature level ${LevelOf.indexedDedupKeys}, and broker group ${brokerName} has ${featureLevel}`;
+      throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
+    }
+    const topicId = topics.named(topic)?.id;
+    if (topicId === undefined) throw topicNotFound(topic);
+    if (this.#reading >= MAX_READING) throw new LedgerError('TOO_MANY', `${MAX_READING} keys are being looked up, the maximum; try again`);
+
+    this.#reading++;
+    const look = (): Promise<Answer> => this.#look(topicId, Buffer.from(key), group);
+    return this.#entries.steadily(look, ({ job }) => job !== undefined).finally(() => this.#reading--);
+  }
+
+  async #look(topicId: number, key: Uint8Array, group: string): Promise<Answer> {
+    const found = [await this.#newest(topicId, { key, group }), await this.#newest(topicId, { key, group: null })];
+    const [job] = found.filter((each) => each !== null).sort((a, b) => b.storedMs - a.storedMs);
+
+    const start = this.#context.state.startPosition();
+    const logStartMs = start === 0 ? 0 : await this.#entries.timeAt(start + FIRST_ENTRY_AT);
+    return { ...(job !== undefined && { job }), logStartMs };
+  }
+
+  async #newest(topicId: number, wanted: ScopedKey): Promise<NewestJob | null> {
+    const { replica, state } = this.#context;
+    const nowMs = Math.floor(replica.logTimeMs());
+    const holder = holderOf(state, topicId, wanted, nowMs);
+    const indexed = await this.#indexed(topicId, wanted);
+    // A key can outlast the entry of its job, or be older than the feature level.
+    return holder === null ? indexed : { msgId: holder.msgId, storedMs: 0, ...indexed, hadKeyMs: nowMs };
+  }
+
+  async #indexed(topicId: number, wanted: ScopedKey): Promise<NewestJob | null> {
+    for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
+      const { positions, restBefore } = await this.#ids.findKey(topicId, scopedKeyHash(wanted), { ...SEARCH, beforePosition });
+      for (const position of positions) {
+        const entry = await this.#entries.at(position);
+        if (entry === null || readU32(entry, Entry.topicId) !== topicId) continue;
+        const msgId = idWithKey(entry.subarray(ENTRY_HEADER_BYTES), wanted);
+        if (msgId !== null) return { msgId, storedMs: readU53(entry, Entry.logTimeMs), hadKeyMs: await this.#entries.timeAt(position) };
+      }
+      beforePosition = restBefore;
+    }
+    return null;
+  }
+}
+
+function idWithKey(batch: Uint8Array, { key, group }: ScopedKey): string | null {
+  for (let i = 0; i < batchCount(batch, 0); i++) {
+    const own = scopedKeyOf(batch, i);
+    if (own?.group === group && equalBytes(own.key, key)) return msgIdOf(batch, i);
+  }
+  return null;
+}
