@@ -23,6 +23,7 @@ import { GroupRemoval } from './groups/group-removal.ts';
 import { LockService } from './groups/lock-service.ts';
 import { GroupService } from './groups/service.ts';
 import { HealthService } from './jobs/health/service.ts';
+import { ResultPacker } from './jobs/kept-results/service.ts';
 import { JobListService } from './jobs/lists/service.ts';
 import { presentWorkers } from './jobs/present-workers.ts';
 import { type JobParts, JobService } from './jobs/service.ts';
@@ -34,7 +35,6 @@ import type { AdminHooks, MessageIdIndex, OwnRoutes } from './ports.ts';
 import { ProduceService } from './produce/service.ts';
 import { GatheredCommands } from './proposals/gathered-commands.ts';
 import { PendingCommands } from './proposals/pending-commands.ts';
-import type { Reader } from './pull/reader.ts';
 import { PullService } from './pull/service.ts';
 import { QuotaService } from './quotas/service.ts';
 import { CopyCosts } from './retention/backlog/copy-costs.ts';
@@ -44,7 +44,7 @@ import { BacklogWatch } from './retention/backlog/watch.ts';
 import { DiskGuard, type DiskWatermark } from './retention/disk-guard.ts';
 import { ExtendedRetentionService } from './retention/extended/service.ts';
 import { RelocationService } from './retention/relocation/service.ts';
-import { type RetentionParts, RetentionService } from './retention/service.ts';
+import { RetentionService } from './retention/service.ts';
 import { TrimCosts } from './retention/trim-costs.ts';
 import { RetryCounts } from './retries/retry-counts.ts';
 import { RetryService } from './retries/service.ts';
@@ -120,6 +120,7 @@ export interface Services {
   readonly pulls: PullService;
   readonly quotas: QuotaService;
   readonly relocation: RelocationService;
+  readonly resultPacker: ResultPacker;
   readonly retention: RetentionService;
   readonly retentions: ExtendedRetentionService;
   readonly retryCounts: RetryCounts;
@@ -150,9 +151,9 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const { reader } = pulls;
   const retryCounts = new RetryCounts(context, reader);
   const pops = new PopService(context, commands, gathered, reader, retryCounts);
-  const { relocation, retention, backlogWatch } = createRetention(context, commands, reader, disks, options.archive ?? null);
   const timers = new TimerDelivery(context, commands, reader);
   const entries = new StoredEntries(context, reader, ids);
+  const ofRetention = createRetention(context, { commands, disks, reader, entries }, options);
   const delays = new DelayService(context, commands, entries, ids, timers);
   const groups = new GroupService(context, commands, pops.abandoned);
   const transactions = new TransactionService(context, commands, gathered, reader);
@@ -170,8 +171,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     pulls,
     pops,
     disks,
-    relocation,
-    retention,
+    ...ofRetention,
     timers,
     delays,
     produce,
@@ -193,14 +193,13 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     quotas: new QuotaService(context),
     retentions: new ExtendedRetentionService(context),
     backlogs: new BacklogService(context, commands, presentWorkers(context, pops.registry)),
-    backlogWatch,
     users: new UserService(context, accounts),
     messages: new MessageGet(context, reader, entries, ids, delays),
     newestJobs: new NewestJobs(context, entries, ids),
     searches: new MessageQuery(context, reader, entries, ids, delays),
     sendBacks: new RetryService(context, commands, reader, groups.order),
     transactions,
-    diagnosis: new DiagnosisService(context, { transactions, retention, popConsumers: pops.registry }),
+    diagnosis: new DiagnosisService(context, { transactions, retention: ofRetention.retention, popConsumers: pops.registry }),
     publisher: new TopicPublisher(state, options.routes, brokerName),
     routes: new RoutePushes(scheduler, options.routes, access),
     lists,
@@ -241,18 +240,17 @@ function createJobs(
 
 function createRetention(
   context: BrokerContext,
-  commands: PendingCommands,
-  reader: Reader,
-  disks: DiskGuard,
-  archive: RetentionParts['archive'],
-): Pick<Services, 'relocation' | 'retention' | 'backlogWatch'> {
+  { commands, disks, reader, entries }: Pick<Services, 'commands' | 'disks'> & Pick<JobParts, 'reader' | 'entries'>,
+  { archive, ids }: ServiceOptions,
+): Pick<Services, 'relocation' | 'resultPacker' | 'retention' | 'backlogWatch'> {
   const references = new WaitingReferences(context, reader);
   context.state.retained.runs.readEntry = (position, sizeBytes) => reader.command(position, sizeBytes);
   const relocation = new RelocationService(context, commands, references);
   const expiry = new BacklogExpiry(context, commands, reader);
   const costs = { backlogCosts: new CopyCosts(context, references), trimCosts: new TrimCosts(context, references) };
-  const retention = new RetentionService(context, { commands, disks, expiry, ...costs, relocation, archive });
-  return { relocation, retention, backlogWatch: new BacklogWatch(context, disks, costs.backlogCosts) };
+  const results = new ResultPacker({ context, commands, disks, entries, ids });
+  const retention = new RetentionService(context, { commands, disks, expiry, ...costs, relocation, results, archive: archive ?? null });
+  return { relocation, resultPacker: results, retention, backlogWatch: new BacklogWatch(context, disks, costs.backlogCosts) };
 }
 
 /** The services that have life-cycle methods, in the order in which they get each event. */
@@ -279,6 +277,7 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     resting(services.groupRemoval),
     services.disks,
     services.relocation,
+    resting(services.resultPacker),
     resting(services.retention),
     services.backlogWatch,
     services.jobHealth.watch,

@@ -148,6 +148,8 @@ export const EVENTS = {
   'log not carried on': 'warn',
   'start of the log given up': 'warn',
   'no room for extended retention': 'warn',
+  'results deleted early': 'warn',
+  'results not packed': 'warn',
   'unconsumed messages deleted': 'warn',
   'backlog older than retention': 'warn',
   'backlog fills the disks': 'warn',
@@ -244,6 +246,8 @@ export const EXPLANATIONS: Readonly<Partial<Record<EventName, string>>> = {
   'retention waits': 'Retention cannot delete the oldest segments now. Logged when the reason changes.',
   'start of the log given up':
     'This replica had deleted its oldest segments on a full disk before `raft recover`. Their delayed messages and open transactions are lost, and `ledgermq retention drops` lists the lost backlogs.',
+  'results deleted early': 'Results of jobs were deleted before the end of their retention. Jobs that wait for them become dead letters.',
+  'results not packed': 'Results of jobs could not be copied out of a closed segment. Retention waits for them for ten minutes.',
   'log not carried on': 'Messages that are still needed could not be relocated, so the log was not trimmed at this position.',
   'messages taken again': 'The disks have enough space again, and sends are accepted.',
   'delivery waits': 'Messages that are due could not be delivered to their queues. The leader will retry.',

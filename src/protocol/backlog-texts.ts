@@ -1,5 +1,6 @@
-import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic } from './names.ts';
+import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, RESULTS_TOPIC } from './names.ts';
 import { type DropCause, type DroppedMessages, EXTENDED_RETENTION, type OldBacklog } from './operations/backlogs.ts';
+import type { LostResults } from './operations/retentions.ts';
 
 /* Errors, warnings of clients and findings describe a backlog in the same words. */
 
@@ -33,6 +34,15 @@ export function dropText({ group, topic, messages, logTimeMs, cause }: DroppedMe
   if (group === EXTENDED_RETENTION)
     return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them, or the broker group had reached its limit of kept batches. Add space or a broker group, or lower the sizes that \`ledgermq retention list\` shows`;
   return `retention deleted ${counted(messages, 'message')} of ${topic} that consumer group ${group} had not finished, last at ${time}: ${CAUSES[cause]}`;
+}
+
+/** Why results were deleted early, and the remedy. It is short, because it becomes part of a dead letter's reason. */
+export function lostResultsText({ cause, retentionMs, maxBytes }: LostResults): string {
+  const quota = `their quota of ${counted(maxBytes, 'byte')}`;
+  if (cause === 'unpacked')
+    return `the log was trimmed before they were copied into ${quota} (${RESULTS_TOPIC}). Add disk space, or raise retentionBytes`;
+  const command = `ledgermq retention set ${RESULTS_TOPIC} --hours ${Math.ceil(retentionMs / 3_600_000)} --max-bytes SIZE`;
+  return `${quota} or the disks had no room. Raise the quota with \`${command}\`, or add disk space`;
 }
 
 export function skipText(group: string, topic: string, messages: number): string {

@@ -10,6 +10,12 @@ export const DLQ_TOPIC_PREFIX = '%DLQ%';
 /** Half messages whose outcome is still unknown after the last check. They are rolled back and stored in this topic. */
 export const DISCARDED_HALF_MESSAGES_TOPIC = 'TRANS_CHECK_MAX_TIME_TOPIC';
 
+/** The topics with the results of jobs that outlast the log. The first also names the extended retention of both. */
+export const RESULTS_TOPIC = '%RESULTS%';
+export const LARGE_RESULTS_TOPIC = '%RESULTS%large';
+export type ResultsTopic = typeof RESULTS_TOPIC | typeof LARGE_RESULTS_TOPIC;
+export const RESULTS_TOPICS: readonly ResultsTopic[] = [RESULTS_TOPIC, LARGE_RESULTS_TOPIC];
+
 const CHARACTERS = /^[%|a-zA-Z0-9_-]+$/;
 
 const SYSTEM_TOPICS = new Set([
@@ -99,6 +105,7 @@ export function isReservedTopic(topic: string): boolean {
 
 export const isRetryTopic = (topic: string): boolean => topic.startsWith(RETRY_TOPIC_PREFIX);
 export const isDlqTopic = (topic: string): boolean => topic.startsWith(DLQ_TOPIC_PREFIX);
+export const isResultsTopic = (topic: string): boolean => topic === RESULTS_TOPIC || topic === LARGE_RESULTS_TOPIC;
 export const retryTopicOf = (group: string): string => RETRY_TOPIC_PREFIX + group;
 export const dlqTopicOf = (group: string): string => DLQ_TOPIC_PREFIX + group;
 

@@ -5,7 +5,7 @@ import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import type { TopicState } from '../broker/topics/state.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { forEachEntry, newEntryView } from '../log/group-codec.ts';
-import { isRetryTopic } from '../protocol/names.ts';
+import { isResultsTopic, isRetryTopic } from '../protocol/names.ts';
 import { BatchFlag, batchDelay, batchFlags, DEFERRED_FLAGS } from '../protocol/record-batch.ts';
 import { type AppliedEntry, bringsMessages, EntryType } from '../replica/types.ts';
 import { type Gap, LogReplay, lastState, type ReplayHooks, stateAfter } from './log-replay.ts';
@@ -74,7 +74,7 @@ export class Salvage {
   }
 
   readonly #isWanted = ({ name }: Pick<TopicState, 'name'>): boolean =>
-    this.#topic === undefined ? !isRetryTopic(name) : name === this.#topic;
+    this.#topic === undefined ? !isRetryTopic(name) && !isResultsTopic(name) : name === this.#topic;
 
   async *#placed(group: SourceGroup, units: readonly Unit[], state: BrokerStateMachine): AsyncGenerator<Found> {
     const isUncertain = group.header.position >= this.#source.committedPosition;

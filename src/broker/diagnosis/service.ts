@@ -16,6 +16,7 @@ import type { BrokerContext } from '../context.ts';
 import { type GroupState, isSelfAssigned } from '../groups/state.ts';
 import { partlyReadTopics } from '../groups/subscribers.ts';
 import { noteHandlerError } from '../jobs/health/events.ts';
+import { resultsStatus } from '../jobs/kept-results/status.ts';
 import { isOutOfRoom } from '../pop/by-key/keyed-pops.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { reported } from '../retention/backlog/old-backlogs.ts';
@@ -100,9 +101,16 @@ export class DiagnosisService {
         .map((each) => ({ ...each, isExpiring: each.isExpiring || each.ageMs >= (expiring?.ageMs ?? Number.POSITIVE_INFINITY) })),
       ...(expiring !== null && { expiring }),
       ...this.#retentionWait(session),
+      ...this.#results(),
       ...(state.featureLevel >= LevelOf.keptBacklogs && { backlog: this.#backlog(session) }),
       extended: extended.filter(sees).slice(0, MAX_DIAGNOSED),
     };
+  }
+
+  #results(): Pick<Diagnosis, 'results'> {
+    const { replica, state } = this.#context;
+    const results = resultsStatus(state, replica.logTimeMs() - RECENT_DROP_MS);
+    return results.count === 0 && results.lost === undefined ? {} : { results };
   }
 
   #retentionWait(session: Session): Pick<Diagnosis, 'retentionWait'> {

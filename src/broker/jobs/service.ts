@@ -73,7 +73,7 @@ export class JobService {
     this.#tracer = new Tracer(parts);
     this.#states = new JobStates(parts.context, parts.pops.registry);
     this.#readership = new Readership(parts.context, parts.pops.registry);
-    const notes = new NoteReader(parts.ids, parts.entries);
+    const notes = new NoteReader(parts);
     this.ends = new EndService({ ...parts, notes, tracer: this.#tracer, states: this.#states, readership: this.#readership });
     this.flows = new FlowService({ ...parts, watches: this.ends.watches });
     this.notes = new NoteService({ ...parts, notes, ends: this.ends });

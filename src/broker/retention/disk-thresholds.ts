@@ -1,5 +1,6 @@
 import type { Budget, Task } from '../../base/task.ts';
 import type { DiskSpace } from '../../io/disk.ts';
+import { isResultsTopic } from '../../protocol/names.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import { queueIdOf, topicIdOf } from '../topics/state.ts';
 import { NeededOffsets } from './needed-offsets.ts';
@@ -8,7 +9,7 @@ import { offsetsOf } from './state.ts';
 /**
  * What happens as the disks fill, in this order. All figures are percentages of one scale: the used part of a volume without its reserve,
  * with the space that is promised to copies counted as used (`disk-rules.ts`). So no later stage can begin before an earlier one. At 100 %
- * the reserve begins, and sends are refused in any case. The last three are RocketMQ's.
+ * the reserve begins, and sends are refused in any case. 75, 85 and 90 are RocketMQ's.
  */
 export const DISK_THRESHOLDS = {
   /** Above this, a backlog that pins the log is reported. */
@@ -17,6 +18,8 @@ export const DISK_THRESHOLDS = {
   cleaning: 75,
   /** Above this, the oldest segments are removed, however young. Kept backlogs are copied. */
   forced: 85,
+  /** From here on, results of jobs are not packed: they must not take the space that is left for sends. */
+  packing: 87,
   /**
    * From here on, sends are refused unless retention is freeing space, and has enough left for that. Followers must compress for space
    * before this: see NEAR_RESERVE_SHARE in `log/segments/segment-space.ts`.
@@ -60,7 +63,7 @@ export function* consumedUpTo(state: BrokerStateMachine, wanted: number, budget:
 }
 
 /**
- * No group consumes the queues in which delayed messages wait: the trim copies those that are not delivered.
+ * No group consumes the queues in which delayed messages wait, or those of results: the trim copies what is still needed.
  * @param ends pairs [queue key, offset]
  */
 function* isConsumed(state: BrokerStateMachine, ends: readonly number[], needed: NeededOffsets, budget: Budget): Task<boolean> {
@@ -69,7 +72,7 @@ function* isConsumed(state: BrokerStateMachine, ends: readonly number[], needed:
     const end = ends[i + 1] as number;
     const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
     const isBehind = queue !== undefined && queue.logMinOffset < end && needed.in(key) < end;
-    if (isBehind && !state.timers.waitIn(queue.topic)) return false;
+    if (isBehind && !state.timers.waitIn(queue.topic) && !isResultsTopic(queue.topic.name)) return false;
     if (budget.shouldYield(1)) yield;
   }
   return true;

@@ -7,6 +7,7 @@ const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
   noSegment: () => 'the log has only the segment that is being written. Remove other files from the disks',
   unconsumed: () => 'the oldest messages are within retentionHours, and not consumed. Consume them, or lower retentionHours',
   archive: () => 'the archive does not have the oldest segments yet. `ledgermq cluster check` says why',
+  results: () => "the results of jobs in the oldest segments are being copied. If that fails, the leader's log has `results not packed`",
   backlog: () =>
     'the oldest segments hold a backlog that is too large to be copied. Consume or skip it; `ledgermq cluster check` names its group',
   delayedMessages: (topic) =>

@@ -61,10 +61,25 @@ export class StoredEntries {
   /**
    * Reads the entry whose header is at `position`, as it was first stored. Its size comes from the header. The key index also leads
    * to commands, which have notes and no topic id.
-   * @returns null when retention removed it, or a reference is at that position
+   * @returns null when retention removed it, a reference is at that position, or its topic is hidden
    * @throws LedgerError REPAIRING when it is damaged on this replica
    */
   async at(position: number): Promise<Uint8Array | null> {
+    const entry = await this.#read(position);
+    return entry === null || this.#isHidden(entry) ? null : entry;
+  }
+
+  /** The same for the entries of hidden topics alone. No client may get them. */
+  async hiddenAt(position: number): Promise<Uint8Array | null> {
+    const entry = await this.#read(position);
+    return entry !== null && this.#isHidden(entry) ? entry : null;
+  }
+
+  #isHidden(entry: Uint8Array): boolean {
+    return this.#context.state.topics.isHidden(readU32(entry, Entry.topicId));
+  }
+
+  async #read(position: number): Promise<Uint8Array | null> {
     const { replica, state } = this.#context;
     if (position < state.startPosition()) return null;
     try {

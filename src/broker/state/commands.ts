@@ -11,6 +11,7 @@ import { DELAY_COMMANDS } from '../delay/commands.ts';
 import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/commands.ts';
 import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
 import { TROUBLE_COMMANDS } from '../jobs/health/commands.ts';
+import { KEPT_RESULT_COMMANDS } from '../jobs/kept-results/commands.ts';
 import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
@@ -64,6 +65,7 @@ const COMMANDS = {
   ...REMOVAL_COMMANDS,
   ...BEGINNING_COMMANDS,
   ...NOTE_COMMANDS,
+  ...KEPT_RESULT_COMMANDS,
   ...TROUBLE_COMMANDS,
   ...RETRY_COMMANDS,
   ...TRANSACTION_COMMANDS,

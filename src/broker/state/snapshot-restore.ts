@@ -95,7 +95,8 @@ export function restoreQueues(restored: Topics, oldNames: readonly string[], sto
   for (const topic of restored.all()) {
     for (const queue of topic.queues) covered = queue.openIndex().restore(queue.logMinOffset, queue.nextOffset) && covered;
   }
-  for (const name of oldNames) if (restored.named(name) === undefined) store.removeTopic(name);
+  const names = new Set(restored.all().map(({ name }) => name));
+  for (const name of oldNames) if (!names.has(name)) store.removeTopic(name);
   return covered;
 }
 

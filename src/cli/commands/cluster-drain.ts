@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
+import { keptResultsAt } from '../../client/admin/kept-results.ts';
 import { isApplied, removeLostGroup } from '../../client/admin/lost-group.ts';
 import { deadLettersAt } from '../../client/admin/partial-lists.ts';
 import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts';
@@ -53,6 +54,7 @@ async function drain(context: Context, brokerName: string, flags: DrainFlags): P
   session.broker(brokerName);
   const isUndo = flags.undo ?? false;
   if (!isUndo) await warnOfDeadLetters(context, session, brokerName);
+  if (!isUndo) await warnOfResults(context, session, brokerName);
   await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo), flags);
   const outcomes = await (isUndo ? session.topics().open(brokerName) : session.topics().drain(brokerName));
   report(context, flags, brokerName, isUndo ? 'opened' : 'drained', outcomes, await moveSchedules(session, brokerName));
@@ -66,7 +68,9 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
     if (!isForced) throw new CommandError(Exit.failed, `broker group ${brokerName} is down: ${remedy}`);
     return await removeLost(context, session, brokerName, flags);
   }
-  if ((await warnOfDeadLetters(context, session, brokerName)) && !isForced) await confirm(context, flags);
+  const hasLetters = await warnOfDeadLetters(context, session, brokerName);
+  const hasResults = await warnOfResults(context, session, brokerName);
+  if ((hasLetters || hasResults) && !isForced) await confirm(context, flags);
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
   if (isForced) {
     await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false), flags);
@@ -85,6 +89,15 @@ async function warnOfDeadLetters(context: Context, session: AdminSession, broker
   note(context, `warning: broker group ${brokerName} has dead letters of the consumer groups ${groups}`);
   note(context, 'They cannot be retried while it is drained, and are lost with it.');
   note(context, 'To run them again elsewhere after the drain, use `ledgermq dlq replay GROUP --all --not-replayed --own-group-only`.');
+  return true;
+}
+
+/** @returns whether the broker group has results of jobs */
+async function warnOfResults(context: Context, session: AdminSession, brokerName: string): Promise<boolean> {
+  const [results] = await keptResultsAt(session.groups(), [brokerName]);
+  if (results === undefined) return false;
+  note(context, `warning: broker group ${brokerName} has results of jobs (${results.count}), which are lost when it is removed`);
+  note(context, 'Jobs that still wait for them become dead letters. Leave the group drained until those have run.');
   return true;
 }
 

@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
 import { backlogPolicies } from '../../client/admin/backlog-policies.ts';
+import { keptResultsAt } from '../../client/admin/kept-results.ts';
 import { removeRetention, retentions, setRetention } from '../../client/admin/retentions.ts';
-import { DLQ_TOPIC_PREFIX, isDlqTopic } from '../../protocol/names.ts';
+import { DLQ_TOPIC_PREFIX, isDlqTopic, RESULTS_TOPIC } from '../../protocol/names.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, rethrowAsUsage } from '../context.ts';
 import { type ClientFlags, hours, size, withClientFlags } from '../input/options.ts';
@@ -24,7 +25,8 @@ export function register(program: Command, context: Context): void {
     .command('retention')
     .description('Manages what is kept for longer than the log: backlogs, single topics and dead letters.');
   const sub = (name: string, text: string): Command => withClientFlags(retention.command(name).description(text));
-  const NAME = 'a topic; or %DLQ%GROUP for the dead letters of a group; or %DLQ%* for those of all groups without a retention of their own';
+  const NAME =
+    'a topic; or %DLQ%GROUP for the dead letters of a group; or %DLQ%* for those of all groups without a retention of their own; or %RESULTS% for the results of jobs';
   sub('set', 'Keeps the messages of a topic for longer than the log: those that the log still has, and new ones.')
     .argument('<name>', NAME)
     .requiredOption('--hours <n>', 'how long to keep a message after it was stored', hours(1, MAX_HOURS))
@@ -35,7 +37,10 @@ export function register(program: Command, context: Context): void {
     )
     .action((name: string, flags: SetFlags) => set(context, name, flags));
   sub('list', 'Lists all extended retentions, and how much they keep beyond the log.').action((flags: ClientFlags) => list(context, flags));
-  sub('remove', 'Removes an extended retention. The messages that it kept are deleted with the next cleanup of the log.')
+  sub(
+    'remove',
+    'Removes an extended retention. The messages that it kept are deleted with the next cleanup of the log. Results of jobs return to their default.',
+  )
     .argument('<name>', NAME)
     .action((name: string, flags: ClientFlags) => remove(context, name, flags));
   registerBacklog(retention, context);
@@ -45,9 +50,10 @@ async function set(context: Context, name: string, flags: SetFlags): Promise<voi
   const retention = { name, retentionMs: flags.hours * HOUR_MS, maxBytes: flags.maxBytes };
   using session = await AdminSession.open(context, flags);
   const { done, failed } = await setRetention(session.groups(), retention, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
-  if (!isDlqTopic(name)) await warnIfMistyped(context, flags, 'topic', name);
-  else if (!name.endsWith('*')) await warnIfMistyped(context, flags, 'consumer group', name.slice(DLQ_TOPIC_PREFIX.length));
-  if (done.length > 0) await warnIfNoLonger(context, session, retention.retentionMs);
+  const isOfResults = name === RESULTS_TOPIC;
+  if (!isDlqTopic(name) && !isOfResults) await warnIfMistyped(context, flags, 'topic', name);
+  if (isDlqTopic(name) && !name.endsWith('*')) await warnIfMistyped(context, flags, 'consumer group', name.slice(DLQ_TOPIC_PREFIX.length));
+  if (done.length > 0 && !isOfResults) await warnIfNoLonger(context, session, retention.retentionMs);
   if (flags.json) writeJson(context, { retention, done, failed: failedGroups(failed) });
   else write(context, `${name}: ${flags.hours} h, at most ${flags.maxBytes} bytes at ${listed(done)}\n`);
   endWith(context, failed);
@@ -79,6 +85,15 @@ async function list(context: Context, flags: ClientFlags): Promise<void> {
       return [name, brokerName, retentionMs / HOUR_MS, maxBytes, keptBytes, keptMessages];
     });
     write(context, formatTable(['name', 'group', 'hours', 'max bytes', 'kept bytes', 'kept messages'], rows));
+    await noteDefaults(context, session, found.done);
   }
   endWith(context, found.failed);
+}
+
+/** The table has only what operators have set. */
+async function noteDefaults(context: Context, session: AdminSession, brokerNames: readonly string[]): Promise<void> {
+  for (const { brokerName, isDefault, retentionMs, keptBytes, maxBytes } of await keptResultsAt(session.groups(), brokerNames)) {
+    const use = `${retentionMs / HOUR_MS} h, ${keptBytes} of at most ${maxBytes} bytes`;
+    if (isDefault) note(context, `results of jobs (${RESULTS_TOPIC}) have their default at ${brokerName}: ${use}`);
+  }
 }

@@ -35,6 +35,7 @@ import {
 } from '../diagnosis/problems.ts';
 import { recentFailures } from '../diagnosis/recent-failures.ts';
 import { replicaStates, storesNothing } from '../diagnosis/replica-states.ts';
+import { resultAdvice, resultFindings } from '../diagnosis/result-findings.ts';
 import { archiveProblems, withArchiveLag, withoutSuperseded } from '../readings/archive.ts';
 import { SERIES } from '../readings/lists.ts';
 import { replicaKey } from '../readings/rates.ts';
@@ -84,6 +85,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     ...sendProblems(sends),
     ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
     ...trimFindings(diagnosis),
+    ...resultFindings(diagnosis),
     ...policyFindings(diagnosis),
     ...unreadFindings(diagnosis.unread).slice(0, MAX_LISTED),
     ...topicFindings(diagnosis).slice(0, MAX_LISTED),
@@ -109,7 +111,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
       `${read === all.length ? '' : `${read} of `}${count(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
       `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
     ],
-    advice: [...policyAdvice(diagnosis), ...unreadAdvice(diagnosis.unread)],
+    advice: [...policyAdvice(diagnosis), ...resultAdvice(diagnosis), ...unreadAdvice(diagnosis.unread)],
     ...behind,
     brokerGroups,
     topics: [...topics.value.topics.values()].filter(({ system }) => !system).length,

@@ -24,7 +24,7 @@ export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 
   readonly unfair: readonly Unfair[];
   readonly unread: readonly UnreadTopic[];
   /** By broker group. */
-  readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait'>>;
+  readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait' | 'results'>>;
 }
 
 /** Broker groups of a release without diagnoses are left out. */

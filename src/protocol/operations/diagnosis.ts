@@ -2,6 +2,7 @@ import { bool, list, map, optional, text, textUpTo, u32, u53, type Value } from 
 import { backlogStatus, expiring } from './backlogs.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
+import { resultsStatus } from './retentions.ts';
 import { MAX_REASON } from './retries.ts';
 
 /** Maximum length of each list in a diagnosis. */
@@ -109,6 +110,8 @@ const diagnosis = map({
   retentionWait: optional(map({ reason: text, cause: text })),
   /** From feature level 9 on. */
   backlog: optional(backlogStatus),
+  /** Missing if the broker group keeps no results of jobs, and has lost none. */
+  results: optional(resultsStatus),
   /** Topics with an extended retention, and the age from which their messages are deleted soon. */
   extended: list(map({ topic: name, ageMs: u53 }), MAX_DIAGNOSED),
 });

@@ -1,4 +1,4 @@
-import { list, map, u53, type Value } from '../schema.ts';
+import { bool, list, map, oneOf, optional, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -21,6 +21,28 @@ const retentionUse = map({
   keptMessages: u53,
 });
 export type RetentionUse = Value<typeof retentionUse>;
+
+/** Results of jobs that were deleted before their time. All but `total` describes the last loss, and the retention at that time. */
+const lostResults = map({
+  total: u53,
+  logTimeMs: u53,
+  /** `space`: the quota or the disks had no room. `unpacked`: the log was trimmed before they were copied out of it. */
+  cause: oneOf('space', 'unpacked'),
+  retentionMs: u53,
+  maxBytes: u53,
+});
+export type LostResults = Value<typeof lostResults>;
+
+/** The results of jobs in one broker group, and their retention. `lost` tells of a recent loss. */
+export const resultsStatus = map({
+  retentionMs: u53,
+  maxBytes: u53,
+  isDefault: bool,
+  count: u53,
+  keptBytes: u53,
+  lost: optional(lostResults),
+});
+export type ResultsStatus = Value<typeof resultsStatus>;
 
 export const retentionSet = operation(98, {
   needs: { cluster: 'Update' },

@@ -1,4 +1,5 @@
 import { dedupUseOf } from '../../broker/dedup/service.ts';
+import { keptResultBytes } from '../../broker/jobs/kept-results/status.ts';
 import type { Invisible } from '../../broker/pop/describe-pops.ts';
 import type { Drops } from '../../broker/retention/backlog/drops.ts';
 import type { BucketCounts } from '../../metrics/bucket-counts.ts';
@@ -95,6 +96,7 @@ export function bindBroker(
   bindPace(registry, counters, sampled);
   bindControls(registry, view);
   bindBacklogs(registry, view);
+  bindResults(registry, view);
   bindDedup(registry, view);
   bindSchedules(registry, view);
   bindJobHealth(registry, view);
@@ -163,6 +165,18 @@ function bindBacklogs(registry: MetricsRegistry, view: ServerView): void {
   });
   registry.source('ledgermq_backlog_pins_disk', function* (emit) {
     for (const { group, topic, pinsDisk } of view.broker?.gauges.oldBacklogs ?? []) yield emit(Number(pinsDisk), group, topic);
+  });
+}
+
+function bindResults(registry: MetricsRegistry, view: ServerView): void {
+  registry.source('ledgermq_results_kept_bytes', (emit) => {
+    if (view.stateMachine) emit(keptResultBytes(view.stateMachine.topics));
+  });
+  registry.source('ledgermq_results_quota_bytes', (emit) => {
+    if (view.stateMachine) emit(view.stateMachine.retentions.ofResults.maxBytes);
+  });
+  registry.source('ledgermq_results_lost_total', (emit) => {
+    if (view.broker?.ready === true) emit(view.stateMachine?.keptResults.lost?.total ?? 0);
   });
 }
 

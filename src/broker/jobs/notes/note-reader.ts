@@ -6,6 +6,7 @@ import type { MessageIdIndex } from '../../ports.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import { type CommandOf, decodeCommand } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state.ts';
+import { KeptReader, type ReaderParts } from '../kept-results/kept-reader.ts';
 
 /** Neighbouring jobs have their notes in a few entries. */
 const MAX_DECODED = 64;
@@ -16,19 +17,21 @@ interface NotesOfEntry extends Pick<CommandOf<'popNotes'>, 'topicId' | 'group' |
   readonly jsonById: ReadonlyMap<string, string>;
 }
 
-/** Finds notes by the key index. It has only hashes, so each hit is compared with the entry. */
+/** Finds notes by the key index. It has only hashes, so each hit is compared with the entry. Results outlast their entries. */
 export class NoteReader {
   readonly #ids: MessageIdIndex;
   readonly #entries: StoredEntries;
+  readonly #kept: KeptReader;
   /** By position. Applied entries never change. */
   readonly #decoded = new Map<number, NotesOfEntry>();
 
-  constructor(ids: MessageIdIndex, entries: StoredEntries) {
-    this.#ids = ids;
-    this.#entries = entries;
+  constructor(parts: ReaderParts) {
+    this.#ids = parts.ids;
+    this.#entries = parts.entries;
+    this.#kept = new KeptReader(parts);
   }
 
-  /** @param id in upper case @returns the JSON; undefined if the log has no such note @throws LedgerError REPAIRING, INTERNAL */
+  /** @param id in upper case @returns the JSON; undefined if there is no such note @throws LedgerError REPAIRING, INTERNAL */
   async newest(topic: TopicState, group: string, id: string, kind: NoteKind): Promise<string | undefined> {
     const hash = noteHash(kind, group, id);
     for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
@@ -41,18 +44,23 @@ export class NoteReader {
       }
       beforePosition = restBefore;
     }
-    return undefined;
+    return kind === 'result' ? this.#kept.newest(topic.id, group, id) : undefined;
   }
 
   async #decode(position: number): Promise<NotesOfEntry | null> {
-    const entry = await this.#entries.at(position);
-    const decoded = entry?.[Entry.type] === EntryType.command ? decodeCommand(entry.subarray(ENTRY_HEADER_BYTES)) : null;
-    const command = decoded?.type === 'once' ? decoded.command : decoded;
-    if (command?.type !== 'popNotes') return null;
+    const command = notesIn(await this.#entries.at(position));
+    if (command === null) return null;
     const { topicId, group, kind } = command;
     const notes = { topicId, group, kind, jsonById: new Map(command.notes.map(([, , , id, json]) => [id, json])) };
     if (this.#decoded.size >= MAX_DECODED) this.#decoded.clear();
     this.#decoded.set(position, notes);
     return notes;
   }
+}
+
+/** @returns null for any other entry */
+export function notesIn(entry: Uint8Array | null): CommandOf<'popNotes'> | null {
+  const decoded = entry?.[Entry.type] === EntryType.command ? decodeCommand(entry.subarray(ENTRY_HEADER_BYTES)) : null;
+  const command = decoded?.type === 'once' ? decoded.command : decoded;
+  return command?.type === 'popNotes' ? command : null;
 }

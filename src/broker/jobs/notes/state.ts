@@ -9,12 +9,14 @@ import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { type CommandHandler, type CommandResult, type PlacedReferences, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { TopicState, Topics } from '../../topics/state.ts';
+import type { KeptResultTable } from '../kept-results/state.ts';
 import type { NOTE_COMMANDS } from './commands.ts';
 
 /** The parts of the broker state that the table uses. */
 interface Tables {
   readonly topics: Topics;
   readonly pop: PopTable;
+  readonly keptResults: KeptResultTable;
 }
 
 type PackedRow = readonly [topicId: number, groups: readonly string[]];
@@ -58,8 +60,11 @@ export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMAND
       kind === 'result'
         ? this.#tables.pop.handle({ type: 'popAckRanges', group, topicId, ranges }, entry, placed).results
         : ranges.flatMap((range, at) => (this.#isValid(group, topicId, range) ? [] : at));
-    const hashes = notes.flatMap(([, , , id], at) => (expired.includes(at) ? [] : noteHash(kind, group, id)));
+
+    const accepted = notes.filter((_, at) => !expired.includes(at));
+    const hashes = accepted.map(([, , , id]) => noteHash(kind, group, id));
     this.#ids().putKeys(topicId, hashes, entry.position, entry.logTimeMs);
+    if (kind === 'result') this.#tables.keptResults.add(accepted, expired.length > 0, entry);
     return resultOf(null, expired);
   }
 

@@ -1,3 +1,4 @@
+import { isResultsTopic } from '../../../protocol/names.ts';
 import { type DropCause, EXTENDED_RETENTION } from '../../../protocol/operations/backlogs.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
@@ -29,6 +30,8 @@ export class Losses {
   readonly drops: Drop[] = [];
   messages = 0;
   includeKept = false;
+  /** Kept results of jobs. They are not among the messages. */
+  results = 0;
 
   /** The calls for one group and topic must follow each other. */
   add({ group, queue, isKept }: Pick<Backlog, 'group' | 'queue' | 'isKept'>, messages: number): void {
@@ -42,7 +45,8 @@ export class Losses {
 
   /** Adds messages that the queue's extended retention was to keep. */
   addExtended(queue: QueueState, messages: number): void {
-    this.add({ group: EXTENDED_RETENTION, queue, isKept: false }, messages);
+    if (isResultsTopic(queue.topic.name)) this.results += messages;
+    else this.add({ group: EXTENDED_RETENTION, queue, isKept: false }, messages);
   }
 }
 
@@ -56,7 +60,13 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly #records = new Set<DropRecord>();
   /** By group, then by topic. */
   readonly #byGroup = new Map<string, Map<string, DropRecord>>();
+  readonly #resultsLost: (count: number, logTimeMs: number) => void;
   #total = 0;
+
+  /** @param resultsLost results of jobs have an account of their own */
+  constructor(resultsLost: (count: number, logTimeMs: number) => void) {
+    this.#resultsLost = resultsLost;
+  }
 
   /** Dropped messages since the broker group reached feature level 9, also those whose records are gone. */
   get total(): number {
@@ -73,6 +83,7 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   }
 
   record(losses: Losses, cause: DropCause, logTimeMs: number): void {
+    this.#resultsLost(losses.results, logTimeMs);
     if (losses.messages === 0) return;
     this.#total += losses.messages;
     for (const { group, topic, messages } of losses.drops) {

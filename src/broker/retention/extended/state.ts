@@ -1,5 +1,12 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
-import { DLQ_TOPIC_PREFIX, isDlqTopic, MAX_INTERNAL_TOPIC_CHARACTERS } from '../../../protocol/names.ts';
+import {
+  DLQ_TOPIC_PREFIX,
+  isDlqTopic,
+  isResultsTopic,
+  MAX_INTERNAL_TOPIC_CHARACTERS,
+  RESULTS_TOPIC,
+  RESULTS_TOPICS,
+} from '../../../protocol/names.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
@@ -10,6 +17,8 @@ import type { RETENTION_COMMANDS } from '../commands.ts';
 
 /** Name of the extended retention of all dead letters that have none of their own. */
 export const ALL_DEAD_LETTERS = `${DLQ_TOPIC_PREFIX}*`;
+/** A job can be delayed for 40 days, and then be a dead letter for 30. Small disks get a lower quota. */
+export const DEFAULT_RESULTS: LongerRetention = { name: RESULTS_TOPIC, retentionMs: 75 * 24 * 3_600_000, maxBytes: 2 * 1024 ** 3 };
 const CHARACTERS = /^[%|a-zA-Z0-9_-]+$/;
 
 /** Says why an extended retention is invalid; null if it is valid. Called before the proposal and at apply, which must agree. */
@@ -25,11 +34,16 @@ export function retentionFault({ name, retentionMs, maxBytes }: LongerRetention)
 /**
  * Topics whose messages are retained for longer than the log, each with a quota of bytes. Operators set them, and they are replicated, so
  * that all replicas drop the same messages.
+ *
+ * The results of jobs have a retention even if none is set. That default is in no list, so definitions neither export nor remove it.
  */
 export class ExtendedRetentions implements StateTable, CommandHandler<typeof RETENTION_COMMANDS> {
   readonly name = 'retentions';
   readonly level = LevelOf.extendedRetention;
   readonly #byName = new Map<string, LongerRetention>();
+  #defaultOfResults = DEFAULT_RESULTS;
+  /** The parts of `whole` for the topics of results. Callers group by a retention, so it must stay the same object. */
+  #shares: { readonly whole: LongerRetention; readonly parts: readonly LongerRetention[] } | null = null;
   /** Counts commands applied since this process started: it tells the leader whether its plan is still valid. */
   changes = 0;
 
@@ -37,13 +51,48 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
     return this.#byName.size;
   }
 
-  /** Sorted by name. */
+  /** The table of kept results saves it. */
+  get defaultResultBytes(): number {
+    return this.#defaultOfResults.maxBytes;
+  }
+
+  set defaultResultBytes(maxBytes: number) {
+    this.#defaultOfResults = { ...DEFAULT_RESULTS, maxBytes };
+    this.changes++;
+  }
+
+  /** Of all results. Each of their topics has an equal part of the quota. */
+  get ofResults(): LongerRetention {
+    return this.#byName.get(RESULTS_TOPIC) ?? this.#defaultOfResults;
+  }
+
+  get #resultShares(): readonly LongerRetention[] {
+    const whole = this.ofResults;
+    if (this.#shares?.whole !== whole) {
+      const maxBytes = Math.ceil(whole.maxBytes / RESULTS_TOPICS.length);
+      this.#shares = { whole, parts: RESULTS_TOPICS.map((name) => ({ ...whole, name, maxBytes })) };
+    }
+    return this.#shares.parts;
+  }
+
+  /** Whether an operator has set it. */
+  has(name: string): boolean {
+    return this.#byName.has(name);
+  }
+
+  /** All that of() can return, in the order in which they get retained units. */
+  inForce(): LongerRetention[] {
+    return [...this.all().filter(({ name }) => !isResultsTopic(name)), ...this.#resultShares];
+  }
+
+  /** Those that operators have set, sorted by name. */
   all(): LongerRetention[] {
     return [...this.#byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   /** The topic's own retention; for dead letters without one, that of all dead letters. */
   of({ name }: Pick<TopicState, 'name'>): LongerRetention | undefined {
+    if (isResultsTopic(name)) return this.#resultShares.find((share) => share.name === name);
     return this.#byName.get(name) ?? (isDlqTopic(name) ? this.#byName.get(ALL_DEAD_LETTERS) : undefined);
   }
 
@@ -66,6 +115,7 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
 
   clear(): void {
     this.#byName.clear();
+    this.#defaultOfResults = DEFAULT_RESULTS;
   }
 
   pack(): unknown {

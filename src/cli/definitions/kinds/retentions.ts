@@ -1,9 +1,10 @@
 import { ALL_DEAD_LETTERS, retentionFault } from '../../../broker/retention/extended/state.ts';
 import { ADMIN_TIMEOUT_MS } from '../../../client/admin/every-group.ts';
+import { keptResultsAt } from '../../../client/admin/kept-results.ts';
 import { removeRetention, retentions, setRetention } from '../../../client/admin/retentions.ts';
 import { text } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
-import { isDlqTopic } from '../../../protocol/names.ts';
+import { isDlqTopic, RESULTS_TOPIC } from '../../../protocol/names.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import { Op } from '../../../protocol/operations.ts';
 import { duration, size } from '../fields.ts';
@@ -17,16 +18,22 @@ const SHAPE = new Shape<LongerRetention>(
 
 /** Messages that the log still holds count, too: they were stored under the promise of the retention. */
 async function mayHaveMessages(name: string, { session }: Target): Promise<boolean> {
-  if (name === ALL_DEAD_LETTERS) return true;
+  if (name === ALL_DEAD_LETTERS || name === RESULTS_TOPIC) return true;
   const { answers } = needAll(await session.leaders(Op.topicList, { topics: [name] }));
   return answers.flatMap(({ body }) => body.topics).some(({ queues }) => queues.some(({ minOffset, maxOffset }) => maxOffset > minOffset));
 }
 
-/** Describes the limits that are lower than those in force in any broker group. */
-async function lowerLimits(wanted: LongerRetention, { session }: Target): Promise<string[]> {
-  const all = needAll(await retentions(session.groups(), ADMIN_TIMEOUT_MS)).retentions;
+/** Of each broker group. */
+async function limitsInForce(wanted: LongerRetention, { session }: Target): Promise<Omit<LongerRetention, 'name'>[]> {
+  const { retentions: all, done } = needAll(await retentions(session.groups(), ADMIN_TIMEOUT_MS));
   const own = all.filter(({ name }) => name === wanted.name);
-  const inForce = own.length === 0 && isDlqTopic(wanted.name) ? all.filter(({ name }) => name === ALL_DEAD_LETTERS) : own;
+  if (own.length === 0 && wanted.name === RESULTS_TOPIC) return keptResultsAt(session.groups(), done);
+  return own.length === 0 && isDlqTopic(wanted.name) ? all.filter(({ name }) => name === ALL_DEAD_LETTERS) : own;
+}
+
+/** Describes the limits that are lower than those in force in any broker group. */
+async function lowerLimits(wanted: LongerRetention, target: Target): Promise<string[]> {
+  const inForce = await limitsInForce(wanted, target);
   return (['retentionMs', 'maxBytes'] as const).flatMap((field) => {
     const now = Math.max(0, ...inForce.map((each) => each[field]));
     return wanted[field] < now ? `${field} from ${now} to ${wanted[field]}` : [];

@@ -1,0 +1,62 @@
+import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
+import { keyHash } from '../../../protocol/record-batch-encoder.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { MessageIdIndex } from '../../ports.ts';
+import { positionsWithKey } from '../../search/key-positions.ts';
+import type { StoredEntries } from '../../search/stored-entries.ts';
+import { type KeptResult, ResultBatch, resultKey } from './result-batch.ts';
+
+/** The parts of a flow have their results in few batches. Each has up to 128 KiB. */
+const MAX_CACHED = 64;
+
+export interface ReaderParts {
+  readonly context: BrokerContext;
+  readonly ids: MessageIdIndex;
+  readonly entries: StoredEntries;
+}
+
+/** Finds packed results by the key index. */
+export class KeptReader {
+  readonly #parts: ReaderParts;
+  /** By position. Applied entries never change. */
+  readonly #batches = new Map<number, ResultBatch>();
+
+  constructor(parts: ReaderParts) {
+    this.#parts = parts;
+  }
+
+  /** @returns the JSON; undefined if no result is kept @throws LedgerError REPAIRING, INTERNAL */
+  async newest(topicId: number, group: string, id: string): Promise<string | undefined> {
+    const { state } = this.#parts.context;
+    const key = resultKey(topicId, group, id);
+    for (;;) {
+      const start = state.startPosition();
+      const result = await this.#search(key, start);
+      // After a trim, the batch may be a copy in the part of the index that was searched first.
+      if (state.startPosition() === start) return result?.json;
+    }
+  }
+
+  async #search(key: string, start: number): Promise<KeptResult | undefined> {
+    const { context, ids } = this.#parts;
+    let newest: KeptResult | undefined;
+    for (const topic of context.state.topics.hidden()) {
+      for (const position of await positionsWithKey(ids, topic.id, keyHash(key))) {
+        if (position < start) break;
+        const result = (this.#batches.get(position) ?? (await this.#read(position)))?.newest(key);
+        if (result !== undefined && result.position > (newest?.position ?? -1)) newest = result;
+      }
+    }
+    return newest;
+  }
+
+  async #read(position: number): Promise<ResultBatch | undefined> {
+    const entry = await this.#parts.entries.hiddenAt(position);
+    if (entry === null) return undefined;
+
+    const batch = new ResultBatch(entry.subarray(ENTRY_HEADER_BYTES));
+    if (this.#batches.size >= MAX_CACHED) this.#batches.clear();
+    this.#batches.set(position, batch);
+    return batch;
+  }
+}

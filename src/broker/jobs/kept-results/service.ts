@@ -1,0 +1,147 @@
+import { AssertionError } from '../../../base/assert.ts';
+import { readU32 } from '../../../base/bytes.ts';
+import { lostResultsText } from '../../../protocol/backlog-texts.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import type { ResultsTopic } from '../../../protocol/names.ts';
+import { EntryType } from '../../../replica/types.ts';
+import { type BrokerContext, refusalCode } from '../../context.ts';
+import type { Deadline } from '../../deadlines.ts';
+import type { Lifecycle } from '../../lifecycle.ts';
+import type { PendingCommands } from '../../proposals/pending-commands.ts';
+import type { DiskGuard } from '../../retention/disk-guard.ts';
+import { DISK_THRESHOLDS } from '../../retention/disk-thresholds.ts';
+import { DEFAULT_RESULTS } from '../../retention/extended/state.ts';
+import type { TopicState } from '../../topics/state.ts';
+import type { ReaderParts } from './kept-reader.ts';
+import { batchesOf } from './result-batch.ts';
+import type { Unpacked } from './state.ts';
+import { type Round, UnpackedReader } from './unpacked-reader.ts';
+
+const RETRY_MS = 1_000;
+/** After so many failures in a row, trims stop waiting: a note that cannot be repaired must not pin the log. */
+const MAX_FAILURES = 600;
+/** The default quota takes at most this share of the smallest disk, and of `retentionBytes`. */
+const DEFAULT_SHARE = 0.05;
+/** The size of some volumes changes all the time, and each new quota makes retention plan again. */
+const QUOTA_TOLERANCE = 0.05;
+/** These pass by themselves, and are not worth a warning. */
+const PASSING: ReadonlySet<string> = new Set(['BUSY', 'FENCED', 'NOT_LEADER', 'NOT_READY']);
+
+interface Parts extends ReaderParts {
+  readonly commands: PendingCommands;
+  readonly disks: DiskGuard;
+}
+
+/**
+ * # Results that outlast the log
+ *
+ * A result is a note, and retention deletes it with its segment. But a job that waits for it may be delayed for weeks. So:
+ *
+ *  1. Apply counts the results of each segment, and lists their entries in the key index (`state.ts`).
+ *  2. When the segment is closed, the leader *packs* them: it sends them to a hidden topic, and moves a cursor. A new leader goes on from
+ *     the cursor, and may pack one round twice. Large results have their own topic, so that they cannot displace the others.
+ *  3. An extended retention keeps these topics, within a quota. Apply counts the results that go before their time.
+ *  4. Readers try the note, and then the topics (`kept-reader.ts`).
+ *
+ * Results yield to messages: packing stops before sends are refused, and only trims that can wait for the archive wait for it.
+ */
+export class ResultPacker implements Deadline, Lifecycle {
+  readonly #parts: Parts;
+  readonly #context: BrokerContext;
+  readonly #unpacked: UnpackedReader;
+  /** A segment is being packed, or waits for its next try. */
+  #isBusy = false;
+  #failures = 0;
+  dueMs = 0;
+  slot = -1;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#context = parts.context;
+    this.#unpacked = new UnpackedReader(parts);
+    const { leadership, metrics, state } = parts.context;
+    state.keptResults.onLost = (results, lost) => {
+      if (leadership.leader) metrics.event('results deleted early', { results, cause: lostResultsText(lost) });
+    };
+  }
+
+  /** Trims that can wait do not pass this position. They never wait for packing that needs their space. */
+  neededFrom(): number {
+    const canPack = this.#hasRoom && this.#failures < MAX_FAILURES;
+    return (canPack ? this.#context.state.keptResults.unpacked[0]?.from : undefined) ?? Number.POSITIVE_INFINITY;
+  }
+
+  get #hasRoom(): boolean {
+    const { isFull, refusesSends, usedPercent } = this.#parts.disks;
+    return !isFull && !refusesSends && usedPercent < DISK_THRESHOLDS.packing;
+  }
+
+  afterApply(): void {
+    const { deadlines, leadership, state } = this.#context;
+    const oldest = state.keptResults.unpacked[0];
+    if (oldest === undefined || this.#isBusy || !leadership.ready) return;
+    const isClosed = oldest.to <= (state.segments.bases.at(-1) ?? 0);
+    if (!isClosed) return;
+
+    this.#isBusy = true;
+    const { signal } = leadership;
+    void this.#pack(oldest, signal)
+      .catch((error: unknown) => this.#failed(error, oldest.from, signal))
+      .then((isDone) => {
+        if (!signal.aborted) deadlines.set(this, isDone ? 0 : RETRY_MS);
+      });
+  }
+
+  due(): void {
+    this.#isBusy = false;
+    this.afterApply();
+  }
+
+  leadershipLost(): void {
+    this.#context.deadlines.remove(this);
+    this.#isBusy = false;
+    this.#failures = 0;
+  }
+
+  /** @returns false if it has to wait for the disks, or the leadership has ended */
+  async #pack(unpacked: Readonly<Unpacked>, signal: AbortSignal): Promise<boolean> {
+    const { smallestBytes } = this.#parts.disks;
+    if (smallestBytes === null || !this.#hasRoom) return false;
+    const topic = await this.#open(unpacked.topic, smallestBytes);
+
+    for await (const round of this.#unpacked.rounds(unpacked, signal)) {
+      if (signal.aborted || !this.#hasRoom) return false;
+      await this.#send(topic, round);
+      this.#failures = 0;
+    }
+    return true;
+  }
+
+  async #open(name: ResultsTopic, diskBytes: number): Promise<TopicState> {
+    const { state } = this.#context;
+    const logBytes = Math.min(diskBytes, state.setting('retentionBytes') || diskBytes);
+    const defaultBytes = Math.min(DEFAULT_RESULTS.maxBytes, Math.floor(DEFAULT_SHARE * logBytes));
+    const isCurrent = Math.abs(state.retentions.defaultResultBytes - defaultBytes) <= QUOTA_TOLERANCE * defaultBytes;
+
+    const find = (): TopicState | undefined => state.topics.hidden().find((topic) => topic.name === name);
+    if (find() === undefined || !isCurrent) await this.#parts.commands.commit({ type: 'resultsOpen', topic: name, defaultBytes });
+    return find() as TopicState;
+  }
+
+  /** Proposes all in one turn, and so in one term. */
+  async #send({ id }: TopicState, { results, ...cursor }: Round): Promise<void> {
+    const { replica, state } = this.#context;
+    for (const batch of batchesOf(results, state.logTimeMs)) {
+      const index = replica.propose(EntryType.batch, id, 0, readU32(batch, 0), batch);
+      if (typeof index === 'string') throw new LedgerError(refusalCode(index), `a batch of results was not proposed: ${index}`);
+    }
+    await this.#parts.commands.commit({ type: 'resultsPacked', ...cursor });
+  }
+
+  #failed(error: unknown, position: number, signal: AbortSignal): false {
+    if (error instanceof AssertionError) throw error;
+    if (signal.aborted || (error instanceof LedgerError && PASSING.has(error.code))) return false;
+    if (this.#failures++ % MAX_FAILURES === 0) this.#context.metrics.event('results not packed', { position, error: String(error) });
+    return false;
+  }
+}

@@ -1,0 +1,154 @@
+import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC, RESULTS_TOPICS, type ResultsTopic } from '../../../protocol/names.ts';
+import type { LostResults } from '../../../protocol/operations/retentions.ts';
+import { keyHash } from '../../../protocol/record-batch-encoder.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
+import type { MessageIdIndex } from '../../ports.ts';
+import type { ExtendedRetentions } from '../../retention/extended/state.ts';
+import type { SegmentBases } from '../../retention/state.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
+import type { SettingName } from '../../settings/state.ts';
+import type { CommandsIn } from '../../state/command.ts';
+import { type CommandHandler, type CommandResult, refused, resultOf, type StateTable } from '../../state/state-table.ts';
+import type { Topics } from '../../topics/state.ts';
+import type { StoredNote } from '../notes/commands.ts';
+import type { KEPT_RESULT_COMMANDS } from './commands.ts';
+
+const MAX_SMALL_BYTES = 1024;
+export const topicFor = (json: string): ResultsTopic => (Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC);
+
+/** The key index lists the entries with results for each stretch of the log, so that packing reads no others. */
+export const STRETCH_BYTES: number = 1024 * 1024;
+/** These lists are indexed under an id that no topic has. */
+export const LISTS_TOPIC_ID = 0;
+/** The entries with results for a topic, or those of them in which apply has refused some. */
+export type EntryList = ResultsTopic | 'refused';
+export const listHash = (list: EntryList, position: number): number => keyHash(`${list} ${Math.floor(position / STRETCH_BYTES)}`);
+
+/** The results of one segment that their topic does not have yet. Their entries begin within [from, to). */
+export interface Unpacked {
+  readonly topic: ResultsTopic;
+  from: number;
+  to: number;
+  count: number;
+}
+
+/** The parts of the broker state that the table uses. */
+interface Tables {
+  readonly topics: Topics;
+  readonly retentions: ExtendedRetentions;
+  readonly segments: SegmentBases;
+  readonly featureLevel: number;
+  setting(name: SettingName): number;
+}
+
+type Packed = readonly [
+  defaultBytes: number,
+  unpacked: readonly (readonly [topic: ResultsTopic, from: number, to: number, count: number])[],
+  lost: readonly [total: number, logTimeMs: number, cause: LostResults['cause'], retentionMs: number, maxBytes: number] | null,
+];
+
+/** Which results still have to be packed, and how many have gone early. The packed ones are messages, which retention accounts for. */
+export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_RESULT_COMMANDS> {
+  readonly name = 'keptResults';
+  readonly level = LevelOf.keptResults;
+  /** Called during apply. Not part of the state. */
+  onLost: ((count: number, lost: LostResults) => void) | null = null;
+  readonly #tables: Tables;
+  readonly #ids: () => MessageIdIndex;
+  #unpacked: Unpacked[] = [];
+  #lost: LostResults | null = null;
+
+  constructor(tables: Tables, ids: () => MessageIdIndex) {
+    this.#tables = tables;
+    this.#ids = ids;
+  }
+
+  /** In the order of their segments. */
+  get unpacked(): readonly Readonly<Unpacked>[] {
+    return this.#unpacked;
+  }
+
+  get lost(): LostResults | null {
+    return this.#lost;
+  }
+
+  /** An operator turns packing off with a retention that is no longer than the log's. */
+  get #isOn(): boolean {
+    const { featureLevel, retentions } = this.#tables;
+    if (featureLevel < LevelOf.keptResults) return false;
+    return !retentions.has(RESULTS_TOPIC) || retentions.ofResults.retentionMs > this.#tables.setting('retentionMs');
+  }
+
+  /** Called when an entry with results is applied. @param hasRefused it has further results, which must never be packed */
+  add(accepted: readonly StoredNote[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
+    if (!this.#isOn || accepted.length === 0) return;
+    const base = this.#tables.segments.baseOf(position);
+    const hashes = hasRefused ? [listHash('refused', position)] : [];
+    const topics = accepted.map(([, , , , json]) => topicFor(json));
+
+    for (const topic of RESULTS_TOPICS) {
+      const count = topics.filter((each) => each === topic).length;
+      if (count === 0) continue;
+      hashes.push(listHash(topic, position));
+      const last = this.#unpacked.findLast((each) => each.topic === topic);
+      if (last === undefined || last.from < base) this.#unpacked.push({ topic, from: position, to: position + 1, count });
+      else {
+        last.to = position + 1;
+        last.count += count;
+      }
+    }
+    this.#ids().putKeys(LISTS_TOPIC_ID, hashes, position, logTimeMs);
+  }
+
+  handle(command: CommandsIn<typeof KEPT_RESULT_COMMANDS>): CommandResult {
+    if (command.type === 'resultsOpen') {
+      this.#tables.topics.internal(command.topic, 1);
+      this.#tables.retentions.defaultResultBytes = command.defaultBytes;
+      return resultOf(null);
+    }
+
+    const oldest = this.#unpacked.find(({ topic }) => topic === command.topic);
+    if (oldest?.from !== command.from) return refused('FENCED');
+    oldest.from = command.to;
+    oldest.count -= command.count;
+    if (oldest.from >= oldest.to) this.#unpacked = this.#unpacked.filter((each) => each !== oldest);
+    return resultOf(null, [oldest.count]);
+  }
+
+  /** The log now begins at `position`. */
+  trimmed(position: number, logTimeMs: number): void {
+    const count = this.#unpacked.reduce((sum, each) => sum + (each.from < position ? each.count : 0), 0);
+    this.#unpacked = this.#unpacked.filter(({ from }) => from >= position);
+    this.recordLoss(count, 'unpacked', logTimeMs);
+  }
+
+  recordLoss(count: number, cause: LostResults['cause'], logTimeMs: number): void {
+    if (count === 0) return;
+    const { retentionMs, maxBytes } = this.#tables.retentions.ofResults;
+    this.#lost = { total: (this.#lost?.total ?? 0) + count, logTimeMs, cause, retentionMs, maxBytes };
+    this.onLost?.(count, this.#lost);
+  }
+
+  clear(): void {
+    this.#unpacked = [];
+    this.#lost = null;
+  }
+
+  pack(): Packed {
+    const lost = this.#lost;
+    return [
+      this.#tables.retentions.defaultResultBytes,
+      this.#unpacked.map(({ topic, from, to, count }) => [topic, from, to, count]),
+      lost && [lost.total, lost.logTimeMs, lost.cause, lost.retentionMs, lost.maxBytes],
+    ];
+  }
+
+  unpack(packed: unknown): void {
+    const [defaultBytes, unpacked, lost] = packed as Packed;
+    this.#tables.retentions.defaultResultBytes = defaultBytes;
+    this.#unpacked = unpacked.map(([topic, from, to, count]) => ({ topic, from, to, count }));
+    if (lost === null) return;
+    const [total, logTimeMs, cause, retentionMs, maxBytes] = lost;
+    this.#lost = { total, logTimeMs, cause, retentionMs, maxBytes };
+  }
+}
