@@ -55,7 +55,8 @@ export class TrimCosts {
     const beganMs = clock.monotonicMs();
     const needed = await new RelocationScan(this.#context, this.#references, position, queuesFrom).cost();
     const extended = await this.#planner.plan(position, queuesFrom, StateLimits.maxRetainedUnits - backlogUnits);
-    const cost = { position, queuesFrom, ...needed, extendedBytes: extended.bytes, surplusBytes: extended.surplusBytes };
+    const { bytes: extendedBytes, resultBytes, surplusBytes } = extended;
+    const cost = { position, queuesFrom, ...needed, extendedBytes, resultBytes, surplusBytes };
     const endedMs = clock.monotonicMs();
     this.#measured.push({ cost, endedMs, tookMs: endedMs - beganMs, ...validFor });
     return cost;

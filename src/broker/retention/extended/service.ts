@@ -1,3 +1,4 @@
+import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../protocol/names.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import type { RequestBody } from '../../../protocol/operations.ts';
@@ -21,6 +22,7 @@ export class ExtendedRetentionService {
     const fault = retentionFault(retention);
     if (fault !== null) throw new LedgerError('BAD_REQUEST', fault);
     const { name, retentionMs, maxBytes } = retention;
+    if (name === LARGE_RESULTS_TOPIC) throw new LedgerError('BAD_REQUEST', `large results share the retention ${RESULTS_TOPIC}: set that`);
     return change({
       command: { type: 'retentionSet', name, retentionMs, maxBytes },
       logged: ['retention set', { name, retentionMs, maxBytes }],
