@@ -1,3 +1,4 @@
+import { KEPT_RESULT_CANARIES } from './canaries/kept-results.ts';
 import { startBroker } from './broker-process.ts';
 import { ACCOUNT_CANARIES } from './canaries/account.ts';
 import { APPLICATION_CANARIES } from './canaries/application.ts';
@@ -70,6 +71,7 @@ const FAMILIES: readonly (readonly Canary[])[] = [
   JOB_KEY_CANARIES,
   JOB_LIST_CANARIES,
   FLOW_CANARIES,
+  KEPT_RESULT_CANARIES,
   REPEAT_CANARIES,
   RELAY_CANARIES,
   RETRY_CANARIES,

@@ -11,7 +11,7 @@ import { SimDisk } from './disk.ts';
 import { SimNet } from './net.ts';
 import { SimProcess } from './process.ts';
 import { RING } from './ring-rot.ts';
-import { SimScheduler } from './scheduler.ts';
+import { EventKind, SimScheduler } from './scheduler.ts';
 
 export const SEGMENT_BYTES = 512 * 1024;
 const SMALLEST_REAL_SEGMENT_BYTES = 16 * 1024 * 1024;
@@ -55,6 +55,10 @@ export class SmallDisks {
 
   get #leader(): Member | undefined {
     return this.#members.find(({ handle }) => handle?.status()?.role === 'leader');
+  }
+
+  get leaderEndpoint(): string {
+    return `ws://${this.#leader?.config.host}:${PORT}`;
   }
 
   /** Of the replica that has applied the most. */
@@ -115,6 +119,11 @@ export class SmallDisks {
     leader.handle = null;
     leader.process.kill('kill');
     this.#start(leader);
+  }
+
+  /** Runs outside all processes, after a random time. */
+  soon(withinUs: number, run: () => void): void {
+    this.#scheduler.schedule(null, this.#scheduler.prng.between(0, withinUs), EventKind.fault, run);
   }
 
   /** Both clocks of a suspended process advance, and its idle timers cost nothing. */

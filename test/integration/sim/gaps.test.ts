@@ -1,6 +1,5 @@
+import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 import { expect, test } from 'vitest';
-import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import type { Io } from '../../../src/io/io.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import type { Server } from '../../../src/server.ts';
 import { ArchiveWorld } from '../../sim/archived-group.ts';
@@ -8,25 +7,6 @@ import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
 import { insist, sleep } from '../../sim/workloads/workload.ts';
 import { leaveOldJobs, OLD_JOBS, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
-
-const HOSTS = ['r1', 'r2', 'r3'];
-const SHORT_RETENTION = { retentionHours: 5 / 3_600 };
-
-type Program = (client: LedgerClient, io: Io) => Promise<void>;
-
-/** @returns a function that runs a program to its end */
-function runnerOf(world: ArchiveWorld | TwoSites): (program: Program) => Promise<void> {
-  return (program) => {
-    let isDone = false;
-    const main: Program = async (client, io) => {
-      await program(client, io);
-      isDone = true;
-    };
-    if (world instanceof TwoSites) world.client(main);
-    else world.client(HOSTS, main);
-    return world.until('the program ends', () => isDone, 120_000);
-  };
-}
 
 /** Goes on until the entry that made the gaps is deleted, too. From then on, only snapshots have them. */
 const makeGaps =

@@ -146,3 +146,25 @@ test('a drain and a removal first name the dead letters that would go with the b
   expect(await declining('cluster', 'remove', 'a')).toMatchObject({ exit: 0, stderr: expect.not.stringContaining('dead letters') });
   expect(await mails.counts()).toMatchObject({ waiting: 1, deadLetter: 0 });
 });
+
+test('a drain and a removal warn of results, whose default retention is no definition', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const env = { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() };
+  await cli(['topic', 'create', 'parts', '--workers', '--group', 'a'], env);
+  const parts = cluster.client({ logger: false }).jobs('parts', { keepResult: true });
+  const worker = await parts.work(() => 1);
+  await parts.outcome(await parts.add('ann'));
+  await worker.close();
+
+  const stdout = expect.not.stringContaining('RESULTS');
+  expect(await cli(['retention', 'list'], env)).toMatchObject({ stdout, stderr: expect.stringContaining('default at a: 1800 h') });
+  expect(await cli(['definitions', 'export'], env)).toMatchObject({ exit: 0, stdout });
+  const shorter = JSON.stringify({ retentions: [{ name: '%RESULTS%', retentionMs: '75m', maxBytes: '2GiB' }] });
+  expect((await cli(['definitions', 'apply', '-'], env, shorter)).stderr).toContain('lowering retentionMs');
+
+  const stderr = expect.stringContaining('broker group a has results of jobs (1)');
+  expect(await cli(['cluster', 'drain', 'a'], env)).toMatchObject({ exit: 0, stderr });
+  expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 1, stderr });
+  expect(await cli(['cluster', 'remove', 'a'], env)).toMatchObject({ exit: 0, stderr });
+});
