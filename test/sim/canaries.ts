@@ -1,4 +1,3 @@
-import { KEPT_RESULT_CANARIES } from './canaries/kept-results.ts';
 import { startBroker } from './broker-process.ts';
 import { ACCOUNT_CANARIES } from './canaries/account.ts';
 import { APPLICATION_CANARIES } from './canaries/application.ts';
@@ -20,6 +19,7 @@ import { FLOW_CANARIES } from './canaries/flows.ts';
 import { FULL_DISK_CANARIES } from './canaries/full-disks.ts';
 import { JOB_KEY_CANARIES } from './canaries/job-keys.ts';
 import { JOB_LIST_CANARIES } from './canaries/job-lists.ts';
+import { KEPT_RESULT_CANARIES } from './canaries/kept-results.ts';
 import { LOCK_CANARIES } from './canaries/locks.ts';
 import { MEMBERSHIP_CANARIES } from './canaries/membership.ts';
 import { PLACE_CANARIES } from './canaries/places.ts';

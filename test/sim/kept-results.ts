@@ -1,10 +1,10 @@
 /** Three replicas keep results for weeks. A result is either right, or its loss is counted. */
 import { createHash } from 'node:crypto';
-import { patch } from './canaries/canary.ts';
-import { Replica } from '../../src/replica/replica.ts';
 import type { AddedJob, JobOutcome } from '../../src/client/results/types.ts';
 import { RESULTS_TOPIC } from '../../src/protocol/names.ts';
 import { Op } from '../../src/protocol/operations.ts';
+import { Replica } from '../../src/replica/replica.ts';
+import { patch } from './canaries/canary.ts';
 import { Violation } from './checkers/violation.ts';
 import { SEGMENT_BYTES, SmallDisks } from './small-disks.ts';
 import { WireClient } from './wire-client.ts';
@@ -89,11 +89,14 @@ class Weeks extends SmallDisks {
       this.soon(1_000 * doomed.size, () => this.restartLeader());
       doomed.add(leader);
     };
-    const unpatch = patch(Replica.prototype, 'propose', (original) =>
-      function (this: Replica, ...args: Parameters<Replica['propose']>) {
-        proposes(this, args[1]);
-        return original.apply(this, args);
-      },
+    const unpatch = patch(
+      Replica.prototype,
+      'propose',
+      (original) =>
+        function (this: Replica, ...args: Parameters<Replica['propose']>) {
+          proposes(this, args[1]);
+          return original.apply(this, args);
+        },
     );
     try {
       await work();
@@ -133,6 +136,8 @@ class Weeks extends SmallDisks {
     check(missing.length > 0 && missing.length === this.lost, `${missing.length} results are gone, and ${this.lost} were reported`);
     const last = await this.lastStep();
     check(last.state === 'deadLetter', `the last step is ${last.state}`);
+    for (const { reason = '' } of [...missing, last])
+      check(/quota of [\d,]+ bytes.*retention set %RESULTS%.*add disk space$/.test(reason), `the reason names no remedy: ${reason}`);
   }
 }
 

@@ -70,7 +70,8 @@ export async function* endsOf(core: ClientCore, jobs: readonly NamedJob[], wants
 
 export function outcomeOf(msgId: string, { state, json, reason }: EndOfJob): JobOutcome {
   if (state === 'finished') return { msgId, state, result: valueOfNote(json) };
-  if (state === 'absent') return { msgId, state: 'unknown', reason: 'there is no such job, or retention or a deletion has removed it' };
+  if (state === 'absent')
+    return { msgId, state: 'unknown', reason: `there is no such job, or ${reason ?? 'retention or a deletion has removed it'}` };
   if (state === 'withoutResult') return { msgId, state: 'unknown', reason: 'it was added without keepResult' };
   return { msgId, state, reason: reason ?? 'no error was reported' };
 }

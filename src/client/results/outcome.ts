@@ -79,10 +79,15 @@ function checkedOutcome(msgId: string, end: EndOfJob, schema: StandardSchemaV1 |
 /** The answer of the broker group that has the job. It does not wait for the others, but the job is absent only if all of them say so. */
 function firstPresent(answers: readonly Promise<EndOfJob | undefined>[]): Promise<EndOfJob | undefined> {
   return new Promise((resolve, reject) => {
-    const all = answers.map((answer) => answer.then((end) => (end?.state === 'absent' ? undefined : resolve(end))));
+    let absent = ABSENT;
+    const all = answers.map(async (answer) => {
+      const end = await answer;
+      if (end?.state !== 'absent') resolve(end);
+      else if (end.reason !== undefined) absent = end;
+    });
     void Promise.allSettled(all).then((results) => {
       const failed = results.find((result) => result.status === 'rejected');
-      if (failed === undefined) resolve(ABSENT);
+      if (failed === undefined) resolve(absent);
       else reject(failed.reason);
     });
   });

@@ -54,7 +54,7 @@ const endOfJob = map({
   state: oneOf('finished', 'deadLetter', 'skipped', 'unknown', 'withoutResult', 'absent'),
   /** finished: the result, if there is one and the request wants it. */
   json: optional(json),
-  /** deadLetter: the error of the last attempt. skipped, unknown: the cause. */
+  /** deadLetter: the error of the last attempt. skipped, unknown: the cause. absent: why results have gone early, if any have. */
   reason: optional(text),
 });
 export type EndOfJob = Value<typeof endOfJob>;

@@ -1,4 +1,3 @@
-import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 import { expect, test } from 'vitest';
 import { Op } from '../../../src/protocol/operations.ts';
 import type { Server } from '../../../src/server.ts';
@@ -7,6 +6,7 @@ import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
 import { insist, sleep } from '../../sim/workloads/workload.ts';
 import { leaveOldJobs, OLD_JOBS, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
+import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 
 /** Goes on until the entry that made the gaps is deleted, too. From then on, only snapshots have them. */
 const makeGaps =

@@ -1,13 +1,13 @@
-import { insist, sleep } from '../../sim/workloads/workload.ts';
-import { TwoSites } from '../../sim/standby/two-sites.ts';
-import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
-import { ArchiveWorld } from '../../sim/archived-group.ts';
-import { type Server } from '../../../src/server.ts';
-import { Op } from '../../../src/protocol/operations.ts';
-import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 import { expect, test } from 'vitest';
+import { Op } from '../../../src/protocol/operations.ts';
+import type { Server } from '../../../src/server.ts';
+import { ArchiveWorld } from '../../sim/archived-group.ts';
 import { fullDisks, smallQuota, tenWeeks } from '../../sim/kept-results.ts';
+import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
+import { TwoSites } from '../../sim/standby/two-sites.ts';
+import { insist, sleep } from '../../sim/workloads/workload.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
+import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 
 test.each(seedsOr([1, 2]))('seed %i: results last for ten weeks, although leaders die while they pack', (seed) => tenWeeks(seed));
 

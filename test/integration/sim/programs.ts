@@ -21,4 +21,3 @@ export function runnerOf(world: ArchiveWorld | TwoSites): (program: Program) => 
     return world.until('the program ends', () => isDone, 120_000);
   };
 }
-

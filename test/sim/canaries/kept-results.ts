@@ -6,15 +6,18 @@ import { type Canary, patch } from './canary.ts';
 /** A round that a dead leader has proposed counts as sent, so the next leader only moves the cursor. */
 function trustProposedRounds(): () => void {
   const proposed = new Set<string>();
-  return patch(UnpackedReader.prototype, 'rounds', (original) =>
-    async function* (this: UnpackedReader, ...args: never[]) {
-      for await (const round of original.apply(this, args) as AsyncIterable<Round>) {
-        const name = `${round.topic} ${round.results[0]?.key}`;
-        const results = proposed.has(name) ? [] : round.results;
-        proposed.add(name);
-        yield { ...round, results };
-      }
-    },
+  return patch(
+    UnpackedReader.prototype,
+    'rounds',
+    (original) =>
+      async function* (this: UnpackedReader, ...args: never[]) {
+        for await (const round of original.apply(this, args) as AsyncIterable<Round>) {
+          const name = `${round.topic} ${round.results[0]?.key}`;
+          const results = proposed.has(name) ? [] : round.results;
+          proposed.add(name);
+          yield { ...round, results };
+        }
+      },
   );
 }
 
@@ -25,10 +28,13 @@ export const KEPT_RESULT_CANARIES: readonly Canary[] = [
     caughtBy: ['kept results'],
     scenario: tenWeeks,
     plant: () =>
-      patch(KeptResultTable.prototype, 'add', (original) =>
-        function (this: KeptResultTable, accepted: never, _hasRefused: never, entry: never) {
-          original.call(this, accepted, false, entry);
-        },
+      patch(
+        KeptResultTable.prototype,
+        'add',
+        (original) =>
+          function (this: KeptResultTable, accepted: never, _hasRefused: never, entry: never) {
+            original.call(this, accepted, false, entry);
+          },
       ),
   },
   {

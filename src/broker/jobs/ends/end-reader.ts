@@ -6,6 +6,7 @@ import type { Reader } from '../../pull/reader.ts';
 import type { TopicState } from '../../topics/state.ts';
 import { LetterFailures } from '../failures.ts';
 import type { JobStates, State } from '../job-state.ts';
+import { earlyLossReason } from '../kept-results/status.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import type { Trace, Tracer } from '../trace.ts';
 import type { Place, Places } from './places.ts';
@@ -53,7 +54,7 @@ export class EndReader {
     const { context, places, states, tracer } = this.#parts;
     const [trace, state] = await tracer.follow(topic, parseMessageId(id), [group], (each) => [each, states.of(group, each)] as const);
     if (trace.halfPosition !== undefined && trace.resultGroup === group) return this.#unfinished(trace, group, id);
-    if (trace.sightings.length === 0 && trace.isComplete && trace.storedPosition < 0) return { state: 'absent' };
+    if (trace.sightings.length === 0 && trace.isComplete && trace.storedPosition < 0) return this.#absent(wantsResult);
 
     const mayRun = isUnfinished(state) && places.hasGroup(topic, group);
     // A key can put such a job into a list of `after`, as the original of a duplicate. It has no result, but must be waited for.
@@ -68,7 +69,18 @@ export class EndReader {
 
     // A result lies behind its job in the log. So its absence proves something only while the job's own entry is there.
     const wasPassed = state.state === 'finished' || state.state === 'notRetained';
-    return wasPassed && trace.storedPosition < context.state.startPosition() ? NOT_RETAINED : endOf(state, trace);
+    const end = wasPassed && trace.storedPosition < context.state.startPosition() ? NOT_RETAINED : endOf(state, trace);
+    const reason = end === NOT_RETAINED ? earlyLossReason(context) : undefined;
+    return reason === undefined ? end : { state: 'unknown', reason };
+  }
+
+  /**
+   * A job whose result went early has usually left the log, too. A caller who wants the result may be asking all broker groups, and needs
+   * `absent`. The worker of a waiting job asks only the right one. It gets `unknown`, whose reason workers of all releases pass on.
+   */
+  #absent(wantsResult: boolean): EndOfJob {
+    const reason = earlyLossReason(this.#parts.context);
+    return reason === undefined ? { state: 'absent' } : { state: wantsResult ? 'absent' : 'unknown', reason };
   }
 
   #unfinished(trace: Trace, group: string, id: string): Finding {

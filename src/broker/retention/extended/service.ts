@@ -1,5 +1,5 @@
-import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../protocol/names.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
+import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../protocol/names.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import type { RequestBody } from '../../../protocol/operations.ts';
 import type { Answer } from '../../answers.ts';

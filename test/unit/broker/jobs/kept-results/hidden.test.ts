@@ -36,7 +36,9 @@ async function answersFor(topic: string): Promise<Record<string, string>> {
   for (const [name, op] of Object.entries(Op) as [string, RequestOp][]) {
     if (OF_GATEWAY.includes(op) || op === Op.retentionSet) continue;
     const session = jobs.broker.session();
-    const body = isSend(op) ? { ...REQUESTS[op], oneWay: false, parts: [{ topic, queueId: 0, sizeBytes: batch.length }] } : aimedAt(topic, REQUESTS[op]);
+    const body = isSend(op)
+      ? { ...REQUESTS[op], oneWay: false, parts: [{ topic, queueId: 0, sizeBytes: batch.length }] }
+      : aimedAt(topic, REQUESTS[op]);
     const id = jobs.broker.request(session, op, body as never, isSend(op) ? batch : undefined);
     await jobs.settle();
     answers[name] = JSON.stringify([session.answers.get(id), session.raws.get(id)?.length]).replaceAll(topic, 'TOPIC');

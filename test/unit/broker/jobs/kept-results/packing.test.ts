@@ -29,7 +29,11 @@ test('results stay for 75 days, and their end is no loss', async () => {
 
 test('a job that has run again has its newest result, whatever the sizes', async () => {
   const jobs = new Results();
-  const runs = [[LARGE, '1'], ['1', LARGE], ['1', '2']];
+  const runs = [
+    [LARGE, '1'],
+    ['1', LARGE],
+    ['1', '2'],
+  ];
   for (const [low, results] of runs.entries()) for (const json of results) await jobs.finish(low, json);
   await jobs.pass(4);
   expect(await jobs.results(0, 1, 2)).toEqual(['1', LARGE, '2']);
@@ -89,6 +93,7 @@ test.each([0.1, 4])('large results displace only each other, and each loss is re
   expect(await jobs.results(0, 1, 2, 3, 4, 5)).toEqual(['0', 'absent', 'absent', 'absent', LARGE, LARGE]);
   expect(await reportsOf(jobs)).toEqual({ problems: [expect.stringMatching(/deleted 3 results.*quota of 10,000 bytes/)], advice: [] });
   expect(jobs.broker.events).toContain('results deleted early');
+  expect(await jobs.ends([1], false)).toEqual([{ state: 'unknown', reason: expect.stringContaining('quota of 10,000 bytes') }]);
   expect((await jobs.ask(Op.retentionList, {})).retentions).toMatchObject([{ name: RESULTS_TOPIC, maxBytes: 10_000, keptMessages: 3 }]);
   expect(jobs.drops).toEqual([]);
   jobs.expectSameElsewhere();
