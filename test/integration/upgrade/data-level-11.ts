@@ -52,7 +52,7 @@ export async function finishLevel11(client: LedgerClient, { begunPart, waitingJo
   const mails = client.jobs(LEVEL_11_TOPICS.mails);
   const parts = client.jobs(LEVEL_11_TOPICS.parts);
   await using _partWorker = await parts.work(async (job) => ({ resumedAt: await job.lastProgress() }));
-  // A worker that found the part unfinished would check again only after 30 s.
+  // Below feature level 12, a worker that found the part unfinished would check again only after 30 s.
   await parts.outcome(begunPart);
 
   await using _mailWorker = await mails.work(async (job) => (await job.earlier()).map(({ result }) => result));

@@ -122,6 +122,28 @@ describe('rolling upgrade', () => {
     expect(await group.json('verify')).toMatchObject({ identical: true });
   });
 
+  test('a waiting job of 0.5.0 falls asleep under its own worker, and is woken by another leader', async () => {
+    await using group = await UpgradeGroup.make();
+    await group.start(sixth.program);
+    await using client = new (clientOf(sixth))({ endpoints: group.endpoints, logger: false });
+    for (const topic of ['parts', 'mails']) await client.admin().createTopic(topic, { queues: 1 });
+    const [parts, mails] = [client.jobs('parts', { keepResult: true }), client.jobs('mails', { keepResult: true })];
+    const after = [await mails.add('finished before'), await parts.add('finished after')];
+    const mail = await mails.add('mail', { after });
+    await mails.work(async (job) => [job.text(), ...(await job.earlier()).flatMap(({ result }) => result)]);
+    await until('it waits', async () => (await mails.state(mail.msgId))?.waitsFor?.ended === 1);
+
+    for (const replicaId of IDS) await group.replace(replicaId, TODAYS_PROGRAM);
+    await group.lead(1);
+    await until('it sleeps', async () => {
+      const [job] = (await mails.list({ state: 'waiting' })).jobs;
+      return job?.waitsFor?.ended === 1 && job.dueAtMs === undefined;
+    });
+    await group.lead(2);
+    await parts.work((job) => job.text());
+    expect((await mails.outcome(mail)).result).toEqual(['mail', 'finished before', 'finished after']);
+  }, 240_000);
+
   test('the level is raised by itself once the last replica runs the new release; the first release is kept out from then on', async () => {
     await using group = await UpgradeGroup.make();
     await group.start(first.program);
