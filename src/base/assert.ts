@@ -17,3 +17,8 @@ export function assertU53(value: number, name: string): void {
 export function unreachable(value: never): never {
   throw new AssertionError(`unreachable: ${JSON.stringify(value)}`);
 }
+
+/** For catch(), where any failure but a broken invariant only means that there is no result. */
+export function unlessAssertion(error: unknown): undefined {
+  if (error instanceof AssertionError) throw error;
+}

@@ -8,6 +8,7 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { joinMessageId } from './message-id.ts';
 
 export const MAX_AFTER_JOBS = 10_000;
+const MAX_NAME_CHARACTERS = 255;
 const MAX_JSON_BYTES = 4 * 1024 * 1024;
 
 /** A job with `keepResult`, and the place at which to ask for its outcome. */
@@ -37,10 +38,18 @@ export const packAfter = (group: string, packed: Packed): string => `${group} ${
 /** Whether the workers of a group obey this value of the property. */
 export const isAfterFor = (value: string | undefined, group: string): value is string => value?.startsWith(`${group} `) === true;
 
+/** Any sender can write the property, so not even the types are certain. */
+function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: Run): boolean {
+  const hasTexts = [topic, group, brokerName, idHigh].every((text) => typeof text === 'string' && text.length <= MAX_NAME_CHARACTERS);
+  return hasTexts && Number.isInteger(ownKeyIn);
+}
+
 /** @throws Error of any kind if the value is damaged */
 export function decodeAfter(value: string): AfterList {
   const json = inflateRawSync(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), { maxOutputLength: MAX_JSON_BYTES });
   const [runsAfterFailures, runs, runOfJob, distances] = JSON.parse(json.toString()) as Packed;
+  if (runs.length > MAX_AFTER_JOBS || !runs.every(isRun) || !distances.every(Number.isSafeInteger)) throw new Error('no list of jobs');
+
   const lows = runs.map(() => 0);
   const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): EarlierJob => {
     const [topic, group, brokerName, high, ownKeyIn] = runs[number] as Run;

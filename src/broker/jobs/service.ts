@@ -75,7 +75,7 @@ export class JobService {
     this.#readership = new Readership(parts.context, parts.pops.registry);
     const notes = new NoteReader(parts);
     this.ends = new EndService({ ...parts, notes, tracer: this.#tracer, states: this.#states, readership: this.#readership });
-    this.flows = new FlowService({ ...parts, watches: this.ends.watches });
+    this.flows = new FlowService({ ...parts, notes, watches: this.ends.watches });
     this.notes = new NoteService({ ...parts, notes, ends: this.ends });
     this.#retries = new EarlyRetries(parts.context, parts.commands, parts.pops.receipts);
   }

@@ -1,6 +1,7 @@
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../base/task.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
+import type { PresentWorkers } from '../jobs/present-workers.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Place, PopQueue } from './pop-queue.ts';
 import type { Reservations } from './reservations.ts';
@@ -25,12 +26,14 @@ export class AbandonedPops {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reservations: Reservations;
+  readonly #workers: PresentWorkers;
   readonly #runs = new Map<string, Run>();
 
-  constructor(context: BrokerContext, commands: PendingCommands, reservations: Reservations) {
+  constructor(context: BrokerContext, commands: PendingCommands, reservations: Reservations, workers: PresentWorkers) {
     this.#context = context;
     this.#commands = commands;
     this.#reservations = reservations;
+    this.#workers = workers;
     context.state.pop.onInvisible = (group, untilMs) => {
       const run = this.#runs.get(group);
       if (run !== undefined) run.invisibleUntilMs = Math.max(run.invisibleUntilMs, untilMs);
@@ -66,7 +69,8 @@ export class AbandonedPops {
     const queues: PopQueue[] = [];
     for (const queue of state.pop.queuesOf(run.group)?.values() ?? []) {
       if (queue.hasInvisible(logTimeMs) || leadership.refusal() !== null) return this.#end(run);
-      if (queue.hasExpired(logTimeMs) || queue.waiting.size > 0) queues.push(queue);
+      if (queue.sleepingCount > 0 && this.#workers(run.group).length > 0) return this.#end(run);
+      if (queue.hasExpired(logTimeMs) || queue.waiting.size + queue.sleepingCount > 0) queues.push(queue);
       if (budget.shouldYield(1)) yield;
     }
     this.#round(run, queues, 0);

@@ -1,6 +1,7 @@
 import { readU32 } from '../../base/bytes.ts';
+import { formatMessageId } from '../../protocol/message-id.ts';
 import { findPropertyRange } from '../../protocol/properties.ts';
-import { batchCount, Unit, unitAt } from '../../protocol/record-batch.ts';
+import { batchCount, batchIdHigh, batchIdLow, Unit, unitAt } from '../../protocol/record-batch.ts';
 import type { ReadResult } from '../pull/pull-result.ts';
 
 const DECODER = new TextDecoder();
@@ -28,6 +29,9 @@ export function messagesOf({ batches, raw: bytes, headroomBytes }: ReadResult): 
     return null;
   };
 }
+
+export const idOf = ({ bytes, at, index }: ReadMessage): string =>
+  formatMessageId({ high: batchIdHigh(bytes, at), low: batchIdLow(bytes, at) + index });
 
 /** Where the value of a property lies in the message's `bytes`; null if it has none. */
 export function propertyRange({ bytes, at, index }: ReadMessage, name: string): ReturnType<typeof findPropertyRange> {

@@ -11,6 +11,7 @@ import type { BrokerContext } from '../context.ts';
 import { PopGate } from '../controls/pop-gate.ts';
 import { noteDelivery } from '../diagnosis/job-times.ts';
 import { isClaimed } from '../groups/state.ts';
+import { presentWorkers } from '../jobs/present-workers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
@@ -172,8 +173,8 @@ export class PopService implements Lifecycle {
     this.#pushCaches = new PushCaches(context.state.pop);
     this.#sqlFilters = new SqlFilters(context.limits.maxSqlFilters);
     this.#filterClaims = new FilterClaims(context.clock);
-    this.abandoned = new AbandonedPops(context, commands, reservations);
     this.registry = new ConsumerRegistry(context.clock);
+    this.abandoned = new AbandonedPops(context, commands, reservations, presentWorkers(context, this.registry));
     this.gate = new PopGate(context, commands, (topicId, group) => this.#parked.wakeGroup(topicId, group));
     this.busiestKeys = new BusiestKeys(context, reader);
     const deadLetters = new PopDeadLetters(context, commands, reader);

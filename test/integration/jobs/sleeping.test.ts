@@ -83,7 +83,8 @@ describe.each(['a', 'b'])('with its parts in broker group %s', (home) => {
 
   test.each([
     ['in advance', ['advance'], 2],
-    ['at all', ['advance', 'rest'], 12],
+    // From the age of 5 s to 20 s, by twentieths.
+    ['at all', ['advance', 'rest'], 40],
   ])('a job whose parts cannot be watched %s still starts', (_, refused, maxLooks) =>
     flows(home, async ({ steps, parts, startsMs, work, looks, sleep }) => {
       vi.spyOn(PartPool.prototype, 'hasRoom').mockImplementation((_, purpose) => !refused.includes(purpose));
@@ -120,11 +121,12 @@ test('a job starts although the two leaders cannot reach each other', () =>
   }));
 
 test('a leader that knows no hints delays a job by seconds', () =>
-  flows('b', async ({ steps, parts, work }) => {
+  flows('b', async ({ steps, parts, work, sleep }) => {
     vi.spyOn(JobHints.prototype, 'receive').mockReturnValue();
-    await steps.add('x', { after: [await parts.add('x', { delayMs: 1_000 })] });
+    await steps.add('x', { after: [await parts.add('x', { delayMs: 50_000 })] });
     await Promise.all([work(), parts.work(() => 1)]);
-    await steps.idle({ timeoutMs: 5_000 });
+    await sleep(50_000);
+    await steps.idle({ timeoutMs: 6_000 });
   }));
 
 test('false hints start no job, and cause few looks', () =>
@@ -134,6 +136,7 @@ test('false hints start no job, and cause few looks', () =>
       send.call(this, hint === 'unfinished' ? 'ended' : hint, job);
     });
     await steps.add('x', { after: [await parts.add('x')] });
+    await sleep(600_000);
     await work();
     await sleep(60_000);
     expect(startsMs).toEqual([]);
@@ -178,6 +181,47 @@ test('with order by key, a new leader finds the retried part that is behind its 
     await sleep(10_000);
     await parts.work(() => 1);
     expect((await steps.outcome(sum)).reason).toContain('has the same orderingKey and is behind it');
+  }));
+
+test('with order by key, a retried part behind its job is found although another part waits for it', () =>
+  flows('a', async ({ steps, parts, sleep }) => {
+    const after = [await parts.add('slow'), await steps.add('own', { orderingKey: 'k' })];
+    const sum = await steps.add('sum', { orderingKey: 'k', after: [...after, await steps.add('between', { orderingKey: 'z', after })] });
+    await steps.work(() => Promise.reject(new NonRetryableError('no source')), { ...QUIET, ordered: 'key' });
+    await sleep(1_000);
+    await steps.retryAll();
+    expect((await steps.state(sum))?.waitsFor?.remaining).toBe(3);
+    await parts.work(() => 1);
+    expect((await steps.outcome(sum, { timeoutMs: 40_000 })).reason).toContain('has the same orderingKey and is behind it');
+  }));
+
+test('a part stays finished when its topic is deleted, at the cost of one look', () =>
+  flows('b', async ({ app, steps, parts, work, looks, sleep, kill, start }) => {
+    const last = await steps.add('x', { after: [await parts.add('x'), await steps.add('x', { delayMs: 150_000 })] });
+    await work();
+    await sleep(1_000);
+    const worker = await parts.work(() => 1);
+    await sleep(35_000);
+    await worker.close();
+    await app.admin().deleteTopic('parts');
+    kill('a');
+    start('a');
+    expect((await steps.outcome(last, { timeoutMs: 120_000 })).state).toBe('finished');
+    expect(looks).toHaveBeenCalledTimes(3);
+  }));
+
+test('a stream can take over a group with sleeping jobs, but not from its workers', () =>
+  flows('a', async ({ app, steps, parts, work, sleep }) => {
+    await steps.add('x', { after: [await parts.add('x')] });
+    const worker = await work();
+    await sleep(1_000);
+    const handler = vi.fn();
+    await app.consumer({ group: 'steps', topics: ['steps'], handler, ...QUIET }).start();
+    await sleep(30_000);
+    expect(handler).not.toHaveBeenCalled();
+    await worker.close();
+    await sleep(30_000);
+    expect(handler).toHaveBeenCalledOnce();
   }));
 
 describe('at the limits on checkpoints', () => {

@@ -34,10 +34,9 @@ export class EndReader {
 
   /** @returns undefined if only read() can tell */
   known(topic: TopicState, group: string, id: string, wantsResult: boolean): Finding | undefined {
-    const job = this.#parts.recent.find(topic, group, id);
-    if (job === undefined) return undefined;
-    if (job.json !== undefined) return finishedWith(job.json, wantsResult);
-    return this.#parts.places.holds(job.place, topic, group) ? { state: 'unfinished', place: job.place } : undefined;
+    const found = this.#parts.recent.find(topic, group, id);
+    if (typeof found === 'string') return finishedWith(found, wantsResult);
+    return found !== undefined && this.#parts.places.holds(found, topic, group) ? { state: 'unfinished', place: found } : undefined;
   }
 
   /** @throws as Tracer.follow() */

@@ -1,4 +1,6 @@
-import { AssertionError } from '../../../base/assert.ts';
+import { unlessAssertion } from '../../../base/assert.ts';
+import type { Task } from '../../../base/task.ts';
+import type { Scheduler } from '../../../io/scheduler.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { TopicState } from '../../topics/state.ts';
 import type { EndReader, Finding } from './end-reader.ts';
@@ -15,6 +17,19 @@ export type News = 'unfinished' | 'ended' | 'unknown';
 export type Listener = (news: News) => void;
 /** Safe to repeat. */
 export type Unwatch = () => void;
+
+/** A hundred thousand jobs can wait for one, so this may take several turns. */
+export function tellAll(scheduler: Scheduler, listeners: ReadonlySet<Listener>, news: News): void {
+  if (listeners.size > 1) scheduler.spawn(tellEach(scheduler, listeners, news), { priority: 'request' });
+  else for (const listener of listeners) listener(news);
+}
+
+function* tellEach(scheduler: Scheduler, listeners: ReadonlySet<Listener>, news: News): Task {
+  for (const listener of listeners) {
+    listener(news);
+    if (scheduler.shouldYield(4)) yield;
+  }
+}
 
 export interface WatchedJob {
   readonly topic: string;
@@ -119,11 +134,11 @@ export class EndWatches {
     this.#reading++;
     for (const watch of this.#unread) {
       this.#unread.delete(watch);
-      const finding = await this.#ends.read(watch.topic, watch.group, watch.msgId, false).catch((error: unknown) => {
-        if (error instanceof AssertionError) throw error;
-      });
-      if (finding === undefined) this.#readLater(watch);
-      else this.#found(watch, finding);
+      const finding = await this.#ends.read(watch.topic, watch.group, watch.msgId, false).catch(unlessAssertion);
+      if (finding !== undefined) this.#found(watch, finding);
+      else if (watch.pauseMs < AGAIN.maxMs) this.#readLater(watch);
+      // A client's own request then meets the error, and reports it.
+      else this.#end(watch, 'unknown');
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
     this.#reading--;
@@ -137,7 +152,7 @@ export class EndWatches {
 
     watch.place = finding.place;
     if (finding.place === null) this.#readLater(watch);
-    if (watch.isUnfinished) return;
+    if (watch.isUnfinished || this.#watches.get(watch.key) !== watch) return;
     watch.isUnfinished = true;
     for (const listener of watch.listeners) listener('unfinished');
   }
@@ -151,7 +166,6 @@ export class EndWatches {
     if (this.#watches.get(watch.key) !== watch) return;
     this.#watches.delete(watch.key);
     this.#unread.delete(watch);
-    for (const listener of watch.listeners) listener(news);
-    watch.listeners.clear();
+    tellAll(this.#context.scheduler, watch.listeners, news);
   }
 }

@@ -6,30 +6,56 @@ import type { QueueState, TopicState } from '../../topics/state.ts';
 import { propertiesOf, propertyOf } from '../trace.ts';
 import type { Place } from './places.ts';
 
-/** Of each of the two generations: 32,768 jobs without results. */
+/** Of each generation of places, and of results: 32,768 places. */
 const MAX_BYTES = 8 * 1024 * 1024;
 const JOB_BYTES = 256;
 
-/** A job that was added with `keepResult` for this group. */
-export interface RecentJob {
+interface Row<T> {
   readonly topic: TopicState;
   readonly group: string;
-  readonly place: Place;
-  /** Set once its result is applied. */
-  json: string | undefined;
+  readonly value: T;
+  readonly bytes: number;
 }
 
-const bytesOf = (json = ''): number => 2 * json.length;
+/** Values by job. When the newer generation is full, the older one is dropped. A value that is used moves to the newer one. */
+class Generations<T> {
+  #newer = new Map<string, Row<T>>();
+  #older = new Map<string, Row<T>>();
+  #newerBytes = 0;
+
+  get(topic: TopicState, group: string, id: string): T | undefined {
+    const newer = this.#newer.get(id);
+    const row = newer ?? this.#older.get(id);
+    if (row?.topic !== topic || row.group !== group) return undefined;
+    if (newer === undefined) this.set(id, row);
+    return row.value;
+  }
+
+  set(id: string, row: Row<T>): void {
+    this.#newer.set(id, row);
+    this.#newerBytes += row.bytes;
+    if (this.#newerBytes < MAX_BYTES) return;
+    this.#older = this.#newer;
+    this.#newer = new Map();
+    this.#newerBytes = 0;
+  }
+
+  clear(): void {
+    this.#newer.clear();
+    this.#older.clear();
+    this.#newerBytes = 0;
+  }
+}
 
 /**
- * The jobs that the leader has lately stored or was asked for, by id. It may forget any of them. It forgets all at a trim or a reset of
- * offsets, so that it never gives another answer than the log would.
+ * The jobs with `keepResult` that the leader has lately stored or was asked for. It may forget any of them. It forgets all at a trim or a
+ * reset of offsets, so that it never gives another answer than the log would.
  */
 export class RecentJobs {
   readonly #state: BrokerStateMachine;
-  #newer = new Map<string, RecentJob>();
-  #older = new Map<string, RecentJob>();
-  #newerBytes = 0;
+  readonly #places = new Generations<Place>();
+  /** Apart, so that large results cannot displace the places of jobs that callers wait for. */
+  readonly #results = new Generations<string>();
   #startPosition = 0;
   #resets = 0;
 
@@ -37,13 +63,10 @@ export class RecentJobs {
     this.#state = state;
   }
 
-  find(topic: TopicState, group: string, id: string): RecentJob | undefined {
+  /** @returns the JSON of its result, or else its last known place */
+  find(topic: TopicState, group: string, id: string): string | Place | undefined {
     this.#forgetOutdated();
-    const newer = this.#newer.get(id);
-    const job = newer ?? this.#older.get(id);
-    if (job?.topic !== topic || job.group !== group) return undefined;
-    if (newer === undefined) this.#put(id, job);
-    return job;
+    return this.#results.get(topic, group, id) ?? this.#places.get(topic, group, id);
   }
 
   /** Apply has appended a batch to its queue. */
@@ -60,20 +83,18 @@ export class RecentJobs {
   }
 
   placed(topic: TopicState, group: string, id: string, place: Place): void {
-    if (this.find(topic, group, id)?.json === undefined) this.#put(id, { topic, group, place, json: undefined });
+    this.#forgetOutdated();
+    this.#places.set(id, { topic, group, value: place, bytes: JOB_BYTES });
   }
 
+  /** Nobody has lately asked for most jobs of a long backlog, so their results are not worth remembering. */
   finished(topic: TopicState, group: string, id: string, json: string): void {
-    const job = this.find(topic, group, id);
-    if (job === undefined) return;
-    job.json = json;
-    this.#grow(bytesOf(json));
+    if (this.find(topic, group, id) !== undefined) this.#results.set(id, { topic, group, value: json, bytes: JOB_BYTES + 2 * json.length });
   }
 
   clear(): void {
-    this.#newer.clear();
-    this.#older.clear();
-    this.#newerBytes = 0;
+    this.#places.clear();
+    this.#results.clear();
   }
 
   #forgetOutdated(): void {
@@ -83,18 +104,5 @@ export class RecentJobs {
     this.#startPosition = startPosition;
     this.#resets = resets;
     this.clear();
-  }
-
-  #put(id: string, job: RecentJob): void {
-    this.#newer.set(id, job);
-    this.#grow(JOB_BYTES + bytesOf(job.json));
-  }
-
-  #grow(bytes: number): void {
-    this.#newerBytes += bytes;
-    if (this.#newerBytes < MAX_BYTES) return;
-    this.#older = this.#newer;
-    this.#newer = new Map();
-    this.#newerBytes = 0;
   }
 }

@@ -9,15 +9,10 @@ import type { Listener, News, Unwatch } from '../ends/end-watches.ts';
  * its purpose: in `advance` of any need, for a `report` of its count, or for the `rest` of a list whose last part has ended.
  */
 const MAX_PARTS = { advance: 30_000, report: 60_000, rest: 100_000 } as const;
-const MAX_BROKER_NAME_CHARACTERS = 255;
 const ID = /^[0-9A-F]{16}00[01][0-9A-F]{13}$/;
 const TOPIC = new RegExp(`^[!-~]{1,${MAX_TOPIC_CHARACTERS}}$`);
 
-/** Any sender can write the property, so not even the types are certain. */
-function isSound({ topic, group, brokerName, msgId }: NamedJob): boolean {
-  if (typeof topic !== 'string' || typeof group !== 'string' || typeof brokerName !== 'string') return false;
-  return TOPIC.test(topic) && isGroupName(group) && brokerName.length <= MAX_BROKER_NAME_CHARACTERS && ID.test(msgId);
-}
+const isSound = ({ topic, group, msgId }: NamedJob): boolean => TOPIC.test(topic) && isGroupName(group) && ID.test(msgId);
 
 /** @param after the property of a job @returns no parts if the group does not obey it, or it is damaged */
 export function partsOf(after: string | undefined, group: string): readonly EarlierJob[] {
@@ -76,6 +71,12 @@ export class PartWatch {
   /** The listener may be called during this call. */
   start(): void {
     this.#pool.scheduler.spawn(this.#watchAll(), { priority: 'request' });
+  }
+
+  /** Number of leading parts that have ended. */
+  get ended(): number {
+    const [first = this.#count] = this.#open.keys();
+    return first;
   }
 
   /** The first part that has not ended, if that is known. */

@@ -2,7 +2,7 @@ import { TokenBucket } from '../../../base/token-bucket.ts';
 import type { NamedJob } from '../../../protocol/after-list.ts';
 import type { JobHintPort } from '../../../routing/job-hints.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Listener, News, Unwatch } from '../ends/end-watches.ts';
+import { type Listener, type News, tellAll, type Unwatch } from '../ends/end-watches.ts';
 import { Rounds } from '../ends/rounds.ts';
 
 /** Pauses between the questions for one job. They make up for lost datagrams. */
@@ -99,6 +99,6 @@ export class RemoteWatches {
   #end(watch: Watch, news: News): void {
     if (this.#watches.get(watch.key) !== watch) return;
     this.#watches.delete(watch.key);
-    for (const listener of watch.listeners) listener(news);
+    tellAll(this.#context.scheduler, watch.listeners, news);
   }
 }

@@ -5,6 +5,7 @@ import type { Lifecycle } from '../../lifecycle.ts';
 import { placeOf } from '../../pop/pop-queue.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { EndWatches } from '../ends/end-watches.ts';
+import type { NoteReader } from '../notes/note-reader.ts';
 import type { Trace } from '../trace.ts';
 import { PartPool } from './part-watch.ts';
 import { RemoteQuestions } from './remote-questions.ts';
@@ -15,6 +16,7 @@ import { type WakeParts, Wakes } from './wakes.ts';
 
 interface Parts extends WakeParts {
   readonly reader: Reader;
+  readonly notes: NoteReader;
   readonly watches: EndWatches;
   /** Default: there are no other broker groups. */
   readonly hints?: JobHintPort | undefined;
@@ -41,7 +43,7 @@ export class FlowService implements Lifecycle {
   readonly #reports: WaitReports;
 
   constructor(parts: Parts) {
-    const { context, reader, watches, hints = NO_HINTS } = parts;
+    const { context, watches, hints = NO_HINTS } = parts;
     const { leadership, scheduler, state } = context;
     const remote = new RemoteWatches(context, hints);
     const pool = new PartPool(scheduler, (part, listener) =>
@@ -50,7 +52,7 @@ export class FlowService implements Lifecycle {
     this.#context = context;
     this.#wakes = new Wakes(parts);
     this.#reports = new WaitReports(context, pool);
-    this.sleepers = new Sleepers({ context, reader, pool, wakes: this.#wakes });
+    this.sleepers = new Sleepers({ ...parts, pool, wakes: this.#wakes });
 
     const questions = new RemoteQuestions(context, hints, watches);
     hints.listen((hint, job) => {
@@ -66,11 +68,9 @@ export class FlowService implements Lifecycle {
   /** What a job waits for now, as PartWatch.note() tells it. The worker's own note is as old as its last look. */
   async noteOf({ after, sightings }: Trace, group: string): Promise<string | undefined> {
     if (!isAfterFor(after, group)) return undefined;
-    for (const { queue, offset } of sightings) {
-      const note = offset === null ? undefined : this.sleepers.noteOf(placeOf(group, queue), offset);
-      if (note !== undefined) return note;
-    }
-    return this.#reports.noteOf(after, group);
+    let note = await this.#reports.noteOf(after, group);
+    for (const { queue, offset } of sightings) if (offset !== null) note ??= this.sleepers.noteOf(placeOf(group, queue), offset);
+    return note;
   }
 
   becameReady(): void {

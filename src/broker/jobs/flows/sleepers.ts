@@ -1,4 +1,4 @@
-import { AssertionError } from '../../../base/assert.ts';
+import { unlessAssertion } from '../../../base/assert.ts';
 import { take } from '../../../base/take.ts';
 import type { Task } from '../../../base/task.ts';
 import { Property } from '../../../protocol/properties.ts';
@@ -7,28 +7,53 @@ import { readForKeys } from '../../pop/by-key/key-hashes.ts';
 import { KeyIndex } from '../../pop/by-key/key-index.ts';
 import type { Checkpoint } from '../../pop/checkpoints.ts';
 import type { Place } from '../../pop/pop-queue.ts';
-import { messagesOf, type ReadMessage, textOf } from '../../pop/read-messages.ts';
+import { idOf, messagesOf, type ReadMessage, textOf } from '../../pop/read-messages.ts';
 import { expiryOf } from '../../pop/runnable.ts';
 import type { Reader } from '../../pull/reader.ts';
+import type { TopicState } from '../../topics/state.ts';
 import { Rounds } from '../ends/rounds.ts';
+import type { NoteReader } from '../notes/note-reader.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
 import { keyOfPlace, type SleepingJob, type Wakes } from './wakes.ts';
 
 /** Neighbours share a read of their batch. */
 const READ_TOGETHER = 256;
 
-interface Sleeper extends SleepingJob {
-  expiresAtMs: number;
+/**
+ * A part that a look has seen finished stays so for its job, even if its topic is deleted or its broker group removed. So a job is also
+ * woken when leading parts have ended this long ago, and its note does not say so.
+ */
+const UNNOTED_MS = 30_000;
+const MAX_NOTE_READS = 64;
+
+class Sleeper implements SleepingJob {
+  readonly key: string;
+  readonly queue: Place;
+  readonly checkpoint: Checkpoint;
+  /** From its message, once that is read. */
+  msgId = '';
+  queuedMs = 0;
+  expiresAtMs: number = Number.POSITIVE_INFINITY;
   /** null while its list is being read. */
-  watch: PartWatch | null;
+  watch: PartWatch | null = null;
   /** There was no room for all its parts. The last one usually ends last, and the others are watched then. */
-  watchesOnlyLast: boolean;
-  hasWaited: boolean;
+  watchesOnlyLast = false;
+  hasWaited = false;
+  /** Number of ended parts that its note is known to have, and the log time since which there are more. */
+  noted = 0;
+  unnotedSinceMs: number | null = null;
+
+  constructor(queue: Place, checkpoint: Checkpoint) {
+    this.key = keyOfPlace(queue, checkpoint.baseOffset);
+    this.queue = queue;
+    this.checkpoint = checkpoint;
+  }
 }
 
 interface Parts {
   readonly context: BrokerContext;
   readonly reader: Reader;
+  readonly notes: NoteReader;
   readonly pool: PartPool;
   readonly wakes: Wakes;
 }
@@ -42,6 +67,7 @@ export class Sleepers {
   readonly #rounds: Rounds<Sleeper>;
   readonly #unread = new Set<Sleeper>();
   #isReading = false;
+  #noteReads = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -59,20 +85,11 @@ export class Sleepers {
   }
 
   add(queue: Place, checkpoint: Checkpoint): void {
-    const key = keyOfPlace(queue, checkpoint.baseOffset);
-    const earlier = this.#sleepers.get(key);
+    const sleeper = new Sleeper(queue, checkpoint);
+    const earlier = this.#sleepers.get(sleeper.key);
     if (earlier !== undefined) this.#forget(earlier);
 
-    const sleeper = {
-      key,
-      queue,
-      checkpoint,
-      expiresAtMs: Number.POSITIVE_INFINITY,
-      watch: null,
-      watchesOnlyLast: false,
-      hasWaited: false,
-    };
-    this.#sleepers.set(key, sleeper);
+    this.#sleepers.set(sleeper.key, sleeper);
     this.#rounds.start();
     this.#readSoon(sleeper);
   }
@@ -89,15 +106,35 @@ export class Sleepers {
 
   #visit(sleeper: Sleeper): void {
     const { replica, state } = this.#parts.context;
+    const { checkpoint, watch } = sleeper;
     const { group, topicId, queueId } = sleeper.queue;
-    const queue = state.pop.queue(group, topicId, queueId);
-    if (queue?.checkpoints.get(sleeper.checkpoint.id) !== sleeper.checkpoint) this.#forget(sleeper);
-    else if (sleeper.expiresAtMs <= replica.logTimeMs()) this.#wake(sleeper);
-    else if (KeyIndex.of(queue)?.rule.isOrdered === true) {
-      // An unfinished part with the job's own key is behind it, and would never run. The look reports that.
-      const next = sleeper.watch?.next;
-      if (next?.ownKeyIn === queueId && next.brokerName === state.brokerName) this.#passed(sleeper);
+    const [stored, popped] = [state.topics.queue(topicId, queueId), state.pop.queue(group, topicId, queueId)];
+    const nowMs = replica.logTimeMs();
+    // With order by key, an unfinished part with the job's own key is behind it, and would never run. The look reports that.
+    const next = KeyIndex.of(popped)?.rule.isOrdered === true ? watch?.next : undefined;
+
+    if (stored === undefined || popped?.checkpoints.get(checkpoint.id) !== checkpoint) this.#forget(sleeper);
+    else if (sleeper.expiresAtMs <= nowMs || checkpoint.baseOffset < stored.minOffset) this.#wake(sleeper);
+    else if (next?.ownKeyIn === queueId && next.brokerName === state.brokerName) this.#passed(sleeper);
+    else if (watch !== null && watch.ended > sleeper.noted) {
+      sleeper.unnotedSinceMs ??= nowMs;
+      const isDue = nowMs - sleeper.unnotedSinceMs >= UNNOTED_MS && this.#noteReads < MAX_NOTE_READS;
+      if (isDue) void this.#wakeUnlessNoted(sleeper, stored.topic, watch.ended);
     }
+  }
+
+  async #wakeUnlessNoted(sleeper: Sleeper, topic: TopicState, ended: number): Promise<void> {
+    sleeper.noted = ended;
+    sleeper.unnotedSinceMs = null;
+    this.#noteReads++;
+    const isNoted = await this.#parts.notes
+      .newest(topic, sleeper.queue.group, sleeper.msgId, 'wait')
+      .then((json = '{}') => JSON.parse(json).ended >= ended)
+      .catch(unlessAssertion);
+    this.#noteReads--;
+    if (isNoted === true || this.#sleepers.get(sleeper.key) !== sleeper) return;
+    sleeper.hasWaited = true;
+    this.#wake(sleeper);
   }
 
   #readSoon(sleeper: Sleeper): void {
@@ -120,10 +157,7 @@ export class Sleepers {
     const { context, reader } = this.#parts;
     const first = sleepers[0] as Sleeper;
     const queue = context.state.topics.queue(first.queue.topicId, first.queue.queueId);
-    const reading = queue && readForKeys(reader, queue, sleepers.map(offsetOf));
-    const read = await reading?.catch((error: unknown) => {
-      if (error instanceof AssertionError) throw error;
-    });
+    const read = queue && (await readForKeys(reader, queue, sleepers.map(offsetOf)).catch(unlessAssertion));
 
     const messageAt = read ? messagesOf(read) : () => null;
     for (const sleeper of sleepers) {
@@ -137,6 +171,10 @@ export class Sleepers {
   }
 
   #watch(sleeper: Sleeper, message: ReadMessage): void {
+    sleeper.msgId = idOf(message);
+    sleeper.queuedMs = message.logTimeMs;
+    sleeper.expiresAtMs = expiryOf(message);
+
     const { pool } = this.#parts;
     const parts = partsOf(textOf(message, Property.after) ?? undefined, sleeper.queue.group);
     const isRest = sleeper.watchesOnlyLast;
@@ -146,7 +184,6 @@ export class Sleepers {
       return;
     }
 
-    sleeper.expiresAtMs = expiryOf(message);
     sleeper.watchesOnlyLast = !hasRoom;
     sleeper.watch = new PartWatch(pool, hasRoom ? parts : parts.slice(-1), (news) => {
       if (news === 'unknown') this.#wake(sleeper);
@@ -167,7 +204,7 @@ export class Sleepers {
 
   #wake(sleeper: Sleeper): void {
     this.#forget(sleeper);
-    this.#parts.wakes.add(sleeper, sleeper.hasWaited);
+    this.#parts.wakes.add(sleeper, sleeper.hasWaited, this.#parts.context.replica.logTimeMs() - sleeper.queuedMs);
   }
 
   #forget(sleeper: Sleeper): void {

@@ -4,8 +4,8 @@ import { Rounds } from '../ends/rounds.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
 
 const MAX_LISTS = 1_000;
-/** A progress bar asks again and again, so a list stays watched for this long. */
-const LEASE_MS = 10_000;
+/** A progress bar asks again and again, so a list stays watched for this long. No longer: a failed part may be retried. */
+const LIFE_MS = 10_000;
 /** The first request for a list waits this long for news of all its parts. */
 const FIRST_NEWS_MS = 1_000;
 
@@ -14,7 +14,7 @@ interface Report {
   readonly watch: PartWatch;
   readonly firstNews: Promise<unknown>;
   /** Monotonic. */
-  askedMs: number;
+  readonly sinceMs: number;
 }
 
 /** Counts the unfinished parts of a job that somebody asks for. It need not sleep: it may stand in its queue behind its own parts. */
@@ -28,7 +28,7 @@ export class WaitReports {
     this.#context = context;
     this.#pool = pool;
     this.#rounds = new Rounds(context, this.#reports, (report) => {
-      if (context.clock.monotonicMs() - report.askedMs >= LEASE_MS) this.#forget(report);
+      if (context.clock.monotonicMs() - report.sinceMs >= LIFE_MS) this.#forget(report);
     });
   }
 
@@ -36,7 +36,6 @@ export class WaitReports {
   async noteOf(after: string, group: string): Promise<string | undefined> {
     const report = this.#reports.get(after) ?? this.#add(after, group);
     if (report === undefined) return undefined;
-    report.askedMs = this.#context.clock.monotonicMs();
     await report.firstNews;
     return report.watch.note();
   }
@@ -53,11 +52,8 @@ export class WaitReports {
     if (parts.length === 0 || !leadership.ready || !this.#pool.hasRoom(parts, 'report')) return undefined;
 
     const { promise, resolve } = Promise.withResolvers<void>();
-    const watch = new PartWatch(this.#pool, parts, (news) => {
-      if (news === 'unknown') this.#reports.delete(after);
-      resolve();
-    });
-    const report = { after, watch, firstNews: within(clock, FIRST_NEWS_MS, promise), askedMs: 0 };
+    const watch = new PartWatch(this.#pool, parts, () => resolve());
+    const report = { after, watch, firstNews: within(clock, FIRST_NEWS_MS, promise), sinceMs: clock.monotonicMs() };
     this.#reports.set(after, report);
     this.#rounds.start();
     watch.start();

@@ -10,8 +10,8 @@ import type { PendingCommands } from '../../proposals/pending-commands.ts';
 /** Jobs whose commands are in flight together, and the offsets that one checkpoint of woken jobs may span. */
 const MAX_WAKING = 256;
 const RETRY_MS = 500;
-/** A job that comes back although the leader sees nothing to wait for pauses for longer each time. */
-const FRUITLESS = { firstMs: 100, maxMs: 30_000, remembered: 100_000 } as const;
+/** A job that comes back although the leader sees nothing to wait for pauses for longer each time, up to a share of its age. */
+const FRUITLESS = { firstMs: 100, shareOfAge: 1 / 20, maxMs: 30_000, remembered: 100_000 } as const;
 
 export interface SleepingJob {
   /** From keyOfPlace(). */
@@ -49,9 +49,10 @@ export class Wakes {
   }
 
   /** @param hasWaited the leader has seen one of its parts unfinished */
-  add({ key, queue, checkpoint }: SleepingJob, hasWaited: boolean): void {
+  add({ key, queue, checkpoint }: SleepingJob, hasWaited: boolean, ageMs: number): void {
     const pauseMs = hasWaited ? 0 : (this.#pausesMs.peek(key) ?? 0);
-    if (!hasWaited) this.#pausesMs.set(key, Math.min(Math.max(2 * pauseMs, FRUITLESS.firstMs), FRUITLESS.maxMs));
+    const nextMs = Math.min(2 * pauseMs, Math.round(ageMs * FRUITLESS.shareOfAge), FRUITLESS.maxMs);
+    if (!hasWaited) this.#pausesMs.set(key, Math.max(nextMs, FRUITLESS.firstMs));
     this.#due.add({ key, queue, checkpoint, pauseMs });
     if (this.#due.size === 1) this.#parts.context.clock.defer(() => this.#proposeSome());
   }

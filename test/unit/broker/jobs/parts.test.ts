@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { atOnce, type Task } from '../../../../src/base/task.ts';
 import type { Listener, News } from '../../../../src/broker/jobs/ends/end-watches.ts';
 import { PartPool, PartWatch, partsOf } from '../../../../src/broker/jobs/flows/part-watch.ts';
-import { packAfter } from '../../../../src/protocol/after-list.ts';
+import { decodeAfter, packAfter } from '../../../../src/protocol/after-list.ts';
 
 const RUN = ['T', 'g', 'a', 'A'.repeat(16)] as const;
 const listOf = (count: number) => partsOf(packAfter('g', [false, [RUN], Array(count).fill(0), Array(count).fill(1)]), 'g');
@@ -16,6 +16,10 @@ test.each([
   ['a negative id', packAfter('g', [false, [RUN], [0], [-1]])],
   ['too large an id', packAfter('g', [false, [RUN], [0], [2 ** 53]])],
 ])('a list with %s has no parts to watch', (_, after) => expect(partsOf(after, 'g')).toEqual([]));
+
+test('a text in place of a number is refused before it is copied for each job', () => {
+  expect(() => decodeAfter(packAfter('g', [false, [RUN], [0, 0], ['x'.repeat(1e6) as never, 1]]))).toThrow('no list of jobs');
+});
 
 test('a watch counts its unfinished parts in any order of their ends, and returns its room', () => {
   fc.assert(

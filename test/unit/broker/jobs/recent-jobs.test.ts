@@ -50,13 +50,13 @@ test('a result with an expired receipt is not remembered', async () => {
   expect(await notes.ends(1)).toEqual([]);
 });
 
-test('large results displace older jobs, but not one that is asked for', () => {
+test('large results displace older ones, but no place, and no result that is asked for', () => {
   const { state } = new Notes();
   const [recent, topic] = [new RecentJobs(state), state.topics.named('jobs') as TopicState];
   for (let low = 0; low < 200; low++) {
     recent.placed(topic, 'g', idOf(low), { halfPosition: 0 });
     recent.finished(topic, 'g', idOf(low), 'x'.repeat(65_536));
-    expect(recent.find(topic, 'g', idOf(0))).toBeDefined();
+    expect(recent.find(topic, 'g', idOf(0))).toBeTypeOf('string');
   }
-  expect(recent.find(topic, 'g', idOf(1))).toBeUndefined();
+  expect(recent.find(topic, 'g', idOf(1))).toEqual({ halfPosition: 0 });
 });
