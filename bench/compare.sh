@@ -5,7 +5,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 known='before limit nats-synced nats nats-go-synced nats-go bullmq-synced bullmq kafka-synced kafka rocketmq-synced rocketmq'
 read -ra rivals <<<"${RIVALS-limit nats-synced nats-go-synced bullmq-synced bullmq kafka rocketmq-synced}"
-read -ra rows <<<"${ROWS:-sync-1 sync-16 sync-64 async-1024 batch-64 batch-64-retention consume pop e2e-50 e2e-200 e2e-1000 e2e-5000 e2e-15000}"
+read -ra rows <<<"${ROWS:-sync-1 sync-16 sync-64 async-1024 batch-64 batch-64-retention consume pop curve calls-64}"
 missing_program=69
 
 refuse() {
@@ -16,8 +16,8 @@ refuse() {
 [[ ${ROUNDS:=3} =~ ^[0-9]+$ ]] || refuse "ROUNDS=$ROUNDS: use a whole number"
 for rival in ${rivals[@]+"${rivals[@]}"}; do [[ " $known " == *" $rival "* ]] || refuse "RIVALS has $rival; use some of: $known"; done
 for row in "${rows[@]}"; do
-  [[ $row =~ ^((sync|async|batch|e2e)-[1-9][0-9]*|batch-[1-9][0-9]*-retention|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup)$ ]] ||
-    refuse "ROWS has $row; use some of: sync-N async-N batch-N batch-N-retention e2e-N consume pop pop256 singles priorities retried declined transactions dedup"
+  [[ $row =~ ^((sync|async|batch|e2e|calls)-[1-9][0-9]*|batch-[1-9][0-9]*-retention|curve|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup)$ ]] ||
+    refuse "ROWS has $row; use some of: sync-N async-N batch-N batch-N-retention e2e-N curve calls-N consume pop pop256 singles priorities retried declined transactions dedup"
 done
 
 lines=$(mktemp)

@@ -1,10 +1,9 @@
 /**
  * Measures what fairness, results and HTTP cost, and prints a table of medians and ranges. Each round has a new cluster of three replicas.
  *
- *   node bench/job-features.ts [--rounds 3] [--flood 1000000]
+ *   node bench/job-features.ts [--rounds 3] [--flood 1000000] [--only results,fairness,http,flood]
  */
 import { mkdtempSync, rmSync } from 'node:fs';
-import { Agent, request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,16 +11,24 @@ import { parseArgs } from 'node:util';
 import { LocalCluster } from '../src/cli/local/local-cluster.ts';
 import { type JobQueue, LedgerClient } from '../src/index.ts';
 import { markdownTable, rangeOf, rangeText } from './ranges.ts';
+import { WARMUP_JOBS } from './warm-up.ts';
+import { needWrk, postRate } from './wrk.ts';
 
 const BODY = 'a'.repeat(200);
 const QUIET_TENANTS = 40;
 const SENDERS = 64;
-const SEND_MS = 4_000;
+const SEND_S = 4;
 const HANDLER_MS = 10;
+const PARTS = ['results', 'fairness', 'http', 'flood'];
 
-const { values } = parseArgs({ options: { rounds: { type: 'string', default: '3' }, flood: { type: 'string', default: '1000000' } } });
+const { values } = parseArgs({
+  options: { rounds: { type: 'string', default: '3' }, flood: { type: 'string', default: '1000000' }, only: { type: 'string' } },
+});
 const [rounds, floodJobs] = [Number(values.rounds), Number(values.flood)];
 if (![rounds, floodJobs].every((count) => Number.isInteger(count) && count > 0)) throw new Error('use whole numbers above 0');
+const parts = values.only?.split(',') ?? PARTS;
+if (!parts.every((part) => PARTS.includes(part))) throw new Error(`--only ${values.only}: use some of ${PARTS.join(',')}`);
+if (parts.includes('http')) needWrk();
 
 const figures = new Map<string, number[]>();
 const record = (name: string, value: number): void => void figures.set(name, [...(figures.get(name) ?? []), value]);
@@ -33,10 +40,10 @@ async function msOf(action: () => Promise<unknown>): Promise<number> {
   return performance.now() - startMs;
 }
 
-/** Runs a load without and with its feature, both twice. The first pair only warms up. */
-async function compare(name: string, rateOf: (hasFeature: boolean) => Promise<number>): Promise<void> {
-  await rateOf(false);
-  await rateOf(true);
+/** Runs a load without and with its feature, after a warm-up of both. @param jobsOf the jobs of one run that had this rate */
+async function compare(name: string, jobsOf: (rate: number) => number, rateOf: (hasFeature: boolean) => Promise<number>): Promise<void> {
+  for (const hasFeature of [false, true]) for (let jobs = 0; jobs < WARMUP_JOBS; ) jobs += jobsOf(await rateOf(hasFeature));
+
   const [plain, featured] = [await rateOf(false), await rateOf(true)];
   record(`${name}: jobs a second without it`, plain);
   record(`${name}: jobs a second`, featured);
@@ -61,7 +68,7 @@ async function drain(queue: JobQueue, jobs: number, concurrency: number, handle:
 
 /** @returns jobs a second of senders that wait for each answer */
 async function sendRate(add: () => Promise<unknown>): Promise<number> {
-  const endMs = performance.now() + SEND_MS;
+  const endMs = performance.now() + 1000 * SEND_S;
   let jobs = 0;
   const sender = async (): Promise<void> => {
     for (; performance.now() < endMs; jobs++) await add();
@@ -70,34 +77,31 @@ async function sendRate(add: () => Promise<unknown>): Promise<number> {
   return (1000 * jobs) / ms;
 }
 
-function post(url: string, agent: Agent): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const sent = request(url, { method: 'POST', agent }, (answer) => {
-      if (answer.statusCode === 201) answer.resume().on('end', resolve);
-      else reject(new Error(`${url} answered ${answer.statusCode}`));
-    });
-    sent.on('error', reject).end(BODY);
-  });
-}
-
-async function measureRates(cluster: LocalCluster, newQueue: () => JobQueue): Promise<void> {
-  await compare('keepResult', async (keepResult) => {
-    const [queue, jobs] = [newQueue(), 40_000];
+function measureResults(newQueue: () => JobQueue): Promise<void> {
+  const jobs = 40_000;
+  const rateOf = async (keepResult: boolean): Promise<number> => {
+    const queue = newQueue();
     await queue.addMany(times(jobs, () => ({ body: BODY, keepResult })));
     return drain(queue, jobs, 20, async () => ({ isDone: true }));
-  });
-  for (const handlers of [20, 200]) {
-    await compare(`fairness with ${handlers} handlers`, async (isFair) => {
-      const [queue, jobs] = [newQueue(), 150 * handlers];
-      if (isFair) await queue.fair();
-      await queue.addMany(times(jobs, (at) => ({ body: BODY, orderingKey: `tenant-${at % 200}` })));
-      return drain(queue, jobs, handlers, () => sleep(HANDLER_MS));
-    });
-  }
-  const [queue, agent] = [newQueue(), new Agent({ keepAlive: true })];
+  };
+  return compare('keepResult', () => jobs, rateOf);
+}
+
+function measureFairness(newQueue: () => JobQueue, handlers: number): Promise<void> {
+  const jobs = 150 * handlers;
+  const rateOf = async (isFair: boolean): Promise<number> => {
+    const queue = newQueue();
+    if (isFair) await queue.fair();
+    await queue.addMany(times(jobs, (at) => ({ body: BODY, orderingKey: `tenant-${at % 200}` })));
+    return drain(queue, jobs, handlers, () => sleep(HANDLER_MS));
+  };
+  return compare(`fairness with ${handlers} handlers`, () => jobs, rateOf);
+}
+
+async function measureHttp(cluster: LocalCluster, queue: JobQueue): Promise<void> {
   const url = `${cluster.replica(await cluster.waitLeader()).endpoint.replace('ws', 'http')}/v1/queues/${queue.name}/jobs`;
-  await compare('HTTP', (isHttp) => sendRate(() => (isHttp ? post(url, agent) : queue.add(BODY))));
-  agent.destroy();
+  const rateOf = (isHttp: boolean): Promise<number> => (isHttp ? postRate(url, BODY, SENDERS, SEND_S) : sendRate(() => queue.add(BODY)));
+  await compare('HTTP', (rate) => rate * SEND_S, rateOf);
 }
 
 /** Measures how long the jobs of quiet tenants wait behind those of one that floods the queue. */
@@ -129,8 +133,11 @@ for (let round = 1; round <= rounds; round++) {
   try {
     await using client = new LedgerClient({ endpoints: cluster.endpoints });
     let queues = 0;
-    await measureRates(cluster, () => client.jobs(`queue-${queues++}`));
-    await measureFlood(cluster, client.jobs('flood'));
+    const newQueue = (): JobQueue => client.jobs(`queue-${queues++}`);
+    if (parts.includes('results')) await measureResults(newQueue);
+    if (parts.includes('fairness')) for (const handlers of [20, 200]) await measureFairness(newQueue, handlers);
+    if (parts.includes('http')) await measureHttp(cluster, newQueue());
+    if (parts.includes('flood')) await measureFlood(cluster, client.jobs('flood'));
   } finally {
     await cluster.kill();
     rmSync(dir, { recursive: true, force: true });

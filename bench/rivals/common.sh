@@ -7,6 +7,7 @@ PATH=$project/node_modules/.bin:$PATH
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ledgermq
 export SECONDS_EACH=${SECONDS_EACH:-10} WARMUP=${WARMUP:-15} JAVA_WARMUP=${JAVA_WARMUP:-30}
 export BACKLOG=${BACKLOG:-500000} JOBS=${JOBS:-100000} OLD_JOBS=${OLD_JOBS:-20000} RETENTION_MIB=${RETENTION_MIB:-2048}
+export RATES=${RATES:-50 200 1000 5000 15000} AGED_RESULTS=${AGED_RESULTS:-8640000}
 # The flags that `ledgermq bench` gives itself.
 heavy_client=(--initial-old-space-size=256 --max-semi-space-size=32)
 
@@ -131,6 +132,8 @@ measure_jobs() {
 node_row() {
   if [[ $1 == jobs* ]]; then
     measure_jobs "$1" node "$rivals/jobs/application.ts" "$2" "$3"
+  elif [[ $1 == calls-* ]]; then
+    run_load node "$rivals/node/calls.ts" "$@"
   else
     run_load node "${heavy_client[@]}" "$rivals/node/load.ts" --row "$1" --broker "$2" --address "$3" --peer "$4" \
       --warmup "$WARMUP" --seconds "$SECONDS_EACH" --jobs "$JOBS" --backlog "$BACKLOG"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # LedgerMQ, called like its rivals: three replicas with default settings, started anew for each row.
-# usage: ledgermq.sh ROW…     rows: sync-N async-N batch-N batch-N-retention e2e-N consume pop pop256 singles priorities retried declined transactions dedup jobs jobs-distant
+# usage: ledgermq.sh ROW…     rows: sync-N async-N batch-N batch-N-retention e2e-N curve calls-N consume pop pop256 singles priorities retried declined transactions dedup jobs jobs-distant
 . "$(dirname "$0")/common.sh"
 # With these, the programs would measure another cluster.
 unset LEDGERMQ_ENDPOINT LEDGERMQ_CONTEXT
@@ -38,15 +38,18 @@ jobs_row() {
       --replicas "$(printf '1@127.0.0.1:%s,2@127.0.0.1:%s,3@127.0.0.1:%s' "${ports[@]}")"
   done
   until_logged replica-0 '"role":"leader"'
-  node_row "$1" ledgermq "ws://127.0.0.1:$base" ledgermq
+  node_row "$1" ledgermq "ws://127.0.0.1:$base" "$peer"
   stop_servers
 }
 
-select_rows '(sync|async|batch|e2e)-[0-9]+|batch-[0-9]+-retention|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup|jobs|jobs-distant' "$@"
+select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|batch-[0-9]+-retention|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup|jobs|jobs-distant' "$@"
 for row in ${rows[@]+"${rows[@]}"}; do
   IFS=- read -r mode count _ <<<"$row"
   case $row in
-    jobs*) jobs_row "$row" ;;
+    jobs* | calls-*) jobs_row "$row" ;;
+    curve)
+      as_peer "$peer" node "${heavy_client[@]}" "$rivals/ledgermq/curve.ts" "$data"
+      as_peer "$peer-worker" node "${heavy_client[@]}" "$rivals/ledgermq/curve.ts" "$data" 1 ;;
     *-retention)
       as_peer "$peer" node "${heavy_client[@]}" "$checkout/bench/rivals/ledgermq/retention.ts" --dir "$data" \
         --batches "$count" --retention-mib "$RETENTION_MIB" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # NATS JetStream with its Node client: three servers, and streams in files with three replicas. Each write is synced, unless SYNCED=no.
-# usage: nats.sh ROW…     rows: sync-N async-N e2e-N consume pop dedup jobs jobs-distant
+# usage: nats.sh ROW…     rows: sync-N async-N e2e-N curve consume pop dedup jobs jobs-distant
 . "$(dirname "$0")/common.sh"
 version=${NATS_VERSION:-2.15.2}
 home=$cache/nats-$version
@@ -15,7 +15,7 @@ else
   peer=nats own_rows=dedup
 fi
 
-select_rows "(sync|async|e2e)-[0-9]+|consume|pop|jobs|jobs-distant|$own_rows" "$@"
+select_rows "(sync|async|e2e)-[0-9]+|curve|consume|pop|jobs|jobs-distant|$own_rows" "$@"
 [ ${#rows[@]} -gt 0 ] || exit 0
 if [ "${SYNCED:-yes}" = yes ]; then peer+=-synced syncing='sync_interval: always'; else syncing=; fi
 
@@ -60,12 +60,13 @@ for row in "${rows[@]}"; do
     *:jobs) create explicit live rehearsal old ;;
     *:jobs-distant) create explicit live ;;
     node:pop) create explicit "$row" ;;
-    node:consume | node:e2e-*) create all "$row" ;;
+    node:consume | node:e2e-* | node:curve) create all "$row" ;;
     node:*) create unread "$row" ;;
   esac
   case $client:$row in
     node:*) node_row "$row" nats "${urls[0]}" "$peer" ;;
     go:jobs*) measure_jobs "$row" "$home/load" -row jobs "${urls[0]}" ;;
+    go:curve) for rate in $RATES; do go_row "e2e-$rate"; done ;;
     go:*) go_row "$row" ;;
   esac
 done

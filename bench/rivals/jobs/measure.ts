@@ -8,6 +8,7 @@ import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { readProc } from '../../../src/cli/bench/machine.ts';
 import { cpuMsIn } from '../../../src/cli/bench/usage.ts';
+import { WARMUP_RATE } from '../../warm-up.ts';
 import { highestRate } from './highest-rate.ts';
 
 export type Step =
@@ -85,7 +86,7 @@ async function measureNear(): Promise<Figures> {
   const old = { queue: 'old', jobs: OLD_JOBS };
   const rehearsal = { queue: 'rehearsal', jobs: 2 * OLD_JOBS };
   for (const backlog of [old, rehearsal]) await run({ kind: 'fill', ...backlog, senders: SENDERS });
-  await pace(2000, WARMUP_S);
+  await pace(WARMUP_RATE, WARMUP_S);
   const at2000 = await pace(2000, SECONDS);
   const at200 = await pace(200, SECONDS);
   const highest = await highestRate(async (rate) => (await pace(rate, SECONDS / 2)).holds);
@@ -96,7 +97,7 @@ async function measureNear(): Promise<Figures> {
 }
 
 async function measureDistant(): Promise<Paced> {
-  await pace(1000, WARMUP_S);
+  await pace(WARMUP_RATE / 2, 2 * WARMUP_S);
   return pace(200, SECONDS);
 }
 

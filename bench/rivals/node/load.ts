@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { BATCH_MESSAGES, Measurement } from '../../../src/cli/bench/load.ts';
+import { SETTLE_S, WARMUP_RATE } from '../../warm-up.ts';
 import { clientOf, drain, HANDLERS } from './queue.ts';
 
 const BODY_BYTES = 1024;
@@ -24,14 +25,16 @@ const { values } = parseArgs({
 const openQueue = await clientOf(values.broker);
 const queue = await openQueue<string>(values.address, values.row);
 const addAll: NonNullable<typeof queue.addBulk> = queue.addBulk ?? ((jobs) => Promise.all(jobs.map(({ data }) => queue.add(data))));
-const measurement = new Measurement();
+let measurement = new Measurement();
+/** Paced jobs that have neither failed nor reached the handler. */
+let underWay = 0;
 
 /** Waits for the warm-up, and records for the given time. @returns the measured seconds */
-async function measure(): Promise<number> {
-  await sleep(Number(values.warmup) * 1000);
+async function measure(warmupS = Number(values.warmup), seconds = Number(values.seconds)): Promise<number> {
+  await sleep(warmupS * 1000);
   measurement.recording = true;
   const startMs = performance.now();
-  await sleep(Number(values.seconds) * 1000);
+  await sleep(seconds * 1000);
   measurement.recording = false;
   return (performance.now() - startMs) / 1000;
 }
@@ -55,11 +58,21 @@ async function send(calls: number, jobs: number): Promise<number> {
   return seconds;
 }
 
-/** Adds jobs at a fixed rate while a worker waits. Latency is from the call of add() to the handler. @returns the measured seconds */
-async function sendToHandler(perSecond: number): Promise<number> {
-  const failed = (error: unknown): void => measurement.failed(1, error);
+/** Latency is from the call of add() to the handler. */
+async function startWorker(): Promise<void> {
   const worker = await openQueue<string>(values.address, values.row);
-  await worker.work((data) => measurement.done(Number.parseFloat(data), 1), HANDLERS);
+  await worker.work((data) => {
+    underWay--;
+    measurement.done(Number.parseFloat(data), 1);
+  }, HANDLERS);
+}
+
+/** Adds jobs at a fixed rate while `during` runs. @returns its result */
+async function pace(perSecond: number, during: () => Promise<number>): Promise<number> {
+  const failed = (error: unknown): void => {
+    underWay--;
+    measurement.failed(1, error);
+  };
   const startMs = performance.now();
   let sent = 0;
   let settled = 0;
@@ -67,11 +80,26 @@ async function sendToHandler(perSecond: number): Promise<number> {
   const ticker = setInterval(() => {
     // A late tick catches up, so that a stall shows as latency and not as a lower rate.
     const owed = Math.min(((performance.now() - startMs) / 1000) * perSecond, settled + PACED_SENDS);
-    for (; sent < owed; sent++) void queue.add(String(performance.now()).padEnd(BODY_BYTES, 'a')).catch(failed).then(settle);
+    for (; sent < owed; sent++, underWay++) void queue.add(String(performance.now()).padEnd(BODY_BYTES, 'a')).catch(failed).then(settle);
   }, 1);
-  const seconds = await measure();
+  const seconds = await during();
   clearInterval(ticker);
   return seconds;
+}
+
+async function measureCurve(rates: readonly string[]): Promise<void> {
+  await startWorker();
+  await pace(WARMUP_RATE, () => measure(0, Number(values.warmup)));
+
+  for (const rate of rates) {
+    while (underWay > 0) await sleep(10);
+    measurement = new Measurement();
+    print(`e2e-rate-${rate}`, await pace(Number(rate), () => measure(SETTLE_S)));
+  }
+}
+
+function print(mode: string, seconds: number): void {
+  console.log(JSON.stringify({ ...measurement.result(mode, BODY_BYTES, seconds), peer: values.peer }));
 }
 
 const jobAt = (i: number) => (values.row === 'priorities' ? { ...JOB, priority: 1 + (i % PRIORITIES) } : JOB);
@@ -91,11 +119,11 @@ async function fillAndDrain(jobs: number, concurrency: number): Promise<number> 
 function run(): Promise<number> {
   const handlers = DRAINS[values.row];
   if (handlers !== undefined) return fillAndDrain(Number(kind === 'consume' ? values.backlog : values.jobs), handlers);
-  return kind === 'e2e' ? sendToHandler(Number(count)) : send(Number(count), kind === 'batch' ? BATCH_MESSAGES : 1);
+  if (kind === 'e2e') return startWorker().then(() => pace(Number(count), measure));
+  return send(Number(count), kind === 'batch' ? BATCH_MESSAGES : 1);
 }
 
 const [kind, count = KEYED_SENDS] = values.row.split('-');
-const seconds = await run();
-const mode = kind === 'e2e' ? `e2e-rate-${count}` : values.row;
-console.log(JSON.stringify({ ...measurement.result(mode, BODY_BYTES, seconds), peer: values.peer }));
+if (kind === 'curve') await measureCurve(process.env['RATES']?.split(' ') ?? []);
+else print(kind === 'e2e' ? `e2e-rate-${count}` : values.row, await run());
 process.exit();

@@ -10,6 +10,17 @@ export interface Queue<Data> {
 
 export type OpenQueue = <Data>(address: string, name: string) => Promise<Queue<Data>>;
 
+/** A queue whose jobs have results. */
+export interface Calls<Data, Result> {
+  /** Adds a job, and waits for its result. */
+  call(data: Data): Promise<Result>;
+  serve(handler: (data: Data) => Result, concurrency: number): Promise<unknown>;
+  /** Fills the broker's index as so many results do. Missing where results are kept in memory. */
+  age?(results: number): Promise<void>;
+}
+
+export type OpenCalls = <Data, Result>(address: string, name: string) => Promise<Calls<Data, Result>>;
+
 /** Handlers that run at the same time: LedgerMQ's default. */
 export const HANDLERS = 20;
 
