@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
 import { NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
@@ -22,15 +23,19 @@ async function outage({ client, sleep }: Cluster, workMs = 0) {
   return { app, mails, service, ran, recover, dead, bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)) };
 }
 
-test('the count of dead letters does not depend on how many were retried before', () =>
+test('the count and the list of dead letters do not read those that were retried', () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails, recover } = await outage(cluster);
     await mails.addMany(Array.from({ length: 200 }, (_, i) => ({ body: `${i}` })));
     await recover();
     const isKept = (body: string): boolean => ['0', '70', '199'].includes(body);
     await mails.retryAll({ filter: ({ message, reason }) => reason?.includes('down') === true && !isKept(message.text()) });
+    const locate = vi.spyOn(Locator.prototype, 'locate');
+    onTestFinished(() => locate.mockRestore());
+
     expect(await mails.counts()).toMatchObject({ deadLetter: 3, isComplete: true });
     expect((await mails.list({ state: 'deadLetter', error: 'down' })).jobs).toHaveLength(3);
+    expect(locate).toHaveBeenCalledTimes(6);
   }));
 
 describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames) => {

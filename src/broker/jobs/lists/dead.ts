@@ -10,13 +10,17 @@ export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<
   const { context, locator, group, topic } = scope;
   const queue = context.state.topics.named(dlqTopicOf(group))?.queues[0];
   if (queue === undefined) return;
-  for (let end = Math.min(queue.nextOffset, -(after[1] ?? Number.NEGATIVE_INFINITY)); end > queue.minOffset; end -= PER_PART) {
+
+  // Letters that were retried or removed stay in the queue. They are not read, and the pass ends with the last dead one.
+  const { retries } = context.state;
+  let unseen = retries.countDead(group) ?? 0;
+  let end = Math.min(queue.nextOffset, -(after[1] ?? Number.NEGATIVE_INFINITY));
+  for (; end > queue.minOffset && unseen > 0; end -= PER_PART) {
     if (context.scheduler.shouldYield()) await context.scheduler.pause('request');
     const part: (Candidate | Pick<Candidate, 'place'>)[] = [];
-    const first = Math.max(queue.minOffset, end - PER_PART);
-    for (let offset = first; offset < end; offset++) {
-      // Letters that were retried or removed are not read, except for one place at which a page can end.
-      if (offset > first && !context.state.retries.isDead(group, offset)) continue;
+    for (let offset = Math.max(queue.minOffset, end - PER_PART); offset < end; offset++) {
+      if (!retries.isDead(group, offset)) continue;
+      unseen--;
       const located = await locator.locate(queue, offset);
       if (located === null) continue;
       const place = [0 - located.timeMs, 0 - offset];
