@@ -40,6 +40,7 @@ export function offlineState(brokerName: string, onUnit: (unit: Unit) => void = 
       restore: () => true,
       readUnits: () => 0,
       offsetAtTime: () => 0,
+      offsetAtPosition: () => 0,
     }),
     removeTopic: () => {},
   };

@@ -199,21 +199,10 @@ export async function unitAt(queue: QueueState, position: number, minOffset: num
 }
 
 /**
- * Finds the first unit at or after a position by binary search: units are in the order of the log.
+ * Finds the first unit at or after a position: units are in the order of the log.
  * @param minOffset 0 includes units that have left the queue, as long as the log has their entries
  * @returns its first offset
  */
 export async function firstOffsetFrom(queue: QueueState, position: number, minOffset: number = queue.logMinOffset): Promise<number> {
-  const unit = new UnitBatch(1);
-  let low = minOffset;
-  let high = queue.nextOffset;
-  while (low < high) {
-    const middle = Math.floor((low + high) / 2);
-    const found = await queue.index.readUnits(middle, 1, unit);
-    const baseOffset = unit.baseOffset[0] as number;
-    if (found === 0) high = middle;
-    else if ((unit.position[0] as number) >= position) high = Math.min(middle, baseOffset);
-    else low = baseOffset + (unit.count[0] as number);
-  }
-  return low;
+  return Math.max(minOffset, await queue.index.offsetAtPosition(position));
 }

@@ -63,4 +63,7 @@ export interface ConsumeQueue {
 
   /** First offset whose batch has a log time >= logTimeMs, at least minOffset; nextOffset when there is none. */
   offsetAtTime(logTimeMs: number): number | Promise<number>;
+
+  /** First offset whose batch is at or after a position in the log, even below minOffset; nextOffset when there is none. */
+  offsetAtPosition(position: number): number | Promise<number>;
 }

@@ -138,11 +138,21 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   offsetAtTime(logTimeMs: number): number | Promise<number> {
+    const offset = this.#offsetAt(QueueUnit.logTimeMs, logTimeMs);
+    return typeof offset === 'number' ? this.#atLeastMin(offset) : offset.then((cold) => this.#atLeastMin(cold));
+  }
+
+  offsetAtPosition(position: number): number | Promise<number> {
+    return this.#offsetAt(QueueUnit.position, position);
+  }
+
+  /** First offset of the first unit whose `field` is >= value, else nextOffset. */
+  #offsetAt(field: number, value: number): number | Promise<number> {
     const tail = this.#tail;
     if (this.removed || this.#isEmpty) return this.nextOffset;
-    const unit = tail.lowerBound(QueueUnit.logTimeMs, logTimeMs);
-    if (unit === tail.first && this.files.first < tail.first) return this.#coldOffsetAtTime(logTimeMs);
-    return this.#atLeastMin(unit < tail.end ? tail.field(unit, QueueUnit.baseOffset) : this.nextOffset);
+    const unit = tail.lowerBound(field, value);
+    if (unit === tail.first && this.files.first < tail.first) return this.#coldOffsetAt(field, value);
+    return unit < tail.end ? tail.field(unit, QueueUnit.baseOffset) : this.nextOffset;
   }
 
   /** Whether takeFlushable() would return any units. */
@@ -293,11 +303,11 @@ export class StoredConsumeQueue implements ConsumeQueue {
     }
   }
 
-  async #coldOffsetAtTime(logTimeMs: number): Promise<number> {
+  async #coldOffsetAt(field: number, value: number): Promise<number> {
     return this.#guard(async () => {
-      const unit = await this.#searchFiles(QueueUnit.logTimeMs, logTimeMs);
+      const unit = await this.#searchFiles(field, value);
       if (unit >= this.#tail.end) return this.nextOffset;
-      return this.#atLeastMin(await this.#fieldAt(unit, QueueUnit.baseOffset));
+      return this.#fieldAt(unit, QueueUnit.baseOffset);
     }, this.nextOffset);
   }
 

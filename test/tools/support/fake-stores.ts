@@ -49,6 +49,9 @@ export class MemoryQueue implements ConsumeQueue {
     into.length = found.length;
     return found.length;
   }
+  offsetAtPosition(position: number): number {
+    return this.rows.find((row) => row.position >= position)?.baseOffset ?? this.nextOffset;
+  }
   offsetAtTime(logTimeMs: number): number {
     return this.rows.find((row) => row.logTimeMs >= logTimeMs && row.baseOffset >= this.minOffset)?.baseOffset ?? this.nextOffset;
   }

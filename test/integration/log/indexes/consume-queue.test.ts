@@ -496,6 +496,24 @@ describe('ConsumeQueue', () => {
     }
   });
 
+  test('first offset at a position, also below minOffset; a recent one needs no read', async () => {
+    const log = makeLog(260);
+    const store = await setup().open({ hotUnits: 16 });
+    for (const entry of log) {
+      apply(store, [entry]);
+      await store.flush(endOf([entry]));
+    }
+    const queue = store.queue(TOPIC, 1, 0);
+    queue.minOffset = 30;
+
+    for (const { position, baseOffset, count } of log) {
+      expect(await queue.offsetAtPosition(position)).toBe(baseOffset);
+      expect(await queue.offsetAtPosition(position + 1)).toBe(baseOffset + count);
+    }
+    await expect(queue.offsetAtPosition(0)).resolves.toBe(0);
+    expect(queue.offsetAtPosition((log[258] as Entry).position)).toBe(log[258]?.baseOffset);
+  });
+
   test('reading goes on while units are appended, flushed and evicted', async () => {
     const { open } = setup({ hotUnits: 16 });
     const log = makeLog(600);
