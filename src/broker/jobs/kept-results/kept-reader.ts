@@ -1,13 +1,16 @@
+import { BoundedMap } from '../../../base/bounded-map.ts';
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { keyHash } from '../../../protocol/record-batch-encoder.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { MessageIdIndex } from '../../ports.ts';
 import { positionsWithKey } from '../../search/key-positions.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
-import { type KeptResult, ResultBatch, resultKey } from './result-batch.ts';
+import type { TopicState } from '../../topics/state.ts';
+import { type KeptResult, ResultBatch, resultKey, sharedKeyOf } from './result-batch.ts';
 
 /** The parts of a flow have their results in few batches. Each has up to 128 KiB. */
 const MAX_CACHED = 64;
+const MAX_SEARCHES = 512;
 
 export interface ReaderParts {
   readonly context: BrokerContext;
@@ -20,6 +23,7 @@ export class KeptReader {
   readonly #parts: ReaderParts;
   /** By position. Applied entries never change. */
   readonly #batches = new Map<number, ResultBatch>();
+  readonly #searches = new BoundedMap<readonly number[]>(MAX_SEARCHES);
 
   constructor(parts: ReaderParts) {
     this.#parts = parts;
@@ -38,16 +42,26 @@ export class KeptReader {
   }
 
   async #search(key: string, start: number): Promise<KeptResult | undefined> {
-    const { context, ids } = this.#parts;
     let newest: KeptResult | undefined;
-    for (const topic of context.state.topics.hidden()) {
-      for (const position of await positionsWithKey(ids, topic.id, keyHash(key))) {
+    for (const topic of this.#parts.context.state.topics.hidden()) {
+      for (const position of await this.#positions(topic, sharedKeyOf(key), start)) {
         if (position < start) break;
         const result = (this.#batches.get(position) ?? (await this.#read(position)))?.newest(key);
         if (result !== undefined && result.position > (newest?.position ?? -1)) newest = result;
       }
     }
     return newest;
+  }
+
+  /** A search is valid until the topic grows or the log is trimmed: a batch that was copied meanwhile is still where it was. */
+  async #positions({ id, queues }: TopicState, sharedKey: string, start: number): Promise<readonly number[]> {
+    const name = `${id} ${queues[0]?.nextOffset} ${start} ${sharedKey}`;
+    const known = this.#searches.peek(name);
+    if (known !== undefined) return known;
+
+    const positions = await positionsWithKey(this.#parts.ids, id, keyHash(sharedKey));
+    this.#searches.set(name, positions);
+    return positions;
   }
 
   async #read(position: number): Promise<ResultBatch | undefined> {

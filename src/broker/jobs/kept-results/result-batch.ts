@@ -1,4 +1,7 @@
-/** A kept result is a message. Its key names the job, and its body has the position of its note, followed by the JSON. */
+/**
+ * A kept result is a message. Its key names the job, but for the last digit of the id. The parts of a flow have consecutive ids, so one
+ * search of the index serves 16 of them. The body has the position of the note, that digit, and the JSON.
+ */
 import { readU53, writeU53 } from '../../../base/bytes.ts';
 import { messagesWithKey } from '../../../protocol/batch-keys.ts';
 import { INDEX_UNIT_BYTES } from '../../../protocol/record-batch.ts';
@@ -7,7 +10,7 @@ import { BatchReader } from '../../../protocol/record-batch-reader.ts';
 
 /** Each batch takes a retained unit of the state, and is read whole for any of its results. */
 const BATCH_BYTES = 64 * 1024;
-const POSITION_BYTES = 8;
+const Body = { position: 0, digit: 8, json: 9 } as const;
 const HEADER = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: Buffer.from('RESULTS.') } as const;
 
 export interface KeptResult {
@@ -20,18 +23,22 @@ export interface KeptResult {
 /** Topic ids are never reused, so a topic that is created again does not find the results of the deleted one. */
 export const resultKey = (topicId: number, group: string, id: string): string => `${topicId}:${group}:${id}`;
 
+export const sharedKeyOf = (key: string): string => key.slice(0, -1);
+const digitOf = (key: string): number => key.charCodeAt(key.length - 1);
+
 /** About what it adds to a batch. */
-export const sizeOf = ({ key, json }: KeptResult): number => INDEX_UNIT_BYTES + key.length + POSITION_BYTES + Buffer.byteLength(json);
+export const sizeOf = ({ key, json }: KeptResult): number => INDEX_UNIT_BYTES + key.length + Body.json + Buffer.byteLength(json);
 
 /** @param results in the order of the log */
 export function* batchesOf(results: readonly KeptResult[], bornTimeMs: number): Generator<Uint8Array> {
   const messages: BatchMessage[] = [];
   let bytes = 0;
   for (const result of results) {
-    const body = Buffer.allocUnsafe(POSITION_BYTES + Buffer.byteLength(result.json));
-    writeU53(body, 0, result.position);
-    body.write(result.json, POSITION_BYTES);
-    messages.push({ body, bornTimeMs, keys: [result.key] });
+    const body = Buffer.allocUnsafe(Body.json + Buffer.byteLength(result.json));
+    writeU53(body, Body.position, result.position);
+    body[Body.digit] = digitOf(result.key);
+    body.write(result.json, Body.json);
+    messages.push({ body, bornTimeMs, keys: [sharedKeyOf(result.key)] });
 
     bytes += sizeOf(result);
     if (bytes < BATCH_BYTES && result !== results.at(-1)) continue;
@@ -43,6 +50,8 @@ export function* batchesOf(results: readonly KeptResult[], bornTimeMs: number): 
 export class ResultBatch {
   readonly #bytes: Uint8Array;
   readonly #reader: BatchReader;
+  /** The messages of the key that was asked for last, the newest first. */
+  #last: { readonly sharedKey: string; readonly bodies: readonly Buffer[] } | null = null;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
@@ -50,9 +59,13 @@ export class ResultBatch {
   }
 
   newest(key: string): KeptResult | undefined {
-    const [index] = messagesWithKey(this.#bytes, key, Number.POSITIVE_INFINITY);
-    if (index === undefined) return undefined;
-    const body = this.#reader.body(index);
-    return { key, position: readU53(body, 0), json: body.toString('utf8', POSITION_BYTES) };
+    const sharedKey = sharedKeyOf(key);
+    if (this.#last?.sharedKey !== sharedKey) {
+      const indexes = messagesWithKey(this.#bytes, sharedKey, Number.POSITIVE_INFINITY);
+      this.#last = { sharedKey, bodies: indexes.map((index) => this.#reader.body(index)) };
+    }
+
+    const body = this.#last.bodies.find((each) => each[Body.digit] === digitOf(key));
+    return body && { key, position: readU53(body, Body.position), json: body.toString('utf8', Body.json) };
   }
 }

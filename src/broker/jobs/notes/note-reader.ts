@@ -2,8 +2,6 @@ import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
 import { noteHash } from '../../../protocol/note-hash.ts';
 import type { NoteKind } from '../../../protocol/operations/notes.ts';
 import { EntryType } from '../../../replica/types.ts';
-import type { MessageIdIndex } from '../../ports.ts';
-import type { StoredEntries } from '../../search/stored-entries.ts';
 import { type CommandOf, decodeCommand } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state.ts';
 import { KeptReader, type ReaderParts } from '../kept-results/kept-reader.ts';
@@ -19,24 +17,24 @@ interface NotesOfEntry extends Pick<CommandOf<'popNotes'>, 'topicId' | 'group' |
 
 /** Finds notes by the key index. It has only hashes, so each hit is compared with the entry. Results outlast their entries. */
 export class NoteReader {
-  readonly #ids: MessageIdIndex;
-  readonly #entries: StoredEntries;
+  readonly #parts: ReaderParts;
   readonly #kept: KeptReader;
   /** By position. Applied entries never change. */
   readonly #decoded = new Map<number, NotesOfEntry>();
 
   constructor(parts: ReaderParts) {
-    this.#ids = parts.ids;
-    this.#entries = parts.entries;
+    this.#parts = parts;
     this.#kept = new KeptReader(parts);
   }
 
   /** @param id in upper case @returns the JSON; undefined if there is no such note @throws LedgerError REPAIRING, INTERNAL */
   async newest(topic: TopicState, group: string, id: string, kind: NoteKind): Promise<string | undefined> {
+    const { context, ids } = this.#parts;
     const hash = noteHash(kind, group, id);
     for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
-      const { positions, restBefore } = await this.#ids.findKey(topic.id, hash, { ...SEARCH, beforePosition });
+      const { positions, restBefore } = await ids.findKey(topic.id, hash, { ...SEARCH, beforePosition });
       for (const position of positions) {
+        if (position < context.state.startPosition()) break;
         const notes = this.#decoded.get(position) ?? (await this.#decode(position));
         if (notes?.topicId !== topic.id || notes.group !== group || notes.kind !== kind) continue;
         const json = notes.jsonById.get(id);
@@ -48,7 +46,7 @@ export class NoteReader {
   }
 
   async #decode(position: number): Promise<NotesOfEntry | null> {
-    const command = notesIn(await this.#entries.at(position));
+    const command = notesIn(await this.#parts.entries.at(position));
     if (command === null) return null;
     const { topicId, group, kind } = command;
     const notes = { topicId, group, kind, jsonById: new Map(command.notes.map(([, , , id, json]) => [id, json])) };

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
 import { resultAdvice, resultFindings } from '../../../../../src/dashboard/diagnosis/result-findings.ts';
 import { LedgerError } from '../../../../../src/protocol/errors.ts';
@@ -51,6 +51,7 @@ test('results from before the upgrade go with the log, and later ones stay', asy
   await jobs.finish(0, '0');
   jobs.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
   await jobs.finish(1, '1');
+  expect(await jobs.results(0, 1)).toEqual(['0', '1']);
   await jobs.pass(4);
   expect([await jobs.results(0, 1), jobs.state.keptResults.lost]).toEqual([['absent', '1'], null]);
   jobs.expectSameElsewhere();
@@ -156,4 +157,15 @@ test('old messages are deleted on time, even if most of the log is results', asy
     expect(jobs.state.topics.named('jobs')?.queues[0]?.messageCount).toBe(0);
   }
   expect(jobs.state.retained.bytes).toBeGreaterThan(4 * SEGMENT);
+});
+
+test('16 consecutive jobs share a search of the kept results', async () => {
+  const jobs = new Results();
+  const lows = Array.from({ length: 32 }, (_, low) => low);
+  for (const low of lows) await jobs.finish(low, `${low}`);
+  await jobs.pass(4);
+
+  const findKey = vi.spyOn(jobs.broker.ids, 'findKey');
+  expect(await jobs.results(...lows)).toEqual(lows.map(String));
+  expect(findKey.mock.calls.filter(([topicId]) => jobs.state.topics.isHidden(topicId))).toHaveLength(2);
 });
