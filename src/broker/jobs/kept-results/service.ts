@@ -41,7 +41,7 @@ interface Parts extends ReaderParts {
  *  2. When the segment is closed, the leader *packs* them: it sends them to a hidden topic, and moves a cursor. A new leader goes on from
  *     the cursor, and may pack one round twice. Large results have their own topic, so that they cannot displace the others.
  *  3. An extended retention keeps these topics, within a quota. Apply counts the results that go before their time.
- *  4. Readers try the note, and then the topics (`kept-reader.ts`).
+ *  4. Readers try the notes that are not packed, and then the topics (`kept-reader.ts`).
  *
  * Results yield to messages: packing stops before sends are refused, and only trims that can wait for the archive wait for it.
  */

@@ -4,7 +4,7 @@ import { keyHash } from '../../../protocol/record-batch-encoder.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import type { MessageIdIndex } from '../../ports.ts';
 import type { ExtendedRetentions } from '../../retention/extended/state.ts';
-import type { SegmentBases } from '../../retention/state.ts';
+import type { Segments } from '../../retention/state.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
 import type { SettingName } from '../../settings/state.ts';
 import type { CommandsIn } from '../../state/command.ts';
@@ -27,6 +27,8 @@ export const listHash = (list: EntryList, position: number): number => keyHash(`
 /** The results of one segment that their topic does not have yet. Their entries begin within [from, to). */
 export interface Unpacked {
   readonly topic: ResultsTopic;
+  /** Log time of the segment's first such result. */
+  readonly sinceMs: number;
   from: number;
   to: number;
   count: number;
@@ -36,14 +38,15 @@ export interface Unpacked {
 interface Tables {
   readonly topics: Topics;
   readonly retentions: ExtendedRetentions;
-  readonly segments: SegmentBases;
+  readonly segments: Pick<Segments, 'baseOf' | 'startPosition'>;
   readonly featureLevel: number;
   setting(name: SettingName): number;
 }
 
 type Packed = readonly [
   defaultBytes: number,
-  unpacked: readonly (readonly [topic: ResultsTopic, from: number, to: number, count: number])[],
+  skippedTo: number,
+  unpacked: readonly (readonly [topic: ResultsTopic, sinceMs: number, from: number, to: number, count: number])[],
   lost: readonly [total: number, logTimeMs: number, cause: LostResults['cause'], retentionMs: number, maxBytes: number] | null,
 ];
 
@@ -56,6 +59,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   readonly #tables: Tables;
   readonly #ids: () => MessageIdIndex;
   #unpacked: Unpacked[] = [];
+  /** One past the position of the last result that was written while packing was off. */
+  #skippedTo = 0;
   #lost: LostResults | null = null;
 
   constructor(tables: Tables, ids: () => MessageIdIndex) {
@@ -72,16 +77,27 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     return this.#lost;
   }
 
+  /** A note from before this log time is never newer than a packed result of its job. */
+  get unpackedSinceMs(): number {
+    const { segments, topics } = this.#tables;
+    if (topics.hidden().length === 0 || this.#skippedTo > segments.startPosition) return 0;
+    return this.#unpacked[0]?.sinceMs ?? Number.MAX_SAFE_INTEGER;
+  }
+
   /** An operator turns packing off with a retention that is no longer than the log's. */
   get #isOn(): boolean {
-    const { featureLevel, retentions } = this.#tables;
-    if (featureLevel < LevelOf.keptResults) return false;
+    const { retentions } = this.#tables;
     return !retentions.has(RESULTS_TOPIC) || retentions.ofResults.retentionMs > this.#tables.setting('retentionMs');
   }
 
   /** Called when an entry with results is applied. @param hasRefused it has further results, which must never be packed */
   add(accepted: readonly StoredNote[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
-    if (!this.#isOn || accepted.length === 0) return;
+    if (this.#tables.featureLevel < LevelOf.keptResults || accepted.length === 0) return;
+    if (!this.#isOn) {
+      this.#skippedTo = position + 1;
+      return;
+    }
+
     const base = this.#tables.segments.baseOf(position);
     const hashes = hasRefused ? [listHash('refused', position)] : [];
     const topics = accepted.map(([, , , , json]) => topicFor(json));
@@ -91,7 +107,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
       if (count === 0) continue;
       hashes.push(listHash(topic, position));
       const last = this.#unpacked.findLast((each) => each.topic === topic);
-      if (last === undefined || last.from < base) this.#unpacked.push({ topic, from: position, to: position + 1, count });
+      if (last === undefined || last.from < base)
+        this.#unpacked.push({ topic, sinceMs: logTimeMs, from: position, to: position + 1, count });
       else {
         last.to = position + 1;
         last.count += count;
@@ -131,6 +148,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
 
   clear(): void {
     this.#unpacked = [];
+    this.#skippedTo = 0;
     this.#lost = null;
   }
 
@@ -138,15 +156,17 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     const lost = this.#lost;
     return [
       this.#tables.retentions.defaultResultBytes,
-      this.#unpacked.map(({ topic, from, to, count }) => [topic, from, to, count]),
+      this.#skippedTo,
+      this.#unpacked.map(({ topic, sinceMs, from, to, count }) => [topic, sinceMs, from, to, count]),
       lost && [lost.total, lost.logTimeMs, lost.cause, lost.retentionMs, lost.maxBytes],
     ];
   }
 
   unpack(packed: unknown): void {
-    const [defaultBytes, unpacked, lost] = packed as Packed;
+    const [defaultBytes, skippedTo, unpacked, lost] = packed as Packed;
     this.#tables.retentions.defaultResultBytes = defaultBytes;
-    this.#unpacked = unpacked.map(([topic, from, to, count]) => ({ topic, from, to, count }));
+    this.#skippedTo = skippedTo;
+    this.#unpacked = unpacked.map(([topic, sinceMs, from, to, count]) => ({ topic, sinceMs, from, to, count }));
     if (lost === null) return;
     const [total, logTimeMs, cause, retentionMs, maxBytes] = lost;
     this.#lost = { total, logTimeMs, cause, retentionMs, maxBytes };

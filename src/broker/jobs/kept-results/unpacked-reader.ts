@@ -12,7 +12,7 @@ const ROUND_BYTES = 256 * 1024;
 const PARALLEL_READS = 32;
 
 /** Results that are proposed together. `count` includes those of deleted topics, which are left out. */
-export interface Round extends Readonly<Unpacked> {
+export interface Round extends Readonly<Omit<Unpacked, 'sinceMs'>> {
   readonly results: readonly KeptResult[];
 }
 

@@ -9,7 +9,7 @@ import { KeptReader, type ReaderParts } from '../kept-results/kept-reader.ts';
 /** Neighbouring jobs have their notes in a few entries. */
 const MAX_DECODED = 64;
 /** The first hit is nearly always the note, and a job can have thousands of older ones. */
-const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as const;
+const SEARCH = { toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as const;
 
 interface NotesOfEntry extends Pick<CommandOf<'popNotes'>, 'topicId' | 'group' | 'kind'> {
   readonly jsonById: ReadonlyMap<string, string>;
@@ -29,10 +29,20 @@ export class NoteReader {
 
   /** @param id in upper case @returns the JSON; undefined if there is no such note @throws LedgerError REPAIRING, INTERNAL */
   async newest(topic: TopicState, group: string, id: string, kind: NoteKind): Promise<string | undefined> {
+    if (kind !== 'result') return this.#inLog(topic, group, id, kind, 0);
+
+    // Packed results take far fewer reads than their notes, so the first search leaves out the old files of the index.
+    const sinceMs = this.#parts.context.state.keptResults.unpackedSinceMs;
+    const json = (await this.#inLog(topic, group, id, kind, sinceMs)) ?? (await this.#kept.newest(topic.id, group, id));
+    // Results from before the upgrade are never packed.
+    return json ?? (sinceMs === 0 ? undefined : this.#inLog(topic, group, id, kind, 0));
+  }
+
+  async #inLog(topic: TopicState, group: string, id: string, kind: NoteKind, fromTimeMs: number): Promise<string | undefined> {
     const { context, ids } = this.#parts;
     const hash = noteHash(kind, group, id);
     for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
-      const { positions, restBefore } = await ids.findKey(topic.id, hash, { ...SEARCH, beforePosition });
+      const { positions, restBefore } = await ids.findKey(topic.id, hash, { ...SEARCH, fromTimeMs, beforePosition });
       for (const position of positions) {
         if (position < context.state.startPosition()) break;
         const notes = this.#decoded.get(position) ?? (await this.#decode(position));
@@ -42,7 +52,7 @@ export class NoteReader {
       }
       beforePosition = restBefore;
     }
-    return kind === 'result' ? this.#kept.newest(topic.id, group, id) : undefined;
+    return undefined;
   }
 
   async #decode(position: number): Promise<NotesOfEntry | null> {

@@ -39,6 +39,18 @@ test('a job that has run again has its newest result, whatever the sizes', async
   expect(await jobs.results(0, 1, 2)).toEqual(['1', LARGE, '2']);
 });
 
+test.each(['on', 'off'])('a note is newer than a packed result of its job (packing is %s)', async (packing) => {
+  const jobs = new Results();
+  await jobs.finish(0, '1');
+  await jobs.pass(4);
+  if (packing === 'off') jobs.keep(3, 1);
+  await jobs.finish(0, '2');
+  expect(await jobs.results(0)).toEqual(['2']);
+  await jobs.closeSegment();
+  expect(await jobs.results(0)).toEqual(['2']);
+  jobs.expectSameElsewhere();
+});
+
 test('a quiet cluster writes nothing for the results of its open segment', async () => {
   const jobs = new Results();
   await jobs.finish(0, '1');
@@ -51,6 +63,7 @@ test('results from before the upgrade go with the log, and later ones stay', asy
   await jobs.finish(0, '0');
   jobs.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
   await jobs.finish(1, '1');
+  await jobs.closeSegment();
   expect(await jobs.results(0, 1)).toEqual(['0', '1']);
   await jobs.pass(4);
   expect([await jobs.results(0, 1), jobs.state.keptResults.lost]).toEqual([['absent', '1'], null]);
