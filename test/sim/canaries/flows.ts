@@ -84,8 +84,9 @@ export const FLOW_CANARIES: readonly Canary[] = [
     name: 'a new leader forgets the sleeping jobs',
     breaks: 'a job starts when its parts have ended',
     ...IN_FLOWS,
-    caughtBy: ['liveness', 'lost'],
-    faults: ['kill'],
+    caughtBy: ['not live'],
+    groupSizes: [3],
+    faults: ['transfer'],
     plant: () => patch(Sleepers.prototype, 'rebuild', () => function* () {}),
   },
   {

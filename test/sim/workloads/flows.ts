@@ -110,7 +110,7 @@ async function add(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
       after: after.map(({ added }) => added as AddedJob),
       ...(runsAfterFailures && { afterFailures: 'run' }),
       ...(expires && { ttlMs: 200 }),
-      ...(prng.chance(0.2) && { delayMs: prng.between(1, 2_000) }),
+      ...(prng.chance(0.2) && { delayMs: prng.between(1, prng.pick([2_000, 10_000])) }),
     });
     if (prng.chance(0.3)) referee.check(job, await queueOf(job).outcome(prng.pick([job.added, job.added.msgId]), { timeoutMs: 5_000 }));
   };
