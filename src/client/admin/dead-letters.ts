@@ -1,5 +1,6 @@
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
+import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -175,8 +176,7 @@ export class DeadLetters {
 
   /** Iterates over all dead letters that exist when the iteration starts. */
   async *[Symbol.asyncIterator](): AsyncIterator<DeadLetter> {
-    const brokerNames = await groupsOf(this.#core, TIMEOUT_MS).brokerNames(this.#topic);
-    for (const { brokerName, offset, end } of await this.#ranges(brokerNames)) yield* this.#walk(brokerName, offset, end);
+    for (const { brokerName, offset, end } of await this.#allRanges()) yield* this.#walk(brokerName, offset, end);
   }
 
   /** Finds a dead letter by its place, or the newest one with an id, which may be from a RocketMQ client. @throws LedgerError MESSAGE_NOT_FOUND */
@@ -223,7 +223,7 @@ export class DeadLetters {
     const page: DeadLetter[] = [];
     let sizeBytes = 0;
     let limit = RETRY_PAGE;
-    for await (const letter of this) {
+    for await (const letter of this.#perhapsDead()) {
       if (letter.replays > 0 || !(await filter(letter))) continue;
       sizeBytes += letter.message.hasBody ? letter.message.body.length : 0;
       if (limit === RETRY_PAGE && partsOf(letter, this.group).length > 0) limit = FLOW_PAGE;
@@ -233,6 +233,43 @@ export class DeadLetters {
       limit = RETRY_PAGE;
     }
     yield* this.#retryPage(page);
+  }
+
+  /** Retried letters stay for weeks, so a few dead ones can lie among very many. Only their pages are read then. */
+  async *#perhapsDead(): AsyncGenerator<DeadLetter> {
+    for (const { brokerName, offset, end } of await this.#allRanges()) {
+      const dead = end - offset > PAGE_DEAD_LETTERS ? await this.#deadOffsets(brokerName) : null;
+      if (dead === null) yield* this.#walk(brokerName, offset, end);
+      let readTo = offset;
+      for (const from of dead ?? []) {
+        if (from < readTo) continue;
+        readTo = Math.min(end, from + PAGE_DEAD_LETTERS);
+        yield* this.#walk(brokerName, from, readTo);
+      }
+    }
+  }
+
+  /** @returns ascending; null if they are many, or the broker group does not list them for this user */
+  async #deadOffsets(brokerName: string): Promise<number[] | null> {
+    if (this.#topic === undefined) return null;
+    const request = { topic: this.#topic, group: this.group, state: 'deadLetter', limit: MAX_LISTED_JOBS, after: [] } as const;
+    const reply = await this.#core.askLeader(brokerName, Op.jobList, request, TIMEOUT_MS).catch(() => null);
+    return reply === null || reply.body.next !== undefined ? null : reply.body.jobs.map(({ offset = 0 }) => offset).reverse();
+  }
+
+  /** @internal The newest letter that is wanted, even if it was retried. It reads no older pages than it must. */
+  async findNewest(isWanted: (letter: DeadLetter) => boolean): Promise<DeadLetter | null> {
+    let newest: DeadLetter | null = null;
+    for (const { brokerName, offset, end } of await this.#allRanges()) {
+      for (let to = end, isOver = false; to > offset && !isOver; to -= PAGE_DEAD_LETTERS) {
+        for await (const letter of this.#walk(brokerName, Math.max(offset, to - PAGE_DEAD_LETTERS), to)) {
+          const isOlder: boolean = letter.deadTimeMs < (newest?.deadTimeMs ?? 0);
+          if (!isOlder && isWanted(letter)) newest = letter;
+          isOver ||= isOlder || newest === letter;
+        }
+      }
+    }
+    return newest;
   }
 
   async *#retryPage(page: readonly DeadLetter[]): AsyncGenerator<[DeadLetter, RetryOutcome]> {
@@ -249,6 +286,10 @@ export class DeadLetters {
     if (error === 0 || errorCodeOf(error) === 'MESSAGE_NOT_FOUND') return error === 0;
     const remedy = `\`ledgermq dlq purge ${this.group}\` deletes dead letters with their marks`;
     throw new LedgerError(errorCodeOf(error), `broker group ${brokerName} cannot mark more dead letters: ${remedy}`);
+  }
+
+  async #allRanges(): Promise<{ brokerName: string; offset: number; end: number }[]> {
+    return this.#ranges(await groupsOf(this.#core, TIMEOUT_MS).brokerNames(this.#topic));
   }
 
   /** Offsets of the current dead letters in each broker group, starting at `from`. */

@@ -79,15 +79,11 @@ export class DeadJobs {
     return state?.letter === undefined ? null : this.#letters.get(state.letter).catch(nullIf('MESSAGE_NOT_FOUND'));
   }
 
-  /** A dead letter does not keep its key, so all are read. A retried one counts, or a repeated call would go on to an older job. */
-  async #newestWith(key: string): Promise<DeadLetter | null> {
-    let newest: DeadLetter | null = null;
-    for await (const letter of this.#letters) {
-      const { origin, message, deadTimeMs } = letter;
-      const hasKey = origin.topic === this.#topic && message.hasSoundProperties && message.dedupKey === key;
-      if (hasKey && deadTimeMs >= (newest?.deadTimeMs ?? 0)) newest = letter;
-    }
-    return newest;
+  /** A dead letter does not keep its key, so the letters are read. A retried one counts, or a repeated call would go on to an older job. */
+  #newestWith(key: string): Promise<DeadLetter | null> {
+    return this.#letters.findNewest(
+      ({ origin, message }) => origin.topic === this.#topic && message.hasSoundProperties && message.dedupKey === key,
+    );
   }
 }
 

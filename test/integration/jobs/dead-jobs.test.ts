@@ -1,6 +1,8 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
+import { ClientCore } from '../../../src/client/client-core.ts';
 import { NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 /** A queue whose service is down at first. Its jobs then become dead letters. */
@@ -22,6 +24,24 @@ async function outage({ client, sleep }: Cluster, workMs = 0) {
     (await app.admin().describeGroup('mails')).reduce((sum, { pop }) => sum + (pop?.deadLetters ?? 0), 0);
   return { app, mails, service, ran, recover, dead, bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)) };
 }
+
+test('retryAll() and a retry by key read few of the letters that were retried before', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails, service, recover, dead } = await outage(cluster);
+    await mails.addMany(Array.from({ length: 1_000 }, (_, i) => ({ body: `${i}` })));
+    await mails.idle();
+    await recover();
+    await mails.retryAll({ filter: ({ offset }) => ![3, 102, 103].includes(offset) });
+    await mails.idle();
+    service.isDown = true;
+    await mails.add('last', { dedupKey: 'k' });
+    await recover();
+
+    const asks = vi.spyOn(ClientCore.prototype, 'askLeader');
+    onTestFinished(() => asks.mockRestore());
+    expect([await mails.retry({ dedupKey: 'k' }), (await mails.retryAll()).retried, await dead()]).toEqual([true, 3, 0]);
+    expect(asks.mock.calls.filter(([, op]) => op === Op.pull)).toHaveLength(3);
+  }));
 
 test('the count and the list of dead letters do not read those that were retried', () =>
   simulate(1, ['a'], async (cluster) => {
