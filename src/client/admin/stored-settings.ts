@@ -1,4 +1,4 @@
-import { isDlqTopic } from '../../protocol/names.ts';
+import { isDlqTopic, isResultsTopic } from '../../protocol/names.ts';
 import type { LimitUse, ListedControls } from '../../protocol/operations/group-controls.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import { isFromOlderBroker } from '../older-brokers.ts';
@@ -51,7 +51,11 @@ export async function settingsAt(port: GroupPort, brokerName: string, topics: re
   return [
     ...quotas.map(({ used: _, refused: __, ...quota }) => setting(`the quota of ${quota.kind} ${quota.name}`, null, Op.quotaSet, quota)),
     ...retentions.map(({ name, retentionMs, maxBytes }) =>
-      setting(`the retention of ${name}`, isDlqTopic(name) ? null : name, Op.retentionSet, { name, retentionMs, maxBytes }),
+      setting(`the retention of ${name}`, isDlqTopic(name) || isResultsTopic(name) ? null : name, Op.retentionSet, {
+        name,
+        retentionMs,
+        maxBytes,
+      }),
     ),
     ...policies.map(({ topic, policy }) => policyOf({ topic, policy })),
     ...kept.map((topic) => ({ ...policyOf({ topic, policy: 'keep' }), isImplied: true })),

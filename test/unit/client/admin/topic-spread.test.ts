@@ -54,6 +54,17 @@ test('settings, pauses, limits and start offsets follow a topic into a further b
   expect(await limitsAt('a')).toMatchObject([{ part: 0, parts: 1 }]);
 });
 
+test('the retention of results follows any topic, and is compared', async () => {
+  const { ask, topics, disagreements } = await cluster();
+  const retention = { name: '%RESULTS%', retentionMs: 100 * 86_400_000, maxBytes: 2 ** 33 };
+  await ask('a', Op.retentionSet, retention);
+  await topics.update('mails', { queues: 2 }, ['b']);
+  expect((await ask('b', Op.retentionList, {})).retentions[0]).toMatchObject(retention);
+
+  await ask('b', Op.retentionRemove, { name: retention.name });
+  expect(await disagreements()).toMatchObject([{ name: 'the retention of %RESULTS%' }]);
+});
+
 test('a group whose members there consume another topic gets its start offsets, too', async () => {
   const { ask, topics } = await cluster();
   await topics.create('other', NEW, ['b']);
