@@ -77,16 +77,24 @@ export class ResultPacker implements Deadline, Lifecycle {
   }
 
   afterApply(): void {
-    const { deadlines, leadership, state } = this.#context;
-    const oldest = state.keptResults.unpacked[0];
-    if (oldest === undefined || this.#isBusy || !leadership.ready) return;
-    const isClosed = oldest.to <= (state.segments.bases.at(-1) ?? 0);
-    if (!isClosed) return;
+    const { leadership, state } = this.#context;
+    if (this.#isBusy || !leadership.ready) return;
 
-    this.#isBusy = true;
+    const [topic] = state.topics.hidden();
+    const [oldest] = state.keptResults.unpacked;
+    // A lower `retentionBytes` cannot wait for the next result: the copies of earlier ones would keep the log above it.
+    if (topic !== undefined && state.retentions.defaultResultBytes > (1 + QUOTA_TOLERANCE) * this.#defaultBytes())
+      this.#run(this.#lowerQuota(topic.name as ResultsTopic), state.startPosition());
+    else if (oldest !== undefined && oldest.to <= (state.segments.bases.at(-1) ?? 0))
+      this.#run(this.#pack(oldest, leadership.signal), oldest.from);
+  }
+
+  #run(work: Promise<boolean>, position: number): void {
+    const { deadlines, leadership } = this.#context;
     const { signal } = leadership;
-    void this.#pack(oldest, signal)
-      .catch((error: unknown) => this.#failed(error, oldest.from, signal))
+    this.#isBusy = true;
+    void work
+      .catch((error: unknown) => this.#failed(error, position, signal))
       .then((isDone) => {
         if (!signal.aborted) deadlines.set(this, isDone ? 0 : RETRY_MS);
       });
@@ -117,10 +125,19 @@ export class ResultPacker implements Deadline, Lifecycle {
     return true;
   }
 
+  #defaultBytes(diskBytes: number = Number.POSITIVE_INFINITY): number {
+    const logBytes = Math.min(diskBytes, this.#context.state.setting('retentionBytes') || diskBytes);
+    return Math.min(DEFAULT_RESULTS.maxBytes, Math.floor(DEFAULT_SHARE * logBytes));
+  }
+
+  async #lowerQuota(topic: ResultsTopic): Promise<true> {
+    await this.#parts.commands.commit({ type: 'resultsOpen', topic, defaultBytes: this.#defaultBytes() });
+    return true;
+  }
+
   async #open(name: ResultsTopic, diskBytes: number): Promise<TopicState> {
     const { state } = this.#context;
-    const logBytes = Math.min(diskBytes, state.setting('retentionBytes') || diskBytes);
-    const defaultBytes = Math.min(DEFAULT_RESULTS.maxBytes, Math.floor(DEFAULT_SHARE * logBytes));
+    const defaultBytes = this.#defaultBytes(diskBytes);
     const isCurrent = Math.abs(state.retentions.defaultResultBytes - defaultBytes) <= QUOTA_TOLERANCE * defaultBytes;
 
     const find = (): TopicState | undefined => state.topics.hidden().find((topic) => topic.name === name);

@@ -6,7 +6,6 @@ import type { MessageIdIndex } from '../../ports.ts';
 import type { ExtendedRetentions } from '../../retention/extended/state.ts';
 import type { Segments } from '../../retention/state.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
-import type { SettingName } from '../../settings/state.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, refused, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { Topics } from '../../topics/state.ts';
@@ -40,7 +39,6 @@ interface Tables {
   readonly retentions: ExtendedRetentions;
   readonly segments: Pick<Segments, 'baseOf' | 'startPosition'>;
   readonly featureLevel: number;
-  setting(name: SettingName): number;
 }
 
 type Packed = readonly [
@@ -84,10 +82,10 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     return this.#unpacked[0]?.sinceMs ?? Number.MAX_SAFE_INTEGER;
   }
 
-  /** An operator turns packing off with a retention that is no longer than the log's. */
+  /** An operator turns packing off with a quota of one byte. Hours cannot tell: the log may be trimmed long before its own. */
   get #isOn(): boolean {
     const { retentions } = this.#tables;
-    return !retentions.has(RESULTS_TOPIC) || retentions.ofResults.retentionMs > this.#tables.setting('retentionMs');
+    return !retentions.has(RESULTS_TOPIC) || retentions.ofResults.maxBytes > 1;
   }
 
   /** Called when an entry with results is applied. @param hasRefused it has further results, which must never be packed */
@@ -117,7 +115,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     this.#ids().putKeys(LISTS_TOPIC_ID, hashes, position, logTimeMs);
   }
 
-  handle(command: CommandsIn<typeof KEPT_RESULT_COMMANDS>): CommandResult {
+  handle(command: CommandsIn<typeof KEPT_RESULT_COMMANDS>, { logTimeMs }: AppliedEntry): CommandResult {
     if (command.type === 'resultsOpen') {
       this.#tables.topics.internal(command.topic, 1);
       this.#tables.retentions.defaultResultBytes = command.defaultBytes;
@@ -128,7 +126,11 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     if (oldest?.from !== command.from) return refused('FENCED');
     oldest.from = command.to;
     oldest.count -= command.count;
-    if (oldest.from >= oldest.to) this.#unpacked = this.#unpacked.filter((each) => each !== oldest);
+    if (oldest.from >= oldest.to) {
+      this.#unpacked = this.#unpacked.filter((each) => each !== oldest);
+      // A leader that has lost the start of its log does not find all.
+      if (oldest.count > 0) this.recordLoss(oldest.count, 'unpacked', logTimeMs);
+    }
     return resultOf(null, [oldest.count]);
   }
 

@@ -38,7 +38,7 @@ interface Parts {
  * # Notes: results, progress, and the place in a list of `after`
  *
  * A worker writes a note to the log under the id of its job. Apply checks the receipt, and puts the entry into the key index (`state.ts`).
- * No job changes and nothing is counted, so a note costs no state. It stays for as long as its segment: retention never copies it.
+ * No job changes and nothing is counted, so a note costs no state. It stays for as long as its segment. Results are then in `kept-results/`.
  */
 export class NoteService {
   readonly #parts: Parts;

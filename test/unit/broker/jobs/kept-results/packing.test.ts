@@ -70,7 +70,7 @@ test('results from before the upgrade go with the log, and later ones stay', asy
   jobs.expectSameElsewhere();
 });
 
-test("a retention that is no longer than the log's turns packing off, until it is removed", async () => {
+test('a quota of one byte turns packing off, until it is removed', async () => {
   const jobs = new Results();
   jobs.keep(3, 1);
   await jobs.finish(0, '0');
@@ -78,6 +78,39 @@ test("a retention that is no longer than the log's turns packing off, until it i
   await jobs.finish(1, '1');
   await jobs.pass(4);
   expect([await jobs.results(0, 1), jobs.state.keptResults.lost]).toEqual([['absent', '1'], null]);
+});
+
+test.each([
+  { logDays: 0, maxBytes: 1, result: 'absent' },
+  { logDays: 1, maxBytes: 1, result: 'absent' },
+  { logDays: 90, maxBytes: SEGMENT, result: '0' },
+])('the quota alone decides about packing, in a log of $logDays days that is trimmed by size', async ({ logDays, maxBytes, result }) => {
+  const jobs = new Results();
+  jobs.run({ type: 'setSetting', name: 'retentionMs', value: logDays * DAY });
+  jobs.run({ type: 'setSetting', name: 'retentionBytes', value: 4 * SEGMENT });
+  jobs.keep(75, maxBytes);
+  await jobs.finish(0, '0');
+  for (let rounds = 0; rounds < 5; rounds++) await jobs.closeSegment();
+  expect([await jobs.results(0), jobs.state.keptResults.lost]).toEqual([[result], null]);
+});
+
+test('a lower retentionBytes holds, also if no further result comes', async () => {
+  const jobs = new Results({ segments: 1_000 });
+  for (let low = 0; low < 12; low++) {
+    await jobs.finish(low, JSON.stringify('x'.repeat(30_000)));
+    await jobs.pass(4);
+  }
+  jobs.run({ type: 'setSetting', name: 'retentionBytes', value: 4 * SEGMENT });
+  await jobs.closeSegment();
+  expect(jobs.state.endPosition - jobs.state.startPosition()).toBeLessThanOrEqual(4 * SEGMENT);
+});
+
+test('a result that packing does not find counts as lost', async () => {
+  const jobs = new Results();
+  await jobs.finish(0, '0');
+  vi.spyOn(jobs.broker.ids, 'findKey').mockReturnValueOnce({ positions: [], restBefore: null });
+  await jobs.pass(4);
+  expect([await jobs.results(0), jobs.state.keptResults.lost]).toMatchObject([['absent'], { total: 1, cause: 'unpacked' }]);
 });
 
 test.each([
