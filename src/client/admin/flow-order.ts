@@ -27,13 +27,14 @@ export function partsOf({ message }: DeadLetter, group: string): string[] {
  * The letters of a queue keep their order, unless that would put a job before its part.
  */
 export function* inFlowOrder(letters: readonly DeadLetter[], group: string): Generator<DeadLetter[]> {
-  const dead = new Set(letters.map(({ msgId }) => msgId));
-  const steps = letters.map((letter) => ({ letter, parts: partsOf(letter, group).filter((id) => dead.has(id)) }));
+  const ids = new Set(letters.map(({ msgId }) => msgId));
+  const steps = letters.map((letter) => ({ letter, parts: partsOf(letter, group).filter((id) => ids.has(id)) }));
+  const dead = new Map(steps.map((step) => [step.letter.msgId, step]));
   const queues = [...Map.groupBy(steps, ({ letter }) => originQueueOf(letter)).values()];
 
   while (queues.some((queue) => queue.length > 0)) {
     let round = queues.flatMap((queue) => takeLeading(queue, dead));
-    if (round.length === 0) round = queues.flatMap((queue) => takeFirstReady(queue, dead));
+    if (round.length === 0) round = takeLateParts(queues, dead);
     // Only forged lists can form a circle.
     if (round.length === 0) round = queues.flatMap((queue) => queue.splice(0));
 
@@ -42,7 +43,7 @@ export function* inFlowOrder(letters: readonly DeadLetter[], group: string): Gen
   }
 }
 
-function takeLeading(queue: Step[], dead: ReadonlySet<string>): Step[] {
+function takeLeading(queue: Step[], dead: ReadonlyMap<string, Step>): Step[] {
   const taken = new Set<string>();
   for (const [at, { letter, parts }] of queue.entries()) {
     if (parts.some((id) => dead.has(id) && !taken.has(id))) return queue.splice(0, at);
@@ -51,7 +52,17 @@ function takeLeading(queue: Step[], dead: ReadonlySet<string>): Step[] {
   return queue.splice(0);
 }
 
-function takeFirstReady(queue: Step[], dead: ReadonlySet<string>): Step[] {
-  const at = queue.findIndex(({ parts }) => !parts.some((id) => dead.has(id)));
-  return at < 0 ? [] : queue.splice(at, 1);
+/** Each queue is blocked, so some part was retried and has died again after its job. Only such parts, and their own, may overtake. */
+function takeLateParts(queues: readonly Step[][], dead: ReadonlyMap<string, Step>): Step[] {
+  const deadPartsOf = ({ parts }: Step): Step[] => parts.flatMap((id) => dead.get(id) ?? []);
+  const latePartsOf = (step: Step): Step[] => deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
+  const late = new Set(queues.flatMap((queue) => queue.slice(0, 1)).flatMap(latePartsOf));
+  for (const step of late) for (const part of deadPartsOf(step)) late.add(part);
+
+  const ready = [...late].filter((step) => deadPartsOf(step).length === 0).sort((a, b) => a.letter.offset - b.letter.offset);
+  for (const step of ready) {
+    const queue = queues.find((each) => each.includes(step));
+    queue?.splice(queue.indexOf(step), 1);
+  }
+  return ready;
 }
