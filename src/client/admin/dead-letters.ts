@@ -23,6 +23,8 @@ const PULL_BYTES = 1024 * 1024;
 const RETRY_PAGE = { letters: PAGE_DEAD_LETTERS, bytes: PULL_BYTES };
 /** For a page with a job that has waited for others. Those may come much later, from another broker group. */
 const FLOW_PAGE = { letters: 50_000, bytes: 64 * 1024 * 1024 };
+/** Memory for the id of one job that a letter has waited for. */
+const PART_BYTES = 64;
 
 type Mark = ResponseBody<'deadLetterMarks'>['marks'][number];
 type Reason = NonNullable<ResponseBody<'deadLetterMarks'>['reasons']>[number];
@@ -225,8 +227,9 @@ export class DeadLetters {
     let limit = RETRY_PAGE;
     for await (const letter of this.#perhapsDead()) {
       if (letter.replays > 0 || !(await filter(letter))) continue;
-      sizeBytes += letter.message.hasBody ? letter.message.body.length : 0;
-      if (limit === RETRY_PAGE && partsOf(letter, this.group).length > 0) limit = FLOW_PAGE;
+      const parts = partsOf(letter, this.group).length;
+      sizeBytes += parts * PART_BYTES + (letter.message.hasBody ? letter.message.body.length : 0);
+      if (parts > 0) limit = FLOW_PAGE;
       if (page.push(letter) < limit.letters && sizeBytes < limit.bytes) continue;
       yield* this.#retryPage(page.splice(0));
       sizeBytes = 0;

@@ -1,8 +1,10 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
-import { NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
+import { encodeAfter } from '../../../src/client/results/after-list.ts';
+import { type DeadLetter, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
+import { Property } from '../../../src/protocol/properties.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 /** A queue whose service is down at first. Its jobs then become dead letters. */
@@ -41,6 +43,24 @@ test('retryAll() and a retry by key read few of the letters that were retried be
     onTestFinished(() => asks.mockRestore());
     expect([await mails.retry({ dedupKey: 'k' }), (await mails.retryAll()).retried, await dead()]).toEqual([true, 3, 0]);
     expect(asks.mock.calls.filter(([, op]) => op === Op.pull)).toHaveLength(3);
+  }));
+
+test('the lists of parts count towards the memory that retryAll() fills before it retries', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails, recover, dead } = await outage(cluster);
+    const [part] = await mails.addMany(Array.from({ length: 110 }, () => ({ body: 'x' })));
+    await recover();
+    await mails.pause();
+
+    // Only the letters get the list, or workers would ask for a million outcomes.
+    const after = encodeAfter(mails.group, Array(10_000).fill({ ...part, resultGroup: mails.group }), false);
+    let deadAtLast: unknown;
+    const filter = async ({ message, offset }: DeadLetter) => {
+      message.property = (name) => (name === Property.after ? after : undefined);
+      if (offset === 109) deadAtLast = await dead();
+      return true;
+    };
+    expect([(await mails.retryAll({ filter })).retried, deadAtLast]).toEqual([110, 5]);
   }));
 
 test('the count and the list of dead letters do not read those that were retried', () =>
