@@ -98,7 +98,18 @@ components:
         progress: { description: The last value of setProgress(). }
         attempts: { type: integer }
         dueAtMs: { type: integer, description: From when the job can run. }
-        waitsFor: { type: object, description: Set if the job waits for other jobs. }
+        waitsFor:
+          type: object
+          description: Set if the job waits for other jobs.
+          required: [jobs, ended, next]
+          properties:
+            jobs: { type: integer, description: Number of jobs in its list. }
+            remaining: { type: integer, description: Number of those that have not ended. Missing while the leader cannot tell. }
+            ended: { type: integer, description: 'Number of jobs before `next` in the list. Later ones may have ended, too.' }
+            next:
+              type: object
+              description: The first job that has not ended.
+              properties: { topic: { type: string }, group: { type: string }, msgId: { type: string } }
         duplicate: { type: boolean, description: 'Only for POST. true: an earlier job has the key, and msgId is its id.' }
         waitError:
           type: object

@@ -23,6 +23,8 @@ export function apiReference(): string {
     table('client/admin/job-list-types.ts', 'JobQuery'),
     'Each of `jobs` has these fields:',
     table('client/admin/job-list-types.ts', 'ListedJob'),
+    '`waitsFor` has these fields, also in the result of `state()`:',
+    table('client/results/job-state.ts', 'JobWait'),
     '## Removal of many jobs',
     '`removeAll(options)` takes `tag`, `key`, `orderingKey` and `error` as a list does, and these fields:',
     table('client/admin/job-list-types.ts', 'RemoveAllOptions'),
