@@ -52,8 +52,9 @@ export class Director {
     await this.#eachWorkload((workload) => workload.whileGroupIsAway?.(brokerName));
   }
 
-  async beforeDays(): Promise<AfterDays> {
-    const afterwards = new Map(await this.#eachWorkload(async (workload) => [workload, await workload.beforeDays?.()] as const));
+  /** Begins the work that lasts for days. @returns its end */
+  async begin(work: 'beforeDays' | 'throughout'): Promise<AfterDays> {
+    const afterwards = new Map(await this.#eachWorkload(async (workload) => [workload, await workload[work]?.()] as const));
     return async () => void (await this.#eachWorkload((workload) => afterwards.get(workload)?.()));
   }
 

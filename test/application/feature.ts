@@ -39,6 +39,8 @@ export interface Feature<Data extends object = object> {
   whileOtherGroupIsAway?(stage: Stage<Data>): Promise<void>;
   /** Begins work that must outlast days, trims and restarts. It runs before the first round, and only in simulated time. */
   beforeDays?(stage: Stage<Data>): Promise<AfterDays>;
+  /** Like beforeDays(), but its work also outlasts the incidents after the days, with their promotion. */
+  throughout?(stage: Stage<Data>): Promise<AfterDays>;
   /** Judges a whole run. @param jobs all jobs of one queue, also those of other features */
   audit?(jobs: readonly Job[]): void;
 }

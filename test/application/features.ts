@@ -2,6 +2,7 @@ import type { Feature } from './feature.ts';
 import { backlogs } from './features/backlogs.ts';
 import { batchResults } from './features/batch-results.ts';
 import { bulks } from './features/bulks.ts';
+import { chains } from './features/chains.ts';
 import { database } from './features/database.ts';
 import { deadLetters } from './features/dead-letters.ts';
 import { delays } from './features/delays.ts';
@@ -13,8 +14,10 @@ import { independence } from './features/independence.ts';
 import { keyRates } from './features/key-rates.ts';
 import { limits } from './features/limits.ts';
 import { longBatches } from './features/long-batches.ts';
+import { longFlows } from './features/long-flows.ts';
 import { oldJobs } from './features/old-jobs.ts';
 import { order } from './features/order.ts';
+import { ownIds } from './features/own-ids.ts';
 import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
 import { removal } from './features/removal.ts';
@@ -27,6 +30,7 @@ import { uniqueKeys } from './features/unique-keys.ts';
 export const FEATURES: readonly Feature[] = [
   backlogs,
   bulks,
+  chains,
   database,
   deadLetters,
   delays,
@@ -38,9 +42,11 @@ export const FEATURES: readonly Feature[] = [
   keyRates,
   limits,
   longBatches,
+  longFlows,
   batchResults,
   oldJobs,
   order,
+  ownIds,
   postponing,
   priorities,
   removal,

@@ -1,15 +1,19 @@
-import type { AddOptions, JobQueue, JobState, NewJob } from '../../src/index.ts';
+import type { AddedJob, AddOptions, JobQueue, JobRef, JobState, NewJob } from '../../src/index.ts';
 import type { Prng } from '../sim/prng.ts';
 import { describeJob, type Job } from './account.ts';
 import type { Application } from './application.ts';
 import type { Outcome } from './journal.ts';
 import { QUEUES, type Queue } from './queues.ts';
+import { PATIENCE_MS } from './times.ts';
 
 const TENANTS = 20;
 
 /** The same for all jobs of a bulk, or by their position in it. */
 type ForEach<T> = T | ((at: number) => T);
 const valueAt = <T extends object>(given: ForEach<T>, at: number): T => (typeof given === 'function' ? given(at) : given);
+
+/** A job of the account, with what add() has returned for it. */
+export type SentJob = Job & { readonly added: AddedJob };
 
 /** One feature in one queue. It adds jobs through the account, and waits for what the workers do with them. */
 export class Stage<Data extends object = object> {
@@ -64,12 +68,13 @@ export class Stage<Data extends object = object> {
   }
 
   /** For a duplicate, the fate is `unstored`, and `msgId` is that of the job that has the key. */
-  add(data: Data, given: AddOptions = {}): Promise<Job> {
+  add(data: Data, given: AddOptions = {}): Promise<SentJob> {
     return this.application.send(async () => {
       const { job, message } = this.prepare(data, given);
       const { body, ...options } = message;
-      const { msgId, brokerName, duplicate } = await this.web.add(body, options);
-      return Object.assign(job, { msgId, brokerName }, duplicate === true && { fate: 'unstored' });
+      const added = await this.web.add(body, options);
+      const { msgId, brokerName, duplicate } = added;
+      return Object.assign(job, { added, msgId, brokerName }, duplicate === true && { fate: 'unstored' });
     });
   }
 
@@ -84,6 +89,11 @@ export class Stage<Data extends object = object> {
   /** Makes a call as the operator, and repeats it as Application.repeat() does. */
   operate<T>(call: (queue: JobQueue, isRepeated: boolean) => Promise<T>): Promise<T> {
     return this.application.repeat((isRepeated) => call(this.#operator, isRepeated));
+  }
+
+  /** Waits for the job, through any incident. */
+  resultOf(job: JobRef): Promise<unknown> {
+    return this.operate((queue) => queue.result(job, { timeoutMs: PATIENCE_MS }));
   }
 
   untilRun(outcome: Outcome, ...jobs: readonly Job[]): Promise<void> {

@@ -17,6 +17,7 @@ export interface Workload {
   round(): Promise<void>;
   whileGroupIsAway?(brokerName: string): Promise<void>;
   beforeDays?(): Promise<AfterDays | undefined>;
+  throughout?(): Promise<AfterDays | undefined>;
   audit?(): void;
 }
 
@@ -42,6 +43,7 @@ export async function workloadsOf(application: Application, features: readonly F
         round: async () => feature.round?.(stage),
         whileGroupIsAway: async (brokerName) => (brokerNames.has(brokerName) ? undefined : feature.whileOtherGroupIsAway?.(stage)),
         beforeDays: async () => feature.beforeDays?.(stage),
+        throughout: async () => feature.throughout?.(stage),
         audit: () => feature.audit?.(stage.jobs),
       });
     }

@@ -18,13 +18,11 @@ async function failJobs(stage: Stage<Call>): Promise<() => Promise<void>> {
   return async () => {
     for (const job of jobs) assert.match((await stage.untilState(job, 'retrying')).reason ?? '', new RegExp(error));
 
-    const listed: ListedJob[] = [];
-    let cursor: string | null | undefined;
-    while (cursor !== null) {
-      const page = await stage.operate((queue) => queue.list({ state: 'retrying', error, ...(cursor && { cursor }) }));
-      listed.push(...page.jobs);
-      cursor = page.next;
-    }
+    const listed = await stage.operate(async (queue) => {
+      const all: ListedJob[] = [];
+      for await (const job of queue.list({ state: 'retrying', error, limit: 3 })) all.push(job);
+      return all;
+    });
     assert.equal(listed.length, jobs.length);
     assert.deepEqual(new Set(listed.map(({ msgId }) => msgId)), new Set(jobs.map(({ msgId }) => msgId)));
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type AddedJob, NonRetryableError } from '../../../src/index.ts';
-import { describeJob, type Job, runsOf } from '../account.ts';
+import { describeJob, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import type { Stage } from '../stage.ts';
 import { PATIENCE_MS } from '../times.ts';
@@ -11,12 +11,7 @@ interface Step {
   readonly needs?: string;
 }
 
-async function add(stage: Stage<Step>, step: Step, after: readonly AddedJob[] = []): Promise<{ job: Job; added: AddedJob }> {
-  const { job, message } = stage.prepare(step, { keepResult: true, after });
-  const { body, ...options } = message;
-  const added = await stage.application.send(() => stage.web.add(body, options));
-  return { job: Object.assign(job, { msgId: added.msgId }), added };
-}
+const add = (stage: Stage<Step>, step: Step, after: readonly AddedJob[] = []) => stage.add(step, { keepResult: true, after });
 
 export const flows: Feature<Step> = {
   name: 'flow',
@@ -39,15 +34,15 @@ export const flows: Feature<Step> = {
     assert.match(failed.reason ?? '', new RegExp(bad.added.msgId));
 
     stage.application.setup.flags.add(needs);
-    await twin.operate((queue) => queue.retry(bad.added.msgId));
-    await stage.operate((queue) => queue.retry(sum.added.msgId));
-    await stage.untilRun('finished', sum.job);
+    await twin.operate((queue) => queue.retry(bad.added));
+    await stage.operate((queue) => queue.retry(sum.added));
+    await stage.untilRun('finished', sum);
     const { state, result } = await outcome();
     assert.deepEqual({ state, result }, { state: 'finished', result: 31 });
-    const lastPartMs = Math.max(...runsOf(parts.map(({ job }) => job)).map(({ endedMs }) => endedMs));
+    const lastPartMs = Math.max(...runsOf(parts).map(({ endedMs }) => endedMs));
     assert.ok(
-      sum.job.runs.every(({ beganMs }) => beganMs > lastPartMs),
-      `${describeJob(sum.job)} was early`,
+      sum.runs.every(({ beganMs }) => beganMs > lastPartMs),
+      `${describeJob(sum)} was early`,
     );
   },
   async handle(job, { flags }) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mostAtOnce, runsOf } from '../account.ts';
+import { type Job, mostAtOnce, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
 
 export const order: Feature<{ readonly failsOnce: boolean }> = {
@@ -8,7 +8,7 @@ export const order: Feature<{ readonly failsOnce: boolean }> = {
   queues: ['tracking'],
   async round(stage) {
     const add = (_: unknown, at: number) => stage.add({ failsOnce: stage.random.chance(0.1) }, { orderingKey: `parcel-${at % 3}` });
-    const jobs = await Promise.all(Array.from({ length: 15 }, add));
+    const jobs: Job[] = await Promise.all(Array.from({ length: 15 }, add));
     await stage.untilRun('finished', ...jobs);
     for (const ofKey of Map.groupBy(jobs, ({ key }) => key).values()) {
       const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { SITES } from '../../sim/standby/two-sites.ts';
 import { BROKER_GROUPS } from '../queues.ts';
-import { DAY_MS, DAYS } from '../times.ts';
+import { DAY_MS, DAYS_ASLEEP } from '../times.ts';
 import { type Scene, untilWhole } from './scene.ts';
 
 /** Longer than the time between two passes of retention. */
@@ -23,8 +23,10 @@ export function untilIdle({ application, production }: Scene): Promise<void> {
 /** Each morning, retention and the due jobs have their turn. All machines sleep through the rest, so no job may be in progress. */
 export async function passDays(scene: Scene): Promise<void> {
   const { production, application, log } = scene;
-  for (let day = 1; day <= DAYS; day++) {
-    production.sites.suspend(DAY_MS);
+  let day = 0;
+  for (const days of DAYS_ASLEEP) {
+    day += days;
+    production.sites.suspend(days * DAY_MS);
     await application.sleep(0);
     log(`day ${day} has passed`);
     await application.sleep(MORNING_MS);

@@ -18,7 +18,7 @@ import { Production } from './production.ts';
 import type { Scene } from './scene.ts';
 import { Workers } from './workers.ts';
 
-/** Work under half of the incidents, days with trims, a restart, and work under the other half. */
+/** Work under half of the incidents, weeks with trims, a restart, and work under the other half. */
 async function wholeStory(scene: Scene): Promise<void> {
   const { production, application, director, random } = scene;
   const incidents = random.shuffle([
@@ -31,7 +31,8 @@ async function wholeStory(scene: Scene): Promise<void> {
   const inBothHalves = [deployment(scene), promotion(scene)];
   const unpaused = READERS.filter((reader) => reader !== ACCOUNTING);
 
-  const afterDays = await director.beforeDays();
+  const afterDays = await director.begin('beforeDays');
+  const atLast = await director.begin('throughout');
   const oldEntries = logEnds(scene);
   const firstDayMs = production.nowMs;
   await director.workThrough([...inBothHalves, ...incidents.slice(0, 4)]);
@@ -46,6 +47,7 @@ async function wholeStory(scene: Scene): Promise<void> {
   const lastDayMs = production.nowMs;
   await afterDays();
   await director.workThrough([...inBothHalves, ...incidents.slice(4)]);
+  await application.calmly(atLast);
   await director.untilQueuesAreEmpty();
   await director.lookUpJobs(lastDayMs);
 }

@@ -51,8 +51,8 @@ async function sendAndFail(application: Application, delayLevel: number): Promis
     group: REMINDERS,
     consumeFromWhere: 'first',
     reconsumeBackoff: 'exponential',
-    reconsumeBackoffBaseMs: 2 * DAYS * DAY_MS,
-    reconsumeBackoffCapMs: 2 * DAYS * DAY_MS,
+    reconsumeBackoffBaseMs: (DAYS + 5) * DAY_MS,
+    reconsumeBackoffCapMs: (DAYS + 5) * DAY_MS,
     onError: () => {},
     handler: (_, context) => {
       failures++;
