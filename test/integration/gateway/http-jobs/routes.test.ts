@@ -67,6 +67,8 @@ test('a request waits for the result, or says that the job goes on', async () =>
   expect(await http(`GET ${path}`, { headers })).toMatchObject({ status: 200, json: { state: 'finished', result: 3 } });
   expect((await http(`GET ${path}`)).json).toEqual({ msgId: early.json.msgId, state: 'finished', result: 3 });
   expect(await http('POST sums/jobs', { body: '[3,4]', headers })).toMatchObject({ status: 200, json: { state: 'finished', result: 7 } });
+  const stateOnly = await http('POST sums/jobs?keepResult=state', { body: '[5,6]', headers });
+  expect(stateOnly.json).toEqual({ msgId: expect.any(String), duplicate: false, state: 'finished' });
   const failed = await http('POST sums/jobs', { body: '[]', headers });
   expect(failed).toMatchObject({ status: 200, json: { state: 'deadLetter', reason: expect.stringContaining('empty array') } });
   expect(await http(`GET sums/jobs/${NO_JOB}`, { headers })).toMatchObject({ status: 404 });
