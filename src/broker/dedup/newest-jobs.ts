@@ -1,5 +1,5 @@
 import { equalBytes, readU32, readU53 } from '../../base/bytes.ts';
-import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry, GROUP_HEADER_BYTES } from '../../log/layout.ts';
+import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
 import type { NewestJob } from '../../protocol/operations/dedup.ts';
@@ -15,8 +15,6 @@ import { holderOf, msgIdOf, type ScopedKey, scopedKeyHash, scopedKeyOf } from '.
 const MAX_READING = 256;
 /** The first hit is nearly always the job, and a key can have thousands of older ones. */
 const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as const;
-/** In a segment: behind its own header, and that of its first write group. */
-const FIRST_ENTRY_AT = BLOCK_BYTES + GROUP_HEADER_BYTES;
 
 type Answer = ResponseBody<'dedupKeyNewest'>;
 
@@ -52,10 +50,7 @@ export class NewestJobs {
   async #look(topicId: number, key: Uint8Array, group: string): Promise<Answer> {
     const found = [await this.#newest(topicId, { key, group }), await this.#newest(topicId, { key, group: null })];
     const [job] = found.filter((each) => each !== null).sort((a, b) => b.storedMs - a.storedMs);
-
-    const start = this.#context.state.startPosition();
-    const logStartMs = start === 0 ? 0 : await this.#entries.timeAt(start + FIRST_ENTRY_AT);
-    return { ...(job !== undefined && { job }), logStartMs };
+    return { ...(job !== undefined && { job }), deletedUntilMs: this.#context.state.segments.deletedUntilMs };
   }
 
   async #newest(topicId: number, wanted: ScopedKey): Promise<NewestJob | null> {

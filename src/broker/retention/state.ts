@@ -61,6 +61,15 @@ export class Segments {
       this.#bases = bases;
     },
   };
+  readonly deletedUntil: StateTable = {
+    name: 'deletedUntil',
+    level: LevelOf.indexedDedupKeys,
+    clear: (): void => this.clear(),
+    pack: (): unknown => [this.deletedUntilMs],
+    unpack: (packed: unknown): void => {
+      [this.deletedUntilMs] = packed as [number];
+    },
+  };
   readonly #topics: Topics;
   readonly #featureLevel: () => number;
   #starts: SegmentStart[] = [];
@@ -71,6 +80,8 @@ export class Segments {
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
   /** The log's start. */
   startPosition = 0;
+  /** Log time of the last entry before the log's start; 0 until a trim at feature level 12. */
+  deletedUntilMs = 0;
 
   constructor(topics: Topics, featureLevel: () => number) {
     this.#topics = topics;
@@ -83,6 +94,7 @@ export class Segments {
     this.#entryBytes = 0;
     this.#prepared = [];
     this.startPosition = 0;
+    this.deletedUntilMs = 0;
   }
 
   /** The places after the log's start, ascending. */
@@ -227,6 +239,7 @@ export class Segments {
   }
 
   #begin(position: number): void {
+    if (this.#featureLevel() >= LevelOf.indexedDedupKeys) this.deletedUntilMs = (this.#upTo(position).at(-1) as SegmentStart).logTimeMs;
     this.#starts = this.#starts.filter((start) => start.position > position);
     this.#bases = this.#bases.filter((base) => base > position);
     this.startPosition = position;

@@ -22,7 +22,7 @@ export async function findNewestJob(core: ClientCore, { topic, group, dedupKey: 
     try {
       return { brokerName, ...(await core.askLeader(brokerName, Op.dedupKeyNewest, { topic, group, key })).body };
     } catch (error) {
-      if ((error as LedgerError).code === 'TOPIC_NOT_FOUND') return { brokerName, logStartMs: 0 };
+      if ((error as LedgerError).code === 'TOPIC_NOT_FOUND') return { brokerName, deletedUntilMs: 0 };
       throw ifTooOldTo('find an outcome by its dedupKey', brokerName, error);
     }
   };
@@ -30,6 +30,6 @@ export async function findNewestJob(core: ClientCore, { topic, group, dedupKey: 
 
   const found = answers.flatMap(({ brokerName, job }) => (job === undefined ? [] : [{ brokerName, ...job }]));
   const [newest] = found.sort((a, b) => b.storedMs - a.storedMs);
-  if (newest === undefined || answers.some(({ logStartMs }) => logStartMs > newest.hadKeyMs)) return null;
+  if (newest === undefined || answers.some(({ deletedUntilMs }) => deletedUntilMs > newest.hadKeyMs)) return null;
   return { topic, group, brokerName: newest.brokerName, msgId: newest.msgId };
 }

@@ -63,8 +63,8 @@ export const dedupKeyNewest = operation(207, {
   needs: { topic: 'Sub' },
   answeredBy: 'currentLeader',
   request: map({ topic: name, group: name, key: textUpTo(MAX_DEDUP_KEY_BYTES) }),
-  /** Jobs from before `logStartMs` may be forgotten. */
-  response: map({ job: optional(newestJob), logStartMs: u53 }),
+  /** Jobs from before `deletedUntilMs` may be forgotten. */
+  response: map({ job: optional(newestJob), deletedUntilMs: u53 }),
 });
 
 /** Deduplication in one topic and broker group. */

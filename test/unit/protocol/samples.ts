@@ -402,7 +402,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.deadLettersPurge]: { messages: 3 },
   [Op.archiveSync]: { logTimeMs: 2 ** 41, isDone: false, progress: { history: 'h', lagMs: 1, lagBytes: 2, gaps: 3, error: 'e' } },
   [Op.clusterResume]: { held: { restoredToMs: 2 ** 41, missing: [2] }, overdue: 3 },
-  [Op.dedupKeyNewest]: { job: { msgId: 'AB'.repeat(16), storedMs: 1_700_000_000_000, hadKeyMs: 1_700_000_001_000 }, logStartMs: 0 },
+  [Op.dedupKeyNewest]: { job: { msgId: 'AB'.repeat(16), storedMs: 1_700_000_000_000, hadKeyMs: 1_700_000_001_000 }, deletedUntilMs: 0 },
   [Op.dedupKeyGet]: { stored: { msgId: 'AB'.repeat(16), untilMs: 1_700_000_000_000 } },
   [Op.jobState]: { groups: [{ group: 'g', state: 'retrying', attempts: 2, dueAtMs: 1_700_000_000_000 }], hasMore: false },
   [Op.jobRemove]: { isRemoved: true },

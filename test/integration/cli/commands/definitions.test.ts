@@ -8,6 +8,7 @@ import { TestCluster, until } from '../../e2e/test-cluster.ts';
 import { linesIn, SecureBroker } from '../../reader/secure-broker.ts';
 
 const SLOW = { timeout: 180_000 };
+const STATE_ONLY = { keepResultIn: 'audit', keepResult: 'state' };
 const USER = { name: 'billing', permissions: [{ resource: 'Topic:orders', actions: ['Sub'] }] };
 const FILE = {
   quotas: [{ client: 'batch-*', each: true, bytesPerSecond: '1MiB' }],
@@ -20,7 +21,13 @@ const FILE = {
   groupSettings: [{ group: 'mailer', maxAttempts: 5, retryDelaysMs: ['1s', 2_000] }],
   groupLimits: [{ group: 'mailer', topic: 'orders', messages: 100, perMs: '1m' }],
   schedules: [
-    { name: 'close', topic: 'audit', everyMs: '1d', startAt: '2100-01-01T01:00+01:00', message: { body: { n: 1 }, ttlMs: '1h' } },
+    {
+      name: 'close',
+      topic: 'audit',
+      everyMs: '1d',
+      startAt: '2100-01-01T01:00+01:00',
+      message: { body: { n: 1 }, ttlMs: '1h', ...STATE_ONLY },
+    },
   ],
   users: [{ ...USER, passwordFile: 'billing-password' }],
 };
@@ -52,7 +59,9 @@ test('a file is applied once, exported without passwords, and changes show as dr
     backlogs: FILE.backlogs,
     groupSettings: [{ group: 'mailer', maxAttempts: 5, retryDelaysMs: [1_000, 2_000] }],
     groupLimits: [{ group: 'mailer', topic: 'orders', messages: 100, perMs: 60_000 }],
-    schedules: [{ everyMs: 86_400_000, startAt: Date.UTC(2100, 0, 1), missed: 'once', message: { body: '{"n":1}', ttlMs: 3_600_000 } }],
+    schedules: [
+      { everyMs: 86_400_000, startAt: Date.UTC(2100, 0, 1), missed: 'once', message: { body: '{"n":1}', ttlMs: 3_600_000, ...STATE_ONLY } },
+    ],
     users: [USER],
   });
   expect(JSON.stringify(exported)).not.toMatch(/password|storedKey/i);

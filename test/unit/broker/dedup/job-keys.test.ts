@@ -189,6 +189,18 @@ describe('a key that follows its job', () => {
     expect([await newest('long'), await newest('reused')]).toEqual([idOf(1), undefined]);
   });
 
+  test('a quiet broker group has forgotten only the time of its deleted entries, and not the days since', async () => {
+    const disks = new SmallDisks();
+    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
+    disks.fill(1);
+    const lastEntryMs = disks.state.logTimeMs;
+    disks.broker.replica.passTime(7 * DAY);
+    disks.fill(1);
+    await disks.check();
+    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({ deletedUntilMs: lastEntryMs });
+    disks.expectSameElsewhere();
+  });
+
   test('costs one entry and no read when it is used again', async () => {
     const queue = new Queue();
     queue.add([keyed('k')]);
