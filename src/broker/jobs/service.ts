@@ -17,7 +17,7 @@ import { EarlyRetries } from './early-retries.ts';
 import { EndService } from './ends/service.ts';
 import { failureAt, failuresOf, LetterFailures } from './failures.ts';
 import { FlowService } from './flows/service.ts';
-import { JobStates, sightingsFor } from './job-state.ts';
+import { JobStates, type State, sightingsFor } from './job-state.ts';
 import { NoteReader } from './notes/note-reader.ts';
 import { NoteService } from './notes/service.ts';
 import { Readership } from './readership.ts';
@@ -88,11 +88,12 @@ export class JobService {
       if (group !== '') checkUserGroupName(group);
       const groups = group === '' ? await scheduler.run(this.#readership.groupsOf(topic, viewer), { priority: 'request' }) : [group];
       const listed = groups.slice(0, MAX_JOB_GROUPS);
-      const { trace, states } = await this.#tracer.follow(topic, parseMessageId(id), listed, (trace) => ({
+      const { trace, traced } = await this.#tracer.follow(topic, parseMessageId(id), listed, (trace) => ({
         trace,
-        states: listed.map((each) => this.#states.of(each, trace)),
+        traced: listed.map((each) => this.#states.of(each, trace)),
       }));
-      if (trace.sightings.length === 0 && trace.isComplete) return { hasMore: false };
+      const states = await Promise.all(traced.map((state) => this.#withKeptResult(topic, id, state)));
+      if (trace.sightings.length === 0 && states.every(({ state }) => state !== 'finished') && trace.isComplete) return { hasMore: false };
       if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state))) this.#readership.checkReads(group, topic);
       const explained: NotedState[] = [];
       for (const { failurePosition, ...state } of states) {
@@ -105,6 +106,14 @@ export class JobService {
       }
       return { groups: explained, hasMore: groups.length > MAX_JOB_GROUPS };
     });
+  }
+
+  /** A result outlasts its job, and still tells that the job has finished. */
+  async #withKeptResult(topic: TopicState, id: string, job: State & JobState): Promise<State & JobState> {
+    const { group, state } = job;
+    if (state !== 'notRetained' || !this.#parts.context.state.notes.isMarked(group, topic.id)) return job;
+    const { json } = await this.notes.read({ topic: topic.name, group, id, kind: 'result' });
+    return json === undefined ? job : { group, state: 'finished' };
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, BUSY, REPAIRING */

@@ -5,7 +5,7 @@ import { LedgerError } from '../../../../../src/protocol/errors.ts';
 import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { DAY, SEGMENT } from '../../retention/backlog/small-disks.ts';
-import { LARGE, Results } from './results.ts';
+import { idOf, JOBS, LARGE, Results } from './results.ts';
 
 async function reportsOf(jobs: Results) {
   const diagnosed = { retention: new Map([['a', await jobs.ask(Op.diagnose, {})]]) };
@@ -25,6 +25,15 @@ test('results stay for 75 days, and their end is no loss', async () => {
   await jobs.pass(4);
   expect(await jobs.ends([0, 1])).toEqual([{ state: 'absent' }, { state: 'absent' }]);
   expect([jobs.packed, jobs.state.keptResults.lost]).toEqual([3, null]);
+});
+
+test('a job is finished for as long as its result stays', async () => {
+  const jobs = new Results();
+  await jobs.ask(Op.jobQueueMark, JOBS);
+  await jobs.finish(0, '7');
+  const statesAfter = (days: number) => jobs.pass(days).then(() => jobs.ask(Op.jobState, { ...JOBS, id: idOf(0) }));
+  expect((await statesAfter(4)).groups).toEqual([{ group: 'g', state: 'finished', notes: { result: '7' } }]);
+  expect((await statesAfter(80)).groups).toBeUndefined();
 });
 
 test('a job that has run again has its newest result, whatever the sizes', async () => {
