@@ -80,7 +80,7 @@ export class Segments {
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
   /** The log's start. */
   startPosition = 0;
-  /** Log time of the last entry before the log's start; 0 until a trim at feature level 12. */
+  /** Log time of the last entry that the key index may lack: it is deleted, or from before feature level 12. */
   deletedUntilMs = 0;
 
   constructor(topics: Topics, featureLevel: () => number) {
@@ -115,6 +115,13 @@ export class Segments {
   /** The last place at or before a retained position, or else the log's start. */
   placeOf(position: number): number {
     return this.#starts.findLast((start) => start.position <= position)?.position ?? this.startPosition;
+  }
+
+  /** Call it before the feature level changes. A group without topics, such as a new one, has no jobs that the key index could lack. */
+  beforeRaise(level: number, logTimeMs: number): void {
+    const beginsIndex = this.#featureLevel() < LevelOf.indexedDedupKeys && level >= LevelOf.indexedDedupKeys;
+    const [topic] = this.#topics.all();
+    if (beginsIndex && topic !== undefined) this.deletedUntilMs = logTimeMs;
   }
 
   /** Counts an entry that is being applied. */
@@ -239,7 +246,8 @@ export class Segments {
   }
 
   #begin(position: number): void {
-    if (this.#featureLevel() >= LevelOf.indexedDedupKeys) this.deletedUntilMs = (this.#upTo(position).at(-1) as SegmentStart).logTimeMs;
+    if (this.#featureLevel() >= LevelOf.indexedDedupKeys)
+      this.deletedUntilMs = Math.max(this.deletedUntilMs, (this.#upTo(position).at(-1) as SegmentStart).logTimeMs);
     this.#starts = this.#starts.filter((start) => start.position > position);
     this.#bases = this.#bases.filter((base) => base > position);
     this.startPosition = position;

@@ -201,6 +201,21 @@ describe('a key that follows its job', () => {
     disks.expectSameElsewhere();
   });
 
+  test('an upgraded broker group may have forgotten jobs up to its first raise, also after a trim of older entries', async () => {
+    const disks = new SmallDisks();
+    disks.fill(1);
+    disks.broker.replica.passTime(7 * DAY);
+    disks.fill(1);
+    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
+    const raisedMs = disks.state.logTimeMs;
+    disks.broker.replica.passTime(1_000);
+    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
+    await disks.check();
+    expect(disks.deletedSegments).toBeGreaterThan(0);
+    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({ deletedUntilMs: raisedMs });
+    disks.expectSameElsewhere();
+  });
+
   test('costs one entry and no read when it is used again', async () => {
     const queue = new Queue();
     queue.add([keyed('k')]);
