@@ -54,3 +54,10 @@ export function unitProblem(text: string): string {
   const power = SIZE_POWER[letter.toLowerCase()] as number;
   return `${name}B may mean ${name}iB or a power of 1000: write ${number}${name}iB, or ${Number(number) * 1000 ** power}`;
 }
+
+/** A size for a sentence, rounded, in the units of the options: "1.5 GiB". */
+export function formatSize(sizeBytes: number): string {
+  const units = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'];
+  const power = units.findLastIndex((_, each) => each === 0 || sizeBytes >= 1024 ** each);
+  return `${Number((sizeBytes / 1024 ** power).toFixed(1))} ${units[power]}`;
+}

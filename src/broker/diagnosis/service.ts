@@ -16,6 +16,7 @@ import type { BrokerContext } from '../context.ts';
 import { type GroupState, isSelfAssigned } from '../groups/state.ts';
 import { partlyReadTopics } from '../groups/subscribers.ts';
 import { noteHandlerError } from '../jobs/health/events.ts';
+import type { ResultPacker } from '../jobs/kept-results/service.ts';
 import { resultsStatus } from '../jobs/kept-results/status.ts';
 import { isOutOfRoom } from '../pop/by-key/keyed-pops.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
@@ -45,6 +46,7 @@ interface Tally {
 export interface DiagnosisSources {
   readonly transactions: Pick<TransactionService, 'hasProducer'>;
   readonly retention: Pick<RetentionService, 'expiring' | 'obstacle'>;
+  readonly resultPacker: Pick<ResultPacker, 'quotaBytes'>;
   readonly popConsumers: Pick<ConsumerRegistry, 'groups' | 'of'>;
 }
 
@@ -109,8 +111,9 @@ export class DiagnosisService {
 
   #results(): Pick<Diagnosis, 'results'> {
     const { replica, state } = this.#context;
+    if (state.featureLevel < LevelOf.keptResults) return {};
     const results = resultsStatus(state, replica.logTimeMs() - RECENT_DROP_MS);
-    return results.count === 0 && results.lost === undefined ? {} : { results };
+    return { results: { ...results, maxBytes: this.#sources.resultPacker.quotaBytes } };
   }
 
   #retentionWait(session: Session): Pick<Diagnosis, 'retentionWait'> {

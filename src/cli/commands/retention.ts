@@ -1,6 +1,8 @@
 import type { Command } from 'commander';
+import { nearestName } from '../../base/nearest.ts';
+import { formatSize } from '../../base/units.ts';
 import { backlogPolicies } from '../../client/admin/backlog-policies.ts';
-import { keptResultsAt } from '../../client/admin/kept-results.ts';
+import { resultsAt } from '../../client/admin/kept-results.ts';
 import { removeRetention, retentions, setRetention } from '../../client/admin/retentions.ts';
 import { DLQ_TOPIC_PREFIX, isDlqTopic, RESULTS_TOPIC } from '../../protocol/names.ts';
 import { AdminSession } from '../connection/admin-session.ts';
@@ -14,6 +16,8 @@ import { registerBacklog } from './retention-backlog.ts';
 const GROUP_TIMEOUT_MS = 10_000;
 const HOUR_MS = 3_600_000;
 const MAX_HOURS = 10 * 365 * 24;
+/** A smaller quota holds next to nothing, so its unit was probably forgotten. */
+const MIN_LIKELY_BYTES = 1024;
 
 interface SetFlags extends ClientFlags {
   readonly hours: number;
@@ -50,22 +54,33 @@ async function set(context: Context, name: string, flags: SetFlags): Promise<voi
   const retention = { name, retentionMs: flags.hours * HOUR_MS, maxBytes: flags.maxBytes };
   using session = await AdminSession.open(context, flags);
   const { done, failed } = await setRetention(session.groups(), retention, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
-  const isOfResults = name === RESULTS_TOPIC;
-  if (!isDlqTopic(name) && !isOfResults) await warnIfMistyped(context, flags, 'topic', name);
-  if (isDlqTopic(name) && !name.endsWith('*')) await warnIfMistyped(context, flags, 'consumer group', name.slice(DLQ_TOPIC_PREFIX.length));
-  if (done.length > 0 && !isOfResults) await warnIfNoLonger(context, session, retention.retentionMs);
+
+  const endsPacking = name === RESULTS_TOPIC && flags.maxBytes === 1;
+  await warnOfName(context, flags, name);
+  if (flags.maxBytes <= MIN_LIKELY_BYTES && !endsPacking)
+    note(context, `warning: ${formatSize(flags.maxBytes)} keep next to nothing. Give --max-bytes a unit, such as ${flags.maxBytes}MiB`);
+  if (done.length > 0 && !endsPacking) await warnIfNoLonger(context, session, name, retention.retentionMs);
+
   if (flags.json) writeJson(context, { retention, done, failed: failedGroups(failed) });
   else write(context, `${name}: ${flags.hours} h, at most ${flags.maxBytes} bytes at ${listed(done)}\n`);
   endWith(context, failed);
 }
 
-async function warnIfNoLonger(context: Context, session: AdminSession, wantedMs: number): Promise<void> {
+async function warnOfName(context: Context, flags: ClientFlags, name: string): Promise<void> {
+  if (name === RESULTS_TOPIC || name.endsWith('*')) return;
+  if (isDlqTopic(name)) return warnIfMistyped(context, flags, 'consumer group', name.slice(DLQ_TOPIC_PREFIX.length));
+  return warnIfMistyped(context, flags, 'topic', name, nearestName(name, [RESULTS_TOPIC]));
+}
+
+async function warnIfNoLonger(context: Context, session: AdminSession, name: string, wantedMs: number): Promise<void> {
   const { brokerGroups } = await backlogPolicies(session.groups());
   const longer = brokerGroups.find(({ retentionMs }) => retentionMs === 0 || retentionMs >= wantedMs);
   if (longer === undefined) return;
   const anyway = longer.retentionMs === 0 ? 'without a time limit' : `for ${longer.retentionMs / HOUR_MS} h`;
-  const remedy = 'To delete sooner, lower retentionHours; to stop deliveries sooner, give messages a time to live';
-  note(context, `warning: this deletes nothing earlier: broker group ${longer.brokerName} keeps all messages ${anyway}. ${remedy}`);
+  const isOfResults = name === RESULTS_TOPIC;
+  const kept = isOfResults ? 'results with its log' : 'all messages';
+  const remedy = `To delete sooner, lower retentionHours${isOfResults ? '' : '; to stop deliveries sooner, give messages a time to live'}`;
+  note(context, `warning: this deletes nothing earlier: broker group ${longer.brokerName} keeps ${kept} ${anyway}. ${remedy}`);
 }
 
 async function remove(context: Context, name: string, flags: ClientFlags): Promise<void> {
@@ -92,8 +107,8 @@ async function list(context: Context, flags: ClientFlags): Promise<void> {
 
 /** The table has only what operators have set. */
 async function noteDefaults(context: Context, session: AdminSession, brokerNames: readonly string[]): Promise<void> {
-  for (const { brokerName, isDefault, retentionMs, keptBytes, maxBytes } of await keptResultsAt(session.groups(), brokerNames)) {
-    const use = `${retentionMs / HOUR_MS} h, ${keptBytes} of at most ${maxBytes} bytes`;
+  for (const { brokerName, isDefault, retentionMs, keptBytes, maxBytes } of await resultsAt(session.groups(), brokerNames)) {
+    const use = `${retentionMs / HOUR_MS} h, ${formatSize(keptBytes)} of at most ${formatSize(maxBytes)}`;
     if (isDefault) note(context, `results of jobs (${RESULTS_TOPIC}) have their default at ${brokerName}: ${use}`);
   }
 }

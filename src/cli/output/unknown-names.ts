@@ -44,9 +44,19 @@ export async function warnIfUnknown(context: Context, flags: ClientFlags, kind: 
   note(context, `warning: there is no ${kind} ${name}${unknown.meant === null ? '' : `; did you mean ${unknown.meant}?`}`);
 }
 
-/** For a command that may name a topic or group before it exists: warns only if a similar one exists. */
-export async function warnIfMistyped(context: Context, flags: ClientFlags, kind: NameKind, name: string): Promise<void> {
-  const meant = (await lookUp(context, flags, kind, name))?.meant ?? null;
+/**
+ * For a command that may name a topic or group before it exists: warns only if a similar one exists.
+ * @param reserved a similar name that brokers do not list
+ */
+export async function warnIfMistyped(
+  context: Context,
+  flags: ClientFlags,
+  kind: NameKind,
+  name: string,
+  reserved: string | null = null,
+): Promise<void> {
+  const unknown = await lookUp(context, flags, kind, name);
+  const meant = unknown === null ? null : (unknown.meant ?? reserved);
   if (meant !== null) note(context, `warning: there is no ${kind} ${name} so far; did you mean ${meant}?`);
 }
 

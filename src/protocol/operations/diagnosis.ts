@@ -110,7 +110,7 @@ const diagnosis = map({
   retentionWait: optional(map({ reason: text, cause: text })),
   /** From feature level 9 on. */
   backlog: optional(backlogStatus),
-  /** Missing if the broker group keeps no results of jobs, and has lost none. */
+  /** From feature level 12 on. */
   results: optional(resultsStatus),
   /** Topics with an extended retention, and the age from which their messages are deleted soon. */
   extended: list(map({ topic: name, ageMs: u53 }), MAX_DIAGNOSED),

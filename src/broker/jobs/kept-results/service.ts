@@ -2,7 +2,7 @@ import { AssertionError } from '../../../base/assert.ts';
 import { readU32 } from '../../../base/bytes.ts';
 import { lostResultsText } from '../../../protocol/backlog-texts.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
-import type { ResultsTopic } from '../../../protocol/names.ts';
+import { RESULTS_TOPIC, type ResultsTopic } from '../../../protocol/names.ts';
 import { EntryType } from '../../../replica/types.ts';
 import { type BrokerContext, refusalCode } from '../../context.ts';
 import type { Deadline } from '../../deadlines.ts';
@@ -69,6 +69,13 @@ export class ResultPacker implements Deadline, Lifecycle {
   neededFrom(): number {
     const canPack = this.#hasRoom && this.#failures < MAX_FAILURES;
     return (canPack ? this.#context.state.keptResults.unpacked[0]?.from : undefined) ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** The quota of all results. The state learns the default only with the first packing. */
+  get quotaBytes(): number {
+    const { retentions, topics } = this.#context.state;
+    const isDecided = retentions.has(RESULTS_TOPIC) || topics.hidden().length > 0;
+    return isDecided ? retentions.ofResults.maxBytes : this.#defaultBytes(this.#parts.disks.smallestBytes ?? undefined);
   }
 
   get #hasRoom(): boolean {
