@@ -4,9 +4,10 @@ import type { CronTimes, IntervalTimes, ScheduleDefinition, ScheduledMessage, Sc
 import { FIRST_OR_LAST } from '../options/consumer-fields.ts';
 import { type Field, flag, list, refused, text } from '../options/field.ts';
 import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
-import { Shape } from '../options/shape.ts';
+import { Shape, suggestion } from '../options/shape.ts';
 import { type ProducerOptions, withDefaults } from '../options.ts';
 import type { JobBatchHandler, PopConsumerOptions } from '../pop/pop-settings.ts';
+import { MESSAGE } from '../producing/message-checks.ts';
 import { KEEP_RESULT, type ResultOptions } from '../results/result-options.ts';
 import type { ErrorListener, ErrorReporter, Message } from '../types.ts';
 
@@ -42,6 +43,16 @@ export interface AddOptions extends Omit<Message, 'topic' | 'body'>, ResultOptio
    * after its `dedupWindowMs`.
    */
   readonly dedupUntil?: DedupUntil;
+}
+
+const JOB_FIELDS: ReadonlySet<string> = new Set([...Object.keys(MESSAGE.fields), 'dedupUntil', 'keepResult', 'after', 'afterFailures']);
+
+/** The producer would refuse them too, but could suggest only the fields of a message. @throws LedgerError BAD_REQUEST */
+export function refuseUnknownOptions(job: AddOptions): void {
+  const name = Object.keys(job).find((each) => !JOB_FIELDS.has(each) && job[each as keyof AddOptions] !== undefined);
+  if (name === undefined) return;
+  const options = [...JOB_FIELDS].filter((each) => each !== 'topic' && each !== 'body');
+  throw new LedgerError('BAD_REQUEST', `${name}: jobs have no such field${suggestion(name, options, MESSAGE.known)}`);
 }
 
 /** A job for addMany(). */

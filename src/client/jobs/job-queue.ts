@@ -15,6 +15,7 @@ import type { CallOrder, OrderedTarget } from '../producing/bulks/call-order.ts'
 import { PartlyAddedError } from '../producing/bulks/partial-errors.ts';
 import { copyOf, withoutObject } from '../producing/message-checks.ts';
 import type { Producer } from '../producing/producer.ts';
+import { warnOfStrayOptions } from '../producing/stray-options.ts';
 import { JobFailedError } from '../results/job-failed-error.ts';
 import type { JobState } from '../results/job-state.ts';
 import { awaitOutcome, wantedJobOf } from '../results/outcome.ts';
@@ -37,6 +38,7 @@ import {
   type JobTimes,
   NEW_JOBS,
   type NewJob,
+  refuseUnknownOptions,
   type ScheduledJob,
   scheduleDefinitionOf,
   type WorkOptions,
@@ -126,6 +128,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    */
   async addMany(jobs: Iterable<NewJob<Body>>): Promise<AddedJob[]> {
     const given = NEW_JOBS.read(jobs, 'jobs');
+    // biome-ignore lint/complexity/noArguments: the types must not offer this argument
+    warnOfStrayOptions(this.#ports.core.warnings, 'addMany()', 'job', arguments[1]);
     for (const job of given) warnOfTopic(this.#ports.core.warnings, this.name, job);
     const results = await this.#ports.order.many(this.#target, given);
     if (!results.every((result) => result.status === 'fulfilled')) throw new PartlyAddedError(results);
@@ -343,6 +347,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   #store(job: AnyMessage & AddOptions): Promise<AddedJob> {
     let message: AnyMessage & AddOptions;
     try {
+      refuseUnknownOptions(job);
       message = copyOf(job);
       if (this.#keepsResults || hasResultOptions(job)) message = withNoteProperties(message, this.name, this.group, this.#keepsResults);
     } catch (error) {

@@ -16,6 +16,7 @@ const BY_KEY = new Shape<Exclude<JobId, string>>('job ids', { dedupKey: text }, 
 export function jobIdOf(job: JobRef, topic: string): JobId {
   if (typeof job !== 'object' || job === null) return checkedId(job);
   if (isPromiseLike(job)) throw refused('job', 'a result of add(), awaited', job);
+  if (Array.isArray(job)) throw new LedgerError('BAD_REQUEST', 'job must be one job, not a list: make a call for each');
   if (!('msgId' in job)) return BY_KEY.read(job, 'job');
 
   const msgId = checkedId(job.msgId);

@@ -19,16 +19,16 @@ export class Shape<T extends object> implements Field<T> {
   /** Name of the object in errors: "consumer options". */
   readonly name: string;
   readonly fields: Fields<T>;
+  readonly known: Readonly<Record<string, string>>;
   readonly #required: readonly string[];
   readonly #open: boolean;
-  readonly #known: Readonly<Record<string, string>>;
 
   constructor(name: string, fields: Fields<T>, { required = [], open = false, known = {} }: ShapeWords<T> = {}) {
     this.name = name;
     this.fields = fields;
     this.#required = required;
     this.#open = open;
-    this.#known = known;
+    this.known = known;
   }
 
   get allowed(): string {
@@ -59,7 +59,7 @@ export class Shape<T extends object> implements Field<T> {
     if (name === undefined) return;
     throw new LedgerError(
       'BAD_REQUEST',
-      `${prefix}${name}: ${this.name} have no such field${suggestion(name, Object.keys(this.fields), this.#known)}`,
+      `${prefix}${name}: ${this.name} have no such field${suggestion(name, Object.keys(this.fields), this.known)}`,
     );
   }
 }
@@ -71,7 +71,7 @@ export function isPlain(value: object): boolean {
 }
 
 /** If no field has a similar name, the error lists all fields, unless there are more than this. */
-const MAX_NAMED = 16;
+const MAX_NAMED = 18;
 
 export function suggestion(name: string, names: readonly string[], known: Readonly<Record<string, string>> = {}): string {
   if (Object.hasOwn(known, name)) return `; use ${known[name]}`;

@@ -14,6 +14,7 @@ import type { ProducerCore } from './producer-core.ts';
 import type { ProducerPool } from './producer-pool.ts';
 import type { ProducerSettings } from './producer-settings.ts';
 import { selectByOrderingKeyHash } from './selector.ts';
+import { warnOfStrayOptions } from './stray-options.ts';
 
 type Copies = [Message, ...Message[]];
 
@@ -68,6 +69,7 @@ export class Producer {
    */
   send<T extends TypedTopic = never>(message: AnyMessage<T>, arg?: unknown): Promise<SendResult>;
   send<T extends TypedTopic = never>(message: AnyMessage<T>, argOrCallback?: unknown): Promise<SendResult> | undefined {
+    if (typeof argOrCallback === 'object') this.#warnOfUnread('send()', message, argOrCallback);
     if (this.#mustWait(message, argOrCallback)) return this.#sendLater(message, argOrCallback);
 
     const core = this.#use();
@@ -81,6 +83,8 @@ export class Producer {
    * @throws LedgerError if the message is not valid; BUSY if the send buffer is full
    */
   sendOneWay<T extends TypedTopic = never>(message: AnyMessage<T>): void {
+    // biome-ignore lint/complexity/noArguments: the types must not offer this argument
+    warnOfStrayOptions(this.#warnings, 'sendOneWay()', 'message', arguments[1]);
     const core = this.#use();
     try {
       core.sendOneWay(message);
@@ -97,6 +101,8 @@ export class Producer {
   async sendMany<T extends TypedTopic = never>(messages: Iterable<AnyMessage<T>>): Promise<SendResult[]> {
     if (this.#closed) throw new LedgerError('CLOSED');
 
+    // biome-ignore lint/complexity/noArguments: the types must not offer this argument
+    warnOfStrayOptions(this.#warnings, 'sendMany()', 'message', arguments[1]);
     const results = await this.#order.many(this.#target, MESSAGES.read(messages, 'messages'));
     if (!results.every((result) => result.status === 'fulfilled')) throw new PartlySentError(results);
     return results.map(({ value }) => value);
@@ -110,6 +116,7 @@ export class Producer {
   sendBatch<T extends TypedTopic = never>(messages: readonly AnyMessage<T>[], arg?: unknown): Promise<SendResult[]> {
     if (Array.isArray(messages)) {
       this.#warnOfIgnored(messages);
+      this.#warnOfUnread('sendBatch()', messages[0], arg);
       if (this.#mustWait(messages[0], arg)) return this.#later(messages, arg, (core, copies) => core.sendBatch(copies, arg));
     }
 
@@ -159,6 +166,12 @@ export class Producer {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** The default selector refuses options as its argument, but reads that only for a message without a key or queue. */
+  #warnOfUnread(call: string, message: AnyMessage | undefined, arg: unknown): void {
+    const isPlaced = message?.orderingKey !== undefined || message?.queue !== undefined;
+    if (isPlaced && !this.#target.hasSelector) warnOfStrayOptions(this.#warnings, call, 'message', arg);
   }
 
   #warnOfIgnored(batch: readonly AnyMessage[]): void {

@@ -56,7 +56,7 @@ export function awaitOutcome(
 
   const look = async (): Promise<EndOfJob | undefined> => {
     if ('dedupKey' in job) job = (await findNewestJob(core, job)) ?? job;
-    if ('dedupKey' in job) return { state: 'unknown', reason: `there is no ${nameOf(job)}, or retention has deleted it` };
+    if ('dedupKey' in job) return { state: 'unknown', reason: await whyNotFound(core, job) };
 
     const { brokerName: home, ...named } = job;
     const brokerNames = home === undefined ? await brokerNamesOf(core, named.topic) : [home];
@@ -69,6 +69,11 @@ export function awaitOutcome(
 
 const nameOf = (job: WantedJob | KeyedJob): string =>
   'msgId' in job ? `job ${job.msgId}` : `job with the key ${JSON.stringify(job.dedupKey)}`;
+
+async function whyNotFound(core: ClientCore, job: KeyedJob): Promise<string> {
+  const hasQueue = (await brokerNamesOf(core, job.topic)).length > 0;
+  return hasQueue ? `there is no ${nameOf(job)}, or retention has deleted it` : `there is no job queue ${job.topic}: check its name`;
+}
 
 function checkedOutcome(msgId: string, end: EndOfJob, schema: StandardSchemaV1 | undefined): JobOutcome {
   if (end.state === 'withoutResult') throw withoutResult(msgId);

@@ -7,7 +7,7 @@ import type { WaitOptions } from './types.ts';
 
 export const WAIT_DEFAULTS = { timeoutMs: 30_000 } as const;
 export const WAIT_OPTIONS = new Shape<WaitOptions>(
-  'options of outcome() and idle()',
+  'options of result(), outcome() and idle()',
   { timeoutMs: orEndless(milliseconds(1)), signal: withMethods<AbortSignal>('an AbortSignal', 'addEventListener') },
   { known: { timeout: 'timeoutMs', ttl: 'timeoutMs' } },
 );

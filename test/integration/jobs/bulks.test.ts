@@ -104,3 +104,23 @@ test('an invalid job does not stop the later parts, and close() waits for them',
     expect(error).toMatchObject({ code: 'BAD_REQUEST', message: expect.stringContaining('1 of 5000 jobs have failed') });
     expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 4_999 });
   }));
+
+test('options in a second argument are warned of, and the index from map() is not', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { app, mails } = await open(cluster);
+    const producer = app.producer();
+    const message = { topic: 'mails', body: 'x', orderingKey: 'acme' };
+    const callAll = async (second: unknown) => {
+      await Reflect.apply(mails.addMany, mails, [[{ body: 'x' }], second]);
+      await Reflect.apply(producer.sendMany, producer, [[message], second]);
+      await producer.sendBatch([message], second);
+      await producer.send(message, second);
+      Reflect.apply(producer.sendOneWay, producer, [message, second]);
+    };
+    await callAll(0);
+    expect(cluster.warnings).toEqual([]);
+
+    await callAll({ delayMs: 5 });
+    const calls = ['addMany', 'sendMany', 'sendBatch', 'send', 'sendOneWay'];
+    expect(cluster.warnings).toEqual(calls.map((call) => expect.stringContaining(`${call}() ignores its second argument: put delayMs`)));
+  }));

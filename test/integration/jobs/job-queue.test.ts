@@ -227,7 +227,13 @@ test('wrong arguments are refused with their remedy', () =>
     const mails = app.jobs('mails') as unknown as Record<string, (...given: unknown[]) => Promise<unknown>>;
     const handler = (): void => {};
     const calls: [string, unknown[], string][] = [
-      ['add', ['welcome', { to: 'ann' }], 'to: messages have no such field'],
+      ['add', ['welcome', { to: 'ann' }], 'to: jobs have no such field'],
+      ['add', ['x', { to: 'ann' }], 'dedupUntil, keepResult, after'],
+      ['add', ['x', { keepResults: true }], 'did you mean keepResult?'],
+      ['add', ['x', { jobId: 'a' }], 'use dedupKey'],
+      ['addMany', [[{ body: 'x', afer: [] }]], 'did you mean after?'],
+      ['result', [{ dedupKey: 'k' }, { timeout: 5 }], 'options of result()'],
+      ['result', [[{ dedupKey: 'k' }]], 'one job, not a list'],
       ['add', [{}, 'welcome'], 'options of add() must be an object'],
       ['addMany', [[{ name: 'welcome', data: {} }]], 'jobs[0] must be an object with a body'],
       ['work', ['welcome', handler], 'the handler must be a function'],
@@ -242,6 +248,7 @@ test('wrong arguments are refused with their remedy', () =>
     for (const [method, given, text] of calls) await expect(mails[method]?.(...given)).rejects.toThrow(text);
     const missing = { code: 'TOPIC_NOT_FOUND', message: expect.stringContaining('`ledgermq topic create mials --workers mials`') };
     await expect(app.jobs('mials').work(handler)).rejects.toMatchObject(missing);
+    await expect(app.jobs('mials').result({ dedupKey: 'k' })).rejects.toThrow('there is no job queue mials');
     await expect(app.jobs('mials').add('x')).rejects.toMatchObject(missing);
   }));
 
