@@ -151,7 +151,7 @@ export { selectByOrderingKeyHash } from './client/producing/selector.ts';
 export type { RequestOptions } from './client/replies/requests.ts';
 export { JobFailedError } from './client/results/job-failed-error.ts';
 export type { JobState, JobWait } from './client/results/job-state.ts';
-export type { ResultOptions } from './client/results/result-options.ts';
+export type { KeepResult, ResultOptions } from './client/results/result-options.ts';
 export type { AddedJob, JobOutcome, WaitOptions } from './client/results/types.ts';
 export {
   DatabaseProducer,

@@ -26,6 +26,7 @@ import type { PopConsumerOptions } from './pop/pop-settings.ts';
 import { Producer } from './producing/producer.ts';
 import { ProducerPool } from './producing/producer-pool.ts';
 import { Requests } from './replies/requests.ts';
+import type { KeepResult } from './results/result-options.ts';
 import type { Router } from './router.ts';
 import { DatabaseProducer, type DatabaseProducerOptions } from './transactions/database-producer.ts';
 import { TransactionProducer, type TransactionProducerOptions } from './transactions/transaction-producer.ts';
@@ -137,11 +138,17 @@ export class LedgerClient {
    * Returns a queue of jobs, to add them, to work on them and to look them up.
    * @param topic its name, or a result of defineTopic() or defineJobs() @throws LedgerError BAD_NAME, BAD_REQUEST
    */
-  jobs<T extends TypedTopic>(topic: T, options?: JobQueueOptions): JobQueue<BodyOf<T>, DataOf<T>, ReplyBodyOf<T>, ReplyDataOf<T>>;
-  jobs<Data = unknown, Result = unknown>(topic: string, options?: JobQueueOptions): JobQueue<Data & JobBody, Data, unknown, Result>;
-  jobs<Kinds>(topic: TaggedJobs<Kinds>, options?: JobQueueOptions): TaggedJobQueue<Kinds>;
-  jobs(topic: string | TypedTopic, options?: JobQueueOptions): JobQueue;
-  jobs(given: string | TypedTopic | TaggedJobs, options: JobQueueOptions = {}): object {
+  jobs<T extends TypedTopic>(
+    topic: T,
+    options?: JobQueueOptions<KeepResult>,
+  ): JobQueue<BodyOf<T>, DataOf<T>, ReplyBodyOf<T>, ReplyDataOf<T>>;
+  jobs<Data = unknown, Result = unknown>(
+    topic: string,
+    options?: JobQueueOptions<KeepResult>,
+  ): JobQueue<Data & JobBody, Data, unknown, Result>;
+  jobs<Kinds>(topic: TaggedJobs<Kinds>, options?: JobQueueOptions<KeepResult>): TaggedJobQueue<Kinds>;
+  jobs(topic: string | TypedTopic, options?: JobQueueOptions<KeepResult>): JobQueue;
+  jobs(given: string | TypedTopic | TaggedJobs, options: JobQueueOptions<KeepResult> = {}): object {
     const topic = isTaggedJobs(given) ? given.queue : given;
     this.#assertOpen();
     return new JobQueue(this.#jobPorts, topic, options);

@@ -1,6 +1,7 @@
 import { Inject, type Provider } from '@nestjs/common';
 import { JOB_QUEUE_OPTIONS, type JobQueueOptions } from '../client/jobs/job-options.ts';
 import { LedgerClient } from '../client/ledger-client.ts';
+import type { KeepResult } from '../client/results/result-options.ts';
 import { isTaggedJobs, type TaggedJobs } from '../client/typed/tagged-jobs.ts';
 import { TOPIC_NAME, type TypedTopic } from '../client/typed/typed-topic.ts';
 
@@ -24,7 +25,7 @@ export function InjectJobs(topic: QueueName): PropertyDecorator & ParameterDecor
 }
 
 /** @throws LedgerError BAD_REQUEST */
-export function jobsProvider(topic: QueueName, options: JobQueueOptions): Provider {
+export function jobsProvider(topic: QueueName, options: JobQueueOptions<KeepResult>): Provider {
   JOB_QUEUE_OPTIONS.read(options);
   return { provide: jobsToken(topic), useFactory: (client: LedgerClient) => client.jobs(topicOf(topic), options), inject: [LedgerClient] };
 }

@@ -4,6 +4,7 @@
  * root. So a module is placed at each end of that order. Nest 10 shuts down in the order of the start, later versions in
  * reverse: each step of the shutdown is therefore done by whichever of the two is called first, or last.
  */
+
 import { type DynamicModule, type FactoryProvider, Inject, Logger, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { JobQueueOptions } from '../client/jobs/job-options.ts';
@@ -11,6 +12,7 @@ import { LedgerClient } from '../client/ledger-client.ts';
 import { asGiven, callable, flag, refused } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import type { ClientOptions } from '../client/options.ts';
+import type { KeepResult } from '../client/results/result-options.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { decoratedMethods } from './discovery.ts';
 import { jobsProvider, jobsToken, type QueueName } from './job-queues.ts';
@@ -138,7 +140,7 @@ export class LedgerModule {
   }
 
   /** Import it where `@InjectJobs(topic)` is used. @param options those of client.jobs() @throws LedgerError BAD_REQUEST */
-  static forJobs(topic: QueueName, options: JobQueueOptions = {}): DynamicModule {
+  static forJobs(topic: QueueName, options: JobQueueOptions<KeepResult> = {}): DynamicModule {
     // A class for each call: Nest 10 merges dynamic modules of one class that differ only in what their factories enclose.
     class LedgerJobsModule {}
     return { module: LedgerJobsModule, providers: [jobsProvider(topic, options)], exports: [jobsToken(topic)] };

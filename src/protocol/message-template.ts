@@ -4,9 +4,9 @@ import { MAX_SCHEDULED_MESSAGE_BYTES, type MessageTemplate } from './operations/
 import { checkKey, checkTag, checkUserProperties, PROPERTY_HEADER_BYTES } from './properties.ts';
 
 /** Checks the message of a schedule. The broker does so too, because it is the one that encodes the batches. @throws LedgerError */
-export function checkTemplate({ bodyBase64, tag, keys, orderingKey, properties, keepResultIn, keepResult }: MessageTemplate): void {
+export function checkTemplate({ bodyBase64, tag, keys, orderingKey, properties, keepResultIn, stateOnly }: MessageTemplate): void {
   if (keepResultIn !== undefined) checkUserGroupName(keepResultIn);
-  else if (keepResult !== undefined) throw new LedgerError('BAD_REQUEST', 'keepResult needs keepResultIn, with the name of a group');
+  else if (stateOnly === true) throw new LedgerError('BAD_REQUEST', 'stateOnly needs keepResultIn, with the name of a group');
   if (tag !== undefined) checkTag(tag);
   for (const key of keys) checkKey(key);
   checkUserProperties(properties.map(({ name, value }) => [name, value]));

@@ -1,4 +1,4 @@
-import type { AddedJob, AddOptions, JobQueue, JobRef, JobState, NewJob } from '../../src/index.ts';
+import type { AddedJob, AddOptions, JobQueue, JobRef, JobState, KeepResult, NewJob } from '../../src/index.ts';
 import type { Prng } from '../sim/prng.ts';
 import { describeJob, type Job } from './account.ts';
 import type { Application } from './application.ts';
@@ -53,10 +53,10 @@ export class Stage<Data extends object = object> {
   }
 
   /** Enters a job into the account, just before it is sent. By default it belongs to one of this feature's tenants. */
-  prepare(data: Data, given: AddOptions = {}): { readonly job: Job; readonly message: NewJob<object> } {
+  prepare(data: Data, given: AddOptions<KeepResult> = {}): { readonly job: Job; readonly message: NewJob<object, KeepResult> } {
     const { account, setup } = this.application;
     const tenant = this.queue.priorities === undefined ? { orderingKey: `${this.tag}-${this.random.between(1, TENANTS)}` } : {};
-    const options: AddOptions = { tag: this.tag, ...tenant, ...given };
+    const options: AddOptions<KeepResult> = { tag: this.tag, ...tenant, ...given };
     const job = account.open({
       id: this.unique(),
       queue: this.queue.name,
@@ -68,7 +68,7 @@ export class Stage<Data extends object = object> {
   }
 
   /** For a duplicate, the fate is `unstored`, and `msgId` is that of the job that has the key. */
-  add(data: Data, given: AddOptions = {}): Promise<SentJob> {
+  add(data: Data, given: AddOptions<KeepResult> = {}): Promise<SentJob> {
     return this.application.send(async () => {
       const { job, message } = this.prepare(data, given);
       const { body, ...options } = message;
@@ -78,7 +78,7 @@ export class Stage<Data extends object = object> {
     });
   }
 
-  addMany(count: number, data: ForEach<Data>, options: ForEach<AddOptions> = {}): Promise<Job[]> {
+  addMany(count: number, data: ForEach<Data>, options: ForEach<AddOptions<KeepResult>> = {}): Promise<Job[]> {
     return this.application.send(async () => {
       const all = Array.from({ length: count }, (_, at) => this.prepare(valueAt(data, at), valueAt(options, at)));
       const results = await this.web.addMany(all.map(({ message }) => message));

@@ -19,13 +19,13 @@ export const occurrenceId = (topic: string, name: string, dueMs: number): string
 
 /** Encodes the message of an occurrence as a batch without a sequence. */
 export function occurrenceBatch(topic: TopicState, template: MessageTemplate, occurrence: Occurrence): Uint8Array {
-  const { bodyBase64, tag, keys, orderingKey, ttlMs, priority, keepResultIn, keepResult = true } = template;
+  const { bodyBase64, tag, keys, orderingKey, ttlMs, priority, keepResultIn, stateOnly } = template;
   const { name, dueMs, extraRun } = occurrence;
   const properties = template.properties.map(({ name: key, value }): [string, string] => [key, value]);
   properties.push([OCCURRENCE_PROPERTY, encodeOccurrence(occurrence)]);
   if (ttlMs !== undefined) properties.push([Property.expiresAtMs, String(dueMs + ttlMs)]);
   if (priority !== undefined) properties.push([Property.priority, String(priority)]);
-  if (keepResultIn !== undefined) properties.push(...resultProperties(keepResult, keepResultIn));
+  if (keepResultIn !== undefined) properties.push(...resultProperties(stateOnly === true ? 'state' : true, keepResultIn));
   const { high, low } = idOf(topic.name, name, dueMs, extraRun);
   const message = { body: Buffer.from(bodyBase64, 'base64'), bornTimeMs: dueMs, tag, keys, shardingKey: orderingKey, properties };
   const ids = { idHigh: high, idLow: low };

@@ -60,7 +60,7 @@ export class ScheduleService {
       checkScheduleName(name);
       checkTemplate(request.message);
       this.#checkSkipping(request.timing);
-      if (request.message.keepResult !== undefined) this.#needLevel(LevelOf.scheduledStates, "keepResult: 'state' in a schedule");
+      if (request.message.stateOnly !== undefined) this.#needLevel(LevelOf.scheduledStates, "keepResult: 'state' in a schedule");
       if (moved !== undefined && Math.max(moved.lastDueMs, moved.nextDueMs) > MAX_MOVED_DUE_MS)
         throw new LedgerError('BAD_REQUEST', `the due times of the moved schedule ${name} must be ms since 1970, before the year 4000`);
       const { priority = 0, orderingKey } = request.message;

@@ -49,7 +49,7 @@ export function scheduleFields(schedule: Schedule): string {
     ['keys', message?.keys?.join(' ')],
     ['order key', message?.orderingKey],
     ['priority', message?.priority?.toString()],
-    [message?.keepResult === 'state' ? 'keeps states in' : 'keeps results in', message?.keepResultIn],
+    [message?.stateOnly === true ? 'keeps states in' : 'keeps results in', message?.keepResultIn],
     ['ttl', message?.ttlMs === undefined ? null : durationText(message.ttlMs)],
     ['state', stateOf(schedule)],
     ['problem', problemOf(schedule)],

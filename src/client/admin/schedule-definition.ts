@@ -11,7 +11,7 @@ import {
   MISSED_POLICIES,
   type ScheduleTiming,
 } from '../../protocol/operations/schedules.ts';
-import { type Field, instant, list, milliseconds, recordOf, refused, text, word } from '../options/field.ts';
+import { type Field, flag, instant, list, milliseconds, recordOf, refused, text, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { bytesOf, withoutObject } from '../producing/message-checks.ts';
 import { PRIORITY } from '../producing/priority.ts';
@@ -39,13 +39,6 @@ const textUpTo = (most: number): Field<string> => ({
     return value.trim();
   },
 });
-const stateOnly: Field<'state'> = {
-  allowed: "'state', beside keepResultIn",
-  read(value, name) {
-    if (value !== 'state') throw refused(name, "'state' (to store values, give only keepResultIn, with the name of a group)", value);
-    return value;
-  },
-};
 
 const NO_DELAY = 'startAt or the times of the schedule: its messages cannot be delayed';
 export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
@@ -60,7 +53,7 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
     ttlMs: TTL_MS,
     priority: PRIORITY,
     keepResultIn: text,
-    keepResult: stateOnly,
+    stateOnly: flag,
   },
   {
     required: ['topic', 'body'],
@@ -72,6 +65,7 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
       expiresAt: 'ttlMs, which counts from each due time',
       queue: 'orderingKey: a schedule may move to another broker group',
       data: 'body',
+      keepResult: "keepResultIn, with the name of a group, and stateOnly for 'state'",
     },
   },
 );
@@ -128,11 +122,12 @@ export function wireDefinition(given: ScheduleDefinition): WireDefinition {
     missed,
     ...(skipIfUnfinishedIn !== undefined && { skipIfUnfinishedIn }),
   };
-  const { topic, body: bytes, keys = [], properties = {}, ...plain } = message;
+  const { topic, body: bytes, keys = [], properties = {}, stateOnly, ...plain } = message;
   checkNewTopicName(topic);
   const template = {
     bodyBase64: Buffer.from(bytes as Uint8Array).toString('base64'),
     ...plain,
+    ...(stateOnly === true && { stateOnly }),
     keys,
     properties: Object.keys(properties)
       .sort((a, b) => (a < b ? -1 : 1))

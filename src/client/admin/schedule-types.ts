@@ -11,8 +11,8 @@ export interface ScheduledMessage extends Pick<Message, 'topic' | 'tag' | 'keys'
   readonly ttlMs?: number;
   /** A group of workers, which then store each result as for a job with `keepResult`. */
   readonly keepResultIn?: string;
-  /** With `keepResultIn`: that group stores only how each job has ended. Needs feature level 12. */
-  readonly keepResult?: 'state';
+  /** With `keepResultIn`: that group stores only how each job has ended, as with `keepResult: 'state'`. Needs feature level 12. */
+  readonly stateOnly?: boolean;
 }
 
 /** Times by a cron pattern. */

@@ -48,7 +48,7 @@ export class ScheduleAdmin {
     if (request.message.keepResultIn !== undefined) await this.#mark(record, request.message.keepResultIn);
     const brokerNames = copies.length > 0 ? liveOnes(copies) : [homeOf(record, name, request.message)];
     const set = await this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
-    if (request.message.keepResult !== undefined && set.message?.keepResult === undefined) {
+    if (request.message.stateOnly === true && set.message?.stateOnly !== true) {
       const cause = `schedule ${name} is set, but its jobs store values: the release of broker group ${set.brokerName} lacks keepResult: 'state'`;
       throw new LedgerError('FEATURE_LEVEL', `${cause}. Upgrade its brokers`);
     }

@@ -8,11 +8,11 @@ import { Shape, suggestion } from '../options/shape.ts';
 import { type ProducerOptions, withDefaults } from '../options.ts';
 import type { JobBatchHandler, PopConsumerOptions } from '../pop/pop-settings.ts';
 import { MESSAGE } from '../producing/message-checks.ts';
-import { KEEP_RESULT, type ResultOptions } from '../results/result-options.ts';
+import { KEEP_RESULT, type KeepResult, type ResultOptions } from '../results/result-options.ts';
 import type { ErrorListener, ErrorReporter, Message } from '../types.ts';
 
 /** Options of client.jobs(). */
-export interface JobQueueOptions {
+export interface JobQueueOptions<Keep extends KeepResult = boolean> {
   /** The consumer group of the workers. Default: the name of the topic. */
   readonly group?: string;
   /**
@@ -21,12 +21,12 @@ export interface JobQueueOptions {
    */
   readonly consumeFromWhere?: 'first' | 'last';
   /** `keepResult` for all jobs and schedules that this handle adds, unless a job says otherwise. Default false. */
-  readonly keepResult?: boolean | 'state';
+  readonly keepResult?: Keep;
   /** Options of the producer that adds the jobs. */
   readonly producer?: ProducerOptions;
 }
 
-export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions>(
+export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions<KeepResult>>(
   'options of jobs()',
   { group: text, consumeFromWhere: FIRST_OR_LAST, keepResult: KEEP_RESULT, producer: PRODUCER_OPTIONS },
   { known: { defaultJobOptions: 'the options of add()', concurrency: 'the options of work()' } },
@@ -36,7 +36,7 @@ export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions>(
 export type JobBody = string | Uint8Array | object;
 
 /** Options of add(): the fields of a message, those for results, and `dedupUntil`. */
-export interface AddOptions extends Omit<Message, 'topic' | 'body'>, ResultOptions {
+export interface AddOptions<Keep extends KeepResult = boolean> extends Omit<Message, 'topic' | 'body'>, ResultOptions<Keep> {
   /**
    * Makes the `dedupKey` follow its job, instead of having a window. The job is a duplicate while the last one with its key is delayed,
    * waits or waits for a retry, and with `finished` also while that runs. The key is free 90 days after that job was due at the latest, or
@@ -56,7 +56,7 @@ export function refuseUnknownOptions(job: AddOptions): void {
 }
 
 /** A job for addMany(). */
-export interface NewJob<Body = JobBody> extends AddOptions {
+export interface NewJob<Body = JobBody, Keep extends KeepResult = boolean> extends AddOptions<Keep> {
   readonly body: Body;
 }
 
@@ -111,18 +111,21 @@ export type JobTimes = (CronTimes | IntervalTimes) &
   };
 
 /** The job of each occurrence. */
-export type ScheduledJob<Body = JobBody> = Omit<ScheduledMessage, 'topic' | 'body' | 'keepResultIn' | 'keepResult'> &
-  Pick<ResultOptions, 'keepResult'> & { readonly body: Body };
+export type ScheduledJob<Body = JobBody, Keep extends KeepResult = boolean> = Omit<
+  ScheduledMessage,
+  'topic' | 'body' | 'keepResultIn' | 'stateOnly'
+> &
+  Pick<ResultOptions<Keep>, 'keepResult'> & { readonly body: Body };
 
 /** When to add which job. */
-export type JobSchedule<Body = JobBody> = JobTimes & { readonly job: ScheduledJob<Body> };
+export type JobSchedule<Body = JobBody, Keep extends KeepResult = boolean> = JobTimes & { readonly job: ScheduledJob<Body, Keep> };
 
 /** @throws LedgerError BAD_REQUEST */
 export function scheduleDefinitionOf(
   schedule: JobTimes & { readonly job?: object },
   topic: unknown,
   group: string,
-  keepsByDefault: boolean | 'state',
+  keepsByDefault: KeepResult,
 ): ScheduleDefinition {
   if (!isObject(schedule)) throw refused('schedule', 'an object with cron or everyMs', schedule);
   if ('message' in schedule && schedule.job === undefined)
@@ -130,8 +133,8 @@ export function scheduleDefinitionOf(
   const { job = {}, skipIfUnfinished = false, ...times } = schedule;
   if (!isObject(job)) throw refused('job', 'an object like { body, tag }', job);
   const skipping = flag.read(skipIfUnfinished, 'skipIfUnfinished') && { skipIfUnfinishedIn: group };
-  const { keepResult = keepsByDefault, ...message } = job as ResultOptions;
+  const { keepResult = keepsByDefault, ...message } = job as ResultOptions<KeepResult>;
   const kept = KEEP_RESULT.read(keepResult, 'keepResult');
-  const keeping = kept !== false && { keepResultIn: group, ...(kept === 'state' && { keepResult: kept }) };
+  const keeping = kept !== false && { keepResultIn: group, ...(kept === 'state' && { stateOnly: true }) };
   return { ...times, ...skipping, message: { body: {}, ...message, ...keeping, topic } } as ScheduleDefinition;
 }

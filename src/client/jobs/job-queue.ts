@@ -19,7 +19,7 @@ import { warnOfStrayOptions } from '../producing/stray-options.ts';
 import { JobFailedError } from '../results/job-failed-error.ts';
 import type { JobState } from '../results/job-state.ts';
 import { awaitOutcome, wantedJobOf } from '../results/outcome.ts';
-import { addedJobOf, hasResultOptions, isNoted, withNoteProperties } from '../results/result-options.ts';
+import { addedJobOf, hasResultOptions, isNoted, type KeepResult, withNoteProperties } from '../results/result-options.ts';
 import type { AddedJob, JobOutcome, WaitOptions } from '../results/types.ts';
 import { nameOf, TOPIC, type TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
@@ -81,11 +81,11 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   readonly #from: 'first' | 'last';
   /** How long a call waits for a broker to register the queue. */
   readonly #timeoutMs: number;
-  readonly #keepsResults: boolean | 'state';
+  readonly #keepsResults: KeepResult;
   readonly #target: OrderedTarget<AddOptions & { readonly body: unknown }>;
 
   /** @internal @throws LedgerError BAD_NAME, BAD_REQUEST */
-  constructor(ports: JobQueuePorts, topic: string | TypedTopic, options: JobQueueOptions) {
+  constructor(ports: JobQueuePorts, topic: string | TypedTopic, options: JobQueueOptions<KeepResult>) {
     this.#topic = TOPIC.read(topic, 'topic');
     this.name = nameOf(topic);
     const { group = this.name, consumeFromWhere, keepResult = false, producer } = JOB_QUEUE_OPTIONS.read(options);
@@ -114,7 +114,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * of the job that has the key.
    * @param options the fields of a message, such as `tag` and `delayMs`; `keepResult`, `after` @throws LedgerError SECOND_GROUP, and as producer.send()
    */
-  add(body: Body, options: AddOptions = NO_OPTIONS): Promise<AddedJob> {
+  add(body: Body, options: AddOptions<KeepResult> = NO_OPTIONS): Promise<AddedJob> {
     if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
     if (options !== NO_OPTIONS) warnOfIgnored(this.#ports.core.warnings, this.name, options);
     const message = { ...options, topic: this.#topic, body } as AnyMessage & AddOptions;
@@ -126,7 +126,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * not change them until the call has settled.
    * @param jobs each with its `body` and its options @returns their results, in the same order @throws PartlyAddedError
    */
-  async addMany(jobs: Iterable<NewJob<Body>>): Promise<AddedJob[]> {
+  async addMany(jobs: Iterable<NewJob<Body, KeepResult>>): Promise<AddedJob[]> {
     const given = NEW_JOBS.read(jobs, 'jobs');
     // biome-ignore lint/complexity/noArguments: the types must not offer this argument
     warnOfStrayOptions(this.#ports.core.warnings, 'addMany()', 'job', arguments[1]);
@@ -314,7 +314,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * so every process may call this at its start. The job's default body is `{}`, and without a tag it goes to the handler with the
    * schedule's name. @throws as admin.setSchedule()
    */
-  async setSchedule(name: string, schedule: JobTimes & { readonly job?: Partial<ScheduledJob<Body>> }): Promise<Schedule> {
+  async setSchedule(name: string, schedule: JobTimes & { readonly job?: Partial<ScheduledJob<Body, KeepResult>> }): Promise<Schedule> {
     const definition = scheduleDefinitionOf(schedule, this.#topic, this.group, this.#keepsResults);
     return this.#registered(() => this.#ports.admin.setSchedule(name, definition));
   }

@@ -4,6 +4,7 @@ import type { Schedule } from '../admin/schedule-types.ts';
 import type { PopConsumer } from '../pop/pop-consumer.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
 import type { TagOptions } from '../pop/tag-options.ts';
+import type { KeepResult } from '../results/result-options.ts';
 import type { AddedJob, JobOutcome, WaitOptions } from '../results/types.ts';
 import type { HandlerResult, JobContext } from '../types.ts';
 import type { FoundJob } from './found-job.ts';
@@ -42,7 +43,8 @@ export type KindHandlers<Kinds> = {
 
 /** A job may lack its body only if its data may be empty. */
 type MayBeEmpty<Kind> = Record<never, never> extends DataIn<Kind> ? true : false;
-type JobOfKind<Kind> = MayBeEmpty<Kind> extends true ? Partial<ScheduledJob<DataIn<Kind>>> : ScheduledJob<DataIn<Kind>>;
+type JobOfKind<Kind> =
+  MayBeEmpty<Kind> extends true ? Partial<ScheduledJob<DataIn<Kind>, KeepResult>> : ScheduledJob<DataIn<Kind>, KeepResult>;
 type WithTag<Kinds> = { [Tag in TagOf<Kinds>]: JobOfKind<Kinds[Tag]> & { readonly tag: Tag } }[TagOf<Kinds>];
 /** Without a tag, the job goes to the handler with the schedule's name. */
 type OfName<Kinds, Kind> = { readonly job: WithTag<Kinds> | (JobOfKind<Kind> & { readonly tag?: never }) };
@@ -56,9 +58,9 @@ type JobOfSchedule<Kinds, Name> = Name extends keyof Kinds
 export interface TaggedJobQueue<Kinds> extends Omit<JobQueue, 'add' | 'addMany' | 'work' | 'result' | 'outcome' | 'get' | 'setSchedule'> {
   add<Tag extends TagOf<Kinds>>(
     body: NoInfer<DataIn<Kinds[Tag]>>,
-    options: AddOptions & { readonly tag: Tag },
+    options: AddOptions<KeepResult> & { readonly tag: Tag },
   ): Promise<TaggedJob<ResultIn<Kinds[Tag]>>>;
-  addMany<Job extends NewTaggedJob<Kinds>>(jobs: Iterable<Job>): Promise<TaggedJob<ResultIn<Kinds[Job['tag']]>>[]>;
+  addMany<Job extends NewTaggedJob<Kinds, AddOptions<KeepResult>>>(jobs: Iterable<Job>): Promise<TaggedJob<ResultIn<Kinds[Job['tag']]>>[]>;
   work(handlers: KindHandlers<Kinds>, options?: WorkOptions<AnyData<Kinds>>): Promise<PopConsumer<AnyData<Kinds>>>;
   result<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | JobRef, options?: WaitOptions): Promise<NoInfer<Result>>;
   outcome<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | JobRef, options?: WaitOptions): Promise<JobOutcome<Result>>;

@@ -6,20 +6,26 @@ import type { AnyMessage, SendResult } from '../types.ts';
 import { ADDED_JOB, encodeAfter } from './after-list.ts';
 import type { AddedJob } from './types.ts';
 
+/**
+ * The values of `keepResult`. The types of options take it as a parameter, as in `AddOptions<KeepResult>`. Their default is `boolean`,
+ * because programs read the field as one.
+ */
+export type KeepResult = boolean | 'state';
+
 /** The options of add() for results, and for jobs that wait for jobs. */
-export interface ResultOptions {
+export interface ResultOptions<Keep extends KeepResult = boolean> {
   /**
    * Lets result(), outcome() and `after` name the job. `true` stores the value that the handler returns, and `'state'` only how the job has
    * ended. Default: as in the options of jobs().
    */
-  readonly keepResult?: boolean | 'state';
+  readonly keepResult?: Keep;
   /** The job starts when all of these have ended: up to 10,000 results of add(), of any queues, each added with `keepResult`. */
   readonly after?: Iterable<AddedJob>;
   /** What happens if one of them has not finished: the job becomes a `deadLetter` (default), or its handler is `run`. */
   readonly afterFailures?: 'deadLetter' | 'run';
 }
 
-export const KEEP_RESULT: Field<boolean | 'state'> = {
+export const KEEP_RESULT: Field<KeepResult> = {
   allowed: "true, false or 'state'",
   read(value, name) {
     try {
@@ -36,10 +42,10 @@ export const hasResultOptions = (job: object): boolean => 'keepResult' in job ||
 
 /** Exchanges the options for reserved properties. @param topic its name @throws LedgerError BAD_REQUEST, MESSAGE_TOO_LARGE */
 export function withNoteProperties(
-  job: AnyMessage & ResultOptions,
+  job: AnyMessage & ResultOptions<KeepResult>,
   topic: string,
   group: string,
-  keepsByDefault: boolean | 'state',
+  keepsByDefault: KeepResult,
 ): AnyMessage {
   const { keepResult = keepsByDefault, after, afterFailures, ...message } = job;
   const properties = resultProperties(KEEP_RESULT.read(keepResult, 'keepResult'), group);

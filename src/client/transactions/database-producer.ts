@@ -10,7 +10,7 @@ import { callable, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { PRODUCER_DEFAULTS } from '../options.ts';
 import { isPromiseLike } from '../promise-like.ts';
-import { addedJobOf, type ResultOptions } from '../results/result-options.ts';
+import { addedJobOf, type KeepResult, type ResultOptions } from '../results/result-options.ts';
 import type { AddedJob } from '../results/types.ts';
 import { thrownText } from '../thrown.ts';
 import type { TypedTopic } from '../typed/typed-topic.ts';
@@ -34,14 +34,14 @@ export interface DatabaseProducerOptions<Tx, IsSynchronous extends boolean = boo
 }
 
 /** A job for a database producer: a message with a result of client.jobs() in place of its topic. */
-export interface QueueMessage<Body> extends Omit<Message, 'topic' | 'body'>, ResultOptions {
+export interface QueueMessage<Body, Keep extends KeepResult = boolean> extends Omit<Message, 'topic' | 'body'>, ResultOptions<Keep> {
   readonly topic: Pick<JobQueue<Body>, 'name' | 'group' | 'register'> & { readonly add: (body: Body) => unknown };
   readonly body: NoInfer<Body>;
 }
 
 /** Like QueueMessage, for a queue from defineJobs(). */
-export type TaggedQueueMessage<Kinds> = { readonly topic: TaggedJobQueue<Kinds> } & NoInfer<
-  NewTaggedJob<Kinds, Omit<Message, 'topic' | 'body'> & ResultOptions>
+export type TaggedQueueMessage<Kinds, Keep extends KeepResult = boolean> = { readonly topic: TaggedJobQueue<Kinds> } & NoInfer<
+  NewTaggedJob<Kinds, Omit<Message, 'topic' | 'body'> & ResultOptions<Keep>>
 >;
 
 /** Committed work and its message. `offset` is null if the message has a delay, or if the broker will learn of the commit by a check. */
@@ -56,7 +56,7 @@ export type PrepareMessage = <T extends TypedTopic = never>(message: AnyMessage<
 
 /** A PrepareMessage that also takes a job queue in place of the topic. */
 export type PrepareMessageOrJob = <T extends TypedTopic = never, Body = never, Kinds = never>(
-  message: AnyMessage<T> | QueueMessage<Body> | TaggedQueueMessage<Kinds>,
+  message: AnyMessage<T> | QueueMessage<Body, KeepResult> | TaggedQueueMessage<Kinds, KeepResult>,
   options?: TransactionOptions,
 ) => Promise<string>;
 
@@ -138,7 +138,7 @@ export class DatabaseProducer<Tx, IsSynchronous extends boolean = boolean> {
    * back; OUTCOME_UNKNOWN: both or neither are committed; of Transaction.commit() if the broker has discarded the message of committed work
    */
   sendInTransaction<R extends IsSynchronous extends true ? NoPromise : unknown, T extends TypedTopic = never, Body = never, Kinds = never>(
-    message: AnyMessage<T> | QueueMessage<Body> | TaggedQueueMessage<Kinds>,
+    message: AnyMessage<T> | QueueMessage<Body, KeepResult> | TaggedQueueMessage<Kinds, KeepResult>,
     work: (tx: Tx) => R,
     options?: TransactionOptions,
   ): Promise<DatabaseSendResult<Awaited<R>>> {

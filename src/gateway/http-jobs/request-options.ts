@@ -1,7 +1,9 @@
 /** Reads the query and the headers of a request. Each function throws a LedgerError BAD_REQUEST that names the remedy. */
+
 import { parseDurationMs } from '../../base/units.ts';
 import type { AddOptions } from '../../client/jobs/job-options.ts';
 import { suggestion } from '../../client/options/shape.ts';
+import type { KeepResult } from '../../client/results/result-options.ts';
 import { isLocalTime, timeMsOf, timeProblem } from '../../config/parse-time.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { JobHead } from './request.ts';
@@ -85,7 +87,7 @@ export const QUERIES = {
 const KNOWN = { wait: 'the header Prefer: wait=SECONDS', delay: 'delayMs', ttl: 'ttlMs', jobId: 'dedupKey', name: 'tag' } as const;
 
 /** The client checks the values further. */
-export type Query = AddOptions & { readonly group?: string; readonly force?: boolean };
+export type Query = AddOptions<KeepResult> & { readonly group?: string; readonly force?: boolean };
 
 export function queryOf(query: string, method: keyof typeof QUERIES, nowMs: number): Query {
   const readers: Readers = QUERIES[method];
@@ -121,7 +123,7 @@ export function waitMsOf({ prefer = '' }: JobHead['headers']): number {
 }
 
 /** Joins the options of the query with those of the headers. */
-export function addOptionsOf(options: AddOptions, headers: JobHead['headers'], waits: boolean): AddOptions {
+export function addOptionsOf(options: AddOptions<KeepResult>, headers: JobHead['headers'], waits: boolean): AddOptions<KeepResult> {
   const { 'idempotency-key': key, traceparent, tracestate } = headers;
   const dedupKey = key === undefined ? undefined : idempotencyKeyOf(key);
   if (dedupKey !== undefined && dedupKey !== (options.dedupKey ?? dedupKey))

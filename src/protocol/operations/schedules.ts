@@ -48,7 +48,7 @@ export const messageTemplate = map({
   /** A group. From feature level 11 on; older brokers drop the field. */
   keepResultIn: optional(name),
   /** From feature level 12 on; older brokers drop the field. */
-  keepResult: optional(oneOf('state')),
+  stateOnly: optional(bool),
 });
 export type MessageTemplate = Value<typeof messageTemplate>;
 

@@ -80,7 +80,7 @@ describe("keepResult: 'state'", () => {
     inThreeGroups(async (app) => {
       const jobs = app.jobs('T', STATE);
       const { message } = await jobs.setSchedule('often', { everyMs: 1_000 });
-      expect(message).toMatchObject({ keepResultIn: 'T', keepResult: 'state' });
+      expect(message).toMatchObject({ keepResultIn: 'T', stateOnly: true });
       const { promise: first, resolve } = Promise.withResolvers<PoppedMessage>();
       await jobs.work((job) => {
         resolve(job);
@@ -88,8 +88,8 @@ describe("keepResult: 'state'", () => {
       });
       expect(await jobs.result(await first)).toBeUndefined();
 
-      const withoutGroup = { everyMs: 1_000, message: { topic: 'T', body: '', ...STATE } };
-      await expect(app.admin().setSchedule('other', withoutGroup)).rejects.toThrow('keepResult needs keepResultIn');
+      const withoutGroup = { everyMs: 1_000, message: { topic: 'T', body: '', stateOnly: true } };
+      await expect(app.admin().setSchedule('other', withoutGroup)).rejects.toThrow('stateOnly needs keepResultIn');
     }),
   );
 });

@@ -51,7 +51,7 @@ const WRONG: readonly (readonly [line: string, message: string])[] = [
   ["await mails.setSchedule('nightly', { cron: '@daily' })", "Property 'job' is missing"],
   ["await mails.setSchedule('welcome', { cron: '@daily' })", "Property 'job' is missing"],
   ["(await client.jobs<Order, number>('orders').result('')).url", "Property 'url' does not exist on type 'number'"],
-  ["await mails.add({}, { tag: 'cleanup', keepResult: 'value' })", '"state"'],
+  ["await mails.add({}, { tag: 'cleanup', keepResult: 'value' })", 'KeepResult'],
   ["await mails.state(mails.add({}, { tag: 'cleanup' }))", 'JobRef'],
   ["defineJobs<{ sms: { data: string } }>('texts')", "Type 'string' is not assignable to type 'object'"],
 ];

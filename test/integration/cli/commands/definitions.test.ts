@@ -8,7 +8,7 @@ import { TestCluster, until } from '../../e2e/test-cluster.ts';
 import { linesIn, SecureBroker } from '../../reader/secure-broker.ts';
 
 const SLOW = { timeout: 180_000 };
-const STATE_ONLY = { keepResultIn: 'audit', keepResult: 'state' };
+const STATE_ONLY = { keepResultIn: 'audit', stateOnly: true };
 const USER = { name: 'billing', permissions: [{ resource: 'Topic:orders', actions: ['Sub'] }] };
 const FILE = {
   quotas: [{ client: 'batch-*', each: true, bytesPerSecond: '1MiB' }],
