@@ -16,6 +16,9 @@ import { isLasting } from './waiting.ts';
 /** Below feature level 12, no leader wakes a job. It is returned for a share of its age, so a long wait costs few looks. */
 const DELAY = { shareOfAge: 1 / 20, minMs: 100, maxMs: 30_000 } as const;
 
+/** A note saves so young a job little. Reading and updating it would take a sixth of the time of a quick chain. */
+const YOUNG_MS = 1_000;
+
 /** Called with one job. */
 type CallHandler = Handler<readonly ReceivedMessage[]>;
 
@@ -77,10 +80,12 @@ export class WaitingJobs {
     const { delivery, msgId } = job;
     const nowMs = (): number => this.#core.router.logTimes.nowMs(job.brokerName) ?? 0;
     const earlier = new EarlierJobs(this.#core, after);
+    const isYoung = Math.abs(nowMs() - job.storeTimeMs) < YOUNG_MS && job.property(Property.dlqOriginMessageId) === undefined;
+    const read = async (): Promise<string | undefined> => (isYoung ? undefined : delivery.readNote('wait', msgId));
     const write = (json: string): Promise<void> => delivery.writeNote('wait', msgId, json).catch(() => undefined);
     let mayRun = false;
     try {
-      mayRun = await earlier.look({ read: () => delivery.readNote('wait', msgId), write, nowMs });
+      mayRun = await earlier.look({ read, write, nowMs });
       this.#checkOrder(job, earlier.awaited);
     } catch (error) {
       if (isLasting(error) && (error as LedgerError).code !== 'CLOSED') throw error;

@@ -159,6 +159,15 @@ test('a sleeping job expires, can be removed, and sleeps again after runNow()', 
     expect(await Promise.all(added.map(async (job) => (await steps.outcome(job)).state))).toEqual(['skipped', 'skipped', 'finished']);
   }));
 
+test('a job that has slept briefly, and that its handler postpones, waits for nothing', () =>
+  flows('a', async ({ steps, parts, sleep }) => {
+    await Promise.all([steps.work((job) => job.giveBack(60_000)), parts.work(() => sleep(300))]);
+    const added = await steps.add('x', { after: [await parts.add('x')] });
+    await sleep(2_000);
+    for (const job of [await steps.state(added), (await steps.list({ state: 'waiting' })).jobs[0]])
+      expect([job?.dueAtMs, job?.waitsFor]).toEqual([expect.any(Number), undefined]);
+  }));
+
 test('sleeping jobs do not keep their group from being deleted', () =>
   flows('a', async ({ app, steps, parts, work, sleep }) => {
     const added = await steps.add('x', { after: [await parts.add('x')] });

@@ -20,6 +20,7 @@ import { refusalError } from '../../refusals/causes.ts';
 import type { RetryCounts } from '../../retries/retry-counts.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
 import type { Sleepers } from '../flows/sleepers.ts';
 import { JobStates } from '../job-state.ts';
 import type { NoteService } from '../notes/service.ts';
@@ -134,9 +135,13 @@ export class JobListService {
     const { job } = row;
     const { queueId, offset = -1 } = job;
     const queue = context.state.pop.queue(group, topic.id, queueId);
-    const isReturned = job.dueAtMs !== undefined || queue?.checkpointWith(offset)?.isSleeping === true;
-    if (state !== 'inProgress' && (state !== 'waiting' || !isReturned)) return row;
-    return { ...row, job: { ...job, ...(await notes.of(topic, job.msgId, { group, state }, queue && sleepers.noteOf(queue, offset))) } };
+    const checkpoint = queue?.checkpointWith(offset);
+    if (state !== 'inProgress' && (state !== 'waiting' || (job.dueAtMs === undefined && checkpoint?.isSleeping !== true))) return row;
+
+    // A job that its handler has postponed waits for no others, whatever the note of an earlier look says.
+    const isDependent = checkpoint !== undefined && (checkpoint.isSleeping || context.observations.attempts.dependent.has(checkpoint));
+    const wait = isDependent || context.state.featureLevel < LevelOf.sleepingJobs ? queue && sleepers.noteOf(queue, offset) : '';
+    return { ...row, job: { ...job, ...(await notes.of(topic, job.msgId, { group, state }, wait)) } };
   }
 
   /** It passes at least one place, however long that takes, so every page makes progress. */
