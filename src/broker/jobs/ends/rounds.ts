@@ -1,7 +1,7 @@
 import type { BrokerContext } from '../../context.ts';
 import type { Deadline } from '../../deadlines.ts';
 
-/** A visit takes about a microsecond, so rounds use at most a hundredth or two of the processor. */
+/** However many values there are, rounds use only a few hundredths of a core. */
 const STEP = { visits: 1_000, ms: 100 } as const;
 /** Between two rounds, unless hasten() is called. */
 const REST_MS = 500;
