@@ -33,7 +33,9 @@ export async function keepLevel11(client: LedgerClient): Promise<Level11Ids> {
   await second?.giveBack();
 
   await using _worker = await mails.work(() => 'too early');
-  await until('the job waits for its second part', async () => (await mails.state(waiting.msgId))?.waitsFor?.next.msgId === begun.msgId);
+  // Unlike state(), the list names a part only once a worker has returned the job.
+  const awaitedPart = async () => (await mails.list({ state: 'waiting' })).jobs[0]?.waitsFor?.next.msgId;
+  await until('the job waits for its second part', async () => (await awaitedPart()) === begun.msgId);
   return { finishedPart: finished.msgId, begunPart: begun.msgId, waitingJob: waiting.msgId };
 }
 
