@@ -352,6 +352,7 @@ export class Server implements ServerView {
     const { options, directory, event } = this.#host;
     const { derived, repair, recovered, gossip, peers, replica, broker, archiver, gateway, balance, quarantineWatch } = this.#parts;
     for (const watch of this.watches) watch.close();
+    this.#host.diskUse.close();
     this.#parts.siteWatch?.close();
     balance?.stop();
     archiver?.close();

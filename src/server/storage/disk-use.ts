@@ -1,9 +1,14 @@
-import type { Clock } from '../../io/clock.ts';
+import type { Clock, Timer } from '../../io/clock.ts';
 import type { Disk, DiskSpace } from '../../io/disk.ts';
 import type { Log } from '../../log/types.ts';
 import type { PeerHealth } from '../../replica/leadership/leadership.ts';
 
 const INTERVAL_MS = 1_000;
+/**
+ * A crowded disk is measured again shortly before its next report. One measurement makes a follower compress, and only the next shows the
+ * gain. With reports that are a second old, the leader refuses sends meanwhile.
+ */
+const CROWDED = { freeShare: 1 / 3, againMs: 800 } as const;
 
 type DiskReport = Pick<PeerHealth, 'disk' | 'diskPosition'>;
 /** Returns undefined until the log is recovered. */
@@ -11,15 +16,17 @@ type LogOf = () => Pick<Log, 'endPosition' | 'noteFreeSpace'> | undefined;
 
 /** Disk use of this replica. Each keep-alive reports it to the peers, so that the leader knows the disks of the whole group. */
 export class DiskUse {
-  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #clock: Clock;
   readonly #disk: Pick<Disk, 'space'>;
   readonly #directory: string;
   readonly #log: LogOf;
   readonly #isLeader: () => boolean;
   #known: DiskReport = {};
+  #again: Timer | null = null;
+  #isClosed = false;
   #askedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, disk: Pick<Disk, 'space'>, directory: string, log: LogOf, isLeader: () => boolean) {
+  constructor(clock: Clock, disk: Pick<Disk, 'space'>, directory: string, log: LogOf, isLeader: () => boolean) {
     this.#isLeader = isLeader;
     this.#log = log;
     this.#clock = clock;
@@ -29,7 +36,12 @@ export class DiskUse {
 
   /** Returns the last known values and refreshes them in the background, so a disk that hangs never blocks the caller. */
   report(): DiskReport {
-    if (this.#clock.monotonicMs() - this.#askedMs >= INTERVAL_MS) this.refresh();
+    if (this.#clock.monotonicMs() - this.#askedMs < INTERVAL_MS) return this.#known;
+
+    this.refresh();
+    const { disk } = this.#known;
+    const isCrowded = disk !== undefined && disk.freeBytes < CROWDED.freeShare * disk.totalBytes;
+    if (isCrowded && !this.#isClosed) this.#again = this.#clock.setTimer(CROWDED.againMs, () => this.#update());
     return this.#known;
   }
 
@@ -48,6 +60,15 @@ export class DiskUse {
 
   refresh(): void {
     this.#askedMs = this.#clock.monotonicMs();
+    this.#update();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    if (this.#again !== null) this.#clock.clearTimer(this.#again);
+  }
+
+  #update(): void {
     const diskPosition = this.#log()?.endPosition;
     this.measure().then(
       (disk) => {
