@@ -87,7 +87,7 @@ export class RecentJobs {
     this.#places.set(id, { topic, group, value: place, bytes: JOB_BYTES });
   }
 
-  /** Nobody has lately asked for most jobs of a long backlog, so their results are not worth remembering. */
+  /** Only the results of remembered jobs are kept: those of an old backlog are seldom requested. */
   finished(topic: TopicState, group: string, id: string, json: string): void {
     if (this.find(topic, group, id) !== undefined) this.#results.set(id, { topic, group, value: json, bytes: JOB_BYTES + 2 * json.length });
   }

@@ -16,7 +16,7 @@ import { RecentJobs } from './recent-jobs.ts';
  * always tell which it is (`end-reader.ts`), but that takes several reads, and callers ask again and again while they wait.
  *
  * The leader therefore remembers where recent jobs are, and their results (`recent-jobs.ts`). Whether a job is still at its place needs
- * only the state (`places.ts`). `end-watches.ts` checks that for each job that somebody waits for. None of this is replicated.
+ * only the state (`places.ts`). `end-watches.ts` checks that for each awaited job. None of this is replicated.
  */
 export class EndService implements Lifecycle {
   readonly outcomes: Outcomes;

@@ -17,7 +17,7 @@ interface Report {
   readonly sinceMs: number;
 }
 
-/** Counts the unfinished parts of a job that somebody asks for. It need not sleep: it may stand in its queue behind its own parts. */
+/** Counts the unfinished parts of a job for jobState. The job need not sleep: it may stand in its queue behind its own parts. */
 export class WaitReports {
   readonly #context: BrokerContext;
   readonly #pool: PartPool;
