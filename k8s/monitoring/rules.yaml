@@ -401,7 +401,7 @@ groups:
       - alert: LedgerMQSendErrors
         # By code. Answers that tell a client to wait or to ask elsewhere do not count as failed sends.
         expr: >-
-          sum by (namespace, cluster, node_id, response_code) (rate(rocketmq_rpc_latency_milliseconds_count{request_code="send", result="failed", response_code!~"NOT_LEADER|NOT_READY|QUOTA_EXCEEDED"}[5m]))
+          sum by (namespace, cluster, node_id, response_code) (rate(rocketmq_rpc_latency_milliseconds_count{request_code="send", result="failed", response_code!~"NOT_LEADER|NOT_READY|QUOTA_EXCEEDED|ROUTE_CHANGED"}[5m]))
           / on (namespace, cluster, node_id) group_left sum by (namespace, cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code="send"}[5m])) > 0.01
         for: 5m
         labels: { severity: warning }

@@ -319,10 +319,11 @@ export class Broker implements RequestHandler, ApplyListener {
   get greeting(): BrokerHello {
     const { clusterId, brokerName, replica, limits, state, autoCreateTopics } = this.#options;
     const { maxBatchBytes } = limits;
-    const own = { clusterId, brokerName, replicaId: replica.id, maxBatchBytes, maxCodec: maxCodec(state.featureLevel), series: true };
+    const own = { clusterId, brokerName, replicaId: replica.id, maxBatchBytes, maxCodec: maxCodec(state.featureLevel) };
+    const knows = { series: true, routeVersions: true };
     const { site } = this.#services.archive;
     const ofSite = site && { mayBeReplaced: site.mayBeReplaced };
-    return { ...own, ...ofSite, ...brokerTime(this.#context), ...(autoCreateTopics === true && { autoCreateTopics }) };
+    return { ...own, ...knows, ...ofSite, ...brokerTime(this.#context), ...(autoCreateTopics === true && { autoCreateTopics }) };
   }
 
   opened(session: Session, hello: RequestBody<'hello'>): LedgerError | null {

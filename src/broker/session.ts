@@ -95,6 +95,7 @@ export type BrokerHello = Pick<
   | 'maxCodec'
   | 'autoCreateTopics'
   | 'series'
+  | 'routeVersions'
   | 'mayBeReplaced'
   | keyof BrokerTime
 >;

@@ -45,7 +45,8 @@ export const ERRORS = {
 
   KEY_TAKEN: define(104, 'no', 'The dead letter was not retried, because another unfinished job has its deduplication key.'),
   JOB_RUNNING: define(137, 'no', 'The job cannot be removed while a consumer has it.'),
-  QUEUES_CLOSED: define(17, 'elsewhere', 'The broker group is drained: its queues can be read, but not written. Nothing was stored.'),
+  QUEUES_CLOSED: define(17, 'elsewhere', 'The broker group is drained, or the queues of the topic are changing. Nothing was stored.'),
+  ROUTE_CHANGED: define(27, 'elsewhere', 'The topic has other writable queues now. No attempt of the batch was stored.'),
   AUTHENTICATION_FAILED: define(
     19,
     'no',

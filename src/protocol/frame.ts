@@ -59,7 +59,7 @@ type Answered = Exclude<RequestOp, SendOp>;
 
 /** Free bytes to reserve before the batches of a send, so that its header fits there and nothing is copied. */
 export function sendHeadroomBytes(parts: number, topicBytes: number): number {
-  return 32 + parts * (13 + topicBytes);
+  return 32 + parts * (22 + topicBytes);
 }
 /** Free bytes to reserve before the batches of a pull's response. */
 export function pullHeadroomBytes(batches: number): number {

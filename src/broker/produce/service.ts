@@ -37,7 +37,9 @@ import { encodeCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state.ts';
 import { halfRefusal } from '../transactions/half-batch.ts';
 import { PendingSends, SendGather } from './pending-sends.ts';
+import { RouteCheck } from './route-check.ts';
 import { UncommittedSequences } from './uncommitted-sequences.ts';
+import { UnversionedSenders } from './unversioned-senders.ts';
 
 const HOLD = encodeCommand({ type: 'timerHold' });
 const NO_OFFSET = -1;
@@ -66,6 +68,8 @@ export class ProduceService implements Lifecycle {
   readonly #onProposed: BatchListener;
   readonly #explain = (error: number, part: SendPart): string => sendCause(this.#context, errorCodeOf(error), part);
   readonly #uncommitted = new UncommittedSequences();
+  readonly #unversioned = new UnversionedSenders();
+  readonly #routes: RouteCheck;
 
   /**
    * @param isFull whether sends are rejected because the disks are full
@@ -78,6 +82,7 @@ export class ProduceService implements Lifecycle {
     this.#context = context;
     this.#limits = { ...limits, maxCount: 65_535, maxCodec: NEWEST_CODEC, knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS };
     this.#pending = new PendingSends(limits.maxPendingSends);
+    this.#routes = new RouteCheck(context, (batch) => this.isIntact(batch));
   }
 
   get #malformed(): string {
@@ -91,6 +96,15 @@ export class ProduceService implements Lifecycle {
   /** Whether the fields of a batch may be read. */
   isIntact(batch: Uint8Array): boolean {
     return checkBatch(batch, this.#limits) === null;
+  }
+
+  /** Names some connected clients whose sends to the topic have no route version: older ones, and those that choose their queues. */
+  unversionedSenders(topicId: number): string[] {
+    return this.#unversioned.of(topicId);
+  }
+
+  closed(session: Session): void {
+    this.#unversioned.closed(session);
   }
 
   send(session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
@@ -141,7 +155,7 @@ export class ProduceService implements Lifecycle {
         this.#noteDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
         continue;
       }
-      const fault = this.#sendPart(request, part, batch, gather, guarded !== null);
+      const fault = this.#sendPart(session, request, part, batch, gather, guarded !== null);
       if (fault === null) this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
       else {
         const [code, cause] = typeof fault === 'string' ? [fault] : [fault.code, fault.detail];
@@ -187,6 +201,7 @@ export class ProduceService implements Lifecycle {
 
   /** @returns the error if the part was not proposed; null: its result comes later, or is already set (replication mode `leader`) */
   #sendPart(
+    session: Session,
     request: SendRequest,
     part: number,
     batch: Uint8Array,
@@ -194,11 +209,14 @@ export class ProduceService implements Lifecycle {
     isGuarded: boolean,
   ): ErrorCode | LedgerError | null {
     const { state, replica, metrics } = this.#context;
-    const { topic: topicName, queueId } = request.parts[part] as SendPart;
+    const sent = request.parts[part] as SendPart;
+    const { topic: topicName, queueId } = sent;
     const topic = state.topics.named(topicName);
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if ((topic.perm & Perm.write) === 0) return 'NO_PERMISSION';
-    if ((topic.ownPerm & Perm.write) === 0) return 'QUEUES_CLOSED';
+    if (sent.routeVersion === undefined) this.#unversioned.add(session, topic.id);
+    const misrouted = this.#routes.refusal(topic, sent, batch);
+    if (misrouted !== null) return misrouted;
     const queue = topic.queues[queueId];
     if (queue === undefined) return 'QUEUE_NOT_FOUND';
     if (gather !== null && this.#pending.isFullFor(gather.session)) return 'BUSY';
@@ -210,6 +228,7 @@ export class ProduceService implements Lifecycle {
     const sequenced = batchHasSequence(batch, 0);
     const index = replica.propose(isGuarded ? EntryType.guarded : EntryType.batch, topic.id, queueId, batchChecksum(batch, 0), batch);
     if (typeof index === 'string') return refusalCode(index);
+    this.#routes.proposed(index);
     const next = sequenced && this.#isNext(queue, batch, index);
     const isDeferred = (batchFlags(batch, 0) & DEFERRED_FLAGS) !== 0;
     // Apply may refuse a guarded, delayed or half batch whose sequence is right.
@@ -302,6 +321,7 @@ export class ProduceService implements Lifecycle {
     const { scheduler } = this.#context;
     scheduler.spawn(answerUnknown(unanswered, scheduler), { priority: 'apply' });
     this.#uncommitted.clear();
+    this.#routes.clear();
   }
 }
 

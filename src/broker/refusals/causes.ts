@@ -177,6 +177,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     `topic ${subject.topic} has the permission ${permText(topicOf(context, subject)?.perm ?? 0)}; \`ledgermq topic update ${subject.topic} --perm rw\` allows reading and writing`,
   QUEUES_CLOSED: ({ state }, { topic }) =>
     `the queues of ${topic} in broker group ${state.brokerName} are drained and take no messages; send to another queue, or run \`ledgermq cluster drain ${state.brokerName} --undo\``,
+  ROUTE_CHANGED: (_context, { topic }) => `the writable queues of ${topic} have changed; fetch its route, and place the messages again`,
   OFFSET_OUT_OF_RANGE: rangeText,
   MESSAGE_NOT_FOUND: (context, subject) =>
     subject.messageId === undefined

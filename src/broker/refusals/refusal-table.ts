@@ -67,7 +67,7 @@ export class RefusalTable {
   /** @param request null: it could not be decoded @param part the refused part of a send; default: the whole request */
   refused(asker: Asker, request: Asked | null, code: ErrorCode, detail: string = ERRORS[code].text, part?: number): void {
     // A redirect is no refusal, and a failover causes thousands.
-    if (code === 'NOT_LEADER') return;
+    if (code === 'NOT_LEADER' || code === 'ROUTE_CHANGED') return;
     for (const topic of topicsOf(request?.body ?? {}, part)) this.#add(asker, request, topic, code, detail);
   }
 

@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { SendPart } from '../../protocol/operations/send.ts';
+import { Perm } from '../../protocol/perm.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
 import { causeOf } from './causes.ts';
@@ -19,6 +20,9 @@ export function sendCause(context: BrokerContext, code: ErrorCode, part: SendPar
       return 'the batch of a transaction must have one message, a sequence, and the valid name of a producer group';
     case 'BUSY':
       return `broker group ${state.brokerName} has no room for more uncommitted sends (${limits.maxPendingSends} batches, or the setting maxUncommittedBytes), or its leader is handing over; send more slowly. \`ledgermq cluster status\` shows followers that lag`;
+    case 'QUEUES_CLOSED':
+      if (((state.topics.named(part.topic)?.ownPerm ?? 0) & Perm.write) === 0) return causeOf(context, code, part);
+      return `the queues of ${part.topic} are changing, and messages with keys wait until all its broker groups have the change; send again. \`ledgermq cluster status\` shows a group that is down`;
     default:
       return causeOf(context, code, part);
   }

@@ -43,6 +43,8 @@ const MAX_ONE_WAY_SOCKET_BYTES = 4 * 1024 * 1024;
 const ONE_WAY_RETRY_MS = 10;
 /** Waits between attempts at a group without a reachable leader; a new route ends the wait. */
 const REDIRECT_BACKOFF = { baseMs: 10, factor: 2, capMs: 500, jitter: true } as const;
+/** Waits between attempts at a closed queue. A seal usually lasts a few round trips. */
+const CLOSED_BACKOFF = { baseMs: 10, factor: 2, capMs: 200, jitter: true } as const;
 
 /** After the wait for a quota, only one batch at a time is sent for this long. */
 const THROTTLED_MS = 1_000;
@@ -77,8 +79,8 @@ export interface GroupSenderContext {
   takeIds(count: number): number;
   /** Moves a batch that this group rejected to a queue of another group; false if there is none. */
   elsewhere(queue: SendQueue, batch: OutBatch): boolean;
-  /** Places a keyed batch of a drained queue by the current route; false while the route still has the queue. */
-  placeAgain(queue: SendQueue, batch: OutBatch): boolean;
+  /** Places the keyed batches of a topic by its current route, as soon as none of them may be stored. */
+  placeKeysAgain(topic: string): void;
   scheduleFlush(): void;
   oneWayDone(queue: SendQueue, batch: OutBatch): void;
 }
@@ -274,7 +276,8 @@ export class GroupSender {
     batch.sends += 1;
     frame.queues.push(queue);
     frame.batches.push(batch);
-    frame.parts.push({ topic: queue.queue.topic, queueId: queue.queue.queueId, sizeBytes: bytes.length });
+    const routeVersion = frame.link.hello?.routeVersions === true ? batch.routeVersion : undefined;
+    frame.parts.push({ topic: queue.queue.topic, queueId: queue.queue.queueId, sizeBytes: bytes.length, routeVersion });
     frame.sizeBytes += bytes.length;
   }
 
@@ -397,12 +400,8 @@ export class GroupSender {
         this.#throttle(error);
         return;
       case 'closed':
-        // The queue was drained. Keyed batches wait for a route without it, since keys are hashed over the remaining queues.
         queue.unanswered(batch, error, false);
-        router.suspect();
-        if (this.#movedAway(queue, batch)) return;
-        if (!batch.movable && !batch.keyed) refuse(queue, batch, error);
-        else this.#block(backoffMs(REDIRECT_BACKOFF, this.#failures++, io.random), true);
+        this.#queueClosed(queue, batch, error);
         return;
       case 'unplaced':
         queue.unanswered(batch, error, false);
@@ -464,20 +463,35 @@ export class GroupSender {
     const { router } = this.#context;
     const gone = await router.isGone(queue.queue.topic);
     if (batch.attempt !== null || !queue.pending.includes(batch)) return;
-    const { topic, queueId } = queue.queue;
-    const stays = router.topic(topic)?.queues.some((each) => each.brokerName === this.brokerName && each.queueId === queueId) ?? true;
-    if (gone || (!stays && !batch.movable && !batch.keyed)) refuse(queue, batch, error);
-    else this.#movedAway(queue, batch);
+    if (gone || (!this.#isWritable(queue) && !batch.movable && !batch.keyed)) refuse(queue, batch, error);
+    else if (batch.movable && !batch.inDoubt) this.#context.elsewhere(queue, batch);
   }
 
-  /**
-   * Moves a batch to another queue.
-   * @returns false if it stays: it may already be stored here, the caller chose this queue, or no other queue is known
-   */
-  #movedAway(queue: SendQueue, batch: OutBatch): boolean {
-    if (batch.inDoubt) return false;
-    if (batch.movable) return this.#context.elsewhere(queue, batch);
-    return batch.keyed && this.#context.placeAgain(queue, batch);
+  /** Handles a queue that is drained, or sealed for keyed batches. Only this queue waits, since the group still serves other topics. */
+  #queueClosed(queue: SendQueue, batch: OutBatch, error: LedgerError): void {
+    const { router, io } = this.#context;
+    const { topic } = queue.queue;
+    const isWritable = this.#isWritable(queue);
+    const isOfCurrentRoute = batch.routeVersion === router.topic(topic)?.route.version;
+    router.suspect();
+
+    if (error.code === 'ROUTE_CHANGED') {
+      // A movable batch names no route, so the broker may be the one that is behind. It would then open the queue to a late attempt.
+      if (batch.keyed || !isWritable) batch.inDoubt = false;
+      if (batch.keyed && !isOfCurrentRoute) this.#context.placeKeysAgain(topic);
+    }
+
+    if (batch.movable && !batch.inDoubt && this.#context.elsewhere(queue, batch)) return;
+    // No route helps if the caller or its selector insists on this queue.
+    if (batch.routeVersion === undefined || (isOfCurrentRoute && !isWritable)) refuse(queue, batch, error);
+    else this.#backOffAlone(queue, batch, backoffMs(CLOSED_BACKOFF, batch.sends - 1, io.random));
+  }
+
+  /** By the known route. */
+  #isWritable({ queue: { topic, queueId } }: SendQueue): boolean {
+    return (
+      this.#context.router.topic(topic)?.queues.some((each) => each.brokerName === this.brokerName && each.queueId === queueId) ?? true
+    );
   }
 
   /**
@@ -623,6 +637,7 @@ const DECISIONS: { readonly [C in ErrorCode]?: Decision } = {
   INTERNAL: 'resendInDoubt',
   DISK_FULL: 'count',
   QUEUES_CLOSED: 'closed',
+  ROUTE_CHANGED: 'closed',
   MESSAGE_TOO_LARGE: 'tooLarge',
   TOPIC_NOT_FOUND: 'unplaced',
   QUEUE_NOT_FOUND: 'unplaced',

@@ -2,7 +2,7 @@ import { MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
 import type { LedgerError } from '../../protocol/errors.ts';
 import type { Deferral } from '../../protocol/half-delay.ts';
 import type { MessageIdTexts } from '../../protocol/message-id.ts';
-import { DROPPED } from '../../protocol/operations/send.ts';
+import { ANY_QUEUE, DROPPED } from '../../protocol/operations/send.ts';
 import { Op, type SendOp } from '../../protocol/operations.ts';
 import type { BatchMessage, EncodedBatch } from '../../protocol/record-batch-encoder.ts';
 import type { MessageQueue } from '../message-queue.ts';
@@ -28,6 +28,9 @@ export class PendingMessage implements BatchMessage {
   /** Messages with different operations never share a batch. */
   op: SendOp = Op.send;
   dedupKey: string | undefined = undefined;
+  /** For the selector, if it is asked again: its argument, and whether the caller gave the body as a string. */
+  arg: unknown = undefined;
+  isText = false;
   /** Upper bound for the bytes that the message needs in a batch. */
   sizeBytes = 0;
   /** Time of the send() call, monotonic ms. Only set if the message had to wait for capacity or for the route of its topic. */
@@ -57,8 +60,7 @@ export class PendingMessage implements BatchMessage {
 export interface BatchKind {
   readonly whole: boolean;
   readonly oneWay: boolean;
-  readonly movable: boolean;
-  readonly keyed: boolean;
+  readonly routeVersion: number | undefined;
   /** Applies to all messages of the batch. */
   readonly deferral: Deferral | null;
 }
@@ -69,10 +71,8 @@ export class OutBatch {
   /** Created by one sendBatch(), and stored completely or not at all. No other message may join it. */
   readonly whole: boolean;
   readonly oneWay: boolean;
-  /** May move to another broker group after a definite rejection: it has neither an ordering key nor a chosen queue. */
-  readonly movable: boolean;
-  /** Its queue was selected only by the ordering or deduplication keys of its messages. They are placed again if an operator drains the queue. */
-  readonly keyed: boolean;
+  /** Of the route by which keys have selected its queue, or ANY_QUEUE. undefined: the caller chose the queue. */
+  routeVersion: number | undefined;
   readonly deferral: Deferral | null;
   readonly createdAt: number;
   readonly deadlineAt: number;
@@ -108,9 +108,17 @@ export class OutBatch {
     this.deadlineAt = deadlineAt;
     this.whole = kind.whole;
     this.oneWay = kind.oneWay;
-    this.movable = kind.movable;
-    this.keyed = kind.keyed;
+    this.routeVersion = kind.routeVersion;
     this.deferral = kind.deferral;
+  }
+
+  /** May move to another broker group after a definite rejection: it has neither a key nor a chosen queue. */
+  get movable(): boolean {
+    return this.routeVersion === ANY_QUEUE;
+  }
+  /** Keys or the selector have selected its queue. Its messages are placed again if the topic's queues change: see MovingKeys. */
+  get keyed(): boolean {
+    return this.routeVersion !== undefined && this.routeVersion !== ANY_QUEUE;
   }
 
   get count(): number {

@@ -35,20 +35,12 @@ export function ignoredPlacement(batch: readonly AnyMessage[]): 'orderingKey' | 
   return null;
 }
 
-/**
- * For a message with a selected queue: whether the selection depended only on the message itself. It can then be repeated when the queue is
- * drained.
- */
-export function isKeyed(message: Message, arg: unknown): boolean {
-  return message.queue === undefined && arg === undefined;
-}
-
-/** Rebuilds a message for the selector when its queue was drained, so that the selector gets the same input as before. */
-export function placedAgain(topic: string, { body, tag, keys, properties, shardingKey, dedupKey }: PendingMessage): Message {
+/** Rebuilds a message for the selector when the topic's queues have changed, so that the selector gets the same input as before. */
+export function placedAgain(topic: string, { body, isText, tag, keys, properties, shardingKey, dedupKey }: PendingMessage): Message {
   const priority = properties?.find(([name]) => name === Property.priority)?.[1];
   return {
     topic,
-    body,
+    body: isText ? Buffer.from(body).toString() : body,
     ...(tag === undefined ? {} : { tag }),
     ...(keys === undefined ? {} : { keys }),
     ...(properties === undefined ? {} : { properties: Object.fromEntries(properties) }),

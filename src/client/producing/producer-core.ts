@@ -3,6 +3,7 @@ import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import { withHalfDelay } from '../../protocol/half-delay.ts';
 import { MessageIdGenerator, MessageIdTexts, messageIdHighText } from '../../protocol/message-id.ts';
 import { checkSendTopicName } from '../../protocol/names.ts';
+import { ANY_QUEUE } from '../../protocol/operations/send.ts';
 import type { PropertyList } from '../../protocol/properties.ts';
 import { type BatchLimits, DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
 import { batchedSizeBound, checkMessage, tooLargeText } from '../../protocol/record-batch-encoder.ts';
@@ -12,15 +13,16 @@ import { DELAYED_HALF, deferralOf, HALF, isHalf, sameDeferral } from '../delay.t
 import type { ClientIo } from '../link.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { refused as refusedValue } from '../options/field.ts';
-import type { KnownTopic, Router } from '../router.ts';
+import type { Router } from '../router.ts';
 import type { Tracing } from '../tracing.ts';
 import type { AnyMessage, Message, SendCallback, SendResult } from '../types.ts';
 import { JOB_PROPERTIES, type JobMessage, refuseDedupKey, sendOpOf, withDedupProperties } from './dedup.ts';
 import { GroupSender, type GroupSenderContext } from './group-sender.ts';
 import { LatencyTracker } from './latency-tracker.ts';
 import { bytesOf, checkFields, checkTogether, propertyList, withoutObject } from './message-checks.ts';
+import { MovingKeys } from './moving-keys.ts';
 import { type BatchKind, OutBatch, PendingMessage, refused } from './out-batch.ts';
-import { isKeyed, placedAgain, wantedQueue } from './placement.ts';
+import { placedAgain, wantedQueue } from './placement.ts';
 import { checkPriority, withPriority } from './priority.ts';
 import { randomProducerId } from './producer-id.ts';
 import type { ProducerSettings } from './producer-settings.ts';
@@ -64,6 +66,12 @@ export class ProducerCore {
   readonly #queues: SendQueue[] = [];
   readonly #buffer: SendBuffer;
   readonly #admission: SendAdmission;
+  readonly #movingKeys = new MovingKeys({
+    targetOf: (topic, pending) => this.#targetOf(topic, pending),
+    moveTo: (target, batch, from) => this.#moveTo(target, batch, from),
+    fail: (from, batch, error) => this.#settled(from, batch, error, -1),
+    mark: (queue) => this.#mark(queue),
+  });
   readonly #context: GroupSenderContext;
   readonly #events: SendQueueEvents;
   readonly #tracing: Tracing | null;
@@ -116,11 +124,13 @@ export class ProducerCore {
       tracker: new LatencyTracker(io.clock),
       takeIds: (count) => this.#ids.take(count),
       elsewhere: (queue, batch) => this.#elsewhere(queue, batch),
-      placeAgain: (queue, batch) => this.#placeAgain(queue, batch),
+      placeKeysAgain: (topic) => this.#holdKeyed(this.#topics.get(topic)),
       scheduleFlush: () => this.#scheduleFlush(),
       oneWayDone: (queue, batch) => this.#release(queue, batch),
     };
     this.#forget = router.onChange(() => {
+      // Refused batches need the new route even if no further send comes.
+      for (const topic of this.#topics.values()) topic.refresh();
       for (const group of this.#groups.values()) group.routeChanged();
     });
   }
@@ -284,6 +294,7 @@ export class ProducerCore {
     if (refusal !== null) throw new LedgerError(refusal, refusal === 'MESSAGE_TOO_LARGE' ? tooLargeText(pending, this.#limits) : undefined);
     pending.deferral = deferral;
     pending.expiry = expiry;
+    pending.isText = typeof body === 'string';
     pending.dedupKey = message.dedupKey;
     pending.op = sendOpOf(message);
     if (tracing !== null) this.#trace(tracing, message, pending, all as [string, string][]);
@@ -333,9 +344,13 @@ export class ProducerCore {
   }
 
   #addTopic(name: string): ProducerTopic {
-    const topic = new ProducerTopic(name, this.#io, this.#router, this.#settings.deliveryTimeoutMs, {
+    const topic: ProducerTopic = new ProducerTopic(name, this.#io, this.#router, this.#settings.deliveryTimeoutMs, {
       admits: (brokerName) => this.#admits(brokerName),
       notFound: () => this.#topics.delete(name),
+      keysMoved: () => {
+        this.#holdKeyed(topic);
+        this.#buffer.redirectWaiting();
+      },
       newQueue: (queue) => {
         const made = new SendQueue(queue, this.#settings.maxInFlightBatchesPerQueue, this.#events);
         this.#queues.push(made);
@@ -363,12 +378,12 @@ export class ProducerCore {
   /** Adds messages for which `group` has reserved capacity. */
   #enqueue(topic: ProducerTopic, placed: SendQueue, group: GroupSender, movable: boolean, unplaced: Unplaced): void {
     const { message, pending, whole, arg } = unplaced;
-    const keyed = !movable && isKeyed(message, arg);
-    // A topic with one queue keeps the order even of messages without a key.
-    const queue = topic.known?.queues.length === 1 ? placed : laneOf(placed, movable, unplaced);
-    if (whole === null) this.#addToBatch(topic, placed, queue, movable, keyed, unplaced);
+    const routeVersion = routeVersionOf(topic, movable, message);
+    const queue = laneOf(topic, placed, movable, unplaced);
+    pending.arg = arg;
+    if (whole === null) this.#addToBatch(topic, placed, queue, routeVersion, unplaced);
     else {
-      const batch = this.#newBatch({ whole: true, oneWay: false, movable, keyed, deferral: pending.deferral }, pending);
+      const batch = this.#newBatch({ whole: true, oneWay: false, routeVersion, deferral: pending.deferral }, pending);
       for (const each of whole) batch.add(each);
       queue.pending.push(batch);
       topic.rotation(placed.queue.queueId).closed(placed);
@@ -378,7 +393,7 @@ export class ProducerCore {
   }
 
   /** @param queue `placed` or one of its lanes */
-  #addToBatch(topic: ProducerTopic, placed: SendQueue, queue: SendQueue, movable: boolean, keyed: boolean, unplaced: Unplaced): void {
+  #addToBatch(topic: ProducerTopic, placed: SendQueue, queue: SendQueue, routeVersion: number | undefined, unplaced: Unplaced): void {
     const { pending, oneWay } = unplaced;
     const { maxBatchBytes } = this.#settings;
     const maxBatchMessages = Math.min(this.#settings.maxBatchMessages, pending.deferral === null ? Infinity : MAX_DELAYED_IN_BATCH);
@@ -389,15 +404,14 @@ export class ProducerCore {
       batch.count < maxBatchMessages &&
       batch.op === pending.op &&
       batch.acceptsKey(pending.dedupKey) &&
-      batch.movable === movable &&
-      batch.keyed === keyed &&
+      batch.routeVersion === routeVersion &&
       sameDeferral(batch.deferral, pending.deferral) &&
       // The whole batch expires at the deadline of its first message, so later messages must not be much younger.
       Math.abs(pending.bornTimeMs - (batch.messages[0]?.bornTimeMs ?? 0)) <= this.#maxAgeInBatchMs;
     if (batch === undefined || !fits) {
       // The open batch is full for messages of this size: the next one goes to another queue.
       if (batch !== undefined) topic.rotation(placed.queue.queueId).closed(placed);
-      batch = this.#newBatch({ whole: false, oneWay, movable, keyed, deferral: pending.deferral }, pending);
+      batch = this.#newBatch({ whole: false, oneWay, routeVersion, deferral: pending.deferral }, pending);
       (oneWay ? queue.oneWay : queue.pending).push(batch);
     }
     batch.add(pending);
@@ -442,6 +456,7 @@ export class ProducerCore {
   }
 
   #flushNow(): void {
+    this.#movingKeys.release();
     const now = this.#io.clock.monotonicMs();
     const lingerMs = this.#flushing > 0 ? 0 : this.#settings.lingerMs;
     for (const topic of this.#topics.values()) for (const rotation of topic.rotations) rotation.turnEnded(lingerMs, now);
@@ -464,31 +479,15 @@ export class ProducerCore {
     return true;
   }
 
-  /**
-   * Moves a batch whose queue was drained: each message goes to the queue that its key selects now.
-   * @returns false while the known route still contains the drained queue
-   */
-  #placeAgain(queue: SendQueue, batch: OutBatch): boolean {
-    const topic = this.#topics.get(queue.queue.topic);
-    if (topic === undefined || !topic.refresh()) return false;
-    const { queues } = topic.known as KnownTopic;
-    const { brokerName, queueId } = queue.queue;
-    if (queues.length === 0 || queues.some((each) => each.brokerName === brokerName && each.queueId === queueId)) return false;
-    const priority = topic.priorities === 0 ? {} : { priority: queueId };
-    const targetOf = (message: PendingMessage): SendQueue =>
-      topic.place(this.#wanted(topic, { ...placedAgain(topic.name, message), ...priority }, undefined), queueId);
-    let byTarget: Map<SendQueue, PendingMessage[]>;
-    try {
-      const { whole, messages } = batch;
-      byTarget = whole ? new Map([[targetOf(messages[0] as PendingMessage), messages]]) : Map.groupBy(messages, targetOf);
-    } catch (thrown) {
-      // If the user's selector throws, only these messages fail. The error must not reach the code that reads the broker's answers.
-      queue.drop(batch, asLedgerError(thrown));
-      return true;
-    }
-    queue.take(batch);
-    for (const [target, messages] of byTarget) this.#moveTo(target, batch.part(messages), queue);
-    return true;
+  #holdKeyed(topic: ProducerTopic | undefined): void {
+    if (topic !== undefined) this.#movingKeys.hold(topic);
+    this.#scheduleFlush();
+  }
+
+  #targetOf(topic: ProducerTopic, pending: PendingMessage): SendQueue {
+    const message = placedAgain(topic.name, pending);
+    const placed = topic.place(this.#wanted(topic, message, pending.arg), message.priority);
+    return laneOf(topic, placed, false, single(message, pending, pending.arg));
   }
 
   #moveTo(target: SendQueue, batch: OutBatch, from: SendQueue): void {
@@ -564,10 +563,18 @@ export class ProducerCore {
   }
 }
 
+function routeVersionOf({ known }: ProducerTopic, movable: boolean, { queue }: Message): number | undefined {
+  if (movable) return ANY_QUEUE;
+  return queue === undefined ? known?.route.version : undefined;
+}
+
 /** Messages whose batches are small, and that need no order, are spread over the lanes of their queue. */
-function laneOf(placed: SendQueue, movable: boolean, { message, pending, arg }: Unplaced): SendQueue {
+function laneOf({ known }: ProducerTopic, placed: SendQueue, movable: boolean, { message, pending, arg }: Unplaced): SendQueue {
+  // A topic with one queue keeps the order even of messages without a key.
+  if (known?.queues.length === 1) return placed;
   if (pending.dedupKey === undefined) return movable && isHalf(pending.deferral) ? placed.laneForHalf() : placed;
-  return message.orderingKey === undefined && isKeyed(message, arg) ? placed.laneForDedupKey(pending.dedupKey) : placed;
+  const needsOrder = message.orderingKey !== undefined || message.queue !== undefined || arg !== undefined;
+  return needsOrder ? placed : placed.laneForDedupKey(pending.dedupKey);
 }
 
 function nothing(): void {}

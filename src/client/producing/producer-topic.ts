@@ -11,6 +11,8 @@ export interface TopicOwner {
   /** Whether messages that may go anywhere should go to this broker group. */
   admits(brokerName: string): boolean;
   newQueue(queue: MessageQueue): SendQueue;
+  /** The writable queues have changed, so keys select other ones. */
+  keysMoved(): void;
   /** The route was not found, and no send waits for it any more. */
   notFound(): void;
 }
@@ -51,6 +53,7 @@ export class ProducerTopic {
   }
 
   #update(known: KnownTopic): void {
+    const before = this.known;
     this.known = known;
     this.priorities = known.route.priorities ?? 0;
     this.rotations.length = Math.max(1, this.priorities);
@@ -60,6 +63,12 @@ export class ProducerTopic {
       this.rotations[priority] = rotation;
       rotation.update({ ...known, queues }, (queue) => this.#queue(queue));
     }
+    if (before !== null && !sameQueues(before.queues, known.queues)) this.#owner.keysMoved();
+  }
+
+  /** Of all queues that any route has had. */
+  lanes(): SendQueue[] {
+    return [...this.#queues.values()].flat().flatMap((queue) => queue.lanes());
   }
 
   /** @param priority of a message, or the number of a queue. Without priorities, all have the same rotation */
@@ -87,4 +96,8 @@ export class ProducerTopic {
     queues[queue.queueId] = found;
     return found;
   }
+}
+
+function sameQueues(a: readonly MessageQueue[], b: readonly MessageQueue[]): boolean {
+  return a.length === b.length && a.every(({ brokerName, queueId }, i) => brokerName === b[i]?.brokerName && queueId === b[i].queueId);
 }

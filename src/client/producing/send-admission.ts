@@ -80,20 +80,33 @@ export class SendAdmission {
   }
 
   /** Lets the messages enter as soon as the broker group has capacity for them. @throws LedgerError BUSY */
-  #findCapacity(topic: ProducerTopic, wanted: MessageQueue | null, group: GroupSender, unplaced: Unplaced, mayWait: boolean): void {
+  #findCapacity(topic: ProducerTopic, selected: MessageQueue | null, first: GroupSender, unplaced: Unplaced, mayWait: boolean): void {
     const { sizeBytes, pending, message, arg } = unplaced;
-    const { known } = topic;
     const count = countOf(unplaced);
+    let { known } = topic;
+    let wanted = selected;
+    let group = first;
+
+    // A selector may have a state, so it is asked again only if the route has changed.
+    const select = (): MessageQueue | null => {
+      if (wanted !== null && topic.known !== known) wanted = this.#producer.wanted(topic, message, arg);
+      known = topic.known;
+      return wanted;
+    };
+    const destination = (): BufferShare => {
+      try {
+        group = this.#producer.group(select()?.brokerName ?? group.brokerName);
+      } catch {
+        // enter() asks the selector again, and refuses the call with its error.
+      }
+      return group.share;
+    };
     const enter = (): void => {
       let placed: SendQueue;
       try {
         topic.refresh();
         if (wanted === null) topic.rotation(message.priority).moveTo(group.brokerName);
-        // A selector may have a state, so it is asked again only if the queues have changed.
-        placed = topic.place(
-          wanted === null || topic.known === known ? wanted : this.#producer.wanted(topic, message, arg),
-          message.priority,
-        );
+        placed = topic.place(select(), message.priority);
       } catch (thrown) {
         this.#producer.refuse(unplaced, asLedgerError(thrown));
         this.#buffer.release(group.share, sizeBytes, count);
@@ -103,11 +116,12 @@ export class SendAdmission {
       this.#buffer.move(group.share, target.share, sizeBytes, count);
       this.#producer.enqueue(topic, placed, target, wanted === null, unplaced);
     };
+
     if (this.#buffer.take(group.share, sizeBytes, count)) enter();
     else if (mayWait) {
       pending.calledAt ??= this.#clock.monotonicMs();
       const expire = (error: LedgerError): void => this.#producer.refuse(unplaced, error);
-      this.#buffer.wait(group.share, { sizeBytes, count, calledAt: pending.calledAt, enter, expire });
+      this.#buffer.wait(group.share, { sizeBytes, count, calledAt: pending.calledAt, destination, enter, expire });
     } else throw this.#full(group.share);
   }
 

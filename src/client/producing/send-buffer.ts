@@ -20,6 +20,8 @@ export interface WaitingSend {
   readonly count: number;
   /** Monotonic ms. */
   readonly calledAt: number;
+  /** The share that it needs by the current route. */
+  readonly destination: () => BufferShare;
   /** Called when there is capacity, which is already reserved. */
   readonly enter: () => void;
   /** Called if there was no capacity until the delivery deadline: the message was never sent. */
@@ -50,6 +52,14 @@ export class BufferShare {
   add(send: WaitingSend): void {
     const place = firstWhere(this.#head, this.#line.length, (at) => (this.#line[at] as WaitingSend).calledAt > send.calledAt);
     this.#line.splice(place, 0, send);
+  }
+
+  takeLine(): WaitingSend[] {
+    const line = this.#line.slice(this.#head);
+    this.#line = [];
+    this.#head = 0;
+    this.waiting -= line.length;
+    return line;
   }
 
   shift(): void {
@@ -113,6 +123,19 @@ export class SendBuffer {
     share.add(send);
     this.#lines.add(share);
     this.#expireBy(send);
+  }
+
+  /** Moves each waiting call to the line of its current destination. Otherwise later calls with its key would overtake it there. */
+  redirectWaiting(): void {
+    const sends = [...this.#lines].flatMap((share) => share.takeLine()).sort((a, b) => a.calledAt - b.calledAt);
+    this.#lines.clear();
+    for (const send of sends) {
+      const share = send.destination();
+      share.add(send);
+      share.waiting++;
+      this.#lines.add(share);
+    }
+    if (sends.length > 0) this.#capacityFreed();
   }
 
   /** Counts a call that waits elsewhere, until handOver(). @throws LedgerError BUSY if too many calls wait */

@@ -38,6 +38,8 @@ export class SendQueue {
   readonly oneWay: OutBatch[] = [];
   /** Selects the producer id under which the batches are sent. Ordinary messages use lane 0; for the others, see laneForHalf(). */
   readonly lane: number;
+  /** Keyed batches are sent only if they are in doubt: see MovingKeys. */
+  holdsKeyed = false;
   #nextLane: SendQueue | null = null;
   readonly #maxInFlight: number;
   readonly #events: SendQueueEvents;
@@ -84,6 +86,7 @@ export class SendQueue {
 
   #laneAfter(steps: number): SendQueue {
     this.#nextLane ??= new SendQueue(this.queue, this.#maxInFlight, this.#events, this.lane + 1);
+    this.#nextLane.holdsKeyed = this.holdsKeyed;
     return steps === 1 ? this.#nextLane : this.#nextLane.#laneAfter(steps - 1);
   }
 
@@ -125,6 +128,7 @@ export class SendQueue {
       const batch = this.pending[i] as OutBatch;
       if (batch.deadlineAt <= now || batch.isBackingOff) return false;
       if (batch.attempt !== null) continue;
+      if (this.holdsKeyed && batch.keyed && !batch.inDoubt) return false;
       if (batch.epoch === -1 && this.#mustWait(i)) return false;
       return batch.sealed || i < this.pending.length - 1 || batch.createdAt + lingerUntil <= now;
     }
@@ -213,7 +217,25 @@ export class SendQueue {
     const at = this.#remove(batch);
     const sequenced = batch.epoch !== -1;
     batch.forgetSequence();
+    batch.isBackingOff = false;
     if (sequenced) this.#raiseEpoch(at);
+  }
+
+  /** The first keyed batch decides: if it is certainly not stored, it leaves a gap before the others. */
+  get mayHaveStoredKeyed(): boolean {
+    const first = this.pending.find(({ keyed }) => keyed);
+    return first !== undefined && (first.inDoubt || first.attempt !== null);
+  }
+
+  /** Removes all keyed batches, which must be certainly not stored. */
+  takeKeyed(): OutBatch[] {
+    const at = this.pending.findIndex(({ keyed }) => keyed);
+    if (at === -1) return [];
+    if ((this.pending[at] as OutBatch).epoch !== -1) this.#raiseEpoch(at);
+
+    const taken: OutBatch[] = [];
+    for (const batch of this.pending.splice(at)) (batch.keyed ? taken : this.pending).push(batch);
+    return taken;
   }
 
   /** Replaces a batch that is certainly not stored with others. */

@@ -48,7 +48,7 @@ import { scheduleProblems } from './schedules.ts';
 
 const TRAFFIC = 'stored per second';
 /** Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too. */
-const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED']);
+const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED', 'ROUTE_CHANGED']);
 
 export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const { cluster, lists, backlogs, problemAges } = sources;

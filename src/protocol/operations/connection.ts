@@ -63,6 +63,8 @@ export const hello = operation(2, {
     autoCreateTopics: optional(bool),
     /** The broker knows `series` in pulls. */
     series: optional(bool),
+    /** The broker knows `routeVersion` in sends. */
+    routeVersions: optional(bool),
     /** The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without users. */
     auth: optional(map({ data: loginText })),
     /** The broker relays connections. */

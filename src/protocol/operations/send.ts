@@ -1,5 +1,5 @@
 import { LedgerError } from '../errors.ts';
-import { badField, int, u16, u32 } from '../schema.ts';
+import { badField, int, u16, u32, u53 } from '../schema.ts';
 import { flat } from './flat.ts';
 import { type BodyCodec, name, operation } from './operation.ts';
 
@@ -28,7 +28,15 @@ export interface SendPart {
   readonly topic: string;
   readonly queueId: number;
   readonly sizeBytes: number;
+  /**
+   * The version of the topic's route by which a key has selected the queue, or ANY_QUEUE. Missing: the sender cannot place the batch again.
+   * Only for a broker whose hello has `routeVersions`.
+   */
+  readonly routeVersion?: number | undefined;
 }
+/** The route version of a batch that may go to any queue. */
+export const ANY_QUEUE = 0;
+
 /** One result for each part, in order. */
 export interface SendResponse {
   readonly results: readonly SendResult[];
@@ -49,24 +57,37 @@ export interface SendResult {
 export const MAX_SEND_PARTS = 1_024;
 const FIXED_FIELDS = 2;
 const PART_FIELDS = 3;
-const flag = int(0, 1);
+const SendFlag = { oneWay: 1, routeVersions: 2 } as const;
+/** The flags exclude each other: a one-way sender never learns of a refusal. */
+const flag = int(0, 2);
 const replication = int(0, 3);
 
-/** [oneWay 0|1, replication, (topic, queueId, sizeBytes)…] */
+/** [flag, replication, (topic, queueId, sizeBytes)…]. With the flag `routeVersions`, each part ends with its route version or nil. */
 const request: BodyCodec<SendRequest> = {
   encode(body) {
-    const wire: (number | string)[] = [body.oneWay ? 1 : 0, body.replication];
-    for (const part of body.parts) wire.push(part.topic, part.queueId, part.sizeBytes);
+    const hasVersions = !body.oneWay && body.parts.some(({ routeVersion }) => routeVersion !== undefined);
+    const wire: (number | string | null)[] = [hasVersions ? SendFlag.routeVersions : Number(body.oneWay), body.replication];
+    for (const part of body.parts) {
+      wire.push(part.topic, part.queueId, part.sizeBytes);
+      if (hasVersions) wire.push(part.routeVersion ?? null);
+    }
     return wire;
   },
   decode(value) {
-    const wire = flat(value, FIXED_FIELDS, PART_FIELDS, MAX_SEND_PARTS);
+    const hasVersions = Array.isArray(value) && value[0] === SendFlag.routeVersions;
+    const partFields = hasVersions ? PART_FIELDS + 1 : PART_FIELDS;
+    const wire = flat(value, FIXED_FIELDS, partFields, MAX_SEND_PARTS);
     if (wire.length === FIXED_FIELDS) throw badField('parts');
+
     const parts: SendPart[] = [];
-    for (let at = FIXED_FIELDS; at < wire.length; at += PART_FIELDS) {
-      parts.push({ topic: name(wire[at], 'topic'), queueId: u16(wire[at + 1], 'queueId'), sizeBytes: u32(wire[at + 2], 'sizeBytes') });
+    for (let at = FIXED_FIELDS; at < wire.length; at += partFields) {
+      const topic = name(wire[at], 'topic');
+      const queueId = u16(wire[at + 1], 'queueId');
+      const sizeBytes = u32(wire[at + 2], 'sizeBytes');
+      if (hasVersions && wire[at + 3] !== null) parts.push({ topic, queueId, sizeBytes, routeVersion: u53(wire[at + 3], 'routeVersion') });
+      else parts.push({ topic, queueId, sizeBytes });
     }
-    return { oneWay: flag(wire[0], 'oneWay') === 1, replication: replication(wire[1], 'replication'), parts };
+    return { oneWay: flag(wire[0], 'oneWay') === SendFlag.oneWay, replication: replication(wire[1], 'replication'), parts };
   },
 };
 

@@ -24,7 +24,7 @@ test('a producer that stays above its bound keeps what waits, not what waited', 
     const message = { id };
     if (id < 2_000) settled.push(new WeakRef(message));
     const enter = (): void => void entered.push(message.id);
-    buffer.wait(share, { sizeBytes: 10, count: 1, calledAt: 0, enter, expire: () => undefined });
+    buffer.wait(share, { sizeBytes: 10, count: 1, calledAt: 0, destination: () => share, enter, expire: () => undefined });
   };
   expect(buffer.take(share, 10, 1)).toBe(true);
   for (let id = 0; id < 10_000; id++) {
