@@ -1,6 +1,8 @@
 /** Control characters, line and paragraph separators, and marks that change the writing direction. */
-const UNPRINTABLE = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
+const UNPRINTABLE = /[\p{Cc}\u2028\u2029\p{Bidi_Control}]/gu;
 const NAMED: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+
+const unicodeEscape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
 /**
  * Escapes a user's text into one line without terminal commands: a line break becomes `\n`, an escape character `\x1b`.
@@ -9,7 +11,17 @@ const NAMED: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t'
 export function printable(text: string, kept = ''): string {
   return text.replace(UNPRINTABLE, (character) => {
     if (kept.includes(character)) return character;
-    const code = character.charCodeAt(0).toString(16);
-    return NAMED[character] ?? (code.length <= 2 ? `\\x${code.padStart(2, '0')}` : `\\u${code}`);
+    const code = character.charCodeAt(0);
+    return NAMED[character] ?? (code <= 0xff ? `\\x${code.toString(16).padStart(2, '0')}` : unicodeEscape(character));
   });
+}
+
+/** JSON.stringify() escapes only the characters below the space. The others can occur only in strings, so the value stays the same. */
+export function printableJson(json: string): string {
+  return json.replace(UNPRINTABLE, (character) => (character < ' ' ? character : unicodeEscape(character)));
+}
+
+/** A value as JSON that is safe to show in a terminal, with a line break at its end. */
+export function jsonLine(value: unknown, indent = 0): string {
+  return `${printableJson(JSON.stringify(value, null, indent))}\n`;
 }

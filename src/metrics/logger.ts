@@ -1,4 +1,5 @@
 import { pino } from 'pino';
+import { printableJson } from '../base/printable.ts';
 import type { Clock } from '../io/clock.ts';
 import type { LineOutput } from '../io/output.ts';
 import { EVENTS, type EventName, EXPLANATIONS } from './events.ts';
@@ -35,6 +36,7 @@ export function createLogger(options: LoggerOptions): Logger {
     base: options.fields,
     messageKey: 'event',
     timestamp: () => `,"time":${options.clock.wallMs()}`,
+    hooks: { streamWrite: printableJson },
     formatters: {
       level: (label: string) => ({ level: label }),
       log: (fields: Record<string, unknown>) => withoutBytes(fields, 0) as Record<string, unknown>,

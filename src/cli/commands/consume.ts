@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { printable } from '../../base/printable.ts';
+import { jsonLine, printable } from '../../base/printable.ts';
 import type { ReceivedMessage } from '../../client/message.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
@@ -151,7 +151,7 @@ async function assertReadable(brokers: Brokers, topic: string, { max }: ConsumeF
 
 /** Files and pipes get the unchanged bytes of the body. For a terminal, control characters are escaped. */
 function lineOf(context: Context, flags: ConsumeFlags, message: ReceivedMessage): Uint8Array {
-  if (flags.json) return Buffer.from(`${JSON.stringify(shownMessage(message))}\n`);
+  if (flags.json) return Buffer.from(jsonLine(shownMessage(message)));
   const isTerminal = 'isTTY' in context.stdout && context.stdout.isTTY === true;
   if (!isTerminal) return Buffer.concat([message.body, LINE_END]);
   return Buffer.from(`${printable(readableBody(message) ?? Buffer.from(message.body).toString())}\n`);

@@ -1,5 +1,6 @@
 import { createReadStream } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { jsonLine } from '../../base/printable.ts';
 import type { QueueNames } from '../../client/jobs/register-workers.ts';
 import { suggestion } from '../../client/options/shape.ts';
 import { NodeDisk } from '../../io/node/disk.ts';
@@ -44,7 +45,7 @@ export async function exportDefinitions(context: Context, flags: DefinitionsFlag
       if (isUneven) target.warn(`${name} is not the same in all broker groups; "definitions apply" mends that`);
     file[kind.section] = [...all.values()].map(({ definition }) => definition);
   }
-  await writeThrough(context, `${JSON.stringify(file, null, flags.json ? 0 : 2)}\n`);
+  await writeThrough(context, jsonLine(file, flags.json ? 0 : 2));
 }
 
 export async function diffDefinitions(context: Context, path: string, flags: DefinitionsFlags): Promise<void> {

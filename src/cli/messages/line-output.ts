@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
+import { jsonLine } from '../../base/printable.ts';
 import type { Cursor } from '../../reader/stored-batches.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { writeThrough } from '../output/output.ts';
@@ -66,7 +67,7 @@ export class LineOutput<Plan> {
     };
     for await (const { value, cursor } of read(after)) {
       if (!isAfter(cursor, after)) continue;
-      text += `${JSON.stringify(value)}\n`;
+      text += jsonLine(value);
       this.messages++;
       if (text.length >= WRITE_CHARACTERS) await flush(cursor);
     }

@@ -1,4 +1,4 @@
-import { printable } from '../../base/printable.ts';
+import { jsonLine, printable } from '../../base/printable.ts';
 import { standardOutput } from '../../io/node/line-output.ts';
 import type { Context } from '../context.ts';
 
@@ -30,7 +30,7 @@ export function write(context: Context, text: string): void {
 
 /** Writes one JSON document as one line. */
 export function writeJson(context: Context, value: unknown): void {
-  put(context, 1, `${JSON.stringify(value)}\n`);
+  put(context, 1, jsonLine(value));
 }
 
 export function note(context: Context, text: string): void {

@@ -1,3 +1,4 @@
+import { jsonLine } from '../../base/printable.ts';
 import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
 import type { DeadLetterFilter } from '../api/actions.ts';
 import type { DeadLetterPage, DeadLetterRow, DeadLettersPage, ExportedDeadLetter } from '../api/dead-letters.ts';
@@ -59,7 +60,7 @@ export async function* exportedDeadLetters(sources: Sources, query: Query): Asyn
   for await (const letter of sources.cluster.admin.deadLetters(query.needed('group'))) {
     if (!(await isListed(letter, filter, readable))) continue;
     const line = (await readable.has(letter.origin.topic)) ? exported(letter) : { ...factsOf(letter), ...HIDDEN, properties: {} };
-    yield `${JSON.stringify(line)}\n`;
+    yield jsonLine(line);
   }
 }
 

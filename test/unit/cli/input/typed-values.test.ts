@@ -165,8 +165,8 @@ describe('command line: values as people type them', () => {
   });
 
   test("a user's text breaks no table, no line and no terminal; JSON has it exactly", () => {
-    const text = 'a\nb\t\u001b[31mred\u009b\u202e';
-    const shown = 'a\\nb\\t\\x1b[31mred\\x9b\\u202e';
+    const text = 'a\nb\t\u001b[31mred\u009b\u202e\u061c';
+    const shown = 'a\\nb\\t\\x1b[31mred\\x9b\\u202e\\u061c';
     expect(formatTable(['x'], [[text]])).toBe(`X\n${shown}\n`);
     expect(formatFields([['name', text]], 6)).toBe(`name  ${shown}\n`);
     expect(captured((context) => write(context, 'a\n\u001b[2J'))).toBe('a\n\\x1b[2J');
