@@ -136,6 +136,8 @@ export interface BrokerGauges {
  * | `proposals/`    | commands between their proposal and their result                                  |
  * | `settings/`     | replicated settings and the feature level                                         |
  * | `topics/`       | topics and queues, their routes, and agreement on them with other broker groups   |
+ * | `seals/`        | changes of a topic's queues that keep the order of keys                           |
+ * | `loans/`        | one limit for a job queue that has moved to another broker group                  |
  * | `produce/`      | sends, and the sequences that detect duplicates                                   |
  * | `dedup/`        | keys by which an application's repeated messages are dropped                      |
  * | `pull/`         | reading queues, filters, long polls                                               |

@@ -56,7 +56,10 @@ function trafficHandlers(services: Services): { readonly [Name in TrafficOperati
     transactionEnd: (session, id, body) => transactions.end(session, id, body),
     transactionOutcomes: (session, id, body) => transactions.endAll(session, id, body),
     groupJoin: (session, id, body) => groups.join(session, id, body),
-    groupHeartbeat: (session, id, body) => groups.heartbeat(session, id, body),
+    groupHeartbeat: (session, id, body) => {
+      groups.heartbeat(session, id, body);
+      services.sealWaits.heartbeat(body);
+    },
     pull: (session, id, body) => {
       backlogs.reportDrops(session, body);
       pulls.pull(session, id, body);
@@ -158,6 +161,7 @@ function jobHandlers({ jobs, jobLists, jobHealth }: Services, { metrics }: Broke
 function groupHandlers(services: Services): Handlers<GroupOperation> {
   const { backlogs, commits, controls, diagnosis, groupAdmin, groupRemoval, groups, locks, pops, sendBacks } = services;
   return {
+    groupEndWait: (body) => services.sealWaits.end(body),
     offsetFetch: (body) => commits.fetch(body),
     groupRelease: (body, { session }) => groups.order.inTurn(body, () => groups.release(body, session)),
     groupIsolate: (body) => groups.isolate(body),
@@ -201,6 +205,7 @@ function adminHandlers(services: Services, context: BrokerContext): Handlers<Adm
     topicList: (body, { session }) => topics.list(body, session),
     topicPut: (body, asking) => topics.put(body, asking),
     topicReadable: ({ topic }, { session }) => ({ isReadable: context.access.mayRead(session, topic) }),
+    topicSeal: (body) => services.seals.seal(body),
     topicUnordered: ({ topic }) => topics.warnings.report(topic),
     quotaSet: (body) => quotas.set(body),
     quotaRemove: (body) => quotas.remove(body),

@@ -16,6 +16,7 @@ export const StateLimits = {
   maxPlacedQueues: 262_144,
   /** Deleted or moved topics that other groups have not applied yet; beyond: a deletion fails with TOO_MANY. */
   maxTombstones: 10_000,
+  maxSealsPerTopic: 16,
   /** Deleted or moved topics that are remembered, so that old records do not create them again; beyond, the oldest is dropped. */
   maxPastTopics: 10_000,
   /** Topics of other broker groups that are remembered across a restart; beyond, further ones are not, which is logged. */

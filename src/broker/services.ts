@@ -1,4 +1,5 @@
 import type { JobHintPort } from '../routing/job-hints.ts';
+import { type LeaderNotePort, NO_LEADER_NOTES } from '../routing/leader-notes.ts';
 import type { Accounts } from './access/accounts.ts';
 import type { FirstCatchUp } from './access/first-catch-up.ts';
 import { Revocation } from './access/revocation.ts';
@@ -51,6 +52,9 @@ import { RetryService } from './retries/service.ts';
 import { Outlook } from './schedules/outlook.ts';
 import { ScheduleRunner } from './schedules/runner.ts';
 import { ScheduleService } from './schedules/service.ts';
+import { handoverWaits } from './seals/handovers.ts';
+import { SealService } from './seals/service.ts';
+import { SealWaits } from './seals/waits.ts';
 import { MessageGet } from './search/message-get.ts';
 import { MessageQuery } from './search/message-query.ts';
 import { StoredEntries } from './search/stored-entries.ts';
@@ -88,6 +92,7 @@ export interface ServiceOptions {
   readonly clusterUsers?: ClusterUsers;
   /** Default: there are no other groups. */
   readonly hints?: JobHintPort;
+  readonly leaderNotes?: LeaderNotePort;
   /** Default: the log is not archived. */
   readonly archive?: ArchivePort | undefined;
 }
@@ -131,6 +136,8 @@ export interface Services {
   readonly routes: RoutePushes;
   readonly scheduleRunner: ScheduleRunner;
   readonly schedules: ScheduleService;
+  readonly seals: SealService;
+  readonly sealWaits: SealWaits;
   readonly searches: MessageQuery;
   readonly sendBacks: RetryService;
   readonly sends: UniqueSends;
@@ -146,7 +153,7 @@ export interface Services {
 
 export function createServices(context: BrokerContext, options: ServiceOptions, accounts: Accounts, catchUp: FirstCatchUp): Services {
   const { scheduler, state, access, leadership } = context;
-  const { brokerName, ids, clusterTopics, clusterMemory, clusterUsers, hints } = options;
+  const { brokerName, ids, clusterTopics, clusterMemory, clusterUsers, hints, leaderNotes = NO_LEADER_NOTES } = options;
   const disks = new DiskGuard(context, options.diskWatermark ?? null);
   const commands = new PendingCommands(context, (command) => disks.admits(command));
   const gathered = new GatheredCommands(context, commands);
@@ -154,7 +161,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const pulls = new PullService(context);
   const { reader } = pulls;
   const retryCounts = new RetryCounts(context, reader);
-  const pops = new PopService(context, commands, gathered, reader, retryCounts);
+  const pops = new PopService(context, commands, gathered, reader, retryCounts, leaderNotes);
   const timers = new TimerDelivery(context, commands, reader);
   const entries = new StoredEntries(context, reader, ids);
   const ofRetention = createRetention(context, { commands, disks, reader, entries }, options);
@@ -180,7 +187,8 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     delays,
     produce,
     ...ofJobs,
-    ...createGroupAdmin(context, { commands, groups, lists, pops, pulls, retryCounts }),
+    ...createGroupAdmin(context, { commands, groups, lists, pops, pulls, retryCounts }, leaderNotes),
+    seals: new SealService(context, commands, (topicId) => produce.unversionedSenders(topicId)),
     retryCounts,
     keySweeper: new KeySweeper(context, commands),
     commits: new OffsetService(context, commands),
@@ -215,7 +223,10 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
 function createGroupAdmin(
   context: BrokerContext,
   { commands, groups, lists, pops, pulls, retryCounts }: Pick<Services, 'commands' | 'groups' | 'lists' | 'pops' | 'pulls' | 'retryCounts'>,
-): Pick<Services, 'controlChanges' | 'controls' | 'groupAdmin' | 'groupRemoval'> {
+  leaderNotes: LeaderNotePort,
+): Pick<Services, 'controlChanges' | 'controls' | 'groupAdmin' | 'groupRemoval' | 'sealWaits'> {
+  const wakePulls = (group: string): void => pulls.waiters.wakeIf(({ request }) => request.group === group);
+  const sealWaits = new SealWaits(context, commands, leaderNotes, wakePulls);
   const isWaiting = (group: string): boolean => pops.isWaitedFor(group) || retryCounts.of(group) !== 0;
   return {
     controls: new ControlService(context, pops.gate),
@@ -223,9 +234,12 @@ function createGroupAdmin(
       members: (group) => groups.sessionsOf(group),
       popConsumers: (group) => pops.registry.of(group).flatMap(({ session }) => session ?? []),
       wakePops: (group) => pops.controlsChanged(group),
-      wakePulls: (group) => pulls.waiters.wakeIf(({ request }) => request.group === group),
+      wakePulls,
     }),
-    groupAdmin: new GroupAdminService(context, pops.registry, lists, retryCounts),
+    groupAdmin: new GroupAdminService(context, pops.registry, lists, retryCounts, (group) =>
+      handoverWaits(context, sealWaits, pops, group),
+    ),
+    sealWaits,
     groupRemoval: new GroupRemoval(context, commands, isWaiting, presentWorkers(context, pops.registry)),
   };
 }
@@ -290,6 +304,10 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     resting(services.scheduleRunner),
     resting(services.transactions),
     resting(services.keySweeper),
+    services.seals,
+    services.sealWaits,
+    services.pops.gate.lender,
+    services.pops.gate.borrower,
     services.topicReconciler,
     services.foreignTopics,
     services.userReconciler,

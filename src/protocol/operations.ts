@@ -69,6 +69,7 @@ import {
   scheduleSet,
   scheduleStop,
 } from './operations/schedules.ts';
+import { groupEndWait, topicSeal } from './operations/seals.ts';
 import { send } from './operations/send.ts';
 import { topicCreate, topicDelete, topicList, topicPut, topicReadable, topicUnordered, topicUpdate } from './operations/topics.ts';
 import {
@@ -145,6 +146,8 @@ export const OPERATIONS = {
   topicPut,
   topicUnordered,
   topicReadable,
+  topicSeal,
+  groupEndWait,
   clusterStatus,
   raftStatus,
   raftTransfer,

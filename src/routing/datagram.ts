@@ -68,6 +68,7 @@ export const DatagramType = {
   announce: 14,
   // Between leaders; see job-hints.ts.
   jobHints: 15,
+  leaderNote: 16,
 } as const;
 
 export interface DatagramSender extends BrokerKey {

@@ -13,6 +13,7 @@ import type { Evidence, OwnBrokerChange } from './gossip-port.ts';
 import { IdentityConflicts } from './identity-conflicts.ts';
 import { itemsOf, stateItem } from './items.ts';
 import { JobHints } from './job-hints.ts';
+import { LeaderNotes } from './leader-notes.ts';
 import { destinationOf, MAX_MEMBERS, type MemberRow, MemberTable, readsEncrypted } from './member-table.ts';
 import { Outbox } from './outbox.ts';
 import { generationOf, OwnRecord } from './own-record.ts';
@@ -62,6 +63,7 @@ export class Gossip {
   readonly #antiEntropy: AntiEntropy;
   readonly users: UserExchange;
   readonly jobHints: JobHints;
+  readonly leaderNotes: LeaderNotes;
   readonly #probing: Probing;
   readonly contacts: Contacts;
   readonly #retirement: Retirement;
@@ -104,7 +106,9 @@ export class Gossip {
     this.#antiEntropy = new AntiEntropy(clock, this.#fingerprints, routes);
     this.users = new UserExchange(clock, options.secret !== '', { ...exchange, foreignBroker: () => this.#foreignBroker() });
     this.#timers = new Timers(clock);
-    this.jobHints = new JobHints({ ...exchange, clock, timers: this.#timers, members: this.members, table: this.table });
+    const betweenLeaders = { ...exchange, leaderOf: (brokerName: string) => this.#livingLeaderOf(brokerName) };
+    this.jobHints = new JobHints({ ...betweenLeaders, clock, timers: this.#timers, table: this.table });
+    this.leaderNotes = new LeaderNotes(betweenLeaders);
     this.#quickSyncs = new QuickSyncs(this.#timers, () => this.#syncWithSomebody());
     this.#identityConflicts = new IdentityConflicts(clock, this.#timers, this.own, 0x8000_0000, {
       ask: (row, probe) => this.#probing.ask(row, probe),
@@ -316,6 +320,9 @@ export class Gossip {
         break;
       case DatagramType.equal:
         this.#quickSyncs.end();
+        break;
+      case DatagramType.leaderNote:
+        if (row !== null) this.leaderNotes.receive(row, body);
         break;
       case DatagramType.jobHints:
         if (row !== null) this.jobHints.receive(row, body);
@@ -602,6 +609,11 @@ export class Gossip {
     const others = this.#reachable().filter(({ record }) => record.brokerName !== this.own.record.brokerName);
     if (others.length === 0) return null;
     return destinationOf(others[Math.floor(this.#options.random.unit() * others.length)] as MemberRow);
+  }
+
+  #livingLeaderOf(brokerName: string): MemberRow | undefined {
+    const row = this.members.find({ brokerName, replicaId: this.table.groups.get(brokerName)?.record.leader ?? 0 });
+    return row?.state === 'dead' ? undefined : row;
   }
 
   #reachable(): MemberRow[] {

@@ -3,7 +3,7 @@ import type { Clock } from '../io/clock.ts';
 import type { NamedJob } from '../protocol/after-list.ts';
 import { MAX_GROUP_CHARACTERS, MAX_TOPIC_CHARACTERS } from '../protocol/names.ts';
 import { type ByteReader, type ByteWriter, MalformedBytes } from './byte-cursor.ts';
-import { destinationOf, type MemberRow, type MemberTable } from './member-table.ts';
+import { destinationOf, type MemberRow } from './member-table.ts';
 import type { RecordTable } from './record-table.ts';
 import type { Destination } from './records.ts';
 import type { Timers } from './timers.ts';
@@ -29,8 +29,8 @@ export interface JobHintPort {
 interface Ports {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly members: MemberTable;
   readonly table: RecordTable;
+  leaderOf(brokerName: string): MemberRow | undefined;
   begin(type: 'jobHints', to: Destination): ByteWriter;
   capacity(datagram: ByteWriter): number;
   send(datagram: ByteWriter, to: Destination): void;
@@ -58,7 +58,7 @@ export class JobHints implements JobHintPort {
   }
 
   termOf(brokerName: string): number {
-    return this.#leaderOf(brokerName) === undefined ? 0 : (this.#ports.table.groups.get(brokerName)?.record.term ?? 0);
+    return this.#ports.leaderOf(brokerName) === undefined ? 0 : (this.#ports.table.groups.get(brokerName)?.record.term ?? 0);
   }
 
   send(hint: Hint, { brokerName, topic, group, msgId }: NamedJob): void {
@@ -74,7 +74,7 @@ export class JobHints implements JobHintPort {
   receive(sender: MemberRow, body: ByteReader): void {
     const { brokerName } = sender.record;
     const hint = HINTS[body.u8()];
-    if (hint === undefined || this.#leaderOf(brokerName) !== sender) return;
+    if (hint === undefined || this.#ports.leaderOf(brokerName) !== sender) return;
 
     const [topic, group] = [body.text(MAX_TOPIC_CHARACTERS), body.text(MAX_GROUP_CHARACTERS)];
     if (body.left % ID_BYTES !== 0 || !/^[!-~]+ [!-~]+$/.test(`${topic} ${group}`)) throw new MalformedBytes('a hint about jobs');
@@ -89,16 +89,10 @@ export class JobHints implements JobHintPort {
     this.#unsent.clear();
   }
 
-  #leaderOf(brokerName: string): MemberRow | undefined {
-    const { members, table } = this.#ports;
-    const row = members.find({ brokerName, replicaId: table.groups.get(brokerName)?.record.leader ?? 0 });
-    return row?.state === 'dead' ? undefined : row;
-  }
-
   /** The lists take turns, so a long one delays no other. */
   #sendSome(): void {
     for (const [key, unsent] of take(this.#unsent, BURST.datagrams)) {
-      const leader = this.#leaderOf(unsent.brokerName);
+      const leader = this.#ports.leaderOf(unsent.brokerName);
       const sent = leader === undefined ? unsent.ids.length : this.#sendOne(unsent, destinationOf(leader));
       this.#unsentIds -= unsent.ids.splice(0, sent).length;
       this.#unsent.delete(key);

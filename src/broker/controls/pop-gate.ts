@@ -1,12 +1,16 @@
 import type { LimitUse } from '../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
+import { Borrower } from '../loans/borrower.ts';
+import { Lender } from '../loans/lender.ts';
+import { ALL_IN_USE, type LoanParts } from '../loans/parts.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
-import { inOrder, type ServedRequest } from '../pop/by-key/pop-order.ts';
+import { inOrder, type ServedRequest, stopsAt } from '../pop/by-key/pop-order.ts';
 import type { Checkpoint } from '../pop/checkpoints.ts';
 import type { PopReceipt } from '../pop/commands.ts';
 import type { Reservation } from '../pop/reservations.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { Seal } from '../seals/state.ts';
 import type { TopicState } from '../topics/state.ts';
 import type { LimitShare } from './limit-share.ts';
 
@@ -46,20 +50,28 @@ interface Held {
  * It stops counting when its acknowledgement is proposed: its handler has ended then, whatever becomes of that entry.
  */
 export class PopGate {
+  readonly lender: Lender;
+  readonly borrower: Borrower;
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #wake: (topicId: number, group: string) => void;
+  readonly #dueAtMs: LoanParts['dueAtMs'];
+  /** The groups whose pops need order, for explanations. */
+  readonly #stopping = new WeakMap<Seal, Set<string>>();
   /** Messages of open permits, by keyOf(). A permit outlives a change of its limit, and even the leadership. */
   readonly #reserved = new Map<string, number>();
   readonly #held = new WeakMap<LimitShare, Held>();
   /** Offsets whose acknowledgements are proposed. */
   readonly #finishing = new WeakMap<Checkpoint, Set<number>>();
 
-  /** @param wake tries the parked pops of a group again */
-  constructor(context: BrokerContext, commands: PendingCommands, wake: (topicId: number, group: string) => void) {
-    this.#context = context;
-    this.#commands = commands;
-    this.#wake = wake;
+  constructor(parts: Omit<LoanParts, 'running'>) {
+    this.#context = parts.context;
+    this.#commands = parts.commands;
+    this.#wake = parts.wake;
+    this.#dueAtMs = parts.dueAtMs;
+    const ofLoans: LoanParts = { ...parts, running: (group, topic) => this.#running(group, topic) };
+    this.lender = new Lender(ofLoans);
+    this.borrower = new Borrower(ofLoans);
   }
 
   /**
@@ -67,6 +79,19 @@ export class PopGate {
    * @returns null if it may get messages now; else the log time at which to try again, Infinity: when it is woken
    */
   admit(pop: GatedPop, topic: TopicState, logTimeMs: number): number | null {
+    const heldUntilMs = this.#admit(pop, topic, logTimeMs);
+    const { group } = pop.request;
+    const seal = this.#context.state.seals.before(group, topic.id);
+    if (seal !== undefined && stopsAt(seal, pop.request))
+      this.#stopping.set(seal, (this.#stopping.get(seal) ?? new Set<string>()).add(group));
+    return heldUntilMs;
+  }
+
+  stopsAt(seal: Seal, group: string): boolean {
+    return this.#stopping.get(seal)?.has(group) === true;
+  }
+
+  #admit(pop: GatedPop, topic: TopicState, logTimeMs: number): number | null {
     const { asked } = pop;
     const controls = this.#context.state.controls.of(asked.group);
     pop.request = inOrder(asked, controls?.settings.order, this.#context.state.featureLevel);
@@ -90,16 +115,35 @@ export class PopGate {
 
   #limit(pop: GatedPop, topic: TopicState, share: LimitShare, logTimeMs: number): number | null {
     const { group, maxMessages } = pop.request;
+    const borrows = this.borrower.borrows(group, topic);
+    const dueAtMs = borrows ? this.#dueAtMs(topic, pop.request) : 0;
+    if (dueAtMs > logTimeMs) return dueAtMs;
+    const elsewhere = borrows ? this.borrower.claim(topic, pop.request) : this.lender.lent(topic.id, group);
+    if (elsewhere >= ALL_IN_USE) return this.#hold(share, share.hasRate ? 'rate' : 'concurrency', Number.POSITIVE_INFINITY);
+
     const reserved = this.#reserved.get(keyOf(topic.id, group)) ?? 0;
     let messages = share.allowance(logTimeMs) - reserved;
     if (messages <= 0) return this.#hold(share, 'rate', logTimeMs + share.waitMs(reserved + 1, logTimeMs));
     if (share.limit.concurrency > 0) {
       const inProgress = this.#context.state.pop.inProgress(group, topic.id, logTimeMs, this.#unfinished);
-      messages = Math.min(messages, share.concurrency - inProgress.messages - reserved);
+      messages = Math.min(messages, share.concurrency - inProgress.messages - reserved - elsewhere);
       if (messages <= 0) return this.#hold(share, 'concurrency', inProgress.firstEndMs);
     }
     if (messages < maxMessages) pop.request = { ...pop.request, maxMessages: messages };
     return null;
+  }
+
+  /** The other broker group knows neither this one's rate nor the keys of its jobs, so it must wait until those have no effect any more. */
+  #running(group: string, topic: TopicState): number {
+    const { replica, state } = this.#context;
+    const share = this.#shareOf(group, topic.name);
+    if (share === undefined) return 0;
+
+    const reserved = this.#reserved.get(keyOf(topic.id, group)) ?? 0;
+    const running = state.pop.inProgress(group, topic.id, replica.logTimeMs()).messages + reserved;
+    const usesRate = share.hasRate && (reserved > 0 || share.emptyInMs(replica.logTimeMs()) > 0);
+    if (usesRate || (running > 0 && (share.limit.perKey?.concurrency ?? 0) > 0)) return ALL_IN_USE;
+    return share.limit.concurrency > 0 ? running : 0;
   }
 
   readonly #unfinished = (checkpoint: Checkpoint): number => {
@@ -182,9 +226,11 @@ export class PopGate {
   useOf(group: string, share: LimitShare): LimitUse {
     const { clock, replica, state } = this.#context;
     const logTimeMs = replica.logTimeMs();
-    const inProgress = state.pop.inProgress(group, state.topics.named(share.limit.topic)?.id ?? 0, logTimeMs).messages;
+    const topicId = state.topics.named(share.limit.topic)?.id ?? 0;
+    const inProgress = state.pop.inProgress(group, topicId, logTimeMs).messages;
+    const isLent = this.lender.lent(topicId, group) > 0;
     const held = this.#held.get(share);
-    const recent = held !== undefined && clock.monotonicMs() - held.atMs < REACHED_MS ? held.kind : undefined;
+    const recent = held !== undefined && (isLent || clock.monotonicMs() - held.atMs < REACHED_MS) ? held.kind : undefined;
     const reached = inProgress >= share.concurrency ? 'concurrency' : share.allowance(logTimeMs) <= 0 ? 'rate' : recent;
     return { ...share.limit, inProgress, ...(reached !== undefined && { reached }) };
   }

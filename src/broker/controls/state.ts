@@ -245,4 +245,4 @@ function unpackLimit([topic, messages, perMs, concurrency, part, parts, debt, ch
   );
 }
 
-const isUnbounded = (limit: KeyLimit | undefined): boolean => limit?.messages === 0 && limit.concurrency === 0;
+export const isUnbounded = (limit: KeyLimit | undefined): boolean => limit?.messages === 0 && limit.concurrency === 0;

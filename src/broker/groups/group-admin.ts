@@ -1,4 +1,5 @@
 import { checkUserGroupName } from '../../protocol/names.ts';
+import type { HandoverWait } from '../../protocol/operations/seals.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import { type Answer, answerLater, inSteps, type ReadyAnswer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
@@ -27,12 +28,20 @@ export class GroupAdminService {
   readonly #popConsumers: ConsumerRegistry;
   readonly #lists: ListQueue;
   readonly #retryCounts: RetryCounts;
+  readonly #waitsOf: (group: string) => HandoverWait[];
 
-  constructor(context: BrokerContext, popConsumers: ConsumerRegistry, lists: ListQueue, retryCounts: RetryCounts) {
+  constructor(
+    context: BrokerContext,
+    popConsumers: ConsumerRegistry,
+    lists: ListQueue,
+    retryCounts: RetryCounts,
+    waitsOf: (group: string) => HandoverWait[],
+  ) {
     this.#context = context;
     this.#popConsumers = popConsumers;
     this.#lists = lists;
     this.#retryCounts = retryCounts;
+    this.#waitsOf = waitsOf;
   }
 
   list(request: RequestBody<'groupList'>, session: Session): Answer<'groupList'> {
@@ -79,8 +88,9 @@ export class GroupAdminService {
     const expired = context.observations.expired.get(group);
     const filtered = context.observations.filtered.get(group);
     const retrying = retryingField(this.#retryCounts.of(group.name));
+    const waits = this.#waitsOf(group.name);
     return inSteps(function* (budget) {
-      const description = yield* groupDescription(group, context, registry, budget);
+      const description = { ...(yield* groupDescription(group, context, registry, budget)), ...(waits.length > 0 && { waits }) };
       return { ...description, ...retrying, ...(expired !== undefined && { expired }), ...(filtered !== undefined && { filtered }) };
     });
   }

@@ -481,6 +481,14 @@ export class Groups {
     return groups.map(({ name }) => name);
   }
 
+  /** The same for the queues of one group in one topic. */
+  renewEpochsIn(name: string, topicId: number, index: number): void {
+    const group = this.#byName.get(name);
+    if (group === undefined || group.owned.size === 0) return;
+    group.epoch = this.#tokens.of(index);
+    for (const queue of group.owned.values()) if (queue.topicId === topicId && queue.owner !== '') queue.ownerEpoch = group.epoch;
+  }
+
   /** Removes all members of all groups. @returns sorted names of the groups that had any */
   endMemberships(index: number): string[] {
     const groups = this.#sorted.filter(({ members }) => members.size > 0);

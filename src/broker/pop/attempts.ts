@@ -11,7 +11,7 @@ import type { Choice, KeyChoice } from './by-key/choice.ts';
 import type { Bid } from './by-key/fair-choice.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import type { KeyedPops } from './by-key/keyed-pops.ts';
-import { isKeyed, type ServedRequest } from './by-key/pop-order.ts';
+import { endForPop, isKeyed, type ServedRequest } from './by-key/pop-order.ts';
 import { type Checkpoint, Phase } from './checkpoints.ts';
 import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
 import type { Chosen, PopDeliveries } from './deliveries.ts';
@@ -89,14 +89,15 @@ export class PopAttempts {
     const { maxMessages } = pop.request;
     // Only the read tells where the next take can begin.
     reservation.holdUpTo(WHOLE_QUEUE);
-    const removed = context.state.pop.removed.countInRow(placeOf(group, queue), from, MAX_POP_MESSAGES);
+    const endOffset = Math.min(from + MAX_POP_MESSAGES, endForPop(context.state.seals, queue, pop.request));
+    const removed = context.state.pop.removed.countInRow(placeOf(group, queue), from, endOffset - from);
     // Apply acknowledges removed jobs, so they need no read. In takes of the pop's own size, thousands would outlast its client's patience.
     if (removed >= toRead) {
       const command = commandOf(pop.request, [{ queue, from, count: removed }]);
       deliveries.propose(pop, command, [{ queue, read: null, runnable: null, filtered: 0 }], permit, done);
       return;
     }
-    reads.read(pop, queue, { offset: from, endOffset: from + MAX_POP_MESSAGES, maxMessages: toRead }, done, (read) => {
+    reads.read(pop, queue, { offset: from, endOffset, maxMessages: toRead }, done, (read) => {
       // Messages that the filter rejects are taken along with the wanted ones, and do not count towards maxMessages.
       const length = Math.min(MAX_POP_MESSAGES, read.wantedEnd - from);
       const runnable = this.#runnable(attempt, read, () =>

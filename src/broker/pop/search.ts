@@ -4,8 +4,8 @@ import type { QueueState, TopicState } from '../topics/state.ts';
 import { queueKey } from '../topics/state.ts';
 import { type Bid, byBid } from './by-key/fair-choice.ts';
 import { KeyIndex } from './by-key/key-index.ts';
-import { hasTrimmed, type KeyedStep, needsPreparing } from './by-key/keyed-pops.ts';
-import { isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
+import { countHeldByKeys, hasTrimmed, type KeyedStep, needsPreparing } from './by-key/keyed-pops.ts';
+import { endForPop, isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { Take } from './plans.ts';
 import type { PopQueue, Skipped } from './pop-queue.ts';
@@ -89,10 +89,21 @@ export class PopSearch {
     let found: PopSource | null;
     if (request.perKey !== undefined) found = this.#findBids(search) ?? this.#findNew(search, rotation.nextNew);
     else found = topic.priorities === 0 ? this.#findInRotation(search, rotation) : this.#findHighest(search, rotation);
-    if (found === null) return Math.min(search.visibleMs, logTimeMs + Math.ceil(search.restEndMs - search.nowMs));
+    if (found === null) return nextLookMs(search);
     rotation[found.checkpoint === null ? 'nextNew' : 'nextDue'] = found.queue.queueId + 1;
     this.#rotations.set(group, (this.#rotations.get(group) ?? new WeakMap()).set(topic, rotation));
     return found;
+  }
+
+  /** The log time from which the group has a due job in any queue, even one that its key's limit holds back; 0: now. */
+  dueAtMs(topic: TopicState, request: ServedRequest, logTimeMs: number): number {
+    const search = this.#begin(topic, { ...request, queueId: -1 }, logTimeMs, false);
+    const isHeldByKeys = (queue: QueueState): boolean => {
+      const popped = this.#state.pop.queue(request.group, topic.id, queue.queueId);
+      return popped !== undefined && countHeldByKeys(queue, popped, logTimeMs) > 0;
+    };
+    const found = (request.perKey === undefined ? this.#findDue(search, 0) : this.#findBids(search)) ?? this.#findNew(search, 0);
+    return found !== null || topic.queues.some(isHeldByKeys) ? 0 : nextLookMs(search);
   }
 
   /**
@@ -342,7 +353,7 @@ export class PopSearch {
     if (ordered && (reservedTo !== undefined || (popped?.first() ?? null) !== null)) return null;
     const initial = from === 'first' ? queue.minOffset : queue.nextOffset;
     const cursor = reservedTo === undefined ? pop.cursor(group, topicId, queue.queueId, initial) : queue.gaps.skip(reservedTo);
-    return cursor < queue.nextOffset ? { group, queue, from: cursor, step: 'take', checkpoint: null } : null;
+    return cursor < endForPop(this.#state.seals, queue, request) ? { group, queue, from: cursor, step: 'take', checkpoint: null } : null;
   }
 
   /** The same for a pop that looks at keys, and for a queue in which messages wait. @param isBusy the queue is reserved */
@@ -356,7 +367,7 @@ export class PopSearch {
     if (isKeyed(request)) {
       const index = popped !== undefined && (popped.isPopping() || popped.watcher !== null) ? this.#indexOf(popped, search) : null;
       if (perKey === undefined && index?.hasReady === true && !isTrimmed) step = 'pick';
-      else if (!isBusy && needsPreparing(queue, popped, from, pop.room)) step = 'prepare';
+      else if (!isBusy && needsPreparing(queue, popped, from, pop.room, endForPop(this.#state.seals, queue, request))) step = 'prepare';
     } else if (popped !== undefined && !isBusy && !(ordered && popped.first() !== null)) step = isTrimmed ? 'prepare' : 'pick';
     return step === null ? null : { group, queue, from, checkpoint: null, step };
   }
@@ -372,4 +383,6 @@ export class PopSearch {
   }
 }
 
+const nextLookMs = ({ visibleMs, logTimeMs, restEndMs, nowMs }: Search): number =>
+  Math.min(visibleMs, logTimeMs + Math.ceil(restEndMs - nowMs));
 const keyOf = (group: string, { id }: TopicState): string => `${id} ${group}`;

@@ -6,6 +6,7 @@ import { OPERATIONS, Op, type RequestBody } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { batchCount } from '../../protocol/record-batch.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
+import type { LeaderNotePort } from '../../routing/leader-notes.ts';
 import { refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { PopGate } from '../controls/pop-gate.ts';
@@ -160,7 +161,14 @@ export class PopService implements Lifecycle {
   readonly gate: PopGate;
   readonly busiestKeys: BusiestKeys;
 
-  constructor(context: BrokerContext, commands: PendingCommands, gathered: GatheredCommands, reader: Reader, retryCounts: RetryCounts) {
+  constructor(
+    context: BrokerContext,
+    commands: PendingCommands,
+    gathered: GatheredCommands,
+    reader: Reader,
+    retryCounts: RetryCounts,
+    notes: LeaderNotePort,
+  ) {
     const reservations = this.#reservations;
     this.#context = context;
     this.#commands = commands;
@@ -176,7 +184,13 @@ export class PopService implements Lifecycle {
     this.#filterClaims = new FilterClaims(context.clock);
     this.registry = new ConsumerRegistry(context.clock);
     this.abandoned = new AbandonedPops(context, commands, reservations, presentWorkers(context, this.registry));
-    this.gate = new PopGate(context, commands, (topicId, group) => this.#parked.wakeGroup(topicId, group));
+    this.gate = new PopGate({
+      context,
+      commands,
+      notes,
+      wake: (topicId, group) => this.#parked.wakeGroup(topicId, group),
+      dueAtMs: (topic, request) => this.#sources.dueAtMs(topic, request, context.replica.logTimeMs()),
+    });
     this.busiestKeys = new BusiestKeys(context, reader);
     const deadLetters = new PopDeadLetters(context, commands, reader);
     const reads = new PopReads(context, reader, this.#sqlFilters);

@@ -1,5 +1,5 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
-import type { SendPart } from '../../protocol/operations/send.ts';
+import { ANY_QUEUE, type SendPart } from '../../protocol/operations/send.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { batchCount, batchFirstSequence, batchHasSequence, batchProducerEpoch, batchProducerId } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
@@ -58,7 +58,7 @@ export class RouteCheck {
   #byRoute(topic: TopicState, routeVersion: number | undefined): RouteRefusal | null {
     if ((topic.ownPerm & Perm.write) === 0)
       return routeVersion !== undefined && routeVersion < topic.version ? 'ROUTE_CHANGED' : 'QUEUES_CLOSED';
-    return null;
+    return routeVersion === undefined || routeVersion === ANY_QUEUE ? null : this.#context.state.seals.refusal(topic, routeVersion);
   }
 
   /** Apply does not check routes, so an attempt that was proposed before the topic changed is still stored. */

@@ -13,6 +13,7 @@ import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/c
 import { TROUBLE_COMMANDS } from '../jobs/health/commands.ts';
 import { KEPT_RESULT_COMMANDS } from '../jobs/kept-results/commands.ts';
 import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
+import { LOAN_COMMANDS } from '../loans/commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import {
@@ -27,6 +28,7 @@ import {
 } from '../retention/commands.ts';
 import { RETRY_COMMANDS } from '../retries/commands.ts';
 import { SCHEDULE_COMMANDS } from '../schedules/commands.ts';
+import { SEAL_COMMANDS } from '../seals/commands.ts';
 import { SETTING_COMMANDS } from '../settings/commands.ts';
 import { assertLevelKnown, LevelOf, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
 import { FOREIGN_TOPIC_COMMANDS, TOPIC_COMMANDS } from '../topics/commands.ts';
@@ -68,6 +70,8 @@ const COMMANDS = {
   ...NOTE_COMMANDS,
   ...KEPT_RESULT_COMMANDS,
   ...TROUBLE_COMMANDS,
+  ...SEAL_COMMANDS,
+  ...LOAN_COMMANDS,
   ...RETRY_COMMANDS,
   ...TRANSACTION_COMMANDS,
   ...USER_COMMANDS,

@@ -11,6 +11,13 @@ export const TERM_GAP = 2 ** 15;
 const TOKENS_PER_MS = 1_024;
 /** Reached in the year 2109. A clock that is wrong by centuries must not make tokens too large to be exact. */
 const MAX_FLOOR = 2 ** 52;
+/** Lifts that are remembered, for pops that are answered after later ones. */
+const MAX_LIFTS = 64;
+
+type Lift = readonly [fromIndex: number, base: number];
+
+/** Above all tokens that any broker group has given until that time. */
+export const tokenAt = (logTimeMs: number): number => Math.min(logTimeMs * TOKENS_PER_MS, MAX_FLOOR);
 
 /**
  * Numbers the entries for use outside the log: fencing tokens, pop receipts, and the order of topic records in gossip.
@@ -31,9 +38,17 @@ export class Tokens implements StateTable {
   #base = 0;
   /** For a pop that is answered after the base has changed. */
   #formerBase = 0;
+  /** Oldest first. */
+  #lifts: readonly Lift[] = [];
 
   of(index: number): number {
-    return index + (index >= this.#fromIndex ? this.#base : this.#formerBase);
+    const lifted = this.#lifts.length === 0 ? 0 : (this.#lifts.findLast(([fromIndex]) => index >= fromIndex)?.[1] ?? 0);
+    return index + Math.max(lifted, index >= this.#fromIndex ? this.#base : this.#formerBase);
+  }
+
+  /** From this entry on, tokens are above that of another broker group, from which keys have come. No entries were lost, so `floor` stays. */
+  lift(index: number, token: number): void {
+    if (this.of(index) <= token) this.#lifts = [...this.#lifts, [index, token + 1 - index] as const].slice(-MAX_LIFTS);
   }
 
   /** The first token since the last recovery; 0 if there was none. */
@@ -55,7 +70,7 @@ export class Tokens implements StateTable {
   /** All tokens that are in use must be renewed afterwards. */
   raise({ index, logTimeMs }: AppliedEntry): void {
     this.#formerBase = this.#base;
-    this.#base = Math.max(this.#base, Math.min(logTimeMs * TOKENS_PER_MS, MAX_FLOOR) - index);
+    this.#base = Math.max(this.#base, this.#lifts.at(-1)?.[1] ?? 0, tokenAt(logTimeMs) - index);
     this.#fromIndex = index;
   }
 
@@ -64,10 +79,10 @@ export class Tokens implements StateTable {
   }
 
   pack(): unknown {
-    return [this.#term, this.#fromIndex, this.#base, this.#formerBase];
+    return [this.#term, this.#fromIndex, this.#base, this.#formerBase, ...this.#lifts];
   }
 
   unpack(packed: unknown): void {
-    [this.#term, this.#fromIndex, this.#base, this.#formerBase] = packed as [number, number, number, number];
+    [this.#term, this.#fromIndex, this.#base, this.#formerBase, ...this.#lifts] = packed as [number, number, number, number, ...Lift[]];
   }
 }

@@ -23,6 +23,7 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeFor } from '../refusals/causes.ts';
 import { recordCause, type TopicChange, topicCause } from '../refusals/topic-cause.ts';
 import type { Session } from '../session.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 import type { ClusterMemory } from './foreign-topic-recorder.ts';
 import type { ClusterTopics } from './topic-reconciler.ts';
@@ -231,7 +232,8 @@ export class TopicService {
     const wanted = number !== undefined ? topics.withRemainder(number) : names.length === 0 ? topics.public() : named;
     const mark = GROUP_MARKS[state.setting('groupMark')] ?? 'open';
     const marked = mark === 'open' ? {} : { mark };
-    const able = names.length > 0 && topics.changesType ? { changesType: true } : {};
+    const able =
+      names.length > 0 && topics.changesType ? { changesType: true, ...(state.featureLevel >= LevelOf.seals && { seals: true }) } : {};
     const shifted = state.shift.current > 0 && { shifts: state.shift.all() };
     const { warnings } = this;
     const viewer = access.pinned(session);
@@ -249,10 +251,12 @@ export class TopicService {
         queues += topic.queues.length;
         if (from !== undefined && queues > PART_QUEUES && described.length > 0) return { topics: described, next: topic.id, ...marked };
         const dedup = dedupUseOf(state, topic.id, replica.logTimeMs());
+        const movedAway = state.seals.closedBy(topic.id);
         const description = {
           ...(yield* topicDescription(topic, budget)),
           ...(numbered && { number: topic.id }),
           ...(dedup && { dedup }),
+          ...(movedAway !== null && movedAway !== 'order' && { movedAway }),
           ...shifted,
         };
         described.push(warnings.isUnordered(topic) ? { ...description, unordered: true } : description);

@@ -30,6 +30,7 @@ import { endWith, failedField, failedGroups } from '../output/failed-groups.ts';
 import { formatFields, formatTable, grouped, note, write, writeJson } from '../output/output.ts';
 import { formatPopGroup } from '../output/pop-group.ts';
 import { registerControls } from './group-controls.ts';
+import { registerEndWait } from './group-end-wait.ts';
 import { registerExplain } from './group-explain.ts';
 import { registerJobs } from './group-jobs.ts';
 import { registerKeys } from './group-keys.ts';
@@ -68,6 +69,7 @@ export function register(program: Command, context: Context): void {
   registerJobs(group, context);
   registerExplain(group, context);
   registerControls(group, context);
+  registerEndWait(group, context);
   registerKeys(group, context);
   sub('reset-offset', 'Moves the committed offsets of a group. Its members may be running.')
     .argument('<group>')

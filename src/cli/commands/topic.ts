@@ -14,6 +14,7 @@ import { AdminSession } from '../connection/admin-session.ts';
 import { registerQueue } from '../connection/job-queues.ts';
 import { type Context, Exit, programName, usageError } from '../context.ts';
 import { YES, type YesFlags } from '../input/confirm.ts';
+import { KEEP_ORDER, type KeepOrderFlags } from '../input/keep-order.ts';
 import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
 import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showReplication, withClientFlags } from '../input/options.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
@@ -33,7 +34,7 @@ interface CreateFlags extends ClientFlags {
   readonly from?: 'first' | 'last';
   readonly spread?: boolean;
 }
-interface UpdateFlags extends ClientFlags, YesFlags {
+interface UpdateFlags extends ClientFlags, KeepOrderFlags, YesFlags {
   readonly group?: readonly string[];
   readonly queues?: number;
   readonly perm?: number;
@@ -91,6 +92,7 @@ export function register(program: Command, context: Context): void {
     .option('--perm <perm>', 'permission: rw (read and write), r, w or - (none)', parsePerm)
     .addOption(messageTypeOption())
     .option('--replication <mode>', 'minimum replication before a message is acknowledged: leader, quorum or all', parseReplication)
+    .option(...KEEP_ORDER)
     .option(...YES)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
   sub('list', 'Lists all topics.').action((flags: ClientFlags) => list(context, flags));
@@ -160,8 +162,9 @@ async function update(context: Context, topic: string, flags: UpdateFlags): Prom
     throw usageError('--group needs --queues: the number of queues in the broker group');
   using session = await AdminSession.open(context, flags);
   for (const brokerName of flags.group ?? []) session.broker(brokerName);
-  if (queues !== undefined) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
-  const outcome = await session.topics().update(topic, { queues, perm, messageType, replication }, flags.group);
+  if (queues !== undefined && !flags.keepOrder)
+    await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
+  const outcome = await session.topics().update(topic, { queues, perm, messageType, replication }, flags.group, flags.keepOrder);
   changed(context, flags, 'updated', outcome);
   if (outcome.warning !== undefined) {
     note(context, outcome.warning);

@@ -13,7 +13,14 @@ export interface ReportedGroup {
  * safe to repeat, and a group that was down gets it from the others.
  * @throws LedgerError when no group applied it
  */
-export function reportGroups(context: Context, { groups }: TopicOutcome): ReportedGroup[] {
+export function reportGroups(context: Context, { record, groups, unversioned = [] }: TopicOutcome): ReportedGroup[] {
+  if (unversioned.length > 0) {
+    const cause = 'they are older than 0.6.0, or choose their queues themselves';
+    note(
+      context,
+      `warning: the keys of these producers of ${record.topic} may have lost their order, because ${cause}: ${unversioned.join('; ')}`,
+    );
+  }
   const failed = groups.filter(({ error }) => error !== null);
   const [first] = failed;
   if (first?.error != null) {

@@ -13,6 +13,10 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxQueuesPerTopic: ['queues of a topic', REFUSED],
   maxPlacedQueues: ['queues of a topic in the whole cluster', REFUSED],
   maxPlaces: ['broker groups of a topic', REFUSED],
+  maxSealsPerTopic: [
+    'moves and changes with `--keep-order` of one topic, while a consumer group has a message from before the first',
+    REFUSED,
+  ],
   maxTombstones: ['deleted topics that wait for a broker group which is down', REFUSED],
   maxPastTopics: null,
   maxForeignTopics: [

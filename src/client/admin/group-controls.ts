@@ -16,6 +16,7 @@ import { Shape } from '../options/shape.ts';
 import { askAll, type FailedGroup, type GroupOutcome, type GroupPort } from './every-group.ts';
 import type { Fairness, GroupControls, GroupLimit, GroupLimitUse, PauseOptions } from './group-controls-types.ts';
 import { groupLimitOf, keyChangeOf, limitRequest, limitsNothing, storedLimitOf } from './group-limits.ts';
+import { type Placed, shareOf, shareOwners } from './limit-shares.ts';
 import { listTopics } from './partial-lists.ts';
 
 /** The controls of consumer groups, by name, as far as the broker groups have answered. */
@@ -82,23 +83,24 @@ export class GroupControlAdmin {
     return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupResume, { group }, this.#timeoutMs));
   }
 
-  /** Divides the group's rate and concurrency equally among the broker groups that have the topic. A key's limits stay whole. */
+  /** Divides the group's rate and concurrency equally among the broker groups that take the topic's sends. A key's limits stay whole. */
   async limit(group: string, topic: string, given: GroupLimit): Promise<ControlOutcome> {
     const outcome = await this.#replaceLimit(group, topic, given);
     if (given.fair !== false || outcome.failed.length > 0) return outcome;
     // Brokers cannot tell `fair: false` from a limit that does not name fairness. Those that refuse the request keep no fairness.
-    const { failed } = await this.#fair(group, topic, false, outcome.done);
+    const { failed } = await this.#fair(group, topic, false, outcome.done, outcome.done.length);
     return { ...outcome, failed: failed.filter(({ error }) => error.code !== 'FEATURE_LEVEL') };
   }
 
   /** Changes nothing but fairness. */
   async fair(group: string, topic: string, given: Fairness | boolean | null): Promise<ControlOutcome> {
-    return this.#fair(group, topic, given, await placesOf(this.#port, topic, this.#timeoutMs));
+    const placed = await newestOf(this.#port, topic, this.#timeoutMs);
+    return this.#fair(group, topic, given, namesIn(placed), (await shareOwners(this.#port, placed)).length);
   }
 
-  #fair(group: string, topic: string, given: Fairness | boolean | null, places: readonly string[]): Promise<ControlOutcome> {
+  #fair(group: string, topic: string, given: Fairness | boolean | null, places: readonly string[], parts: number): Promise<ControlOutcome> {
     const perKey = keyChangeOf(given);
-    const request = { group, topic, parts: places.length, isFair: perKey !== null, perKey: perKey ?? {} };
+    const request = { group, topic, parts, isFair: perKey !== null, perKey: perKey ?? {} };
     return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupFair, request, this.#timeoutMs), places);
   }
 
@@ -109,7 +111,8 @@ export class GroupControlAdmin {
       throw new LedgerError('BAD_REQUEST', 'a limit needs messages, concurrency, fair or perKey; removeGroupLimit() removes one');
     }
     const { messages, concurrency } = stored;
-    const places = await placesOf(this.#port, topic, this.#timeoutMs);
+    const placed = await newestOf(this.#port, topic, this.#timeoutMs);
+    const places = await shareOwners(this.#port, placed);
     const parts = places.length;
     if (concurrency > 0 && concurrency < parts)
       throw new LedgerError(
@@ -117,10 +120,10 @@ export class GroupControlAdmin {
         `topic ${topic} is in ${parts} broker groups, and each needs a share: concurrency must be at least ${parts}, not ${concurrency}. ${oneGroupText(places)}`,
       );
     const ask = (brokerName: string) => {
-      const share = { topic, ...stored, part: places.indexOf(brokerName), parts };
+      const share = { topic, ...stored, ...shareOf(brokerName, places) };
       return this.#port.askLeader(brokerName, ...limitRequest(group, share), this.#timeoutMs);
     };
-    const outcome = await this.#change(group, ask, places);
+    const outcome = await this.#change(group, ask, namesIn(placed));
     const shares = `topic ${topic} is in ${parts} broker groups, and each allows 1/${parts} of the limit, also while the others have no messages`;
     return parts === 1 || messages + concurrency === 0 ? outcome : { ...outcome, warning: `${shares}. ${oneGroupText(places)}` };
   }
@@ -173,10 +176,16 @@ export class GroupControlAdmin {
 
 /** @returns the sorted names of the broker groups that have the topic */
 export async function placesOf(port: GroupPort, topic: string, timeoutMs: number): Promise<string[]> {
+  return namesIn(await newestOf(port, topic, timeoutMs));
+}
+
+const namesIn = ({ placement }: Placed): string[] => placement.map(({ brokerName }) => brokerName).sort();
+
+async function newestOf(port: GroupPort, topic: string, timeoutMs: number): Promise<Placed> {
   const { topics, failed } = await listTopics(port, [text.read(topic, 'topic')], timeoutMs);
   const [newest] = topics.toSorted((a, b) => b.version - a.version);
   if (newest === undefined) throw failed[0]?.error ?? topicNotFound(topic);
-  return newest.placement.map(({ brokerName }) => brokerName).sort();
+  return newest;
 }
 
 /** The controls in one broker group. @param group empty: of all groups */

@@ -3,6 +3,7 @@ import type { Random } from '../../io/random.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { GroupMark } from '../../protocol/group-mark.ts';
 import { awayText } from '../../protocol/names.ts';
+import { keyLayoutOf } from '../../protocol/open-places.ts';
 import type { GroupQueue } from '../../protocol/operations/groups.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { messagesIn } from '../../protocol/operations/topics.ts';
@@ -26,6 +27,7 @@ import {
   planUpdate,
   type TopicChange,
 } from './topic-plan.ts';
+import { assertSealable, commitSealed, type SealOptions } from './topic-seal.ts';
 import { redivideLimits, TopicSpread } from './topic-spread.ts';
 
 /** Access to the broker groups for changes to topics. */
@@ -63,6 +65,8 @@ export interface TopicOutcome {
   readonly groups: readonly GroupResult[];
   /** Set if the topic was changed, but its settings have not followed it. */
   readonly warning?: string;
+  /** After a sealed change: connected producers whose keys may have lost their order. */
+  readonly unversioned?: readonly string[];
 }
 
 /** What the broker groups say about topics. */
@@ -87,6 +91,7 @@ const isTaken = ({ error }: GroupResult): boolean => error?.code === 'TOPIC_CONF
 
 /** Short, so that a group without a leader does not delay the answers of the others. */
 const LIST_TIMEOUT_MS = 5_000;
+const IN_ORDER: SealOptions = { purpose: 'order' };
 const PUT_TIMEOUT_MS = 15_000;
 const AGAIN_MS = 200;
 /** Time for the first leader of a new broker group to raise its feature level. */
@@ -167,15 +172,45 @@ export class TopicAdmin {
   }
 
   /** @param brokerNames broker groups to change, including new ones for the topic; default: all that have it */
-  async update(topic: string, change: TopicChange, brokerNames?: readonly string[]): Promise<TopicOutcome> {
+  async update(topic: string, change: TopicChange, brokerNames?: readonly string[], keepsOrder = false): Promise<TopicOutcome> {
     const { described, closed, keepType, away } = await this.described([topic]);
     if (away.length > 0) throw awayError(topic, away);
     if (brokerNames !== undefined) assertOpen(brokerNames, closed);
     if (change.messageType !== undefined) assertTypeChanges(described, change.messageType, keepType);
     const record = planUpdate(topic, described, change, brokerNames);
     if (brokerNames !== undefined && record.priorities !== undefined) await this.#assertKnowPriorities(topic, brokerNames);
-    const opened = openedBy(record, newestRecord(topic, described));
+    const known = newestRecord(topic, described);
+    const opened = openedBy(record, known);
+    if (keepsOrder && keyLayoutOf(record.placement) !== keyLayoutOf(known.placement)) return this.#updateInOrder(record, described, opened);
     return opened.length === 0 ? this.put(record, described) : this.#spread(record, described, opened);
+  }
+
+  /** Further broker groups get closed queues first. A seal holds back only the consumer groups that have offsets there. */
+  async #updateInOrder(
+    record: RequestBody<'topicPut'>,
+    described: readonly DescribedTopic[],
+    opened: readonly string[],
+  ): Promise<TopicOutcome> {
+    if (opened.length === 0) return this.putSealed(record, described, IN_ORDER);
+    await assertSealable(this.#port, record);
+    const known = newestRecord(record.topic, described);
+    const kept = known.placement.filter(({ brokerName }) => !opened.includes(brokerName));
+    const sources = kept.map(({ brokerName }) => brokerName);
+    const [spread] = (await TopicSpread.read(this.#port, [record], sources)) as [TopicSpread];
+
+    const placement = record.placement.map((place) => kept.find(({ brokerName }) => brokerName === place.brokerName) ?? place);
+    assertApplied(await this.put(closedIn({ ...known, version: record.version, placement }, opened), described));
+    await spread.copyTo(opened);
+    return this.putSealed({ ...record, version: record.version + 1 }, described, IN_ORDER);
+  }
+
+  /**
+   * Like put(), but each key keeps its order. All broker groups of the record must have the one before it.
+   * @throws LedgerError FEATURE_LEVEL, or any error that has kept the first group from committing the change
+   */
+  async putSealed(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], options: SealOptions): Promise<TopicOutcome> {
+    const unversioned = await commitSealed(this.#port, record, options);
+    return { ...(await this.put(record, described)), unversioned };
   }
 
   /**
@@ -215,7 +250,7 @@ export class TopicAdmin {
    * Stops writes to all topics on a broker group. Topics that are created later get no queues there; the existing queues are read until
    * they are empty. A job queue that lives there gets another group. Safe to repeat.
    */
-  async drain(brokerName: string): Promise<TopicOutcome[]> {
+  async drain(brokerName: string, keepsOrder = false): Promise<TopicOutcome[]> {
     // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics avoid it.
     const { described, closed, failed } = await this.described([]);
     const isTarget = (name: string): boolean => name !== brokerName && !failed.some((each) => each.brokerName === name);
@@ -233,7 +268,10 @@ export class TopicAdmin {
       outcomes.push(outcome);
       if (outcome.groups.some(({ error }) => error !== null)) return outcomes;
     }
-    return [...outcomes, ...(await this.#changeAll(brokerName, planDrain))];
+    outcomes.push(...(await this.#changeAll(brokerName, planDrain, keepsOrder)));
+    const closedHere = (await this.describe([])).filter((topic) => topic.describedBy === brokerName);
+    if (failed.length === 0) await redivideLimits(this.#port, closedHere);
+    return outcomes;
   }
 
   /** The queue takes jobs throughout: in the old broker group until the new one is prepared. */
@@ -246,9 +284,11 @@ export class TopicAdmin {
   }
 
   /** Undoes a drain: all topics that still have queues on the broker group can be written there again. */
-  async open(brokerName: string): Promise<TopicOutcome[]> {
+  async open(brokerName: string, keepsOrder = false): Promise<TopicOutcome[]> {
     await this.#mark(brokerName, 'open', false);
-    return this.#changeAll(brokerName, planOpen);
+    const reopened = (await this.#planAll(brokerName, planOpen)).map(({ record }) => ({ ...record, describedBy: brokerName }));
+    await redivideLimits(this.#port, reopened);
+    return this.#changeAll(brokerName, planOpen, keepsOrder);
   }
 
   async #mark(brokerName: string, mark: GroupMark, forced: boolean): Promise<void> {
@@ -313,9 +353,10 @@ export class TopicAdmin {
   }
 
   /** Plans all changes before it applies any, to report a topic that cannot leave the group before others have left it. */
-  async #changeAll(brokerName: string, plan: GroupPlan): Promise<TopicOutcome[]> {
+  async #changeAll(brokerName: string, plan: GroupPlan, keepsOrder = false): Promise<TopicOutcome[]> {
     const outcomes: TopicOutcome[] = [];
-    for (const { record, described } of await this.#planAll(brokerName, plan)) outcomes.push(await this.put(record, described));
+    for (const { record, described } of await this.#planAll(brokerName, plan))
+      outcomes.push(await (keepsOrder ? this.putSealed(record, described, IN_ORDER) : this.put(record, described)));
     return outcomes;
   }
 

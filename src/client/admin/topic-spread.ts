@@ -1,17 +1,17 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import type { LimitUse } from '../../protocol/operations/group-controls.ts';
 import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
-import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { shiftOf } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import { throwAsFeatureLevel } from '../older-brokers.ts';
-import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
+import { ADMIN_TIMEOUT_MS, askAll, type GroupPort } from './every-group.ts';
 import { controlsAt } from './group-controls.ts';
 import { limitRequest, limitsNothing } from './group-limits.ts';
+import { type Placed, shareOf, shareOwners } from './limit-shares.ts';
 import { isLimit, type StoredSetting, settingsAt } from './stored-settings.ts';
 
-type Placed = Pick<TopicDescription, 'topic' | 'placement'>;
 type Start = { readonly topic: string; readonly queueId: number; readonly offset: number };
 type Reader = { readonly topic: string; readonly queueId: number; readonly group: string };
 
@@ -43,14 +43,14 @@ export class TopicSpread {
         if (spread !== undefined) spread.#groups.add(group);
       }
     }
-    for (const spread of spreads.values()) spread.#assertDivisible();
+    for (const spread of spreads.values()) await spread.#assertDivisible();
     return [...spreads.values()];
   }
 
-  #assertDivisible(): void {
-    const parts = this.#record.placement.length;
+  async #assertDivisible(): Promise<void> {
     for (const { name, body } of [...this.#settings.values()].filter(isLimit)) {
       const { concurrency } = body.limit;
+      const { length: parts } = await shareOwners(this.#port, this.#record);
       if (concurrency > 0 && concurrency < parts)
         throw new LedgerError(
           'BAD_REQUEST',
@@ -76,7 +76,7 @@ export class TopicSpread {
       }
       await this.#placeGroups(brokerName);
     }
-    for (const { body } of settings.filter(isLimit)) await divide(this.#port, body, placement);
+    for (const { body } of settings.filter(isLimit)) await divide(this.#port, body, placement, await shareOwners(this.#port, this.#record));
   }
 
   /** Without an offset, a stopped group would have no backlog in the empty queues, and could later begin at their end. */
@@ -111,32 +111,57 @@ export async function* readersAt(port: GroupPort, brokerName: string): AsyncGene
   }
 }
 
-/** Gives the share of a removed broker group to the others. Safe to repeat. */
+/** Divides the limits by these placements. A closed broker group keeps its share while it has jobs. Safe to repeat. */
 export async function redivideLimits(port: GroupPort, described: readonly (Placed & { readonly describedBy: string })[]): Promise<void> {
   for (const [brokerName, topics] of Map.groupBy(described, ({ describedBy }) => describedBy)) {
-    const placements = new Map(topics.map(({ topic, placement }) => [topic, placement]));
+    const byName = new Map(topics.map((placed) => [placed.topic, placed]));
     for (const { group, limits } of await controlsAt(port, brokerName, '', ADMIN_TIMEOUT_MS)) {
       for (const limit of limits) {
-        const placement = placements.get(limit.topic);
-        if (placement !== undefined && placement.length < limit.parts) await redivide(port, group, limit, placement);
+        const placed = byName.get(limit.topic);
+        if (placed === undefined || openPlaces(placed.placement).length === limit.parts) continue;
+        const all = placed.placement.map((place) => place.brokerName);
+        const owners = limit.parts >= all.length && (await hasClosedJobs(port, group, placed)) ? all : await shareOwners(port, placed);
+        const isDivisible = limit.concurrency === 0 || limit.concurrency >= owners.length;
+        if (owners.length !== limit.parts && isDivisible) await redivide(port, group, limit, placed.placement, owners);
       }
     }
   }
 }
 
+/** A broker group that does not answer may have some. */
+async function hasClosedJobs(port: GroupPort, group: string, { topic, placement }: Placed): Promise<boolean> {
+  const closed = placement.filter((place) => !openPlaces(placement).includes(place)).map(({ brokerName }) => brokerName);
+  const { answers, failed } = await askAll(closed, (brokerName) => ask(port, brokerName, Op.groupDescribe, { group }));
+  const queues = answers.flatMap(({ body }) => body.queues);
+  return failed.some(({ error }) => error.code !== 'GROUP_NOT_FOUND') || queues.some((queue) => queue.topic === topic && queue.lag > 0);
+}
+
 /** A limit that named the fairness from fair() would replace it by one that the next limit ends. */
-async function redivide(port: GroupPort, group: string, use: LimitUse, placement: readonly Place[]): Promise<void> {
+async function redivide(
+  port: GroupPort,
+  group: string,
+  use: LimitUse,
+  placement: readonly Place[],
+  owners: readonly string[],
+): Promise<void> {
   const { inProgress: _, reached: __, keepsFairness, ...limit } = use;
-  if (keepsFairness !== true) return divide(port, { group, limit }, placement);
+  if (keepsFairness !== true) return divide(port, { group, limit }, placement, owners);
   const { perKey: ___, ...shared } = limit;
-  if (!limitsNothing(shared)) return divide(port, { group, limit: shared }, placement);
-  const fairness = { group, topic: limit.topic, parts: placement.length, isFair: true, perKey: {} };
+  if (!limitsNothing(shared)) return divide(port, { group, limit: shared }, placement, owners);
+  const fairness = { group, topic: limit.topic, parts: owners.length, isFair: true, perKey: {} };
   for (const { brokerName } of placement) await ask(port, brokerName, Op.groupFair, fairness);
 }
 
-async function divide(port: GroupPort, { group, limit }: RequestBody<'groupLimit'>, placement: readonly Place[]): Promise<void> {
-  for (const [part, { brokerName }] of placement.entries())
-    await ask(port, brokerName, ...limitRequest(group, { ...limit, part, parts: placement.length }));
+async function divide(
+  port: GroupPort,
+  { group, limit }: RequestBody<'groupLimit'>,
+  placement: readonly Place[],
+  owners: readonly string[],
+): Promise<void> {
+  // A group gives its share up before the others get more.
+  const borrowers = placement.map(({ brokerName }) => brokerName).filter((brokerName) => !owners.includes(brokerName));
+  for (const brokerName of [...borrowers, ...owners])
+    await ask(port, brokerName, ...limitRequest(group, { ...limit, ...shareOf(brokerName, owners) }));
 }
 
 async function ask<O extends RequestOp>(port: GroupPort, brokerName: string, op: O, body: Requests[O]): Promise<Responses[O]> {

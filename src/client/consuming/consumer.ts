@@ -320,14 +320,26 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
     const { group, heartbeatIntervalMs, sessionTimeoutMs } = this.#settings;
     for (const brokerName of brokerNames) {
       if (this.#sessions.has(brokerName) || this.#closing !== null) continue;
-      const { share, broadcasting } = this.#settings;
+      const { share, broadcasting, ordered, concurrency, handler } = this.#settings;
+      const isUnordered = !ordered && concurrency > 1 && handler !== null;
       const retries = !broadcasting;
       // If the topics were extended to this broker group after the start, all its messages were sent while this consumer was a member.
       const isLate = this.#begun;
       if (isLate) this.#settled.add(brokerName);
       const begin = broadcasting ? null : (again: boolean) => this.#beginOf(isLate || again);
       const tags = tagNames(this.#settings.filters.values());
-      const options = { group, member: this.#member, topics, heartbeatIntervalMs, sessionTimeoutMs, share, retries, begin, ...tags };
+      const options = {
+        group,
+        member: this.#member,
+        topics,
+        heartbeatIntervalMs,
+        sessionTimeoutMs,
+        share,
+        retries,
+        begin,
+        isUnordered,
+        ...tags,
+      };
       const session = new GroupSession(brokerName, this.#core, options, {
         assigned: (_session, assignment) => this.#assigned(brokerName, assignment),
         controls: (notice) => this.#controlled(brokerName, notice),

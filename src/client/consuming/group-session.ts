@@ -16,6 +16,8 @@ export interface GroupSessionOptions {
   readonly share: GroupShare;
   /** Tags of the member's filters. */
   readonly tags?: readonly string[];
+  /** It handles the messages of a queue side by side. */
+  readonly isUnordered?: boolean;
   /** Whether the member receives the group's retries. */
   readonly retries: boolean;
   /** Start position for a group without offsets; `again`: this member has joined before. null: members determine it themselves. */
@@ -190,8 +192,15 @@ export class GroupSession {
       this.#core.router.suspect();
       return;
     }
-    const { group, member, heartbeatIntervalMs, retries, tags } = this.#options;
-    const heartbeat = { group, member, epoch: this.#epoch, retries, ...(tags !== undefined && { tags }) };
+    const { group, member, heartbeatIntervalMs, retries, tags, isUnordered } = this.#options;
+    const heartbeat = {
+      group,
+      member,
+      epoch: this.#epoch,
+      retries,
+      ...(tags !== undefined && { tags }),
+      ...(isUnordered && { isUnordered }),
+    };
     const leaveSilentRelay = link.watchRelay();
     link.request(Op.groupHeartbeat, heartbeat, heartbeatIntervalMs, (error, body) => {
       if (this.#closed) return;

@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
-import { Perm } from '../../protocol/perm.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { refused } from '../options/field.ts';
@@ -11,7 +11,7 @@ import type { MessageQueueSelector } from '../types.ts';
  * queues of groups that are down, but not of drained groups.
  */
 export function configuredQueues(route: TopicRoute): MessageQueue[] {
-  return queuesOf({ ...route, placement: route.placement.filter(({ perm }) => perm === undefined || (perm & Perm.write) !== 0) });
+  return queuesOf({ ...route, placement: openPlaces(route.placement) });
 }
 
 /** All queues of a topic in the same order, including those of drained groups, which still have messages. */

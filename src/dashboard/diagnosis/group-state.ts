@@ -23,6 +23,7 @@ import { blockedKeysCause, withKeys } from './blocked-keys.ts';
 import { busyKeyCause, keysOfFairTopics } from './busiest-keys.ts';
 import { blockingQueue, hotQueue, type KeyHold, known, likelyCause } from './cause.ts';
 import type { Cause } from './findings.ts';
+import { withHandover } from './handover-cause.ts';
 import { sampleKeys } from './hot-key.ts';
 import { BLOCKED } from './limits.ts';
 import { directionOf, paceOf, popRetriesOf } from './pace.ts';
@@ -115,12 +116,14 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     ...(expired > 0 && { expired }),
     ...(filtered > 0 && { filtered }),
     controls,
-    cause:
+    cause: withHandover(
       ofQueue ??
-      (heldBack && heldCause(heldBack, queue)) ??
-      known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
-      likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys }) ??
-      known(queue?.trouble ? troubleCause(queue.trouble) : null),
+        (heldBack && heldCause(heldBack, queue)) ??
+        known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
+        likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys }) ??
+        known(queue?.trouble ? troubleCause(queue.trouble) : null),
+      details.parts,
+    ),
     ...(queue !== undefined && { queue }),
     ...(failed.length > 0 && { isPartial: true }),
     blockedAt: blocking === null ? null : nextMessageOf(blocking),

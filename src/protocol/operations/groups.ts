@@ -7,6 +7,7 @@ import { namedTags } from './diagnosis.ts';
 import { controlsNotice } from './group-controls.ts';
 import { name, operation } from './operation.ts';
 import { popDescription } from './pops.ts';
+import { handoverWait } from './seals.ts';
 
 const queue = map({ topic: name, queueId: u16 });
 const strategy = oneOf(...ALLOCATE_STRATEGIES);
@@ -101,6 +102,8 @@ const groupHeartbeatRequest = map({
   /** As in the join. If the group could not store this when the member joined, the member is asked to join again. */
   retries: optional(bool),
   tags: optional(namedTags),
+  /** The member handles the messages of a queue side by side, so its group need not wait at a seal. */
+  isUnordered: optional(bool),
 });
 export type GroupHeartbeatRequest = Value<typeof groupHeartbeatRequest>;
 /** The assignment is null when the member's epoch is current. So the next heartbeat makes up for a lost push. */
@@ -235,6 +238,7 @@ const groupDescription = map({
   expired: optional(u53),
   /** Messages that the group's tags or expression have skipped at this leader. Missing: none. */
   filtered: optional(u53),
+  waits: optional(list(handoverWait)),
   retrying,
 });
 export type GroupDescription = Value<typeof groupDescription>;

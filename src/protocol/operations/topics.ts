@@ -73,6 +73,8 @@ const topicDescription = map({
   dedup: optional(dedupUse),
   /** The last shifts of the broker group's offsets, oldest first. Missing: it has none. */
   shifts: optional(list(u53)),
+  /** The job queue has left this broker group, by a move of its own or with a drain. */
+  movedAway: optional(oneOf('move', 'drain')),
 });
 export type TopicDescription = Value<typeof topicDescription>;
 
@@ -105,6 +107,8 @@ export const topicList = operation(33, {
     mark: optional(oneOf(...GROUP_MARKS)),
     /** For named topics: topicPut can change their messageType in this group. */
     changesType: optional(bool),
+    /** For named topics: this group knows topicSeal, and loans of limits. */
+    seals: optional(bool),
     /** For a single named topic that this group lacks: the broker groups in its route. */
     elsewhere: optional(list(name)),
     /** The topics that have queues only in the group `confinedTo`, as the routes have them. */

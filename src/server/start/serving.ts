@@ -73,6 +73,7 @@ function makeBroker(host: Host, connected: Connected, replica: Replica, archiver
     clusterMemory: gossip.routing,
     clusterUsers: gossip.routing,
     hints: gossip.routing.gossip.jobHints,
+    leaderNotes: gossip.routing.gossip.leaderNotes,
     defaultReplication: ReplicationMode[config.replication],
     autoCreateTopics: config.autoCreateTopics === 'on',
     ...(options.access === undefined ? {} : { access: options.access }),

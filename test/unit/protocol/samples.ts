@@ -105,6 +105,8 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.topicDelete]: { topic: 't' },
   [Op.topicList]: { topics: [] },
   [Op.topicUnordered]: { topic: 't' },
+  [Op.topicSeal]: { topic: 't', topicId: 7, version: 2, purpose: 'order' },
+  [Op.groupEndWait]: { group: 'g' },
   [Op.groupExpired]: { group: 'g', topic: 't', messages: 3 },
   [Op.topicPut]: { ...topicRoute, replication: 2, deleted: false },
   [Op.groupList]: {},
@@ -274,6 +276,8 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.topicList]: { topics: [{ ...topicRoute, replication: 2, queues: [{ queueId: 0, minOffset: 0, maxOffset: 5 }] }] },
   [Op.topicPut]: { replication: 2 },
   [Op.topicUnordered]: {},
+  [Op.topicSeal]: { unversioned: ['shop'] },
+  [Op.groupEndWait]: { topics: ['t'] },
   [Op.groupExpired]: {},
   [Op.groupList]: { groups: [{ group: 'g', epoch: 1, members: 2, lag: 3 }] },
   [Op.groupDescribe]: {

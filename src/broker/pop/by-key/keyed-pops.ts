@@ -43,7 +43,7 @@ import { type Bid, chooseFairly } from './fair-choice.ts';
 import { NO_KEY } from './key.ts';
 import { keyHashesOf, readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
-import { isKeyed, type ServedRequest } from './pop-order.ts';
+import { endForPop, isKeyed, type ServedRequest } from './pop-order.ts';
 import type { WaitingRoom } from './waiting-room.ts';
 
 /** Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room for few keys. */
@@ -63,10 +63,16 @@ interface Source {
 }
 
 /** Whether KeyedPops.prepare() has work in a queue. @param cursor where a look would begin */
-export function needsPreparing(queue: QueueState, popped: PopQueue | undefined, cursor: number, room: WaitingRoom): boolean {
+export function needsPreparing(
+  queue: QueueState,
+  popped: PopQueue | undefined,
+  cursor: number,
+  room: WaitingRoom,
+  end = queue.nextOffset,
+): boolean {
   const index = KeyIndex.of(popped);
   if (hasTrimmed(queue, popped) || index?.knowsStarted === false) return true;
-  return room.keysFor(popped) > 0 && (index?.hasUnread === true || (cursor < queue.nextOffset && room.messagesFor(popped) > 0));
+  return room.keysFor(popped) > 0 && (index?.hasUnread === true || (cursor < end && room.messagesFor(popped) > 0));
 }
 
 /** Whether a queue has more messages or keys than the leader has room for. The few places that deliveries free do not change that. */
@@ -127,7 +133,7 @@ export class KeyedPops {
       const removed = state.pop.removed.of(placeOf(group, queue))?.lowest(MAX_PASSED_REMOVED + 1, undefined, from);
       // Apply takes a step for each gap, as for each removed job.
       const end = Math.min(removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset, queue.gaps.startAfter(from, MAX_PASSED_REMOVED));
-      const count = isTrimmed ? 0 : Math.min(wanted, end - from);
+      const count = isTrimmed ? 0 : Math.min(wanted, end - from, Math.max(0, endForPop(state.seals, queue, request) - from));
       await this.#commands.commit({ type: 'popLook', group, topicId: queue.topic.id, queueId: queue.queueId, from, count });
     }
     if (scheduler.shouldYield()) await scheduler.pause('request');

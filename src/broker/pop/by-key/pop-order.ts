@@ -1,6 +1,8 @@
 import type { GroupOrder, KeyLimit } from '../../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../../protocol/operations/pops.ts';
+import type { Seal, Seals } from '../../seals/state.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
+import type { QueueState } from '../../topics/state.ts';
 
 /** A pop as the leader serves it. With `perKey`, its group is fair on the topic. */
 export interface ServedRequest extends PopRequest {
@@ -13,6 +15,16 @@ export const isKeyed = ({ byKey, perKey }: ServedRequest): boolean => byKey !== 
 /** Whether a job may have to wait because another one of its key has started. */
 export const isLimitedByKey = ({ byKey, perKey }: ServedRequest): boolean =>
   byKey !== undefined || (perKey !== undefined && (perKey.concurrency > 0 || perKey.messages > 0));
+
+/** When a whole queue moves, a loan keeps the limits of its keys, and does not wait for retries. */
+export const stopsAt = ({ purpose }: Seal, request: ServedRequest): boolean =>
+  request.ordered || request.byKey !== undefined || (purpose === 'order' && isLimitedByKey(request));
+
+/** The end of the messages that the pop may take. */
+export function endForPop(seals: Seals, queue: QueueState, request: ServedRequest): number {
+  const seal = seals.before(request.group, queue.topic.id);
+  return seal !== undefined && stopsAt(seal, request) ? seals.endFor(request.group, queue) : queue.nextOffset;
+}
 
 /**
  * A pop with the order in which it is served. The result has `byKey` if that order is by key; then it is not `ordered`, and `maxMessages`

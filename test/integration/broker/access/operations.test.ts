@@ -70,6 +70,8 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   topicDelete: [['Delete Topic:t']],
   topicList: 'login',
   topicReadable: 'login',
+  topicSeal: [['Update Topic:t']],
+  groupEndWait: [['Update Group:g']],
   topicUnordered: [['Pub Topic:t'], ['Sub Topic:t']],
   groupExpired: [['Sub Topic:t', 'Sub Group:g']],
   // The sample is a topic that does not exist yet.

@@ -125,6 +125,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.groupUnlock]: 'repeatable',
   [Op.queueRange]: 'reads',
   [Op.topicList]: 'reads',
+  [Op.topicSeal]: 'repeatable',
+  [Op.groupEndWait]: 'repeatable',
   [Op.topicUnordered]: 'reads',
   [Op.groupExpired]: 'reads',
   [Op.groupList]: 'reads',

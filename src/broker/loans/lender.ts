@@ -1,0 +1,76 @@
+import type { LeaderNote } from '../../routing/leader-notes.ts';
+import type { Deadline } from '../deadlines.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import { LevelOf } from '../settings/feature-level.ts';
+import type { TopicState } from '../topics/state.ts';
+import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts } from './parts.ts';
+import { compareTickets, type Loan, loanKey } from './state.ts';
+
+/** The leader's side of the shares that its broker group lends (state.ts). */
+export class Lender implements Deadline, Lifecycle {
+  readonly #parts: LoanParts;
+  /** For a loan that is over: the jobs that still run at its borrower. */
+  readonly #running = new WeakMap<Loan, number>();
+  /** By loanKey(). One change at a time, or two borrowers could each wait for the other's loan to end. */
+  readonly #changing = new Set<string>();
+  dueMs = 0;
+  slot = -1;
+
+  constructor(parts: LoanParts) {
+    this.#parts = parts;
+    parts.notes.listen('borrow', (note) => this.#heard(note));
+  }
+
+  /** How much of the share the borrowers use; ALL_IN_USE or more while one may deliver. @param except a borrower that does not count */
+  lent(topicId: number, group: string, except = ''): number {
+    let sum = 0;
+    for (const loan of this.#parts.context.state.loans.of(topicId, group))
+      if (loan.borrower !== except) sum += this.#running.get(loan) ?? ALL_IN_USE;
+    return sum;
+  }
+
+  afterApply(): void {
+    const { deadlines, leadership, state } = this.#parts.context;
+    if (!state.loans.isEmpty && this.slot < 0 && leadership.ready) deadlines.set(this, 0);
+  }
+
+  due(): void {
+    const { deadlines, leadership, state } = this.#parts.context;
+    if (!leadership.ready || state.loans.isEmpty) return;
+    for (const loan of state.loans.all()) this.#grant(loan);
+    deadlines.set(this, LOAN_BEAT_MS);
+  }
+
+  /** If the ticket is not the borrower's any more, it answers with its present one. */
+  #grant({ topicId, group, borrower: peer, term, serial }: Loan): void {
+    const { context, notes } = this.#parts;
+    const topic = context.state.topics.withId(topicId) as TopicState;
+    const running = this.#parts.running(group, topic) + this.lent(topicId, group, peer);
+    notes.send('lend', { peer, topic: topic.name, group, version: topic.version, term, serial, running });
+  }
+
+  #heard(note: LeaderNote<'borrow'>): void {
+    const { leadership, state } = this.#parts.context;
+    const { peer, group, running, wantsLoan } = note;
+    const topic = state.topics.named(note.topic);
+    if (!leadership.ready || topic?.version !== note.version || state.featureLevel < LevelOf.loans) return;
+    const loan = state.loans.of(topic.id, group).find(({ borrower }) => borrower === peer);
+    if (loan !== undefined && compareTickets(note, loan) <= 0) return;
+
+    if (wantsLoan === 1 && this.lent(topic.id, group, peer) < ALL_IN_USE) this.#change(topic.id, note, false);
+    else if (loan !== undefined) {
+      this.#running.set(loan, running);
+      this.#parts.wake(topic.id, group);
+      if (running === 0) this.#change(topic.id, note, true);
+    }
+  }
+
+  #change(topicId: number, { peer: borrower, group, version, term, serial }: LeaderNote<'borrow'>, isEnded: boolean): void {
+    const key = loanKey(topicId, group);
+    if (this.#changing.has(key)) return;
+    this.#changing.add(key);
+    this.#parts.commands.propose({ type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded }, () =>
+      this.#changing.delete(key),
+    );
+  }
+}

@@ -1,0 +1,22 @@
+import type { LeaderNotePort } from '../../routing/leader-notes.ts';
+import type { BrokerContext } from '../context.ts';
+import type { ServedRequest } from '../pop/by-key/pop-order.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { TopicState } from '../topics/state.ts';
+
+/** In place of a number of running jobs: the other side must deliver nothing. */
+export const ALL_IN_USE = 2 ** 32;
+/** How often both sides repeat their notes while a loan is wanted or lasts. */
+export const LOAN_BEAT_MS = 200;
+
+export interface LoanParts {
+  readonly context: BrokerContext;
+  readonly commands: PendingCommands;
+  readonly notes: LeaderNotePort;
+  /** How much of the limit this broker group still uses if it delivers nothing more: a number of jobs, or ALL_IN_USE. */
+  running(group: string, topic: TopicState): number;
+  /** The log time from which such a pop would find a job if there were no limits; Infinity: none is expected. */
+  dueAtMs(topic: TopicState, request: ServedRequest): number;
+  /** Tries the parked pops of a group again. */
+  wake(topicId: number, group: string): void;
+}

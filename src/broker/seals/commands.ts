@@ -1,0 +1,13 @@
+import type { SealPurpose } from '../../protocol/operations/seals.ts';
+import { LevelOf } from '../settings/feature-level.ts';
+import { command, field, number, text } from '../state/command.ts';
+
+export const SEAL_COMMANDS = {
+  topicSeal: command(223, LevelOf.seals, { name: text, incarnation: number, version: number, purpose: field<SealPurpose>() }),
+  /** The consumer group may pass these seals. Its fencing tokens continue above `token`. */
+  sealsPass: command(224, LevelOf.seals, {
+    group: text,
+    seals: field<readonly (readonly [topicId: number, version: number])[]>(),
+    token: number,
+  }),
+};

@@ -1,0 +1,18 @@
+import type { HandoverWait } from '../../protocol/operations/seals.ts';
+import type { BrokerContext } from '../context.ts';
+import { lenderOf } from '../loans/state.ts';
+import type { PopService } from '../pop/service.ts';
+import type { SealWaits } from './waits.ts';
+
+/** What a consumer group waits for here because its topics have grown or moved. */
+export function handoverWaits({ state }: BrokerContext, waits: SealWaits, { gate }: PopService, group: string): HandoverWait[] {
+  const hasMembers = (state.groups.named(group)?.members.size ?? 0) > 0;
+  const ofSeals = waits.describe(group).flatMap(({ seal, ...wait }) => (hasMembers || gate.stopsAt(seal, group) ? wait : []));
+  const ofLoan = (topic = '', peer = ''): HandoverWait => ({ topic, kind: 'loan', brokerNames: [peer] });
+  const lent = state.loans.all().filter((loan) => loan.group === group);
+  return [
+    ...ofSeals,
+    ...lent.map(({ topicId, borrower }) => ofLoan(state.topics.withId(topicId)?.name, borrower)),
+    ...gate.borrower.waitingIn(group).map((topic) => ofLoan(topic.name, lenderOf(topic))),
+  ];
+}

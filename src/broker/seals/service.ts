@@ -1,0 +1,72 @@
+import type { ErrorCode } from '../../protocol/errors.ts';
+import { SEAL_MS } from '../../protocol/operations/seals.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import type { Answer } from '../answers.ts';
+import type { BrokerContext } from '../context.ts';
+import type { Deadline } from '../deadlines.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import { StateLimits } from '../limits.ts';
+import { change } from '../proposals/changes.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { recordOf } from '../topics/state.ts';
+import { changeOfRecord, versionAfter } from '../topics/topic-records.ts';
+
+const CHECK_MS = 500;
+
+/** Seals topics, and reopens those whose new placement does not come. */
+export class SealService implements Deadline, Lifecycle {
+  readonly #context: BrokerContext;
+  readonly #commands: PendingCommands;
+  readonly #unversionedSenders: (topicId: number) => string[];
+  dueMs = 0;
+  slot = -1;
+
+  constructor(context: BrokerContext, commands: PendingCommands, unversionedSenders: (topicId: number) => string[]) {
+    this.#context = context;
+    this.#commands = commands;
+    this.#unversionedSenders = unversionedSenders;
+  }
+
+  seal({ topic, topicId: incarnation, version, purpose }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
+    return change({
+      command: { type: 'topicSeal', name: topic, incarnation, version, purpose },
+      logged: ['topic seal', { topic, version, purpose }],
+      subject: { topic },
+      cause: (code) => this.#causeOf(code, topic),
+      response: () => ({ unversioned: this.#unversionedSenders(this.#idOf(topic)) }),
+    });
+  }
+
+  #idOf(topic: string): number {
+    return this.#context.state.topics.named(topic)?.id ?? 0;
+  }
+
+  #causeOf(code: ErrorCode, topic: string): string | undefined {
+    if (code === 'TOPIC_CONFLICT') return `${topic} was changed meanwhile`;
+    if (code !== 'TOO_MANY') return undefined;
+    const [group] = this.#context.state.seals.of(this.#idOf(topic))[0]?.waiting ?? [];
+    const cause = `consumer group ${group} has messages from before the last ${StateLimits.maxSealsPerTopic} changes of ${topic}`;
+    return `${cause}: let it finish them, or run 'ledgermq group end-wait ${group}'`;
+  }
+
+  afterApply(): void {
+    const { deadlines, leadership, state } = this.#context;
+    if (state.seals.sealing.size > 0 && this.slot < 0 && leadership.ready) deadlines.set(this, CHECK_MS);
+  }
+
+  /** Only the first broker group of a topic decides. Its record takes the version that the new placement would have had. */
+  due(): void {
+    const { leadership, metrics, replica, state } = this.#context;
+    if (!leadership.ready) return;
+
+    for (const [topicId, [, , , sinceMs]] of state.seals.sealing) {
+      const topic = state.topics.withId(topicId);
+      if (topic?.placement[0]?.brokerName !== state.brokerName || replica.logTimeMs() < sinceMs + SEAL_MS) continue;
+      const record = recordOf(topic);
+      this.#commands.propose(changeOfRecord({ ...record, version: versionAfter(record) }), (error) => {
+        if (error === null) metrics.event('topic reopened', { topic: topic.name });
+      });
+    }
+    this.afterApply();
+  }
+}

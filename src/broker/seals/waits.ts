@@ -1,0 +1,196 @@
+import type { Task } from '../../base/task.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import type { GroupHeartbeatRequest } from '../../protocol/operations/groups.ts';
+import type { HandoverWait } from '../../protocol/operations/seals.ts';
+import type { RequestBody } from '../../protocol/operations.ts';
+import type { LeaderNote, LeaderNotePort } from '../../routing/leader-notes.ts';
+import type { Answer } from '../answers.ts';
+import type { BrokerContext } from '../context.ts';
+import type { Deadline } from '../deadlines.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import { change } from '../proposals/changes.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { CommandOf } from '../state/commands.ts';
+import { tokenAt } from '../state/tokens.ts';
+import { queueKey, type TopicState } from '../topics/state.ts';
+import { placeOf } from '../topics/topic-records.ts';
+import { consumes, type Seal } from './state.ts';
+
+const CHECK_MS = 200;
+/** The broker group that finishes last tells the others. So a repetition only makes up for a lost note or another leader. */
+const MAX_REPEAT_MS = 10_000;
+/** A larger burst could displace pings in the receiver's socket buffer. */
+const MAX_NOTES_PER_CHECK = 100;
+
+/** What this leader knows of one consumer group at one seal. */
+interface Wait {
+  /** The peers in which the group has finished, with their tokens at that time. */
+  readonly tokens: Map<string, number>;
+  /** Monotonic. */
+  tellAtMs: number;
+  repeatMs: number;
+  isPassing: boolean;
+}
+
+/** Lets a consumer group pass a seal when it has finished all messages before it, here and in the other broker groups. */
+export class SealWaits implements Deadline, Lifecycle {
+  readonly #context: BrokerContext;
+  readonly #commands: PendingCommands;
+  readonly #notes: LeaderNotePort;
+  readonly #wakePulls: (group: string) => void;
+  #waits = new WeakMap<Seal, Map<string, Wait>>();
+  #isChecking = false;
+  #notesLeft = 0;
+  dueMs = 0;
+  slot = -1;
+
+  constructor(context: BrokerContext, commands: PendingCommands, notes: LeaderNotePort, wakePulls: (group: string) => void) {
+    this.#context = context;
+    this.#commands = commands;
+    this.#notes = notes;
+    this.#wakePulls = wakePulls;
+    notes.listen('finished', (note) => this.#heard(note));
+  }
+
+  afterApply(): void {
+    const { deadlines, leadership, state } = this.#context;
+    if (!state.seals.isIdle && this.slot < 0 && !this.#isChecking && leadership.ready) deadlines.set(this, CHECK_MS);
+  }
+
+  leadershipLost(): void {
+    this.#context.deadlines.remove(this);
+    this.#waits = new WeakMap();
+    this.#isChecking = false;
+  }
+
+  due(): void {
+    const { leadership, scheduler } = this.#context;
+    this.#isChecking = true;
+    scheduler.spawn(this.#checkAll(), { priority: 'background', signal: leadership.signal });
+  }
+
+  *#checkAll(): Task {
+    const { scheduler, state } = this.#context;
+    this.#notesLeft = MAX_NOTES_PER_CHECK;
+    for (const seal of state.seals.all()) {
+      for (const group of seal.waiting) {
+        this.#check(seal, group);
+        if (scheduler.shouldYield(seal.ends.length)) yield;
+      }
+    }
+    this.#isChecking = false;
+    this.afterApply();
+  }
+
+  #check(seal: Seal, group: string): void {
+    const { clock, state } = this.#context;
+    const topic = state.topics.withId(seal.topicId);
+    if (topic === undefined || !this.#isFinishedHere(topic, seal, group)) return;
+
+    const wait = this.#waitOf(seal, group);
+    const awaited = this.#awaitedPeers(topic, seal, group);
+    if (awaited.length === 0) this.#pass(topic, seal, group, Math.max(0, ...wait.tokens.values()));
+    else if (clock.monotonicMs() >= wait.tellAtMs && this.#notesLeft > 0) {
+      this.#notesLeft -= awaited.length;
+      wait.repeatMs = Math.min(2 * wait.repeatMs, MAX_REPEAT_MS);
+      wait.tellAtMs = clock.monotonicMs() + wait.repeatMs;
+      for (const peer of awaited) this.#tell({ peer, topic: topic.name, group, version: seal.version, wantsAnswer: 1 });
+    }
+  }
+
+  #isFinishedHere(topic: TopicState, { ends }: Seal, name: string): boolean {
+    const group = this.#context.state.groups.named(name);
+    if (group === undefined || !consumes(group, topic)) return true;
+    return topic.queues.every((queue) => {
+      const from = Math.max(queue.minOffset, group.offsets.get(queueKey(topic.id, queue.queueId)) ?? 0);
+      return queue.gaps.skip(from) >= (ends[queue.queueId] ?? 0);
+    });
+  }
+
+  /** A removed broker group has taken its messages with it. */
+  #awaitedPeers({ placement }: TopicState, seal: Seal, group: string): string[] {
+    const { tokens } = this.#waitOf(seal, group);
+    return seal.peers.filter((peer) => !tokens.has(peer) && placeOf(placement, peer) !== undefined);
+  }
+
+  #waitOf(seal: Seal, group: string): Wait {
+    const waits = this.#waits.get(seal) ?? new Map<string, Wait>();
+    const wait = waits.get(group) ?? { tokens: new Map(), tellAtMs: Number.NEGATIVE_INFINITY, repeatMs: CHECK_MS / 2, isPassing: false };
+    this.#waits.set(seal, waits.set(group, wait));
+    return wait;
+  }
+
+  #tell(note: Omit<LeaderNote<'finished'>, 'token'>): void {
+    const { tokens, appliedIndex } = this.#context.state;
+    this.#notes.send('finished', { ...note, token: tokens.of(appliedIndex) });
+  }
+
+  #heard(note: LeaderNote<'finished'>): void {
+    const { leadership, state } = this.#context;
+    const { peer, group, version, token, wantsAnswer } = note;
+    const topic = state.topics.named(note.topic);
+    if (!leadership.ready || topic === undefined || topic.version <= version) return;
+
+    const seal = state.seals.of(topic.id).find((each) => each.version === version && each.waiting.has(group));
+    if (wantsAnswer === 1 && (seal === undefined || this.#isFinishedHere(topic, seal, group))) this.#tell({ ...note, wantsAnswer: 0 });
+    if (seal === undefined) return;
+    this.#waitOf(seal, group).tokens.set(peer, token);
+    this.#check(seal, group);
+  }
+
+  #pass({ name: topic }: TopicState, seal: Seal, group: string, token: number): void {
+    const wait = this.#waitOf(seal, group);
+    if (wait.isPassing) return;
+    wait.isPassing = true;
+    this.#commands.propose(passing(group, [seal], token), (error) => {
+      wait.isPassing = false;
+      if (error !== null) return;
+      this.#wakePulls(group);
+      for (const peer of seal.peers) this.#tell({ peer, topic, group, version: seal.version, wantsAnswer: 0 });
+    });
+  }
+
+  /** One member that handles a queue's messages side by side shows that its group needs no order. */
+  heartbeat({ group, member, isUnordered }: GroupHeartbeatRequest): void {
+    const { controls, groups, seals, topics } = this.#context.state;
+    if (isUnordered !== true || seals.isIdle || !this.#context.leadership.ready || controls.of(group)?.settings.order !== undefined) return;
+    for (const name of groups.named(group)?.members.get(member)?.topics ?? []) {
+      const topic = topics.named(name);
+      const seal = topic && seals.before(group, topic.id);
+      if (topic !== undefined && seal !== undefined) this.#pass(topic, seal, group, 0);
+    }
+  }
+
+  /** The peers may be down, so the clock gives a token above theirs. */
+  end({ group }: RequestBody<'groupEndWait'>): Answer<'groupEndWait'> {
+    const { replica, state } = this.#context;
+    if (state.groups.named(group) === undefined) throw new LedgerError('GROUP_NOT_FOUND', `consumer group ${group} does not exist`);
+    const seals = state.seals.all().filter(({ waiting }) => waiting.has(group));
+    const topics = [...new Set(seals.flatMap(({ topicId }) => state.topics.withId(topicId)?.name ?? []))];
+    if (topics.length === 0) return { topics };
+    return change({
+      command: passing(group, seals, tokenAt(replica.logTimeMs())),
+      logged: ['consumer group end wait', { group, topics: topics.join() }],
+      response: () => {
+        this.#wakePulls(group);
+        return { topics };
+      },
+    });
+  }
+
+  /** The seals behind which the group has messages here. */
+  describe(group: string): (HandoverWait & { readonly seal: Seal })[] {
+    const { brokerName, seals, topics } = this.#context.state;
+    return seals.all().flatMap((seal) => {
+      const topic = topics.withId(seal.topicId) as TopicState;
+      if (seals.before(group, topic.id) !== seal || topic.queues.every((queue) => seals.endFor(group, queue) === queue.nextOffset))
+        return [];
+      const own = this.#isFinishedHere(topic, seal, group) ? [] : [brokerName];
+      return { topic: topic.name, kind: 'seal', brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)], seal };
+    });
+  }
+}
+
+function passing(group: string, seals: readonly Seal[], token: number): CommandOf<'sealsPass'> {
+  return { type: 'sealsPass', group, seals: seals.map(({ topicId, version }) => [topicId, version]), token };
+}

@@ -1,0 +1,34 @@
+import type { Command } from 'commander';
+import { ADMIN_TIMEOUT_MS, askAll } from '../../client/admin/every-group.ts';
+import { isFromOlderBroker } from '../../client/older-brokers.ts';
+import { Op } from '../../protocol/operations.ts';
+import { AdminSession } from '../connection/admin-session.ts';
+import type { Context } from '../context.ts';
+import { type ClientFlags, withClientFlags } from '../input/options.ts';
+import { endWith, failedGroups } from '../output/failed-groups.ts';
+import { write, writeJson } from '../output/output.ts';
+
+export function registerEndWait(group: Command, context: Context): void {
+  const text = 'Gives a group the messages that wait behind a move, or a change with --keep-order. They can then overtake older ones.';
+  withClientFlags(group.command('end-wait').description(text))
+    .argument('<group>')
+    .action((name: string, flags: ClientFlags) => endWait(context, name, flags));
+}
+
+async function endWait(context: Context, group: string, flags: ClientFlags): Promise<void> {
+  using session = await AdminSession.open(context, flags);
+  const port = session.groups();
+  const asked = await askAll(await port.brokerNames(), (name) => port.askLeader(name, Op.groupEndWait, { group }, ADMIN_TIMEOUT_MS));
+  const failed = asked.failed.filter(({ error }) => error.code !== 'GROUP_NOT_FOUND' && !isFromOlderBroker(error));
+  const refusal = failed[0] ?? asked.failed[0];
+  if (asked.answers.length === 0 && refusal !== undefined) throw refusal.error;
+
+  const topics = [...new Set(asked.answers.flatMap(({ body }) => body.body.topics))].sort();
+  if (flags.json) writeJson(context, { group, topics, failed: failedGroups(failed) });
+  else
+    write(
+      context,
+      topics.length > 0 ? `${group} no longer waits in ${topics.join(', ')}\n` : `${group} does not wait for older messages\n`,
+    );
+  endWith(context, failed);
+}

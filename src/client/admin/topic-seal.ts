@@ -1,0 +1,57 @@
+import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
+import { SEAL_MS, type SealPurpose } from '../../protocol/operations/seals.ts';
+import { Op, type RequestBody } from '../../protocol/operations.ts';
+import { ADMIN_TIMEOUT_MS, askAll, type GroupPort } from './every-group.ts';
+
+export interface SealOptions {
+  readonly purpose: SealPurpose;
+  /** Runs while no broker group takes keyed sends. The change fails unless it ends within SEAL_MS. */
+  readonly whileSealed?: () => Promise<void>;
+}
+
+type TopicRecord = RequestBody<'topicPut'>;
+
+/** @throws LedgerError FEATURE_LEVEL, or the error of a broker group that does not answer */
+export async function assertSealable(port: GroupPort, { topic, placement }: TopicRecord): Promise<void> {
+  const names = placement.map(({ brokerName }) => brokerName);
+  const asked = names.map((name) => port.askLeader(name, Op.topicList, { topics: [topic] }, SEAL_MS));
+  const answers = await Promise.all(asked).catch(unchanged(topic));
+  const older = names.filter((_, at) => answers[at]?.body.seals !== true);
+  if (older.length === 0) return;
+  throw new LedgerError(
+    'FEATURE_LEVEL',
+    `keeping the order of ${topic} needs feature level 12 in each of its broker groups: finish the upgrade of ${older.join(', ')} first`,
+  );
+}
+
+/**
+ * Seals the record before this one in all broker groups, and then commits this one in the first (docs/decisions/0044-seals.md).
+ * @returns the connected producers that a seal does not stop
+ */
+export async function commitSealed(port: GroupPort, record: TopicRecord, { purpose, whileSealed }: SealOptions): Promise<string[]> {
+  const { topic, topicId, version, placement } = record;
+  const [decider = '', ...others] = placement.map(({ brokerName }) => brokerName);
+  const seal = async (brokerName: string): Promise<readonly string[]> =>
+    (await port.askLeader(brokerName, Op.topicSeal, { topic, topicId, version: version - 1, purpose }, SEAL_MS)).body.unversioned;
+  await assertSealable(port, record);
+
+  // The decider seals first, because only it can reopen the others.
+  const first = await seal(decider).catch(unchanged(topic));
+  const { answers, failed } = await askAll(others, seal);
+  if (failed[0] !== undefined) unchanged(topic)(failed[0].error);
+  await whileSealed?.();
+
+  await port.askLeader(decider, Op.topicPut, { ...record, known: true }, ADMIN_TIMEOUT_MS).catch((thrown: unknown) => {
+    const { code, detail } = asLedgerError(thrown);
+    if (code !== 'TOPIC_CONFLICT') throw new LedgerError(code, `${topic} may not have changed, so repeat the command: ${detail}`);
+    unchanged(topic)(new LedgerError(code, `the change took over ${SEAL_MS} ms, or another one came first`));
+  });
+  return [...new Set([...first, ...answers.flatMap(({ body }) => body)])];
+}
+
+const unchanged =
+  (topic: string) =>
+  (thrown: unknown): never => {
+    const { code, detail } = asLedgerError(thrown);
+    throw new LedgerError(code, `the keys of ${topic} have not moved, and the command is safe to repeat: ${detail}`);
+  };

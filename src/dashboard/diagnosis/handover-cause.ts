@@ -1,0 +1,29 @@
+import type { GroupDescription } from '../../protocol/operations/groups.ts';
+import type { Cause } from './findings.ts';
+
+type Part = Pick<GroupDescription, 'group' | 'waits'> & { readonly brokerName: string };
+
+/** Puts the wait for a topic's former queues before the reason why those are not finished yet. */
+export function withHandover(cause: Cause | null, parts: readonly Part[]): Cause | null {
+  const text = sealText(parts) ?? loanText(parts);
+  if (text === null) return cause;
+  return cause === null || cause.kind === 'guess' ? { text, kind: 'measured' } : { ...cause, text: `${text} ${cause.text}` };
+}
+
+function sealText(parts: readonly Part[]): string | null {
+  const waits = parts.flatMap(({ waits: all = [] }) => all.filter(({ kind }) => kind === 'seal'));
+  const topic = waits[0]?.topic;
+  const places = new Set(waits.flatMap((wait) => (wait.topic === topic ? wait.brokerNames : [])));
+  if (places.size === 0) return null;
+  const wait = `The keys of ${topic} have moved, so newer messages wait until the older ones in broker group ${[...places].sort().join(', ')} are finished.`;
+  return `${wait} To give up their order, run "ledgermq group end-wait ${parts[0]?.group}".`;
+}
+
+function loanText(parts: readonly Part[]): string | null {
+  for (const { brokerName, waits = [] } of parts) {
+    const wait = waits.find(({ kind }) => kind === 'loan');
+    if (wait !== undefined)
+      return `${wait.topic} has moved, and its jobs in broker group ${brokerName} wait while ${wait.brokerNames.join()} uses the limit.`;
+  }
+  return null;
+}

@@ -1,0 +1,69 @@
+import { MAX_GROUP_CHARACTERS, MAX_TOPIC_CHARACTERS } from '../protocol/names.ts';
+import type { ByteReader, ByteWriter } from './byte-cursor.ts';
+import { destinationOf, type MemberRow } from './member-table.ts';
+import type { Destination } from './records.ts';
+
+/** The numbers of each kind of note, in the order of the datagram. That has the kind's position here. */
+const FIELDS = {
+  finished: ['version', 'token', 'wantsAnswer'],
+  borrow: ['version', 'term', 'serial', 'running', 'wantsLoan'],
+  lend: ['version', 'term', 'serial', 'running'],
+} as const;
+type Kind = keyof typeof FIELDS;
+const KINDS = Object.keys(FIELDS) as Kind[];
+
+/** What one leader tells another about a consumer group in a topic. `peer` is the other broker group. */
+export type LeaderNote<K extends Kind> = Readonly<Record<'peer' | 'topic' | 'group', string> & Record<(typeof FIELDS)[K][number], number>>;
+
+/** Notes may be lost, late or repeated. src/broker/seals and src/broker/loans give them their meaning. */
+export interface LeaderNotePort {
+  send<K extends Kind>(kind: K, note: LeaderNote<K>): void;
+  listen<K extends Kind>(kind: K, listener: (note: LeaderNote<K>) => void): void;
+}
+
+/** For a cluster without other broker groups. */
+export const NO_LEADER_NOTES: LeaderNotePort = { send: () => undefined, listen: () => undefined };
+
+interface Ports {
+  leaderOf(brokerName: string): MemberRow | undefined;
+  begin(type: 'leaderNote', to: Destination): ByteWriter;
+  send(datagram: ByteWriter, to: Destination): void;
+}
+
+/** A datagram has one note: its kind (u8), a topic, a consumer group, and its numbers (u64). */
+export class LeaderNotes implements LeaderNotePort {
+  readonly #ports: Ports;
+  readonly #listeners = new Map<Kind, (note: never) => void>();
+
+  constructor(ports: Ports) {
+    this.#ports = ports;
+  }
+
+  listen<K extends Kind>(kind: K, listener: (note: LeaderNote<K>) => void): void {
+    this.#listeners.set(kind, listener);
+  }
+
+  send<K extends Kind>(kind: K, note: LeaderNote<K>): void {
+    const leader = this.#ports.leaderOf(note.peer);
+    if (leader === undefined) return;
+
+    const to = destinationOf(leader);
+    const datagram = this.#ports.begin('leaderNote', to);
+    datagram.u8(KINDS.indexOf(kind));
+    datagram.text(note.topic);
+    datagram.text(note.group);
+    for (const field of FIELDS[kind]) datagram.u53((note as LeaderNote<Kind>)[field]);
+    this.#ports.send(datagram, to);
+  }
+
+  /** Notes count only from the known leader of their broker group. Those of later releases are skipped. @throws MalformedBytes */
+  receive(sender: MemberRow, body: ByteReader): void {
+    const peer = sender.record.brokerName;
+    const kind = KINDS[body.u8()];
+    if (kind === undefined || this.#ports.leaderOf(peer) !== sender) return;
+
+    const [topic, group] = [body.text(MAX_TOPIC_CHARACTERS), body.text(MAX_GROUP_CHARACTERS)];
+    const numbers = Object.fromEntries(FIELDS[kind].map((field) => [field, body.u53()]));
+    this.#listeners.get(kind)?.({ peer, topic, group, ...numbers } as never);
+  }
+}
