@@ -302,6 +302,14 @@ export class Router {
     return answers.every((answer) => answer?.topics.length === 0);
   }
 
+  /** Whether the leader of another broker group in the topic's route still describes the topic. */
+  async isKnownBeside(name: string, brokerName: string): Promise<boolean> {
+    const others = this.#topics.get(name)?.route.placement.filter((place) => place.brokerName !== brokerName) ?? [];
+    const links = others.flatMap((place) => this.leader(place.brokerName) ?? []).filter(({ ready }) => ready);
+    const answers = await Promise.all(links.map((link) => this.#askOne(link, [name], this.#options.requestTimeoutMs)));
+    return answers.some((answer) => answer !== null && answer.topics.length > 0);
+  }
+
   /** Waits until a broker has answered a route request. @throws LedgerError NO_ROUTE */
   async findBrokers(timeoutMs: number): Promise<BrokerRoute[]> {
     const clock = this.#io.clock;

@@ -1,4 +1,4 @@
-/** A change of a topic's writable queues moves its keys. This names the jobs that it concerns, before it is made. */
+/** A change of a topic's writable queues moves its keys. This names the job queues and streams that it concerns, before it is made. */
 import type { GroupPort } from '../../client/admin/every-group.ts';
 import { JobLists } from '../../client/admin/job-lists.ts';
 import { type JobQueueRow, jobQueuesAt } from '../../client/admin/queue-moves.ts';
@@ -8,6 +8,7 @@ import type { Place } from '../../protocol/operations/routes.ts';
 import type { Context } from '../context.ts';
 import { note } from '../output/output.ts';
 import { confirm, type YesFlags } from './confirm.ts';
+import { type Backlog, backlogsAt, beginsWithKeys } from './keyed-backlogs.ts';
 
 /** A topic whose keys a command is about to move. */
 export interface KeyMove {
@@ -18,8 +19,10 @@ export interface KeyMove {
   readonly changesGroups: boolean;
 }
 
-/** `perhaps`: its jobs could not all be read. */
+/** `perhaps`: its jobs or messages could not all be read. */
 type HasKeys = 'yes' | 'perhaps' | 'no';
+type Search = () => Promise<HasKeys>;
+type Lister<Row> = (port: GroupPort, brokerName: string, timeoutMs: number) => Promise<Row[]>;
 
 const UNFINISHED = ['inProgress', 'retrying', 'waiting', 'delayed'] as const;
 /** Of each list. Queues with keys show one in their first jobs, and reading a whole backlog would take minutes. */
@@ -30,36 +33,60 @@ const MAX_NAMED = 20;
 
 /** Warns, and asks at a terminal. A script goes on. @throws CommandError if the answer is no */
 export async function confirmKeyMoves(context: Context, port: GroupPort, moves: readonly KeyMove[], flags: YesFlags): Promise<void> {
-  const found = await queuesWithKeys(port, moves);
-  if (found.size === 0) return;
-  const named = (wanted: HasKeys): string[] => [...found].flatMap(([{ topic }, hasKeys]) => (hasKeys === wanted ? topic : [])).sort();
-  const [sure, unsure] = [named('yes'), named('perhaps')];
-  if (sure.length > 0) note(context, `warning: this moves the keys of unfinished jobs in ${listText(sure)}`);
-  if (unsure.length > 0) note(context, `warning: this may move the keys of unfinished jobs in ${listText(unsure)}; not all could be read`);
-  const twice = [...found.keys()].some(({ changesGroups }) => changesGroups) ? ', and one with the same dedupKey can be stored again' : '';
-  note(context, `A later job with the same ordering key can overtake such a job or run beside it${twice}.`);
-  note(context, 'To avoid that, stop adding jobs and let the workers finish first.');
+  const brokerNames = [...new Set(moves.flatMap(({ placement }) => placement.map(({ brokerName }) => brokerName)))];
+  const byTopic = async <Row extends { readonly topic: string }>(list: Lister<Row>): Promise<Map<string, Row[]>> => {
+    const rows = await Promise.all(brokerNames.map((brokerName) => list(port, brokerName, TIMEOUT_MS).catch(orElse<Row[]>([]))));
+    return Map.groupBy(rows.flat(), ({ topic }) => topic);
+  };
+  const [workers, backlogs] = await Promise.all([byTopic(jobQueuesAt), byTopic(backlogsAt)]);
+  const queues = await withKeys(moves, (move) => searchesOfJobs(port, move, workers.get(move.topic) ?? []));
+  const streams = await withKeys(moves, ({ topic }) => searchesOfStream(port, backlogs.get(topic) ?? [], workers.get(topic) ?? []));
+  if (queues.size + streams.size === 0) return;
+
+  warn(context, queues, 'unfinished jobs');
+  const twice = [...queues.keys()].some(({ changesGroups }) => changesGroups) ? ', and one with the same dedupKey can be stored again' : '';
+  if (queues.size > 0) note(context, `A later job with the same ordering key can overtake such a job or run beside it${twice}.`);
+  warn(context, streams, 'unconsumed messages');
+  if (streams.size > 0) note(context, 'A later message with the same ordering key can overtake such a message.');
+  note(context, 'To keep the order, use `topic update` or `cluster drain` with --keep-order, or stop sending until the backlog is empty.');
   await confirm(context, flags);
 }
 
-async function queuesWithKeys(port: GroupPort, moves: readonly KeyMove[]): Promise<Map<KeyMove, HasKeys>> {
-  const brokerNames = new Set(moves.flatMap(({ placement }) => placement.map(({ brokerName }) => brokerName)));
+function warn(context: Context, found: ReadonlyMap<KeyMove, HasKeys>, what: string): void {
+  const named = (wanted: HasKeys): string[] => [...found].flatMap(([{ topic }, hasKeys]) => (hasKeys === wanted ? topic : [])).sort();
+  const sure = named('yes');
+  const unsure = named('perhaps');
+  if (sure.length > 0) note(context, `warning: this moves the keys of ${what} in ${listText(sure)}`);
+  if (unsure.length > 0) note(context, `warning: this may move the keys of ${what} in ${listText(unsure)}; not all could be read`);
+}
+
+/** Runs the searches of each topic until one finds a key. */
+async function withKeys(moves: readonly KeyMove[], searchesOf: (move: KeyMove) => Search[]): Promise<Map<KeyMove, HasKeys>> {
   const found = new Map<KeyMove, HasKeys>();
-  const lists = Array.from(brokerNames, (brokerName) => jobQueuesAt(port, brokerName, TIMEOUT_MS).catch(orElse([])));
-  const rows = Map.groupBy((await Promise.all(lists)).flat() as JobQueueRow[], ({ topic }) => topic);
-  const waiting = moves.filter(({ topic }) => rows.has(topic));
+  const waiting = [...moves];
   const work = async (): Promise<void> => {
     for (let move = waiting.pop(); move !== undefined; move = waiting.pop()) {
-      const places = move.placement.map(({ brokerName }) => brokerName);
-      const jobs = new JobLists({ ...port, brokerNames: async () => places }, TIMEOUT_MS);
-      for (const group of new Set(rows.get(move.topic)?.map((row) => row.group))) {
-        const hasKeys = await searchKeys(jobs, group, move).catch(orElse('perhaps' as const));
-        if (hasKeys !== 'no' && found.get(move) !== 'yes') found.set(move, hasKeys);
+      for (const search of searchesOf(move)) {
+        const hasKeys = await search().catch(orElse('perhaps' as const));
+        if (hasKeys !== 'no') found.set(move, hasKeys);
+        if (hasKeys === 'yes') break;
       }
     }
   };
   await Promise.all(Array.from({ length: CONCURRENT_QUEUES }, work));
   return found;
+}
+
+function searchesOfJobs(port: GroupPort, move: KeyMove, workers: readonly JobQueueRow[]): Search[] {
+  const places = move.placement.map(({ brokerName }) => brokerName);
+  const jobs = new JobLists({ ...port, brokerNames: async () => places }, TIMEOUT_MS);
+  return Array.from(new Set(workers.map(({ group }) => group)), (group) => () => searchKeys(jobs, group, move));
+}
+
+function searchesOfStream(port: GroupPort, backlogs: readonly Backlog[], workers: readonly JobQueueRow[]): Search[] {
+  return backlogs
+    .filter(({ group }) => !workers.some((row) => row.group === group))
+    .map((backlog) => async () => ((await beginsWithKeys(port, backlog, TIMEOUT_MS)) ? 'yes' : 'no'));
 }
 
 async function searchKeys(lists: JobLists, group: string, { topic, changesGroups }: KeyMove): Promise<HasKeys> {
@@ -86,4 +113,4 @@ const orElse =
   };
 
 const listText = (topics: readonly string[]): string =>
-  topics.slice(0, MAX_NAMED).join(', ') + (topics.length > MAX_NAMED ? ` and ${topics.length - MAX_NAMED} more job queues` : '');
+  topics.slice(0, MAX_NAMED).join(', ') + (topics.length > MAX_NAMED ? ` and ${topics.length - MAX_NAMED} more` : '');

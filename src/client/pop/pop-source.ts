@@ -117,13 +117,18 @@ export class PopSource {
     // A worker pops again anyway, and its program must hear that a limit stops it.
     const options = who.consumer?.kind === 'handler' ? ({ followUp, final: 'TOO_MANY' } as const) : { followUp };
     const answer = this.#core.askLeader(this.brokerName, Op.pop, request, waitMs + ANSWER_GRACE_MS, options);
-    const { body, raw } = await answer.catch((error: unknown) => {
+    const reply = await answer.catch(async (error: unknown) => {
       const { code } = error as LedgerError;
       if (code === 'TOPIC_NOT_FOUND' || code === 'QUEUE_NOT_FOUND') this.#from = 'first';
       if (code === 'GROUP_MODE_CONFLICT') [this.#isKnown, this.#wasRefused] = [false, true];
       if (code === 'DEADLINE_EXCEEDED') this.#maxBytes = Math.min(maxBytes, Math.max(MIN_POP_BYTES, Math.floor(maxBytes / 2)));
+      // A broker group that joins a topic may learn of it later than the clients, and one that leaves it earlier.
+      if (code === 'TOPIC_NOT_FOUND' && (await this.#core.router.isKnownBeside(this.topic, this.brokerName))) return null;
       throw error;
     });
+    if (reply === null) return null;
+
+    const { body, raw } = reply;
     this.#from = 'first';
     this.#wasRefused = false;
     if (body.checkpoint === 0) return null;

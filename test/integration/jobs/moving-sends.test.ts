@@ -1,12 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
-import { type DescribedTopic, planDrain } from '../../../src/client/admin/topic-plan.ts';
+import { type DescribedTopic, planDrain, planUpdate } from '../../../src/client/admin/topic-plan.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import type { ProducerOptions } from '../../../src/client/options.ts';
 import type { Producer } from '../../../src/client/producing/producer.ts';
 import type { SendResult } from '../../../src/client/types.ts';
+import type { LedgerError } from '../../../src/protocol/errors.ts';
 import { messagesIn } from '../../../src/protocol/operations/topics.ts';
-import type { RequestBody } from '../../../src/protocol/operations.ts';
+import { Op, type RequestBody } from '../../../src/protocol/operations.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const GROUPS = ['a', 'b', 'c'];
@@ -119,6 +120,31 @@ describe('while a broker group is drained', () => {
       await topics.drain('b');
 
       expect(await Promise.all(senders)).not.toContain('b');
+    }));
+
+  test('a worker does not miss its topic in a group that has yet to learn of it, but reports a deletion', () =>
+    simulate(5, ['a', 'b'], async (cluster) => {
+      const admin = cluster.client().admin();
+      await admin.createTopic(topic, {}, ['a']);
+      const codes: unknown[] = [];
+      const onError = (error: unknown) => void codes.push((error as LedgerError).code);
+      await cluster
+        .client()
+        .jobs(topic)
+        .work(() => {}, { onError });
+      const core = openCore(cluster.options, 'test');
+      const record = planUpdate(topic, await topicsOf(core).describe([topic]), { queues: 1 }, ['b']);
+
+      cluster.links.set('a', 'b', { cut: true });
+      await core.askLeader('a', Op.topicPut, record);
+      await cluster.sleep(2_000);
+      cluster.links.heal();
+      await cluster.sleep(5_000);
+      expect(codes).toEqual([]);
+
+      await admin.deleteTopic(topic);
+      await cluster.sleep(30_000);
+      expect(codes).toContain('TOPIC_NOT_FOUND');
     }));
 
   test('a send that insists on one of its queues is refused', () =>

@@ -168,3 +168,24 @@ test('a drain and a removal warn of results, whose default retention is no defin
   expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 1, stderr });
   expect(await cli(['cluster', 'remove', 'a'], env)).toMatchObject({ exit: 0, stderr });
 });
+
+test('more queues come with a warning only for a stream whose backlog has ordering keys', async () => {
+  const cluster = await TestCluster.start({}, { groups: 1, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const client = cluster.client({ logger: false });
+  const producer = client.producer();
+  const topic = 'orders';
+  await client.admin().createTopic(topic, { queues: 1 });
+  await producer.send({ topic, body: 'consumed', orderingKey: 'ann' });
+  const consumer = client.consumer({ topic, group: 'billing', ordered: true, consumeFromWhere: 'first', handler: () => {} });
+  await consumer.start();
+  await expect.poll(async () => (await client.admin().backlog('billing')).lag, { timeout: 30_000 }).toBe(0);
+  await consumer.close();
+
+  await producer.send({ topic, body: 'without a key' });
+  expect(await cluster.cli('topic', 'update', topic, '--queues', '2')).toMatchObject({ exit: 0, stderr: '' });
+
+  await producer.send({ topic, body: 'waits', orderingKey: 'ann', queue: { topic, brokerName: 'a', queueId: 0 } });
+  const { stderr } = await cluster.cli('topic', 'update', topic, '--queues', '3');
+  expect(stderr).toMatch(/moves the keys of unconsumed messages in orders\n.*\n.*--keep-order/);
+});

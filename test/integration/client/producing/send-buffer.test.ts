@@ -47,7 +47,14 @@ test('a call that has waited for its route expires at its own deadline, not at t
   const share = new BufferShare('a');
   const expired: string[] = [];
   const wait = (name: string, calledAt: number): void =>
-    buffer.wait(share, { sizeBytes: 10, count: 1, calledAt, enter: () => undefined, expire: () => void expired.push(name) });
+    buffer.wait(share, {
+      sizeBytes: 10,
+      count: 1,
+      calledAt,
+      destination: () => share,
+      enter: () => undefined,
+      expire: () => void expired.push(name),
+    });
   buffer.take(share, 10, 1);
   const firstCalledAt = clock.monotonicMs();
   await clock.run(900);
