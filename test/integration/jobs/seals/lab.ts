@@ -1,8 +1,8 @@
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
 import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
 import { topicsOf } from '../../../../src/client/admin/topic-admin.ts';
 import { closedIn, newestRecord, planUpdate } from '../../../../src/client/admin/topic-plan.ts';
 import { TopicSpread } from '../../../../src/client/admin/topic-spread.ts';
+import type { ReceivedMessage } from '../../../../src/client/message.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { withHandover } from '../../../../src/dashboard/diagnosis/handover-cause.ts';
 import { Op, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';
@@ -15,7 +15,8 @@ function labOf(cluster: Cluster) {
   const core = openCore(cluster.options, 'test');
   const port = groupsOf(core);
   const topics = topicsOf(core);
-  const ask = async <O extends RequestOp>(brokerName: string, op: O, body: Requests[O]) => (await port.askLeader(brokerName, op, body, 15_000)).body;
+  const ask = async <O extends RequestOp>(brokerName: string, op: O, body: Requests[O]) =>
+    (await port.askLeader(brokerName, op, body, 15_000)).body;
   return {
     ...cluster,
     app: cluster.client(),

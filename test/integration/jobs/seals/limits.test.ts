@@ -1,7 +1,7 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { LeaderNotes } from '../../../../src/routing/leader-notes.ts';
 import { seedsOr } from '../../../tools/seeds/chosen.ts';
-import { GROUPS, inLab, type Handle, type Lab, range } from './lab.ts';
+import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
 
 afterEach(() => void vi.restoreAllMocks());
 

@@ -1,9 +1,10 @@
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
+import { Router } from '../../../../src/client/router.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { LeaderNotes } from '../../../../src/routing/leader-notes.ts';
 import { seedsOr } from '../../../tools/seeds/chosen.ts';
-import { GROUPS, inLab, type Handle, type Lab, range } from './lab.ts';
+import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
 
 const topic = 'orders';
 const KEYS = range(24).map((i) => `o-${i}`);
@@ -133,6 +134,34 @@ test('while a broker group is down, the change is refused and nothing is sealed'
     const sealed = vi.fn();
     await expect(CHANGES['more queues'](lab.interrupted(sealed))).rejects.toThrow('the keys of orders have not moved');
     expect(sealed).not.toHaveBeenCalled();
+  }));
+
+test('a producer that has missed the change places its messages again', () =>
+  inLab(8, async (lab) => {
+    const { send } = await open(lab);
+    const queuesOf = async (sent: ReturnType<typeof send>) => (await sent).map(({ brokerName, queueId }) => brokerName + queueId);
+    await send(0);
+    vi.spyOn(Router.prototype, 'pushed').mockReturnValue();
+    await CHANGES['more queues'](lab.topics);
+    await lab.sleep(2_000);
+    expect(await queuesOf(send(1))).toEqual(await queuesOf(send(2, lab.client().producer())));
+  }));
+
+test('while a topic is sealed, only messages with a key wait', () =>
+  inLab(9, async (lab) => {
+    await open(lab);
+    const stored: string[] = [];
+    const sendBoth = () => {
+      for (const message of [{ body: 'keyed', orderingKey: 'o-1' }, { body: 'plain' }])
+        lab
+          .client()
+          .producer()
+          .send({ topic, ...message }, () => stored.push(message.body));
+      return lab.sleep(2_000).then(() => stored.push('changed'));
+    };
+    await CHANGES['more queues'](lab.interrupted((at) => at === 2 && sendBoth()));
+    await lab.until(() => stored.length === 3, 1_000);
+    expect(stored).toEqual(['plain', 'changed', 'keyed']);
   }));
 
 /** Two applications send in turn, each when the other's sends are acknowledged. */
