@@ -228,7 +228,7 @@ export class DeadLetters {
     let limit = RETRY_PAGE;
     for await (const letter of this.#perhapsDead()) {
       if (letter.replays > 0 || !(await filter(letter))) continue;
-      const parts = partsOf(letter, this.group).length;
+      const parts = partsOf(letter.message, this.group).length;
       sizeBytes += parts * PART_BYTES + (letter.message.hasBody ? letter.message.body.length : 0);
       if (parts > 0) limit = FLOW_PAGE;
       if (page.push(letter) < limit.letters && sizeBytes < limit.bytes) continue;

@@ -1,21 +1,26 @@
 /** The order in which the dead letters of flows are retried. A job that is retried before its part finds that dead, and fails again. */
-import { decodeAfter, isAfterFor } from '../../protocol/after-list.ts';
+import { decodeAfter, isAfterFor, type NamedJob } from '../../protocol/after-list.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
-interface Step {
-  readonly letter: DeadLetter;
+/** What the order needs of a dead letter. Of the properties, it reads only `after`. */
+export interface FlowLetter extends Pick<DeadLetter, 'msgId' | 'origin' | 'offset' | 'deadTimeMs'> {
+  readonly message: Pick<DeadLetter['message'], 'property'>;
+}
+
+interface Step<L> {
+  readonly letter: L;
   /** The ids of its parts among the letters. */
   readonly parts: readonly string[];
 }
 
-export const originQueueOf = ({ origin }: DeadLetter): string => `${origin.topic}/${origin.brokerName}/${origin.queueId}`;
+export const originQueueOf = ({ origin }: FlowLetter): string => `${origin.topic}/${origin.brokerName}/${origin.queueId}`;
 
-/** The ids of the jobs that a dead letter of this group has waited for. */
-export function partsOf({ message }: DeadLetter, group: string): string[] {
+/** The jobs that a message waits for in this group. */
+export function partsOf(message: FlowLetter['message'], group: string): readonly NamedJob[] {
   try {
     const after = message.property(Property.after);
-    return isAfterFor(after, group) ? decodeAfter(after).jobs.map(({ msgId }) => msgId) : [];
+    return isAfterFor(after, group) ? decodeAfter(after).jobs : [];
   } catch {
     // Its retry or its worker reports the damage.
     return [];
@@ -26,9 +31,10 @@ export function partsOf({ message }: DeadLetter, group: string): string[] {
  * Divides letters into rounds, to be retried one after the other. The parts of a job are in an earlier round, or before it in its own queue.
  * The letters of a queue keep their order, unless that would put a job before its part.
  */
-export function* inFlowOrder(letters: readonly DeadLetter[], group: string): Generator<DeadLetter[]> {
+export function* inFlowOrder<L extends FlowLetter>(letters: readonly L[], group: string): Generator<L[]> {
   const ids = new Set(letters.map(({ msgId }) => msgId));
-  const steps = letters.map((letter) => ({ letter, parts: partsOf(letter, group).filter((id) => ids.has(id)) }));
+  const partIdsOf = ({ message }: L): string[] => partsOf(message, group).map(({ msgId }) => msgId);
+  const steps = letters.map((letter) => ({ letter, parts: partIdsOf(letter).filter((id) => ids.has(id)) }));
   const dead = new Map(steps.map((step) => [step.letter.msgId, step]));
   const queues = [...Map.groupBy(steps, ({ letter }) => originQueueOf(letter)).values()];
 
@@ -43,7 +49,7 @@ export function* inFlowOrder(letters: readonly DeadLetter[], group: string): Gen
   }
 }
 
-function takeLeading(queue: Step[], dead: ReadonlyMap<string, Step>): Step[] {
+function takeLeading<L extends FlowLetter>(queue: Step<L>[], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
   const taken = new Set<string>();
   for (const [at, { letter, parts }] of queue.entries()) {
     if (parts.some((id) => dead.has(id) && !taken.has(id))) return queue.splice(0, at);
@@ -53,9 +59,9 @@ function takeLeading(queue: Step[], dead: ReadonlyMap<string, Step>): Step[] {
 }
 
 /** Each queue is blocked, so some part was retried and has died again after its job. Only such parts, and their own, may overtake. */
-function takeLateParts(queues: readonly Step[][], dead: ReadonlyMap<string, Step>): Step[] {
-  const deadPartsOf = ({ parts }: Step): Step[] => parts.flatMap((id) => dead.get(id) ?? []);
-  const latePartsOf = (step: Step): Step[] => deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
+function takeLateParts<L extends FlowLetter>(queues: readonly Step<L>[][], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
+  const deadPartsOf = ({ parts }: Step<L>): Step<L>[] => parts.flatMap((id) => dead.get(id) ?? []);
+  const latePartsOf = (step: Step<L>): Step<L>[] => deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
   const late = new Set(queues.flatMap((queue) => queue.slice(0, 1)).flatMap(latePartsOf));
   for (const step of late) for (const part of deadPartsOf(step)) late.add(part);
 

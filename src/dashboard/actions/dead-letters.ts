@@ -1,8 +1,10 @@
 import type { DeadLetter } from '../../client/admin/dead-letter.ts';
 import type { ReplayedLetter } from '../../client/admin/dead-letter-replay.ts';
 import type { DeadLetters } from '../../client/admin/dead-letters.ts';
+import { type FlowLetter, inFlowOrder } from '../../client/admin/flow-order.ts';
 import { isRetried } from '../../client/client-core.ts';
 import { LedgerError } from '../../protocol/errors.ts';
+import { Property } from '../../protocol/properties.ts';
 import { readersOf } from '../answers/topics.ts';
 import type {
   Actions,
@@ -70,8 +72,8 @@ function matching(sources: Sources, group: string, filter: DeadLetterFilter | un
 }
 
 /**
- * Replays dead letters one after the other and oldest first, so that they keep their order. A dead letter that fails does not stop the
- * others.
+ * Replays dead letters one after the other and oldest first, so that they keep their order. A retry puts parts before the job that waits
+ * for them. A dead letter that fails does not stop the others.
  */
 export async function replay({ cluster, lists }: Sources, request: Actions['replay']['request']): Promise<ReplayResult> {
   const { group, letters, changes = {}, ownGroupOnly = false, retry = false } = request;
@@ -82,14 +84,30 @@ export async function replay({ cluster, lists }: Sources, request: Actions['repl
   const replayed: (DeadLetterAddress & { readonly to: MessagePlace })[] = [];
   // The page lists the newest first.
   const oldestFirst = letters.toSorted((a, b) => a.offset - b.offset);
-  const refused = await withEach(oldestFirst, async (choice) => {
+  const { ordered, unread } = retry ? await partsFirst(dead, group, oldestFirst) : { ordered: oldestFirst, unread: [] };
+  const refused = await withEach(ordered, async (choice) => {
     const { brokerName, offset } = choice;
     const letter = await unchanged(dead, choice);
     const { topic, queueId, ...stored } = await (retry ? retried(dead, letter) : dead.replay(letter, { ...changes, ownGroupOnly }));
     replayed.push({ brokerName, offset, to: { topic, brokerName: stored.brokerName, queueId, offset: stored.offset } });
   });
   lists.topics.forget();
-  return { replayed, refused };
+  return { replayed, refused: [...unread, ...refused] };
+}
+
+/** It keeps no message, because a thousand bodies may not fit into memory. */
+async function partsFirst(
+  dead: DeadLetters,
+  group: string,
+  choices: readonly DeadLetterChoice[],
+): Promise<{ readonly ordered: DeadLetterChoice[]; readonly unread: RefusedDeadLetter[] }> {
+  const letters: (FlowLetter & DeadLetterChoice)[] = [];
+  const unread = await withEach(choices, async (choice) => {
+    const { msgId, origin, deadTimeMs, message } = await unchanged(dead, choice);
+    const after = message.hasSoundProperties ? message.property(Property.after) : undefined;
+    letters.push({ ...choice, msgId, origin, deadTimeMs, message: { property: () => after } });
+  });
+  return { ordered: [...inFlowOrder(letters, group)].flat(), unread };
 }
 
 /** @throws Refusal CHANGED if the letter is not dead any more; LedgerError KEY_TAKEN */
