@@ -23,9 +23,11 @@ import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import { strategyOf } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
+import { queuePlaces } from '../connection/job-queues.ts';
 import { type Context, usageError } from '../context.ts';
 import { type ClientFlags, type From, fromOption, integer, withClientFlags } from '../input/options.ts';
 import { TIME_FORMS } from '../input/times.ts';
+import { placesText } from '../output/broker-places.ts';
 import { endWith, failedField, failedGroups } from '../output/failed-groups.ts';
 import { formatFields, formatTable, grouped, note, write, writeJson } from '../output/output.ts';
 import { formatPopGroup } from '../output/pop-group.ts';
@@ -118,15 +120,17 @@ async function remove(context: Context, group: string, flags: DeleteFlags): Prom
 async function list(context: Context, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const { answers, failed } = await session.leaders(Op.groupList, {});
-  const groups = mergeGroups(answers.map(({ body }) => body.groups));
+  const answering = answers.map(({ brokerName }) => brokerName);
+  const places = await queuePlaces(session, answering);
+  const groups = mergeGroups(answers.map(({ body }) => body.groups)).map((each) => ({ ...each, brokerGroups: places.get(each.group) }));
   endWith(context, failed);
   if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
 
   write(
     context,
     formatTable(
-      ['group', 'members', 'epoch', 'lag'],
-      groups.map((group) => [group.group, consumerCountOf(group), group.epoch, group.lag]),
+      ['group', 'members', 'epoch', 'lag', 'jobs in'],
+      groups.map((group) => [group.group, consumerCountOf(group), group.epoch, group.lag, placesText(group.brokerGroups ?? [])]),
     ),
   );
   for (const { group, retrying } of groups) if (retrying !== undefined) note(context, `${group}: ${retryingText(retrying)}`);

@@ -5,6 +5,7 @@ import { type TopicOutcome, topicPortOf } from '../../client/admin/topic-admin.t
 import { mergeTopics } from '../../client/admin/topic-merge.ts';
 import { DEFAULT_TOPIC_QUEUES, newestRecord, openedBy, planUpdate } from '../../client/admin/topic-plan.ts';
 import { configuredQueues } from '../../client/producing/selector.ts';
+import { brokerPlacesOf } from '../../dashboard/readings/broker-places.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { messagesIn } from '../../protocol/operations/topics.ts';
@@ -17,6 +18,7 @@ import { YES, type YesFlags } from '../input/confirm.ts';
 import { KEEP_ORDER, type KeepOrderFlags } from '../input/keep-order.ts';
 import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
 import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showReplication, withClientFlags } from '../input/options.ts';
+import { placesText } from '../output/broker-places.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
 import { formatTable, note, write, writeJson } from '../output/output.ts';
 import { reportGroups } from '../output/topic-report.ts';
@@ -208,11 +210,19 @@ function changed(context: Context, flags: ClientFlags, what: string, outcome: To
 
 async function list(context: Context, flags: ClientFlags): Promise<void> {
   const { parts, failed } = await fetchTopics(context, [], flags);
-  const topics = byTopic(parts).map(summary);
+  const topics = byTopic(parts).map((own) => ({ ...summary(own), brokerGroups: brokerPlacesOf(own) }));
   endWith(context, failed);
   if (flags.json) return writeJson(context, { topics, ...failedField(failed) });
-  const rows = topics.map((topic) => [topic.topic, topic.queues, typeText(topic), topic.perm, topic.replication, topic.messages]);
-  write(context, formatTable(['topic', 'queues', 'type', 'perm', 'replication', 'messages'], rows));
+  const rows = topics.map((topic) => [
+    topic.topic,
+    topic.queues,
+    typeText(topic),
+    topic.perm,
+    topic.replication,
+    topic.messages,
+    placesText(topic.brokerGroups),
+  ]);
+  write(context, formatTable(['topic', 'queues', 'type', 'perm', 'replication', 'messages', 'broker groups'], rows));
 }
 
 async function describe(context: Context, name: string, flags: ClientFlags): Promise<void> {

@@ -1,5 +1,9 @@
 import { ADMIN_TIMEOUT_MS, type GroupOutcome } from '../../client/admin/every-group.ts';
+import { listTopics } from '../../client/admin/partial-lists.ts';
 import { type QueueNames, registerWorkers } from '../../client/jobs/register-workers.ts';
+import type { BrokerPlace } from '../../dashboard/api/common.ts';
+import { brokerPlacesOf } from '../../dashboard/readings/broker-places.ts';
+import { readJobQueues } from '../../dashboard/readings/job-queues.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
 import type { AdminSession } from './admin-session.ts';
 
@@ -11,4 +15,14 @@ export function registerQueue(session: AdminSession, names: QueueNames, placemen
     names,
     ADMIN_TIMEOUT_MS,
   );
+}
+
+/** The broker groups of each job queue, by its group of workers. Brokers of an earlier release name no queues. */
+export async function queuePlaces(session: AdminSession, brokerNames: readonly string[]): Promise<Map<string, BrokerPlace[]>> {
+  const port = { ...session.groups(), brokerNames: async () => [...brokerNames] };
+  const { queues } = await readJobQueues(port, { countsDelayed: false });
+  if (queues.size === 0) return new Map();
+
+  const parts = Map.groupBy((await listTopics(port, [], ADMIN_TIMEOUT_MS)).topics, ({ topic }) => topic);
+  return new Map([...queues].map(([group, { topics }]) => [group, brokerPlacesOf(topics.flatMap((topic) => parts.get(topic) ?? []))]));
 }

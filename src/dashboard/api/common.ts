@@ -79,3 +79,10 @@ export interface Evidence {
   /** `reason` is empty for read-only viewers, and for users without Sub on the topic. */
   readonly handlerErrors: readonly HandlerError[];
 }
+
+/** A broker group that has queues of a topic. */
+export interface BrokerPlace {
+  readonly brokerName: string;
+  /** Its queues refuse sends, as during a drain. They still deliver their messages. */
+  readonly isClosed: boolean;
+}

@@ -128,12 +128,15 @@ describe('administration', () => {
 
   test('command line: topics, as JSON and as a table', async () => {
     const list = answering(Op.topicList, { topics: [TOPIC] });
+    const brokerGroups = [{ brokerName: 'a', isClosed: false }];
     expect(json(await ask(list, ['topic', 'list', '--json']))).toEqual({
-      topics: [{ topic: 'orders', queues: 2, messageType: 'normal', perm: 'rw', replication: 'quorum', messages: 17 }],
+      topics: [{ topic: 'orders', queues: 2, messageType: 'normal', perm: 'rw', replication: 'quorum', messages: 17, brokerGroups }],
     });
     await brokers?.close();
     const table = await ask(list, ['topic', 'list']);
-    expect(table.stdout).toBe('TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES\norders       2  normal  rw    quorum             17\n');
+    expect(table.stdout).toBe(
+      'TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES  BROKER GROUPS\norders       2  normal  rw    quorum             17  a\n',
+    );
     await brokers?.close();
     const script: Script = (_replica, request) => {
       if (request.op === Op.topicList) return { topics: [] };
