@@ -105,6 +105,7 @@ export const ACTION_SHAPES: { readonly [A in ActionName]: Shape<Actions[A]['requ
   ),
   runJob: job,
   removeJob: job,
+  endJob: job,
   previewRemove: removal,
   removeJobs: removal,
   previewRemoveDead: deadRemoval,

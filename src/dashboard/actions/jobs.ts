@@ -38,6 +38,11 @@ export async function removeJob({ cluster }: Sources, { group, topic, msgId }: A
   return { message: `The job is removed: ${group} will not get it.` };
 }
 
+export async function endJob({ cluster }: Sources, { group, topic, msgId }: Actions['endJob']['request']): Promise<Done> {
+  if (!(await new JobAdmin(cluster, ACTION_MS).remove(group, topic, msgId, { force: true }))) throw changed('The job has ended meanwhile.');
+  return { message: 'The job is removed. Its worker will abort the handler’s signal.' };
+}
+
 type Removal = Actions['removeJobs']['request'];
 
 export const previewRemove = (sources: Sources, request: Removal): Answer<'previewRemove'> => removalStep(sources, request, true);

@@ -2,7 +2,7 @@ import { ACTION_SHAPES } from '../actions/action-shapes.ts';
 import { cancelDelayed, createTopic, deleteTopic, previewDeleteTopic, sendMessage, transferLeadership } from '../actions/cluster.ts';
 import { previewReplay, replay } from '../actions/dead-letters.ts';
 import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
-import { previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
+import { endJob, previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
 import { previewReset, reset } from '../actions/offsets.ts';
 import { previewRemoveDead, removeDead } from '../actions/remove-dead-letters.ts';
 import { changeSchedule } from '../actions/schedules.ts';
@@ -18,6 +18,7 @@ import { groupPage, groupsPage } from './groups.ts';
 import { failuresPage, jobsPage } from './jobs.ts';
 import { messagePage, messagesPage } from './messages.ts';
 import { overviewPage } from './overview.ts';
+import { partsPage } from './parts.ts';
 import { queuesPage } from './queues.ts';
 import { schedulesPage } from './schedules.ts';
 import { searchPage } from './search.ts';
@@ -30,6 +31,7 @@ const PAGES: { readonly [P in PageName]: (sources: Sources, query: Query) => Pro
   group: groupPage,
   jobs: jobsPage,
   failures: failuresPage,
+  parts: partsPage,
   topics: topicsPage,
   topic: topicPage,
   schedules: schedulesPage,
@@ -50,6 +52,7 @@ const ACTIONS: { readonly [A in ActionName]: (sources: Sources, request: Actions
   runJob,
   runRetries,
   removeJob,
+  endJob,
   previewRemove,
   removeJobs,
   previewRemoveDead,
@@ -79,7 +82,7 @@ export async function answerPage(sources: Sources, name: string, query: Query): 
 function showsMessages(name: PageName, query: Query): boolean {
   if (name === 'messages')
     return query.text('id') === null && (query.text('key') ?? query.text('topic')) !== null && !isAnyId(query.text('key') ?? '');
-  return name === 'failures' || name === 'message' || name === 'deadLetter' || (name === 'deadLetters' && query.text('group') !== null);
+  return ['failures', 'parts', 'message', 'deadLetter'].includes(name) || (name === 'deadLetters' && query.text('group') !== null);
 }
 
 /** @param given the parsed body of the request @throws Refusal BAD_REQUEST, CHANGED, READ_ONLY; LedgerError */

@@ -6,6 +6,7 @@ import { evidenceAbout } from '../diagnosis/evidence.ts';
 import { filterText, withFindings } from '../diagnosis/findings.ts';
 import { groupNow, trendOf } from '../diagnosis/group-state.ts';
 import { pacePlots } from '../diagnosis/pace.ts';
+import { brokerPlacesIn } from '../readings/broker-places.ts';
 import type { Dated } from '../readings/cached.ts';
 import type { JobQueues } from '../readings/job-queues.ts';
 import type { Groups } from '../readings/lists.ts';
@@ -49,8 +50,9 @@ export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { qu
 export async function groupPage(sources: Sources, query: Query): Promise<GroupPage> {
   const group = query.needed('group');
   const { backlogs, viewer } = sources;
-  const [found, diagnosis] = await Promise.all([groupNow(sources, group), diagnosisOf(sources)]);
+  const [found, diagnosis, known] = await Promise.all([groupNow(sources, group), diagnosisOf(sources), sources.lists.topics.get()]);
   const { queues, members, pop, histories, failed, ...now } = found;
+  const topics = [...new Set(queues.map(({ topic }) => topic))].filter((topic) => !isReservedTopic(topic)).sort((a, b) => (a < b ? -1 : 1));
   const sorts = {
     lag: 'desc',
     topic: 'asc',
@@ -74,7 +76,8 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
     members: members.slice(0, MAX_MEMBERS),
     memberCount: members.length,
     pop: pop === null ? null : { ...pop, consumers: pop.consumers.slice(0, MAX_MEMBERS), consumerCount: pop.consumers.length },
-    topics: [...new Set(queues.map(({ topic }) => topic))].filter((topic) => !isReservedTopic(topic)).sort((a, b) => (a < b ? -1 : 1)),
+    topics,
+    brokerGroups: brokerPlacesIn(known.value, topics),
     queues: rowsOf(queues, query, sorts, ({ topic, owner, address }) => [topic, owner, address]),
   };
 }

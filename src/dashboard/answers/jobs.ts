@@ -13,7 +13,7 @@ import { errorKinds } from '../search/error-kinds.ts';
 import { findJobs } from '../search/find-jobs.ts';
 import { ReadableTopics } from '../search/readable-topics.ts';
 import { answerOf, type Sources } from '../sources.ts';
-import { noteText } from '../texts/job-texts.ts';
+import { noteText, progressOf } from '../texts/job-texts.ts';
 
 /** Few, because the group's page goes on below them. */
 const JOB_ROWS = 10;
@@ -116,7 +116,7 @@ function rowOf(job: JobIn<AnyState>): JobRow {
     dueMs: job.dueAtMs ?? null,
     worker: job.consumer ?? null,
     reason: job.reason ?? null,
-    ...(job.progress !== undefined && { progress: noteText(job.progress) }),
+    ...(job.progress !== undefined && { progress: progressOf(job.progress) }),
     ...(job.waitsFor !== undefined && { waitsFor: job.waitsFor }),
   };
 }

@@ -1,3 +1,4 @@
+import { partsOf } from '../../client/admin/flow-order.ts';
 import { JobAdmin } from '../../client/admin/jobs.ts';
 import { findByAnyId, type SeenMessage } from '../../client/admin/message-search.ts';
 import type { ReceivedMessage } from '../../client/message.ts';
@@ -46,17 +47,20 @@ export async function messagePage(sources: Sources, query: Query): Promise<Messa
   const row = await rowOf(new GroupPositions(sources.cluster), message, pendingUntilMs, readers, jobs?.groups);
   const knowsGroups = sources.backlogs.knowsAll((await sources.lists.groups.get()).value.groups.values());
   const { bornTimeMs: bornMs, expiresAtMs: expiresMs, priority } = message;
+  const dedupKey = message.hasSoundProperties ? message.dedupKey : undefined;
   const sent = {
     bornMs,
     ...(expiresMs !== undefined && { expiresMs }),
     ...(message.schedule && { schedule: message.schedule.name }),
     ...(priority !== undefined && { priority }),
+    ...(dedupKey !== undefined && { dedupKey }),
   };
   const job = await asJob(sources, row, query.text('group'));
   return {
     ...answerOf(sources, []),
     message: row,
     ...(job !== undefined && { job }),
+    ...(job !== undefined && partsOf(message, job.group).length > 0 && { hasParts: true }),
     knowsGroups,
     ...(jobs !== undefined && { jobs }),
     ...sent,

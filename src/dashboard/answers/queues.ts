@@ -1,5 +1,6 @@
 import { ifTooOldTo } from '../../client/older-brokers.ts';
 import type { QueuesPage } from '../api/queues.ts';
+import { brokerPlacesIn } from '../readings/broker-places.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, type Sources } from '../sources.ts';
 
@@ -17,12 +18,16 @@ const SORTS = {
 } as const;
 
 export async function queuesPage(sources: Sources, query: Query): Promise<QueuesPage> {
-  const list = await sources.lists.countedJobQueues.get();
-  const rows = [...list.value.queues.values()];
+  const [list, known] = await Promise.all([sources.lists.countedJobQueues.get(), sources.lists.topics.get()]);
+  const rows = [...list.value.queues.values()].map((row) => ({ ...row, brokerGroups: brokerPlacesIn(known.value, row.topics) }));
   const failed = list.value.failed.map((each) => ({ ...each, error: ifTooOldTo('list job queues', each.brokerName, each.error) }));
   return {
     ...answerOf(sources, [list], failed),
-    ...rowsOf(rows, query, SORTS, ({ group, topics }) => [group, ...topics]),
+    ...rowsOf(rows, query, SORTS, ({ group, topics, brokerGroups }) => [
+      group,
+      ...topics,
+      ...brokerGroups.map(({ brokerName }) => brokerName),
+    ]),
     troubled: rows.filter(({ trouble }) => trouble !== null).length,
   };
 }

@@ -9,6 +9,7 @@ import type { ClusterDiagnosis } from '../diagnosis/diagnosis.ts';
 import { evidenceAbout, refusalCause } from '../diagnosis/evidence.ts';
 import { topicFindings } from '../diagnosis/findings.ts';
 import { oldestOf, type Reader } from '../readings/backlogs.ts';
+import { brokerPlacesOf } from '../readings/broker-places.ts';
 import { type GroupState, SERIES, type TopicState } from '../readings/lists.ts';
 import { missingTopic } from '../readings/missing-topic.ts';
 import { recentPlot } from '../readings/recent-plot.ts';
@@ -40,6 +41,7 @@ export async function topicsPage(sources: Sources, query: Query): Promise<Topics
       groups: isComplete ? (reading?.length ?? 0) : (reading?.length ?? null),
       largestLag: reading?.[0]?.lag ?? null,
       queues: parts.reduce((sum, { queues }) => sum + queues.length, 0),
+      brokerGroups: brokerPlacesOf(parts),
       messages,
       permission: permissionOf(topic),
       system,
@@ -55,7 +57,10 @@ export async function topicsPage(sources: Sources, query: Query): Promise<Topics
     permission: 'asc',
   } as const;
   const answer = answerOf(sources, [topics, groups], topics.value.failed, groups.value.failed);
-  return { ...answer, ...rowsOf(rows, query, sorts, ({ topic }) => [topic]) };
+  return {
+    ...answer,
+    ...rowsOf(rows, query, sorts, ({ topic, brokerGroups }) => [topic, ...brokerGroups.map(({ brokerName }) => brokerName)]),
+  };
 }
 
 export async function topicPage(sources: Sources, query: Query): Promise<TopicPage> {
@@ -85,6 +90,7 @@ export async function topicPage(sources: Sources, query: Query): Promise<TopicPa
     ...answerOf(sources, [topics, groups], diagnosis.failed, topics.value.failed, groups.value.failed),
     topic: name,
     ...evidenceAbout(diagnosis, (row) => row.topic === name),
+    brokerGroups: brokerPlacesOf(topic.parts),
     delayed,
     system: topic.system,
     permission: permissionOf(topic),

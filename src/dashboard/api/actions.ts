@@ -229,6 +229,8 @@ export interface Actions {
   readonly runJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };
   /** Refused with CHANGED if the job has ended. */
   readonly removeJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };
+  /** Removes a job even if a worker runs it. */
+  readonly endJob: Actions['removeJob'];
   /** Counts the jobs that `removeJobs` would remove. */
   readonly previewRemove: RemovalStep;
   /** Safe to repeat. */

@@ -1,6 +1,6 @@
 import type { BusyKeys, GroupControls } from '../../client/admin/group-controls-types.ts';
 import type { MessagePlace } from './actions.ts';
-import type { Evidence, PageBase, Plot, Rows, Trend } from './common.ts';
+import type { BrokerPlace, Evidence, PageBase, Plot, Rows, Trend } from './common.ts';
 import type { QueueRow, QueueTrouble, Remedy } from './queues.ts';
 
 export interface GroupRow {
@@ -134,6 +134,8 @@ export interface GroupPace {
 
 export interface GroupPage extends PageBase, Evidence {
   readonly group: string;
+  /** Those of its topics. */
+  readonly brokerGroups: readonly BrokerPlace[];
   readonly lag: number;
   readonly oldestMs: number | null;
   readonly trend: Trend | null;

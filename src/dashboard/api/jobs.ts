@@ -1,7 +1,10 @@
-import type { JobWait } from '../../client/results/job-state.ts';
+import type { JobState, JobWait } from '../../client/results/job-state.ts';
 import type { ListedState } from '../../protocol/operations/job-lists.ts';
-import type { PageBase } from './common.ts';
+import type { PageBase, Rows } from './common.ts';
 import type { BodyStart } from './messages.ts';
+
+/** The figures for a bar, or else the beginning of the JSON. */
+export type JobProgress = { readonly done: number; readonly total: number } | string;
 
 /** Keys, tag, body and error are users' text. */
 export interface JobRow {
@@ -23,8 +26,8 @@ export interface JobRow {
   /** The worker that has it, or that made its last attempt. */
   readonly worker: string | null;
   readonly reason: string | null;
-  /** The beginning of their JSON. */
-  readonly progress?: string;
+  readonly progress?: JobProgress;
+  /** The beginning of its JSON. */
   readonly result?: string;
   readonly waitsFor?: JobWait;
 }
@@ -57,4 +60,19 @@ export interface FailuresPage extends PageBase {
   /** The most frequent ones first. “…” stands for words that differ from job to job. */
   readonly errors: readonly Frequent[];
   readonly workers: readonly Frequent[];
+}
+
+/** A job that another one waits for. */
+export interface PartRow extends Pick<JobRow, 'msgId' | 'keys' | 'bodyStart' | 'progress' | 'reason'> {
+  /** Its position in `after`, from 1. */
+  readonly number: number;
+  readonly group: string;
+  /** `skipped`: it has ended without a result. `reason` has the cause of that, and of `unknown`. */
+  readonly state: JobState['state'] | 'skipped';
+}
+
+/** The parts of a job: failed ones first, then those that run or wait, then finished ones. */
+export interface PartsPage extends PageBase, Pick<Rows<PartRow>, 'rows' | 'total' | 'page' | 'pages'> {
+  /** false: the search for failed parts has not reached its end, so later pages may have some. */
+  readonly isComplete: boolean;
 }

@@ -83,6 +83,9 @@ export interface MessagePage extends PageBase {
   readonly expiresMs?: number;
   /** Missing: the sender has set none. */
   readonly priority?: number;
+  readonly dedupKey?: string;
+  /** It is a job that was added with `after`. */
+  readonly hasParts?: true;
   /** Name of the schedule that stored it. */
   readonly schedule?: string;
   readonly content: MessageContent;

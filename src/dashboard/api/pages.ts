@@ -19,7 +19,7 @@ import type { BrokersPage } from './brokers.ts';
 import type { ListQuery, PageBase } from './common.ts';
 import type { DeadLetterPage, DeadLettersPage } from './dead-letters.ts';
 import type { GroupPage, GroupsPage } from './groups.ts';
-import type { FailuresPage, JobsPage } from './jobs.ts';
+import type { FailuresPage, JobsPage, PartsPage } from './jobs.ts';
 import type { MessagePage, MessagesPage } from './messages.ts';
 import type { OverviewPage } from './overview.ts';
 import type { QueuesPage } from './queues.ts';
@@ -45,6 +45,8 @@ export interface Queries {
     readonly cursor?: string;
   };
   readonly failures: { readonly group: string; readonly topic: string; readonly state?: 'retrying' | 'deadLetter' };
+  /** The jobs that the job with this id waits for. */
+  readonly parts: { readonly id: string; readonly group: string; readonly page?: number };
   /** `system`: also the cluster's own topics. */
   readonly topics: ListQuery & { readonly system?: 'true' };
   readonly topic: ListQuery & { readonly topic: string };
@@ -84,6 +86,7 @@ export interface Pages {
   readonly group: GroupPage;
   readonly jobs: JobsPage;
   readonly failures: FailuresPage;
+  readonly parts: PartsPage;
   readonly topics: TopicsPage;
   readonly topic: TopicPage;
   readonly schedules: SchedulesPage;

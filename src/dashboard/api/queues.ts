@@ -1,5 +1,5 @@
 import type { Trouble } from '../../protocol/operations/job-health.ts';
-import type { PageBase, Rows } from './common.ts';
+import type { BrokerPlace, PageBase, Rows } from './common.ts';
 
 /** What is wrong with a job queue, as its leaders judge it. */
 export interface QueueTrouble {
@@ -35,8 +35,12 @@ export interface QueueRow {
   readonly failed: readonly number[];
 }
 
-/** Sorted by `rank` by default. The filter matches group and topics. */
-export interface QueuesPage extends PageBase, Rows<QueueRow> {
+export interface PlacedQueue extends QueueRow {
+  readonly brokerGroups: readonly BrokerPlace[];
+}
+
+/** Sorted by `rank` by default. The filter matches group, topics and broker groups. */
+export interface QueuesPage extends PageBase, Rows<PlacedQueue> {
   /** Number of queues in trouble, on all pages. */
   readonly troubled: number;
 }

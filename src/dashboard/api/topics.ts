@@ -1,5 +1,5 @@
 import type { TopicGroupRow } from './actions.ts';
-import type { Evidence, PageBase, Plot, Rows } from './common.ts';
+import type { BrokerPlace, Evidence, PageBase, Plot, Rows } from './common.ts';
 import type { Problem } from './overview.ts';
 
 export interface TopicRow {
@@ -10,6 +10,7 @@ export interface TopicRow {
   readonly largestLag: number | null;
   /** Number of queues in all broker groups. */
   readonly queues: number;
+  readonly brokerGroups: readonly BrokerPlace[];
   /** Number of stored messages. */
   readonly messages: number;
   /** `rw`, `r`, `w` or `–`. */
@@ -18,7 +19,7 @@ export interface TopicRow {
   readonly system: boolean;
 }
 
-/** Sorted by `messagesPerS` by default. */
+/** Sorted by `messagesPerS` by default. The filter matches topic and broker groups. */
 export interface TopicsPage extends PageBase, Rows<TopicRow> {}
 
 export interface ScheduleRow {
@@ -59,6 +60,7 @@ export interface PriorityRow {
 
 export interface TopicPage extends PageBase, Evidence {
   readonly topic: string;
+  readonly brokerGroups: readonly BrokerPlace[];
   readonly system: boolean;
   readonly permission: string;
   readonly messageType: 'normal' | 'fifo';

@@ -162,21 +162,26 @@ interface HeadProps {
   readonly title: ComponentChildren;
   /** The list that the object is in. */
   readonly above?: { readonly title: string; readonly path: readonly string[] };
+  /** Beside the title. */
+  readonly note?: ComponentChildren;
   readonly children?: ComponentChildren;
 }
 
 /** The title of a page, and its actions. */
-export function Head({ title, above, children }: HeadProps): JSX.Element {
+export function Head({ title, above, note, children }: HeadProps): JSX.Element {
   return h(
     'div',
     { class: 'head' },
     h('h1', null, above === undefined ? null : h('span', { class: 'crumb' }, h(Link, { path: above.path }, above.title), ' / '), title),
+    note,
     children === undefined ? null : h('div', { class: 'acts' }, children),
   );
 }
 
+export type Tile = readonly [title: string, value: ComponentChildren, note?: ComponentChildren];
+
 /** Figures in a row of panels. */
-export function Tiles({ tiles }: { readonly tiles: readonly (readonly [string, ComponentChildren, ComponentChildren?])[] }): JSX.Element {
+export function Tiles({ tiles }: { readonly tiles: readonly Tile[] }): JSX.Element {
   return h(
     'dl',
     { class: 'tiles' },

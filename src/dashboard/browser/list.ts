@@ -179,12 +179,17 @@ export function List<T>({ list, empty, ...table }: ListProps<T>): JSX.Element {
           h('button', { type: 'button', onClick: () => changeQuery({ filter: null, page: null }) }, 'Clear the filter'),
         )
       : h(Table<T>, { ...table, rows: list.rows, sorted: list }),
-    list.pages > 1 ? h(Pager, { list }) : null,
+    list.pages > 1 ? h(Pager, { list, onPage: (page) => changeQuery({ page: page === 1 ? null : page }) }) : null,
   );
 }
 
-function Pager({ list: { page, pages, matching } }: { readonly list: Rows<unknown> }): JSX.Element {
-  const go = (wanted: number) => (): void => changeQuery({ page: wanted === 1 ? null : wanted });
+interface PagerProps {
+  readonly list: Pick<Rows<unknown>, 'page' | 'pages' | 'matching'>;
+  readonly onPage: (page: number) => void;
+}
+
+export function Pager({ list: { page, pages, matching }, onPage }: PagerProps): JSX.Element {
+  const go = (wanted: number) => (): void => onPage(wanted);
   return h(
     'div',
     { class: 'more' },

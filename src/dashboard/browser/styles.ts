@@ -75,6 +75,7 @@ nav a:hover { color: var(--text); text-decoration: none; }
 nav a[aria-current] { color: var(--text); border-color: var(--accent); font-weight: 600; }
 .tools { display: flex; flex-wrap: wrap; align-items: center; gap: 8px; margin-left: auto; padding: 8px 0; }
 .tools input { width: 176px; }
+.tools input:placeholder-shown::-webkit-search-cancel-button { display: none; }
 input.filter { width: 280px; max-width: 100%; }
 .tools select { border-color: transparent; background: none; color: var(--secondary); padding: 4px 0; }
 .tools select option { background: var(--panel); color: var(--text); }
@@ -134,6 +135,13 @@ tbody tr.selected { background: var(--selected); }
 .share small { display: block; font-size: 13px; color: var(--secondary); }
 .percent { display: inline-block; min-width: 5ch; }
 .meter > i { display: block; height: 100%; background: var(--accent); }
+.progress { white-space: nowrap; }
+.pad > .progress { display: flex; align-items: center; gap: 8px; font-weight: 600; }
+.pad > .progress .meter { flex: 1; height: 10px; border-radius: 5px; }
+.title .progress .meter { width: min(160px, 18vw); }
+.places { display: inline-flex; flex-wrap: wrap; align-items: baseline; gap: 2px 4px; color: var(--secondary); font-size: 13px; }
+.badge { padding: 0 6px; border: 1px solid var(--line); border-radius: 4px; background: var(--panel); color: var(--text); font-size: 13px; font-weight: 400; line-height: 18px; white-space: nowrap; }
+.badge.closed { border: 1px dashed; color: var(--warning); }
 .meter.warning > i { background: var(--warning); }
 .meter.bad > i { background: var(--bad); }
 `;
@@ -172,7 +180,7 @@ button.fold[aria-expanded="true"]::before { rotate: 90deg; }
 .bars path { stroke: currentColor; }
 .queues :is(th, td):not(:first-child, :last-child) { padding-left: 8px; padding-right: 8px; }
 .queues .cards tbody tr { display: grid; grid-template-columns: repeat(4, minmax(0, 1fr)); gap: 4px 8px; }
-.queues .cards tbody :is(th, td.text) { grid-column: 1 / -1; }
+.queues .cards tbody :is(th, td.text, td:has(.places)) { grid-column: 1 / -1; }
 .queues .cards td.number { flex-direction: column; gap: 0; }
 .queues .cards .label { font-size: 12px; line-height: 16px; }
 .strip.calm { border-left-color: var(--control); }
@@ -272,19 +280,23 @@ dl.facts dd { overflow-wrap: anywhere; }
   header.bar { flex-wrap: nowrap; column-gap: 12px; }
   nav { flex: none; }
   .tools { flex-wrap: nowrap; min-width: 0; }
-  .tools form { min-width: 96px; }
+  .tools form { min-width: 124px; }
   .tools input { max-width: 100%; }
   .age, .user { flex: none; }
 }
-@media (min-width: 1200px) and (max-width: 1359px) {
+@media (min-width: 1200px) and (max-width: 1519px) {
   .brand { margin-right: 0; }
-  nav { column-gap: 0; }
+  nav { column-gap: calc((100vw - 1200px) / 32); }
   header nav a { padding-left: 5px; padding-right: 5px; font-size: 13px; }
-  .tools form { min-width: 80px; }
   .user bdi { max-width: 64px; }
   .tools:has(.user) { font-size: 13px; }
   .tools:has(.user) .age { min-width: 84px; }
   .tools:has(.user) .age > span { display: none; }
+}
+@media (min-width: 1200px) and (max-width: 1279px) {
+  header.bar:has(.user) { column-gap: 8px; padding-right: 12px; }
+  .tools:has(.user), .user { column-gap: 4px; }
+  .user bdi { max-width: 48px; }
 }
 @media (max-width: 700px) {
   header.bar, main { padding-left: 12px; padding-right: 12px; }
@@ -292,7 +304,7 @@ dl.facts dd { overflow-wrap: anywhere; }
   header nav { margin: 0 -6px; }
   header nav a { padding: 6px 6px 4px; }
   .tools { flex: 1 1 100%; margin-left: 0; }
-  .tools form { flex: 1 1 100px; }
+  .tools form { flex: 1 1 132px; }
   .tools input { width: 100%; }
   .age { position: absolute; top: 8px; right: 12px; }
   .tile { padding: 8px 12px; }
@@ -303,7 +315,8 @@ dl.facts dd { overflow-wrap: anywhere; }
   .filters label { flex: 1 1 100%; }
   .filters input { width: 100%; }
   td:has(.long), tbody th:has(.long) { min-width: 0; }
-  .tiles { gap: 8px; }
+  .tiles { grid-template-columns: repeat(2, minmax(0, 1fr)); gap: 8px; }
+  .tile:last-child:nth-child(odd) { grid-column: 1 / -1; }
   .tile dd small { display: block; line-height: 20px; }
   .problems { grid-template-columns: minmax(0, 1fr) max-content; }
   .problems li > :is(.status, .object) { grid-column: 1; }

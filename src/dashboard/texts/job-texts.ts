@@ -1,4 +1,5 @@
 import type { JobState, JobWait } from '../../client/results/job-state.ts';
+import type { JobProgress } from '../api/jobs.ts';
 
 export const JOB_STATE_TEXTS: { readonly [State in JobState['state']]: string } = {
   delayed: 'delayed',
@@ -26,6 +27,15 @@ export function noteText(value: unknown): string {
   const json = JSON.stringify(value);
   return json.length > MAX_NOTE_CHARACTERS ? `${json.slice(0, MAX_NOTE_CHARACTERS).toWellFormed()}…` : json;
 }
+
+export function progressOf(value: unknown): JobProgress {
+  const { done, total } = (value ?? {}) as Readonly<Record<string, unknown>>;
+  return typeof done === 'number' && typeof total === 'number' && done >= 0 && total > 0 ? { done, total } : noteText(value);
+}
+
+/** For pages, which list the parts elsewhere. */
+export const awaitedText = ({ ended, jobs, remaining }: JobWait): string =>
+  `${remaining === undefined ? 'up to ' : ''}${(remaining ?? jobs - ended).toLocaleString('en-US')} of ${counted(jobs, 'part')}`;
 
 export const waitText = ({ ended, jobs, next, remaining = 1 }: JobWait): string =>
   `job ${ended + 1} of ${jobs} (${next.msgId} in ${next.topic})${remaining > 1 ? ` and ${remaining - 1} more` : ''}`;

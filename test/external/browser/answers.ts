@@ -31,6 +31,7 @@ const BASE: PageBase = {
     'runJob',
     'runRetries',
     'removeJob',
+    'endJob',
     'previewRemove',
     'removeJobs',
     'previewRemoveDead',
@@ -91,6 +92,8 @@ const GROUPS: readonly GroupRow[] = [
   { group: 'mail', lag: 0, oldestMs: 0, trend: 'steady', members: 2, deadLetters: 0 },
 ];
 
+const PLACES = ['a', 'b', 'c', 'd', 'e'].map((brokerName) => ({ brokerName, isClosed: brokerName === 'e' }));
+
 const TOPICS: readonly TopicRow[] = [
   {
     topic: 'orders',
@@ -98,6 +101,7 @@ const TOPICS: readonly TopicRow[] = [
     groups: 3,
     largestLag: 12_400,
     queues: 24,
+    brokerGroups: PLACES,
     messages: 5_310_022,
     permission: 'rw',
     system: false,
@@ -108,6 +112,7 @@ const TOPICS: readonly TopicRow[] = [
     groups: 1,
     largestLag: 310,
     queues: 8,
+    brokerGroups: PLACES.slice(0, 1),
     messages: 9_120,
     permission: 'r',
     system: false,
@@ -118,6 +123,7 @@ const TOPICS: readonly TopicRow[] = [
     groups: null,
     largestLag: null,
     queues: 8,
+    brokerGroups: PLACES.slice(0, 2),
     messages: 0,
     permission: 'rw',
     system: false,
@@ -221,6 +227,7 @@ export const ANSWERS: Pages = {
       group,
       rank,
       topics: [group],
+      brokerGroups: PLACES.slice(3 * rank),
       trouble: rank === 0 ? { kind: 'failingWorker', topic: group, forMs: 125 * MINUTE, worker: '<img>' } : null,
       isJudged: true,
       heldBy: null,
@@ -327,6 +334,7 @@ export const ANSWERS: Pages = {
     ],
     memberCount: 3,
     pop: null,
+    brokerGroups: PLACES.slice(0, 2),
     topics: ['orders'],
     queues: list(
       [
@@ -382,6 +390,7 @@ export const ANSWERS: Pages = {
     rows: Array.from({ length: 6 }, (_, at) => retry(at)),
     next: 'more',
   },
+  parts: { ...BASE, rows: [], total: 0, page: 1, pages: 1, isComplete: true },
   failures: {
     ...BASE,
     searched: 54,
@@ -403,6 +412,7 @@ export const ANSWERS: Pages = {
     system: false,
     permission: 'rw',
     messageType: 'normal',
+    brokerGroups: PLACES,
     isUnordered: true,
     openTransactions: 12,
     delayed: { messages: 40_200, isComplete: false },
@@ -588,6 +598,7 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
   runJob: { message: 'The job can run now.' },
   runRetries: { started: 54, failed: [] },
   removeJob: { message: 'The job is removed.' },
+  endJob: { message: 'The job is removed.' },
   previewRemove: { removed: 12_000, next: [], failed: [] },
   removeJobs: { removed: 11_990, next: [], failed: [] },
   previewRemoveDead: { removed: 2, replayed: 1, next: [], failed: [] },

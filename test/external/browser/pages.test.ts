@@ -5,6 +5,12 @@ import { launchChromium, takePicture, troubleOf, violations } from './chromium.t
 
 /** Run in the page. */
 const OVERHANG = 'document.documentElement.scrollWidth - window.innerWidth';
+const ROOM_IN_SEARCH = `{
+  const input = document.querySelector('header input');
+  const { fontSize, fontFamily, paddingLeft } = getComputedStyle(input);
+  const pen = Object.assign(document.createElement('canvas').getContext('2d'), { font: fontSize + ' ' + fontFamily });
+  input.clientWidth - 2 * parseFloat(paddingLeft) - pen.measureText(input.placeholder).width;
+}`;
 const WIDE_TABLES = '[...document.querySelectorAll(".scroll")].filter((each) => each.scrollWidth > each.clientWidth).length';
 
 /** The address of each page, and a figure or name that only its answer has. */
@@ -80,18 +86,25 @@ test.each([
   await page.close();
 });
 
-test.each([null, 'an-operator-with-a-long-name@example.org'])('1,200 wide, user %s: the header is one row', async (user) => {
-  const { messages } = host.answers;
-  host.answers.messages = { ...messages, user, ageMs: 95_000 };
-  const page = await browser.newPage({ viewport: { width: 1_200, height: 800 } });
-  await page.goto(`${host.url}#/${PAGES.messages[0]}`);
-  await page.getByRole('cell', { name: '{"order": 4711,↵' }).first().waitFor();
-  await takePicture(page, `header-${user === null ? 'open' : 'user'}`);
-  expect((await page.locator('header').boundingBox())?.height).toBeLessThan(60);
-  expect(await page.evaluate<number>(OVERHANG)).toBe(0);
-  host.answers.messages = messages;
-  await page.close();
-});
+test.each([null, 'an-operator-with-a-long-name@example.org'])(
+  'user %s: the header is one row, and its search field is not clipped',
+  async (user) => {
+    const { messages } = host.answers;
+    host.answers.messages = { ...messages, user, ageMs: 95_000 };
+    const page = await browser.newPage({ viewport: { width: 1_200, height: 800 } });
+    await page.goto(`${host.url}#/${PAGES.messages[0]}`);
+    await page.getByRole('cell', { name: '{"order": 4711,↵' }).first().waitFor();
+    await takePicture(page, `header-${user === null ? 'open' : 'user'}`);
+    for (const width of [1_200, 1_280, 1_360, 1_440, 1_520]) {
+      await page.setViewportSize({ width, height: 800 });
+      expect((await page.locator('header').boundingBox())?.height).toBeLessThan(60);
+      expect(await page.evaluate<number>(OVERHANG), `${width} wide`).toBe(0);
+      expect(await page.evaluate<number>(ROOM_IN_SEARCH), `${width} wide`).toBeGreaterThanOrEqual(0);
+    }
+    host.answers.messages = messages;
+    await page.close();
+  },
+);
 
 test.each(['light', 'dark'] as const)('%s: dialogs and the login form are accessible', async (colorScheme) => {
   const page = await browser.newPage({ viewport: { width: 1_280, height: 800 }, colorScheme });

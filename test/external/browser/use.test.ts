@@ -224,7 +224,7 @@ describe('failures', () => {
 
   test('unknown values are not shown as 0', async () => {
     await open('topics');
-    expect(await page.locator('tbody tr').nth(2).locator('td').allTextContents()).toEqual(['–', '0', '–', '–', '8', 'read, write']);
+    expect(await page.locator('tbody tr').nth(2).locator('td').allTextContents()).toEqual(['–', '0', '–', '–', '8', 'ab', 'read, write']);
   });
 });
 
@@ -517,6 +517,16 @@ describe('actions', () => {
     expect(await page.getByRole('dialog').locator('code').textContent()).toBe('ledgermq group skip billing --topic orders --dry-run');
     expect(host.actions).toEqual([]);
   });
+});
+
+test('a viewer without the action gets the command that ends a running job', async () => {
+  const pop = { waiting: 0, inProgress: 1, retrying: 0, consumers: [], consumerCount: 0, messages: [] };
+  host.answers.group = { ...ANSWERS.group, pop };
+  host.answers.jobs = { ...ANSWERS.jobs, state: 'inProgress', allowed: [] };
+  await open('jobs/billing');
+  await page.getByRole('button', { name: 'End…' }).first().click();
+  const command = `ledgermq message remove ${ANSWERS.jobs.rows[0]?.msgId} --topic orders --group billing --force`;
+  expect(await page.getByRole('dialog').locator('code').textContent()).toBe(command);
 });
 
 test('a group that pops shows its jobs first, then its workers and blocked keys, and its queues on request', async () => {

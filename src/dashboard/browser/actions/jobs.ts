@@ -34,10 +34,11 @@ interface OneJob extends Omit<JobList, 'answer'> {
 
 const flagsOf = ({ group, answer }: Omit<OneJob, 'job'>): string => `--topic ${shellWord(answer.topic)} --group ${shellWord(group)}`;
 
-/** “Run now” and “Remove”, as far as the state of the list allows them. */
+/** “Run now”, “Remove” and “End”, as far as the state of the list allows them. */
 export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmall: boolean }): JSX.Element {
   const { answer } = list;
   const button = { answer, isSmall };
+  if (answer.state === 'inProgress') return h('div', { class: 'acts' }, h(EndButton, { ...list, job, isSmall }));
   return h(
     'div',
     { class: 'acts' },
@@ -59,6 +60,18 @@ export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmal
       dialog: (onClose) => h(RemoveDialog, { ...list, job, onClose }),
     }),
   );
+}
+
+function EndButton({ isSmall, ...props }: OneJob & { readonly isSmall: boolean }): JSX.Element {
+  return h(ActionButton, {
+    answer: props.answer,
+    isSmall,
+    label: 'End…',
+    isDanger: true,
+    action: 'endJob',
+    command: `ledgermq message remove ${props.job.msgId} ${flagsOf(props)} --force`,
+    dialog: (onClose) => h(EndDialog, { ...props, onClose }),
+  });
 }
 
 /** The commands refuse `--worker`. Without it, they would act on more jobs than the list has. */
@@ -148,6 +161,26 @@ function RemoveDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>):
       buttons: h('button', { type: 'button', class: 'danger', disabled: isRunning, onClick: remove }, 'Remove 1 job'),
     },
     h('p', null, effect, ' There is no way back.'),
+    factsOf(job),
+    h(Failed, { error }),
+  );
+}
+
+function EndDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JSX.Element {
+  const { group, answer, onClose } = props;
+  const { isRunning, error, run } = useAction();
+  const end = (): void =>
+    run('endJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) => finish(props, { text: message, severity: 'good' }));
+  return h(
+    Dialog,
+    {
+      title: 'End a running job',
+      onClose,
+      cancel: 'Let it run',
+      buttons: h('button', { type: 'button', class: 'danger', disabled: isRunning, onClick: end }, 'End 1 job'),
+    },
+    h('p', null, 'The job is removed, without a retry or a dead letter. Jobs that wait for it count it as failed. There is no way back.'),
+    h('p', null, 'Its worker aborts the handler’s signal, by default within 10 s. A handler that ignores the signal keeps running.'),
     factsOf(job),
     h(Failed, { error }),
   );

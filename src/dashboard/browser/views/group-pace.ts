@@ -1,39 +1,11 @@
 import { h, type JSX } from 'preact';
 import type { Plot as PlotData } from '../../api/common.ts';
 import type { GroupPage } from '../../api/groups.ts';
-import { formatCount, formatDuration, formatRate, UNKNOWN } from '../../texts/format.ts';
-import { rateTexts } from '../../texts/pace-texts.ts';
-import { Tiles } from '../elements.ts';
+import { formatCount, formatDuration, formatRate } from '../../texts/format.ts';
 import { Plot } from '../plot.ts';
 
 interface PaceProps {
   readonly page: GroupPage;
-}
-
-/** How fast the group works. Brokers do not see how long the handlers of a stream take. */
-export function PaceTiles({ page: { pace, pop, queue } }: PaceProps): JSX.Element {
-  const [arrived, finished] = pace === null ? [UNKNOWN, UNKNOWN] : rateTexts(pace);
-  const over = pace === null ? 'not measured yet' : `last ${formatDuration(pace.overMs)}`;
-  const mean = (title: string, ms: number | null = null, note = 'on average'): readonly [string, string, string?] =>
-    ms === null ? [title, UNKNOWN] : [title, formatDuration(ms), note];
-  return h(Tiles, {
-    tiles: [
-      ['Arrived', arrived, over],
-      // The pace counts all that leave the backlog. The tab of finished jobs has a lower rate while some die.
-      [queue?.failedPerMin && queue.deadLetters > 0 ? 'Finished or dead' : 'Finished', finished, over],
-      ...(pop === null
-        ? [mean('New messages wait', pace?.waitMs, 'at this rate')]
-        : [mean('A job waits', pace?.waitMs), mean('A job takes', pace?.handlingMs)]),
-      ['Backlog gone', ...goneOf(pace?.goneInMs)],
-      ...(pop?.postponed === undefined ? [] : [['Postponed', formatCount(pop.postponed), 'of the waiting jobs'] as const]),
-    ],
-  });
-}
-
-function goneOf(inMs: number | null | undefined): readonly [value: string, note?: string] {
-  if (inMs === undefined) return [UNKNOWN];
-  if (inMs === 0) return [UNKNOWN, 'no backlog'];
-  return [inMs === null ? 'never' : `in ${formatDuration(Math.max(inMs, 1_000))}`, 'at this rate'];
 }
 
 export function PacePlots({ page: { history, rates, times, pop } }: PaceProps): JSX.Element | null {

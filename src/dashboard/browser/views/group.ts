@@ -1,20 +1,21 @@
 import { h, type JSX } from 'preact';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { GroupMember, GroupPage, GroupQueueRow } from '../../api/groups.ts';
-import { formatAtLeast, formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
+import { formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
 import { ResetDialog } from '../actions/reset.ts';
 import { SkipOneButton } from '../actions/skip-one.ts';
 import { addressOf } from '../address.ts';
-import { Empty, Folded, Head, Link, Name, NameLink, Panel, Sentence, Status, Tiles } from '../elements.ts';
+import { Empty, Folded, Head, Link, Name, NameLink, Panel, Sentence, Status } from '../elements.ts';
 import { type Column, Filter, List, Table, useIsNarrow } from '../list.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
 import { BlockedKeys } from './blocked-keys.ts';
+import { BrokerPlaces } from './broker-places.ts';
 import { BusiestKeys } from './busiest-keys.ts';
 import { EvidencePanels } from './evidence.ts';
 import { Controls, PauseButton, RemedyButton } from './group-controls.ts';
-import { PacePlots, PaceTiles } from './group-pace.ts';
+import { PacePlots } from './group-pace.ts';
 import { PopConsumers } from './group-pops.ts';
-import { TrendText } from './groups.ts';
+import { QueueTiles, StreamTiles } from './group-tiles.ts';
 import { Jobs, shownTopic, TopicChoice } from './jobs.ts';
 import { Health, severityOf } from './queues.ts';
 
@@ -62,22 +63,26 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
   const { group, pop, isPartial = false } = answer;
   const isNarrow = useIsNarrow();
   const hasJobs = answer.topics.length > 0 && answer.strategy !== 'broadcasting';
+  const tiles = pop === null ? h(StreamTiles, { page: answer }) : h(QueueTiles, { page: answer, pop });
   return h(
     'div',
     { class: 'stack' },
     h(
       Head,
-      { title: h(Name, { text: group }), above: pop === null ? { title: 'Groups', path: ['groups'] } : { title: 'Jobs', path: ['jobs'] } },
+      {
+        title: h(Name, { text: group }),
+        above: pop === null ? { title: 'Groups', path: ['groups'] } : { title: 'Jobs', path: ['jobs'] },
+        note: h(BrokerPlaces, answer),
+      },
       h(PauseButton, props),
       h(ResetButton, { ...props, isSkip: false }),
       h(ResetButton, { ...props, isSkip: true }),
     ),
     h(CauseStrip, props),
     // On a phone, the jobs fill several screens.
-    pop !== null && isNarrow && h(PaceTiles, { page: answer }),
+    isNarrow && tiles,
     pop !== null && hasJobs ? h(Panel, { title: 'Jobs', tools: h(TopicChoice, props) }, h(Jobs, props)) : null,
-    h(Figures, { page: answer }),
-    (pop === null || !isNarrow) && h(PaceTiles, { page: answer }),
+    !isNarrow && tiles,
     answer.filters.length === 0 ? null : h(Filters, { filters: answer.filters }),
     h(EvidencePanels, answer),
     h(PacePlots, { page: answer }),
@@ -134,40 +139,6 @@ function Filters({ filters }: Pick<GroupPage, 'filters'>): JSX.Element {
   return h('dl', { class: 'panel pad facts filter-list' }, rows);
 }
 
-function Figures({ page }: { readonly page: GroupPage }): JSX.Element {
-  const { group, lag, retrying, oldestMs, trend, deadLetters, expired, filtered, pop, isPartial } = page;
-  const noun = pop === null ? 'message' : 'job';
-  return h(Tiles, {
-    tiles: [
-      [
-        pop === null ? 'Lag' : 'Unfinished',
-        formatAtLeast(lag, isPartial),
-        lag === 0 || trend === null ? (lag === 1 ? noun : `${noun}s`) : h(TrendText, { trend }),
-      ],
-      [`Oldest ${noun}`, lag === 0 ? UNKNOWN : formatDuration(oldestMs)],
-      ...(retrying === undefined ? [] : [['Retrying', formatAtLeast(retrying, isPartial)] as const]),
-      ...consumerTiles(page),
-      ...(expired === undefined ? [] : [['Expired', formatCount(expired), 'skipped'] as const]),
-      ...(filtered === undefined ? [] : [['Filtered out', formatCount(filtered), 'skipped'] as const]),
-      [
-        'Dead letters',
-        deadLetters === null || deadLetters === 0
-          ? formatAtLeast(deadLetters, isPartial)
-          : h(Link, { path: ['dead-letters', group] }, formatCount(deadLetters)),
-      ],
-    ],
-  });
-}
-
-function consumerTiles({ group, pop, retries, recentRetries, memberCount, isPartial }: GroupPage): Parameters<typeof Tiles>[0]['tiles'] {
-  if (pop !== null) return [['Workers', formatAtLeast(pop.consumerCount, isPartial)]];
-  const due = retries === null || retries === 0 ? undefined : `${formatCount(retries)} due now`;
-  return [
-    ['Members', formatAtLeast(memberCount, isPartial)],
-    ['Retries in 10 min', h(RecentRetries, { group, count: recentRetries }), due],
-  ];
-}
-
 function Members({ page }: { readonly page: GroupPage }): JSX.Element {
   const { members, memberCount } = page;
   return h(
@@ -209,11 +180,6 @@ function Unblock({ answer, message, refresh, notify }: ViewProps<'group'> & { re
     h('a', { class: 'button', href: addressOf(['message'], { ...message }) }, 'Show the message'),
     h(SkipOneButton, { answer, group: answer.group, message, refresh, notify, isSmall: false }),
   );
-}
-
-/** Leads to the messages that fail. */
-function RecentRetries({ group, count }: { readonly group: string; readonly count: number }): JSX.Element {
-  return count === 0 ? h('span', null, '0') : h(Link, { path: ['messages'], query: { topic: `%RETRY%${group}` } }, formatCount(count));
 }
 
 function ResetButton({ isSkip, answer, place, refresh, notify }: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {

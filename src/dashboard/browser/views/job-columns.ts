@@ -1,9 +1,13 @@
-import { h, type JSX } from 'preact';
+import { type ComponentChildren, h, type JSX } from 'preact';
+import type { BrokerPlace } from '../../api/common.ts';
 import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
+import { awaitedText } from '../../texts/job-texts.ts';
 import { BODY_COLUMN } from '../body-start.ts';
 import { Link, Name, Time, TimeTitle } from '../elements.ts';
 import type { Column } from '../list.ts';
+import { Progress } from '../progress.ts';
+import { BrokerBadge } from './broker-places.ts';
 
 /** The end of an id tells the jobs of one sender apart. */
 const ID_DIGITS = 6;
@@ -20,25 +24,21 @@ const LABELS: readonly Column<JobRow>[] = [
 ];
 const WORKER = textColumn('worker', 'Worker');
 const ATTEMPTS: Column<JobRow> = { id: 'attempts', title: 'Attempts', isNumber: true, cell: ({ attempts }) => formatCount(attempts) };
-const FAILURE: readonly Column<JobRow>[] = [
-  {
-    id: 'reason',
-    title: 'Last error',
-    isText: true,
-    cell: ({ reason }) => (reason === null ? '' : h('span', { class: 'reason', title: reason }, h(Name, { text: firstLineOf(reason) }))),
-    hasValue: ({ reason }) => reason !== null,
-  },
-  WORKER,
-  ATTEMPTS,
-];
+export const LAST_ERROR: Column<Pick<JobRow, 'reason'>> = {
+  id: 'reason',
+  title: 'Last error',
+  isText: true,
+  cell: ({ reason }) => (reason === null ? '' : h('span', { class: 'reason', title: reason }, h(Name, { text: firstLineOf(reason) }))),
+  hasValue: ({ reason }) => reason !== null,
+};
 
 const firstLineOf = (text: string): string => text.split('\n', 1)[0] as string;
 
-const PROGRESS: Column<JobRow> = {
+export const PROGRESS: Column<Pick<JobRow, 'progress'>> = {
   id: 'progress',
   title: 'Progress',
   isText: true,
-  cell: ({ progress = '' }) => h(Name, { text: progress }),
+  cell: ({ progress = '' }) => h(Progress, { progress }),
   hasValue: ({ progress }) => progress !== undefined,
 };
 
@@ -52,19 +52,12 @@ const RESULT: Column<JobRow> = {
 const WAITS_FOR: Column<JobRow> = {
   id: 'waitsFor',
   title: 'Waits for',
-  cell: ({ waitsFor }) =>
-    waitsFor === undefined
-      ? ''
-      : h(
-          Link,
-          { path: ['job'], query: { id: waitsFor.next.msgId, group: waitsFor.next.group } },
-          `job ${waitsFor.ended + 1} of ${waitsFor.jobs}`,
-        ),
+  cell: ({ waitsFor }) => (waitsFor === undefined ? '' : awaitedText(waitsFor)),
   hasValue: ({ waitsFor }) => waitsFor !== undefined,
 };
 
-/** The columns of a list of jobs, without its buttons. */
-export function jobColumns(group: string, { state, nowMs }: JobsPage): readonly Column<JobRow>[] {
+/** The columns of a list of jobs, without its buttons. @param places of the queue; if it has several, each job shows its own */
+export function jobColumns(group: string, { state, nowMs }: JobsPage, places: readonly BrokerPlace[] = []): readonly Column<JobRow>[] {
   const age = (title: string): Column<JobRow> => ({
     id: 'sinceMs',
     title,
@@ -81,15 +74,19 @@ export function jobColumns(group: string, { state, nowMs }: JobsPage): readonly 
   const own: Readonly<Partial<Record<JobsPage['state'], readonly Column<JobRow>[]>>> = {
     waiting: [age('Age'), due, WAITS_FOR],
     inProgress: [WORKER, { ...ATTEMPTS, title: 'Attempt' }, age('Running for'), PROGRESS],
-    retrying: [...FAILURE, due],
+    retrying: [LAST_ERROR, WORKER, ATTEMPTS, due],
     delayed: [due, { id: 'at', title: h(TimeTitle, { text: 'At' }), cell: ({ dueMs }) => h(Time, { ms: dueMs }) }],
     finished: [RESULT, age('Age')],
   };
-  return [{ id: 'job', title: 'Job', cell: (job) => h(JobLink, { group, job }) }, ...LABELS, ...(own[state] ?? [])];
+  const name = (job: JobRow): ComponentChildren => {
+    const place = places.length > 1 && places.find(({ brokerName }) => brokerName === job.brokerName);
+    return [h(JobLink, { group, job }), place && [' ', h(BrokerBadge, place)]];
+  };
+  return [{ id: 'job', title: 'Job', cell: name }, ...LABELS, ...(own[state] ?? [])];
 }
 
 /** Names a job by its keys, or else by its id. */
-function JobLink({ group, job }: { readonly group: string; readonly job: JobRow }): JSX.Element {
+export function JobLink({ group, job }: { readonly group: string; readonly job: Pick<JobRow, 'msgId' | 'keys'> }): JSX.Element {
   const { msgId, keys } = job;
   const name = keys.length > 0 ? h(Name, { text: keys.join(', ') }) : h('span', { class: 'mono' }, `…${msgId.slice(-ID_DIGITS)}`);
   return h(Link, { path: [group === '' ? 'message' : 'job'], query: { id: msgId, group } }, name);

@@ -2,15 +2,17 @@ import { h, type JSX } from 'preact';
 import type { JobState } from '../../../client/results/job-state.ts';
 import type { JobFailure } from '../../../protocol/operations/jobs.ts';
 import { formatTime } from '../../texts/format.ts';
-import { jobDetails } from '../../texts/job-texts.ts';
+import { awaitedText, jobDetails, progressOf } from '../../texts/job-texts.ts';
 import { DownloadButton } from '../actions/download.ts';
 import { JobButtons } from '../actions/jobs.ts';
 import { addressOf } from '../address.ts';
 import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
-import { Head, Link, Name, Panel, Time, TimeTitle } from '../elements.ts';
+import { Head, Name, Panel, Time, TimeTitle } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
+import { Progress } from '../progress.ts';
 import { useTimeFormat } from '../settings.ts';
 import type { ViewProps } from '../view.ts';
+import { Parts } from './job-parts.ts';
 import { MessageGroups, State } from './message-groups.ts';
 
 interface JobProps extends ViewProps<'message'> {
@@ -31,8 +33,10 @@ const FAILURES: readonly Column<Failure>[] = [
 export function JobView(props: JobProps): JSX.Element {
   const { answer, place, job, facts } = props;
   const { group, waitsFor } = job;
+  const { msgId } = answer.message;
   const { isUtc, nowMs } = useTimeFormat();
   const { progress, result, reason: _, ...brief } = job;
+  const details = jobDetails(job.state === 'unknown' ? job : brief, (ms) => formatTime(ms, isUtc, nowMs), 'job');
   const failures = failuresOf(job, answer.job?.failures ?? []);
   return h(
     'div',
@@ -40,19 +44,18 @@ export function JobView(props: JobProps): JSX.Element {
     h(
       Head,
       { title: 'Job', above: { title: group, path: ['jobs', group] } },
-      h(DownloadButton, { label: 'Download', path: 'body', query: place.query, fileName: answer.message.msgId }),
+      h(DownloadButton, { label: 'Download', path: 'body', query: place.query, fileName: msgId }),
       h(Acts, props),
     ),
     h(
       'div',
       { class: 'strip calm' },
       h('strong', null, h(State, { job })),
-      job.state !== 'finished' &&
-        h(Name, { text: jobDetails(job.state === 'unknown' ? job : brief, (ms) => formatTime(ms, isUtc, nowMs), 'job') }),
-      waitsFor !== undefined && h(Link, { path: ['job'], query: { id: waitsFor.next.msgId, group: waitsFor.next.group } }, 'Show that job'),
+      job.state !== 'finished' && h(Name, { text: waitsFor === undefined ? details : `for ${awaitedText(waitsFor)}` }),
     ),
     (result !== undefined || progress !== undefined) &&
-      h('div', { class: 'beside' }, h(Note, { title: 'Result', value: result }), h(Note, { title: 'Progress', value: progress })),
+      h('div', { class: 'beside' }, h(Note, { title: 'Result', value: result }), h(ProgressNote, { value: progress })),
+    answer.hasParts && h(Parts, { key: msgId, id: msgId, group, waitsFor }),
     failures.length > 0 &&
       h(
         Panel,
@@ -73,6 +76,21 @@ function Note({ title, value }: { readonly title: string; readonly value: unknow
   return value === undefined ? null : h(Panel, { title }, h(Preformatted, { title, text: JSON.stringify(value, null, 2) }));
 }
 
+/** A bar, with the further fields of the value below it. */
+function ProgressNote({ value }: { readonly value: unknown }): JSX.Element {
+  const title = 'Progress';
+  const progress = progressOf(value ?? null);
+  if (typeof progress === 'string') return h(Note, { title, value });
+
+  const { done: _done, total: _total, ...others } = value as Readonly<Record<string, unknown>>;
+  return h(
+    Panel,
+    { title },
+    h('div', { class: 'pad' }, h(Progress, { progress })),
+    Object.keys(others).length > 0 && h(Preformatted, { title, text: JSON.stringify(others, null, 2) }),
+  );
+}
+
 function Acts({ answer, job: { group, state, letter, reason, dueAtMs }, refresh, notify }: JobProps): JSX.Element | null {
   const { message } = answer;
   if (letter !== undefined)
@@ -81,7 +99,7 @@ function Acts({ answer, job: { group, state, letter, reason, dueAtMs }, refresh,
       { class: 'button', href: addressOf(['dead-letters', group, letter.brokerName, String(letter.offset)]) },
       'Edit or replay',
     );
-  if (state !== 'waiting' && state !== 'retrying' && state !== 'delayed') return null;
+  if (state !== 'waiting' && state !== 'retrying' && state !== 'delayed' && state !== 'inProgress') return null;
   const job = { ...message, reason: reason ?? null, dueMs: dueAtMs ?? null };
   return h(JobButtons, { group, answer: { ...answer, topic: message.topic, state }, job, refresh, notify, isSmall: false });
 }

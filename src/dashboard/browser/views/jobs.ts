@@ -55,7 +55,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   useEffect(() => {
     if (answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter') changeQuery({ cursor: answer.next });
   }, [answer]);
-  if (answer === null) return error === null ? h('p', { class: 'pad secondary' }, 'Loading …') : h(Unlisted, { pop: page.pop, error });
+  if (answer === null) return error === null ? h('p', { class: 'pad secondary' }, 'Loading …') : h(Unlisted, { ...page, error });
   const refresh = (): void => {
     feed.refresh();
     refreshPage();
@@ -78,7 +78,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
     isSummed ? h(Failures, { group, jobs: answer, total: count, place }) : null,
     answer.state === 'deadLetter' && answer.isReadable
       ? h(DeadJobs, { list, place, topic: page.topics.length > 1 ? answer.topic : undefined })
-      : [!isEmpty && h(Tools, { list, place, narrowing, isStream }), h(Rows, { list, place, isStream })],
+      : [!isEmpty && h(Tools, { list, place, narrowing, isStream }), h(Rows, { list, place, isStream, brokerGroups: page.brokerGroups })],
   );
 }
 
@@ -100,10 +100,15 @@ function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string |
 }
 
 /** Brokers of an earlier release have no lists, but count the jobs of all topics of a group. */
-function Unlisted({ pop, error }: Pick<GroupPage, 'pop'> & { readonly error: RequestError }): JSX.Element {
+function Unlisted({ pop, deadLetters, error }: Pick<GroupPage, 'pop' | 'deadLetters'> & { readonly error: RequestError }): JSX.Element {
   const counts =
     pop && (['waiting', 'inProgress', 'retrying'] as const).map((state) => [TABS[state].title, formatCount(pop[state])] as const);
-  return h('div', { class: 'pad stack' }, counts && h(Tiles, { tiles: counts }), h(Failed, { error }));
+  return h(
+    'div',
+    { class: 'pad stack' },
+    counts && h(Tiles, { tiles: [...counts, [TABS.deadLetter.title, formatCount(deadLetters)]] }),
+    h(Failed, { error }),
+  );
 }
 
 /** Chooses the topic of `Jobs`, if the group has several. */
@@ -206,16 +211,20 @@ function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | 
     : null;
 }
 
-function Rows({ list, place, isStream }: ListProps & { readonly isStream: boolean }): JSX.Element {
+interface RowsProps extends ListProps, Pick<GroupPage, 'brokerGroups'> {
+  readonly isStream: boolean;
+}
+
+function Rows({ list, place, isStream, brokerGroups }: RowsProps): JSX.Element {
   const { group, answer } = list;
   const { state, rows } = answer;
-  const hasButtons = state === 'delayed' || state === 'retrying' || (state === 'waiting' && !isStream);
+  const hasButtons = state === 'delayed' || state === 'retrying' || ((state === 'waiting' || state === 'inProgress') && !isStream);
   const buttons: Column<JobRow> = {
     id: 'actions',
     title: h('span', { class: 'hidden' }, 'Actions'),
     cell: (job) => h(JobButtons, { ...list, job, isSmall: true }),
   };
-  const columns = [...jobColumns(group, answer), ...(hasButtons ? [buttons] : [])];
+  const columns = [...jobColumns(group, answer, brokerGroups), ...(hasButtons ? [buttons] : [])];
   return h(
     'div',
     { class: 'jobs' },

@@ -17,6 +17,7 @@ function useFacts(answer: MessagePage): Facts {
   return [
     ['Id', h('span', { class: 'mono' }, msgId)],
     ['Topic', h(NameLink, { page: 'topics', name: topic })],
+    ['Broker group', h(Name, { text: brokerName })],
     dueMs === null
       ? [job === undefined ? 'Queue, offset' : 'Place', h(Name, { text: `${brokerName}/${queueId}, ${formatCount(offset)}` })]
       : [`Due (${zone})`, h(Time, { ms: dueMs })],
@@ -28,6 +29,7 @@ function useFacts(answer: MessagePage): Facts {
       ? []
       : [['Schedule', h(Link, { path: ['schedules'], query: { filter: schedule } }, h(Name, { text: schedule }))] as const]),
     ['Keys', h(Name, { text: keys.join(', ') || '–' })],
+    ...(answer.dedupKey === undefined ? [] : [['Deduplication key', h(Name, { text: answer.dedupKey })] as const]),
     ['Ordering key', h(Name, { text: orderingKey ?? '–' })],
     ['Tag', h(Name, { text: tag ?? '–' })],
     ['Size', formatBytes(size)],

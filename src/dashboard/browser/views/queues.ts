@@ -1,11 +1,12 @@
 import { h, type JSX } from 'preact';
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
-import type { QueueRow, QueueTrouble } from '../../api/queues.ts';
+import type { PlacedQueue, QueueRow, QueueTrouble } from '../../api/queues.ts';
 import { formatAtLeast, formatCount, formatDuration, formatNumberOf } from '../../texts/format.ts';
 import { healthText, troubleCause } from '../../texts/health-texts.ts';
 import { Empty, emptyTitle, Head, Link, NameLink, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import type { ViewProps } from '../view.ts';
+import { BROKER_GROUPS } from './broker-places.ts';
 
 type Count = 'waiting' | 'inProgress' | 'retrying' | 'delayed' | 'deadLetters';
 
@@ -28,7 +29,7 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
   return isPartial || !isJudged || heldBy === 'pause' ? h('span', { class: 'secondary' }, text) : h(Status, { severity: 'good' }, text);
 }
 
-function columnsOf(isPartial: boolean): readonly Column<QueueRow>[] {
+function columnsOf(isPartial: boolean): readonly Column<PlacedQueue>[] {
   const figure = (value: number | null, kind?: string): JSX.Element =>
     h('span', { class: value ? kind : 'secondary' }, formatAtLeast(value, isPartial));
   const count = (id: Count, title: string, state: string = id): Column<QueueRow> => ({
@@ -48,6 +49,7 @@ function columnsOf(isPartial: boolean): readonly Column<QueueRow>[] {
     { id: 'finishedPerMin', title: 'Finished/min', isNumber: true, cell: ({ finishedPerMin }) => figure(finishedPerMin) },
     { id: 'failedPerMin', title: 'Failed/min', isNumber: true, cell: ({ failedPerMin }) => figure(failedPerMin, 'bad') },
     { id: 'workers', title: 'Workers', isNumber: true, cell: ({ workers }) => figure(workers) },
+    BROKER_GROUPS,
     { id: 'plot', title: 'Last 5 min', sorts: false, isMinor: true, cell: (queue) => h(Bars, queue) },
   ];
 }
@@ -76,11 +78,15 @@ export function QueuesView({ answer, place }: ViewProps<'queues'>): JSX.Element 
   return h(
     'div',
     { class: 'stack' },
-    h(Head, { title: 'Jobs' }, total > 0 && [h('span', { class: 'secondary' }, summary), h(Filter, { place, label: 'Filter by name' })]),
+    h(
+      Head,
+      { title: 'Jobs' },
+      total > 0 && [h('span', { class: 'secondary' }, summary), h(Filter, { place, label: 'Filter by name or broker group' })],
+    ),
     h(
       'div',
       { class: 'panel queues' },
-      h(List<QueueRow>, {
+      h(List<PlacedQueue>, {
         caption: 'Job queues',
         columns: columnsOf(failed.length > 0),
         list: answer,

@@ -9,6 +9,7 @@ import { Empty, Head, Link, Name, Panel, Sentence, Tiles } from '../elements.ts'
 import { type Column, Filter, List, Table } from '../list.ts';
 import { Plot } from '../plot.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
+import { BrokerPlaces } from './broker-places.ts';
 import { EvidencePanels } from './evidence.ts';
 import { PriorityBacklog } from './priorities.ts';
 import { READERS } from './readers.ts';
@@ -86,7 +87,7 @@ function TopicHead({ answer, notify }: Pick<ViewProps<'topic'>, 'answer' | 'noti
   const { topic, system } = answer;
   return h(
     Head,
-    { title: h(Name, { text: topic }), above: { title: 'Topics', path: ['topics'] } },
+    { title: h(Name, { text: topic }), above: { title: 'Topics', path: ['topics'] }, note: h(BrokerPlaces, answer) },
     h('a', { class: 'button', href: addressOf(['messages'], { topic }) }, 'Show messages'),
     system
       ? null

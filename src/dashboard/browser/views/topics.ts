@@ -6,6 +6,7 @@ import { Empty, emptyTitle, Head, NameLink } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
+import { BROKER_GROUPS } from './broker-places.ts';
 
 const PERMISSIONS: Readonly<Record<string, string>> = { rw: 'read, write', r: 'read only', w: 'write only', '–': 'none' };
 
@@ -16,6 +17,7 @@ const COLUMNS: readonly Column<TopicRow>[] = [
   { id: 'groups', title: 'Groups', isNumber: true, cell: ({ groups }) => formatCount(groups) },
   { id: 'largestLag', title: 'Largest lag', isNumber: true, cell: ({ largestLag }) => formatCount(largestLag) },
   { id: 'queues', title: 'Queues', isMinor: true, isNumber: true, cell: ({ queues }) => formatCount(queues) },
+  BROKER_GROUPS,
   { id: 'permission', title: 'Permission', isMinor: true, cell: ({ permission }) => permissionText(permission) },
 ];
 
@@ -37,7 +39,7 @@ export function TopicsView({ answer, place, refresh, notify }: ViewProps<'topics
         }),
         'System topics',
       ),
-      answer.total === 0 ? null : h(Filter, { place, label: 'Filter by name' }),
+      answer.total === 0 ? null : h(Filter, { place, label: 'Filter by name or broker group' }),
       h(ActionButton, {
         label: 'Create topic…',
         action: 'createTopic',

@@ -1,0 +1,107 @@
+import { expect, test } from 'vitest';
+import { openCore } from '../../../src/client/open-core.ts';
+import { answerAction, answerPage } from '../../../src/dashboard/answers/dispatch.ts';
+import { partsPage } from '../../../src/dashboard/answers/parts.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
+import { NonRetryableError } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { type Cluster, simulate } from './cluster.ts';
+
+const HOUR_MS = 3_600_000;
+const WORKER = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false, onError: () => {} } as const;
+
+const dashboardOf = (options: Cluster['options']): Sources => sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
+
+/** A job in broker group a, whose parts are in b. The body of each part is its number. */
+async function addFlow({ client, options }: Cluster, length: number) {
+  const app = client();
+  await app.admin().createTopic('mails', { queues: 1 }, ['a']);
+  await app.admin().createTopic('reports', { queues: 4 }, ['b']);
+  const reports = app.jobs('reports');
+  const parts = await reports.addMany(Array.from({ length }, (_, at) => ({ body: String(at + 1), keepResult: true })));
+  const { msgId } = await app.jobs('mails').add('all', { after: parts });
+  await app.jobs('mails').work(() => {}, WORKER);
+  return { reports, parts, sources: dashboardOf(options), job: { id: msgId, group: 'mails' } };
+}
+
+test('among 10,000 parts, few requests find the failed ones, also behind one that hangs', () =>
+  simulate(1, ['a', 'b'], async (cluster) => {
+    const { reports, parts, sources, job } = await addFlow(cluster, 10_000);
+    await reports.remove(parts[5_499]?.msgId as string);
+    await reports.work(
+      async (part) => {
+        if (part.text() === '9000') throw new NonRetryableError('no such customer');
+        if (part.text() === '7000') throw new Error('503');
+        if (part.text() !== '5000') return;
+        await part.setProgress({ done: 3, total: 8 });
+        await cluster.sleep(HOUR_MS);
+      },
+      { ...WORKER, concurrency: 500 },
+    );
+    await cluster.sleep(20_000);
+
+    let requests = 0;
+    const askLeader: Sources['cluster']['askLeader'] = (...request) => {
+      requests++;
+      return sources.cluster.askLeader(...request);
+    };
+    const { rows, ...page } = await partsPage(sourcesOf({ ...sources.cluster, askLeader }), query(job));
+    expect(page).toMatchObject({ total: 10_000, pages: 1_000, isComplete: true });
+    expect(rows.slice(0, 5)).toMatchObject([
+      { number: 9_000, state: 'deadLetter', reason: expect.stringContaining('no such customer'), bodyStart: { text: '9000' } },
+      { number: 5_500, state: 'skipped' },
+      { number: 7_000, state: 'retrying', reason: expect.stringContaining('503') },
+      { number: 5_000, state: 'inProgress', progress: { done: 3, total: 8 } },
+      { number: 1, state: 'finished' },
+    ]);
+    expect(requests).toBeLessThan(50);
+  }));
+
+test('a part is unknown if its topic may not be read, or its broker group is down', () =>
+  simulate(1, ['a', 'b'], async (cluster) => {
+    const { sources, job } = await addFlow(cluster, 11);
+    const last = query({ ...job, page: '2' });
+    const unknown = (cause: RegExp) => ({
+      isComplete: false,
+      rows: [{ state: 'unknown', bodyStart: null, reason: expect.stringMatching(cause) }],
+    });
+    expect(await partsPage(sources, last)).toMatchObject({ isComplete: true, rows: [{ number: 11, state: 'waiting' }] });
+
+    const askLeader: Sources['cluster']['askLeader'] = async (brokerName, op, body, timeoutMs) => {
+      const reply = await sources.cluster.askLeader(brokerName, op, body, timeoutMs);
+      if (op === Op.topicReadable) Object.assign(reply.body, { isReadable: (body as { topic: string }).topic === 'mails' });
+      return reply;
+    };
+    expect(await partsPage(sourcesOf({ ...sources.cluster, askLeader }), last)).toMatchObject(unknown(/permission Sub/));
+    const anonymous = sourcesOf(sources.cluster, { user: null, isReadOnly: true });
+    await expect(answerPage(anonymous, 'parts', last)).rejects.toMatchObject({ code: 'READ_ONLY' });
+
+    cluster.kill('b');
+    expect(await partsPage(sources, last)).toMatchObject(unknown(/\bb\b/));
+  }));
+
+test('a retry puts a part before its job, although the part has died later', () =>
+  simulate(1, ['a'], async ({ client, options, sleep }) => {
+    const app = client();
+    await app.admin().createTopic('steps', { queues: 1 });
+    const steps = app.jobs('steps');
+    const part = await steps.add('part', { keepResult: true });
+    await steps.add('whole', { after: [part] });
+    const ran: string[] = [];
+    await steps.work((job) => {
+      if (ran.push(job.text()) <= 2) throw new NonRetryableError('503');
+    }, WORKER);
+    await sleep(5_000);
+    await steps.retry(part);
+    await sleep(5_000);
+
+    const { jobs } = await app.admin().listJobs('steps', 'steps', { state: 'deadLetter' });
+    const letters = jobs.map(({ brokerName, offset }) => ({ brokerName, offset, replays: 0 }));
+    expect(jobs).toMatchObject([{ msgId: part.msgId }, {}]);
+    const result = await answerAction(dashboardOf(options), { act: 'replay', group: 'steps', letters, retry: true });
+    expect(result).toMatchObject({ replayed: letters.map(({ offset }) => ({ offset })), refused: [] });
+    await sleep(5_000);
+    expect(ran).toEqual(['part', 'part', 'part', 'whole']);
+  }));
