@@ -13,7 +13,7 @@ import type { Request, Session } from './session.ts';
 import { withPlainOffsets } from './shift/bodies.ts';
 
 /** Returns the answer, or throws a LedgerError to refuse the request (answers.ts). */
-type Handler<K extends OperationName> = (body: RequestBody<K>, asking: Asking) => Answer<K>;
+type Handler<K extends OperationName> = (body: RequestBody<K>, asking: Asking, raw: Uint8Array) => Answer<K>;
 
 /** Answers with `session.respond()` or `session.refuse()`, at once or later. @param key null if the request has none */
 type TrafficHandler<K extends OperationName> = (
@@ -38,7 +38,7 @@ type TrafficOperation =
   | 'groupHeartbeat';
 type Handlers<K extends BrokerOperation> = { readonly [Name in Exclude<K, TrafficOperation>]: Handler<Name> };
 
-type MessageOperation = 'keyTopics' | StartingWith<'message' | 'dedup' | 'delay' | 'transaction' | 'producer' | 'schedule'>;
+type MessageOperation = 'keyTopics' | StartingWith<'message' | 'dedup' | 'delay' | 'transaction' | 'producer' | 'schedule' | 'move'>;
 type JobOperation = StartingWith<'job'>;
 type GroupOperation = Exclude<StartingWith<'offset' | 'group' | 'deadLetter'>, 'groupMark'>;
 type AdminOperation = Exclude<BrokerOperation, MessageOperation | JobOperation | GroupOperation>;
@@ -83,10 +83,10 @@ function trafficHandlers(services: Services): { readonly [Name in TrafficOperati
   };
 }
 
-/** Requests that look up, cancel and schedule messages. */
+/** Requests that look up, cancel, schedule and move messages. */
 function messageHandlers(services: Services, context: BrokerContext): Handlers<MessageOperation> {
   const { access, metrics } = context;
-  const { delayedCounts, delays, messages, newestJobs, schedules, searches, transactions } = services;
+  const { delayedCounts, delays, messages, moves, newestJobs, schedules, searches, transactions } = services;
   return {
     dedupKeyGet: (body) => getDedupKey(context, body),
     dedupKeyNewest: (body) => newestJobs.find(body),
@@ -104,7 +104,7 @@ function messageHandlers(services: Services, context: BrokerContext): Handlers<M
       metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, ...askedBy(asking) });
       return {};
     },
-    delayList: (body) => delays.list(body),
+    delayList: async (body) => ({ ...(await delays.list(body)), ...(body.countsWaiting && { waiting: await moves.countWaiting() }) }),
     delayCount: ({ topic }) => delayedCounts.of(topic),
     producerHeartbeat: (body, { session }) => transactions.heartbeat(body, session),
     transactionGet: (body, { session }) => transactions.get(body, session),
@@ -116,6 +116,12 @@ function messageHandlers(services: Services, context: BrokerContext): Handlers<M
     scheduleStop: (body) => schedules.halt('scheduleStop', body),
     scheduleRemove: (body) => schedules.remove(body),
     scheduleList: (body, { session }) => schedules.list(body, session),
+    moveStatus: (body) => moves.status(body),
+    moveExpect: (body) => moves.expect(body).then(() => ({})),
+    moveJobsOut: (body) => moves.jobsOut(body),
+    moveJobsIn: (body, _asking, raw) => moves.jobsIn(body, raw).then(() => ({})),
+    moveKeysOut: (body) => moves.keysOut(body),
+    moveKeysIn: (body) => moves.keysIn(body).then(() => ({})),
   };
 }
 
@@ -246,12 +252,12 @@ function handlersOf(services: Services, context: BrokerContext): [BrokerOperatio
   };
   // The tables have checked each response against its operation.
   const answering =
-    (op: never, handle: (body: never, asking: Asking) => unknown): TrafficHandler<never> =>
-    (session, requestId, body, key) => {
+    (op: never, handle: (body: never, asking: Asking, raw: Uint8Array) => unknown): TrafficHandler<never> =>
+    (session, requestId, body, key, sent) => {
       const respond = (response: unknown, raw?: Uint8Array): void => session.respond(op, requestId, response as never, raw);
       const respondInSteps = (response: unknown): void => session.respondInSteps(op, requestId, response as never);
       const request = { session, requestId, key, context, commands, respond, respondInSteps };
-      answer(request, () => handle(body, request));
+      answer(request, () => handle(body, request, sent));
     };
   const answered = Object.entries(handlers).map(([name, handle]) => [name, answering(Op[name as BrokerOperation] as never, handle)]);
   return [...Object.entries(trafficHandlers(services)), ...answered] as [BrokerOperation, TrafficHandler<never>][];

@@ -74,6 +74,8 @@ export const StateLimits = {
   /** Keys that follow their job, ≈ 76 bytes each, shared like those; and the consumer groups for which one topic has them. */
   maxJobKeys: 1_250_000,
   maxJobKeyGroups: 32,
+  /** Job queues that have delayed jobs on their way to another broker group, usually up to 512 KiB each; beyond: TOO_MANY. */
+  maxParcels: 16,
   /** Cancelled messages whose delayed batches are not due yet; beyond: TOO_MANY. */
   maxCancelledMessages: 100_000,
   /** The same from feature level 10 on, 24 bytes each. A topic gets 80 % of what the other topics do not use. */

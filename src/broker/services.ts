@@ -30,6 +30,8 @@ import { presentWorkers } from './jobs/present-workers.ts';
 import { type JobParts, JobService } from './jobs/service.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import { ListQueue } from './list-queue.ts';
+import { FormerHomes } from './moves/former-homes.ts';
+import { MoveService } from './moves/service.ts';
 import { OffsetService } from './offsets/service.ts';
 import { PopService } from './pop/service.ts';
 import type { AdminHooks, MessageIdIndex, OwnRoutes } from './ports.ts';
@@ -111,6 +113,7 @@ export interface Services {
   readonly diagnosis: DiagnosisService;
   readonly disks: DiskGuard;
   readonly featureLevel: FeatureLevelRaiser;
+  readonly formerHomes: FormerHomes;
   readonly groupAdmin: GroupAdminService;
   readonly groupRemoval: GroupRemoval;
   readonly groups: GroupService;
@@ -122,6 +125,7 @@ export interface Services {
   readonly locks: LockService;
   readonly newestJobs: NewestJobs;
   readonly messages: MessageGet;
+  readonly moves: MoveService;
   readonly pops: PopService;
   readonly produce: ProduceService;
   readonly publisher: TopicPublisher;
@@ -175,7 +179,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
   const jobParts = { context, commands, reader, entries, ids, delays, pops, hints, refusesSends: () => disks.refusesSends };
-  const ofJobs = createJobs(jobParts, produce, retryCounts);
+  const ofJobs = createJobs(jobParts, produce, retryCounts, leaderNotes);
   return {
     commands,
     groups,
@@ -194,7 +198,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     commits: new OffsetService(context, commands),
     locks: new LockService(context, commands),
     schedules: new ScheduleService(context, outlook),
-    scheduleRunner: new ScheduleRunner(context, commands, outlook, (...job) => ofJobs.jobs.hasEnded(...job)),
+    scheduleRunner: new ScheduleRunner(context, commands, outlook, (...job) => ofJobs.formerHomes.hasEnded(...job)),
     settings: new ConfiguredSettings(context, commands, options.settings ?? {}, options.delayLevelsMs ?? null),
     featureLevel: new FeatureLevelRaiser(context, commands, options.featureLevel ?? { announcedLevel: () => 0, autoRaise: false }),
     foreignTopics: clusterMemory === undefined ? null : new ForeignTopicRecorder(context, commands, clusterMemory),
@@ -248,13 +252,16 @@ function createJobs(
   parts: JobParts,
   produce: ProduceService,
   retryCounts: RetryCounts,
-): Pick<Services, 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
+  leaderNotes: LeaderNotePort,
+): Pick<Services, 'formerHomes' | 'moves' | 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
   const { context, commands, reader, pops } = parts;
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
   const jobLists = new JobListService({ ...parts, delayedCounts, retryCounts, notes: jobs.notes, sleepers: jobs.flows.sleepers });
   const jobHealth = new HealthService({ context, pops }, delayedCounts, commands);
-  return { jobs, sends: new UniqueSends(context, commands, produce, jobs), delayedCounts, jobLists, jobHealth };
+  const formerHomes = new FormerHomes({ context, commands, leaderNotes, hasEnded: (...job) => jobs.hasEnded(...job) });
+  const sends = new UniqueSends(context, commands, produce, formerHomes);
+  return { jobs, sends, formerHomes, moves: new MoveService(parts), delayedCounts, jobLists, jobHealth };
 }
 
 function createRetention(
@@ -304,6 +311,7 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     resting(services.scheduleRunner),
     resting(services.transactions),
     resting(services.keySweeper),
+    services.formerHomes,
     services.seals,
     services.sealWaits,
     services.pops.gate.lender,

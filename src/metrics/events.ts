@@ -190,6 +190,7 @@ export const EVENTS = {
   'consumer group fairness': 'info',
   'fairness replaced': 'warn',
   'fairness switched off': 'warn',
+  'delayed jobs stranded': 'warn',
   'schedule change': 'info',
   'schedule skip': 'info',
   'transaction ended by hand': 'info',

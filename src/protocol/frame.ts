@@ -211,9 +211,9 @@ export function decodeRequest(frame: Uint8Array): Request | BadRequest {
     let body = operation.request.decode(header[3]);
     if (op === Op.pull && header.length > 4) body = withPullOptions(body as Requests[typeof Op.pull], header);
     if (isSend(op)) checkSendSizes(body as Requests[typeof Op.send], raw.length);
-    // Only sends carry batches; a parked pull must not keep a large frame alive.
+    // Only sends and parcels carry batches; a parked pull must not keep a large frame alive.
     const key = header[4] !== undefined && operation.isRemembered ? { key: decodeKey(header[4]) } : {};
-    return { op, requestId, deadlineMs, body, raw: isSend(op) ? raw : NO_BYTES, ...key } as Request;
+    return { op, requestId, deadlineMs, body, raw: isSend(op) || op === Op.moveJobsIn ? raw : NO_BYTES, ...key } as Request;
   } catch (error) {
     // Only this request is wrong, and the next frame's start is known: the other requests on the connection must not fail.
     if (!(error instanceof LedgerError)) throw error;

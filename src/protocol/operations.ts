@@ -50,6 +50,7 @@ import { jobQueueHealth } from './operations/job-health.ts';
 import { jobCount, jobList, jobRemoveAll } from './operations/job-lists.ts';
 import { jobFailures, jobQueueList, jobQueueRegister, jobRemove, jobRetriesRun, jobRun, jobState } from './operations/jobs.ts';
 import { keyTopics, messageGet, messageQuery } from './operations/messages.ts';
+import { moveExpect, moveJobsIn, moveJobsOut, moveKeysIn, moveKeysOut, moveStatus } from './operations/moves.ts';
 import { jobNote, jobOutcomes, jobQueueMark, popNotes } from './operations/notes.ts';
 import { offsetCommit, offsetFetch, queueRange } from './operations/offsets.ts';
 import { type BodyCodec, codecOf, type Operation } from './operations/operation.ts';
@@ -213,6 +214,12 @@ export const OPERATIONS = {
   scheduleStop,
   scheduleRemove,
   scheduleList,
+  moveStatus,
+  moveExpect,
+  moveJobsOut,
+  moveJobsIn,
+  moveKeysOut,
+  moveKeysIn,
   userPut,
   userList,
   archiveSync,

@@ -117,6 +117,8 @@ export class Salvage {
     const command = decodeCommand(delivery.command, before.newestFeatureLevel);
     // Copied half messages have no outcome, and the last state has the units of retained ones.
     if (command.type === 'halvesCarry' || (command.type === 'keep' && entry.index <= this.#last.appliedIndex)) return;
+    // These references name jobs that have left the broker group.
+    if (command.type === 'parcelPack') return;
     const timers = 'units' in command ? command.units : [];
     for (const [at, reference] of delivery.references.entries()) {
       const { topicId, queueId } = command.type === 'keep' ? command : reference;

@@ -8,14 +8,22 @@ const FIELDS = {
   finished: ['version', 'token', 'wantsAnswer'],
   borrow: ['version', 'term', 'serial', 'running', 'wantsLoan'],
   lend: ['version', 'term', 'serial', 'running'],
+  askHolders: ['index', 'serial', 'version', 'subject', 'isRetry'],
+  holders: ['index', 'serial', 'isVacated'],
 } as const;
 type Kind = keyof typeof FIELDS;
 const KINDS = Object.keys(FIELDS) as Kind[];
+const ID_BYTES = 16;
 
 /** What one leader tells another about a consumer group in a topic. `peer` is the other broker group. */
-export type LeaderNote<K extends Kind> = Readonly<Record<'peer' | 'topic' | 'group', string> & Record<(typeof FIELDS)[K][number], number>>;
+export type LeaderNote<K extends Kind> = Readonly<
+  Record<'peer' | 'topic' | 'group', string> & Record<(typeof FIELDS)[K][number], number>
+> & {
+  /** Each has 32 hexadecimal digits. */
+  readonly ids?: readonly string[];
+};
 
-/** Notes may be lost, late or repeated. src/broker/seals and src/broker/loans give them their meaning. */
+/** Notes may be lost, late or repeated. src/broker/seals, loans and moves give them their meaning. */
 export interface LeaderNotePort {
   send<K extends Kind>(kind: K, note: LeaderNote<K>): void;
   listen<K extends Kind>(kind: K, listener: (note: LeaderNote<K>) => void): void;
@@ -30,7 +38,7 @@ interface Ports {
   send(datagram: ByteWriter, to: Destination): void;
 }
 
-/** A datagram has one note: its kind (u8), a topic, a consumer group, and its numbers (u64). */
+/** A datagram has one note: its kind (u8), a topic, a consumer group, its numbers (u64), and its ids. */
 export class LeaderNotes implements LeaderNotePort {
   readonly #ports: Ports;
   readonly #listeners = new Map<Kind, (note: never) => void>();
@@ -53,6 +61,7 @@ export class LeaderNotes implements LeaderNotePort {
     datagram.text(note.topic);
     datagram.text(note.group);
     for (const field of FIELDS[kind]) datagram.u53((note as LeaderNote<Kind>)[field]);
+    for (const id of note.ids ?? []) datagram.bytes(Buffer.from(id, 'hex'));
     this.#ports.send(datagram, to);
   }
 
@@ -64,6 +73,8 @@ export class LeaderNotes implements LeaderNotePort {
 
     const [topic, group] = [body.text(MAX_TOPIC_CHARACTERS), body.text(MAX_GROUP_CHARACTERS)];
     const numbers = Object.fromEntries(FIELDS[kind].map((field) => [field, body.u53()]));
-    this.#listeners.get(kind)?.({ peer, topic, group, ...numbers } as never);
+    const ids: string[] = [];
+    while (body.left >= ID_BYTES) ids.push(Buffer.from(body.bytes(ID_BYTES)).toString('hex').toUpperCase());
+    this.#listeners.get(kind)?.({ peer, topic, group, ...numbers, ids } as never);
   }
 }

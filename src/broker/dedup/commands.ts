@@ -1,5 +1,5 @@
 import { LevelOf } from '../settings/feature-level.ts';
-import { command, field } from '../state/command.ts';
+import { command, field, number } from '../state/command.ts';
 
 /** A key, as the four words of its digest, and the message that has taken it. */
 export type HeldKey = readonly [topicId: number, digest: readonly number[], msgId: string];
@@ -7,6 +7,11 @@ export type HeldKey = readonly [topicId: number, digest: readonly number[], msgI
 export const DEDUP_COMMANDS = {
   /** Frees keys before their windows end. A key that another message has taken since the proposal stays. */
   dedupRelease: command(164, LevelOf.dedupUntilFinishedBy, { keys: field<readonly HeldKey[]>() }),
+  /** Takes over keys from another broker group, except those that are taken here. */
+  dedupAdopt: command(247, LevelOf.queueMoves, {
+    topicId: number,
+    keys: field<readonly (readonly [digest: readonly number[], msgId: string, untilMs: number])[]>(),
+  }),
 };
 
 export const JOB_KEY_COMMANDS = {

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { readU53, writeU53 } from '../../base/bytes.ts';
-import { formatMessageId, MESSAGE_ID_HIGH_BYTES } from '../../protocol/message-id.ts';
+import { formatMessageId, MESSAGE_ID_HIGH_BYTES, parseMessageId } from '../../protocol/message-id.ts';
 import { batchIdHigh, batchIdLow } from '../../protocol/record-batch.ts';
 
 /* Both tables of keys store a key as its digest, and the message that has taken it as the bytes of its id. */
@@ -32,6 +32,14 @@ export function hasDigestAt(words: Uint32Array, at: number, digest: Uint32Array)
 export function idOf(batch: Uint8Array, i: number, into: Uint8Array): Uint8Array {
   if (i === 0) into.set(batchIdHigh(batch, 0));
   writeU53(into, MESSAGE_ID_HIGH_BYTES, batchIdLow(batch, 0) + i);
+  return into;
+}
+
+/** The reverse of idText(). */
+export function idBytes(msgId: string, into: Uint8Array): Uint8Array {
+  const { high, low } = parseMessageId(msgId);
+  into.set(high);
+  writeU53(into, MESSAGE_ID_HIGH_BYTES, low);
   return into;
 }
 

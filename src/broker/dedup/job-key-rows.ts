@@ -92,11 +92,14 @@ export class JobKeyRows {
   #byKey = new Chains(FIRST_CAPACITY);
   #byPosition = new Chains(FIRST_CAPACITY);
   #size: number;
+  /** The number of rows of delayed jobs, by topic id. */
+  readonly #delayed = new Map<number, number>();
 
   /** @param copy the result of copy() */
   constructor(copy: Uint8Array = new Uint8Array(0)) {
     this.#size = copy.length / ROW_BYTES;
     this.#resize(copy, Math.max(FIRST_CAPACITY, this.#size));
+    for (let row = 0; row < this.#size; row++) this.#countDelayed(row, 1);
   }
 
   get size(): number {
@@ -120,6 +123,10 @@ export class JobKeyRows {
     for (let row = this.#byPosition.first(position); row !== NO_ROW; row = this.#byPosition.next(row))
       if (this.#placeOf(row) === position) rows.push(row);
     return rows;
+  }
+
+  hasDelayed(topicId: number): boolean {
+    return this.#delayed.has(topicId);
   }
 
   read(row: number, into: JobKeyRow): JobKeyRow {
@@ -152,11 +159,13 @@ export class JobKeyRows {
     this.#floats[row * ROW_FLOATS + Float.expiresAtMs] = job.expiresAtMs;
     this.#setPlace(row, job.place, job.messageIndex);
     this.#link(row);
+    this.#countDelayed(row, 1);
   }
 
   /** Gives the row of a delayed job another place. @param messageIndex as in JobKeyRow */
   move(row: number, place: number, messageIndex: number | null): void {
     this.#byPosition.unlink(this.#placeOf(row), row);
+    if (messageIndex === null) this.#countDelayed(row, -1);
     this.#setPlace(row, place, messageIndex);
     if (messageIndex !== null) this.#byPosition.link(place, row);
   }
@@ -164,6 +173,7 @@ export class JobKeyRows {
   /** It changes the number of the last row. */
   remove(row: number): void {
     const last = --this.#size;
+    this.#countDelayed(row, -1);
     this.#unlink(row);
     if (row !== last) {
       this.#unlink(last);
@@ -186,6 +196,14 @@ export class JobKeyRows {
 
   #isDelayed(row: number): boolean {
     return this.#bytes[row * ROW_BYTES + Byte.messageIndex] !== PLACED;
+  }
+
+  #countDelayed(row: number, change: 1 | -1): void {
+    if (!this.#isDelayed(row)) return;
+    const topicId = this.#words[row * ROW_WORDS + TOPIC_WORD] as number;
+    const rows = (this.#delayed.get(topicId) ?? 0) + change;
+    if (rows > 0) this.#delayed.set(topicId, rows);
+    else this.#delayed.delete(topicId);
   }
 
   #placeOf(row: number): number {

@@ -9,6 +9,7 @@
  * - Nothing reports the end of a job. Apply sweeps instead: it examines a few rows, which the entry's index chooses, and goes on while it
  *   finds ended jobs. The larger their share is, the faster they go. It does so before new keys, and at a command (key-sweeper.ts).
  */
+
 import { isWithinShare, largestShare } from '../../base/fair-share.ts';
 import type { Budget, Task } from '../../base/task.ts';
 import { findMessageProperty } from '../../protocol/batch-keys.ts';
@@ -39,7 +40,7 @@ import { DIGEST_WORDS, digestOf, ID_BYTES, idOf, idText, isRepeated } from './di
 import { emptyRow, JobKeyRows } from './job-key-rows.ts';
 import { type Progress, type ProgressSources, progressOf } from './job-progress.ts';
 import { NO_ROW } from './key-table.ts';
-import type { KeyHolder } from './state.ts';
+import type { KeyHolder, KeysElsewhere } from './state.ts';
 
 /** A sweep ends after it has met so many unfinished jobs. With two for each new key, at most about a third of the rows are of ended jobs. */
 const MISSES = { perCommand: 512, perMessage: 2, atLimit: 2_048 } as const;
@@ -57,6 +58,7 @@ interface TopicKeys {
 type PackedTopic = readonly [topicId: number, duplicates: number, ...groups: (readonly [name: string, rows: number])[]];
 
 interface Sources extends ProgressSources {
+  readonly moves: KeysElsewhere;
   readonly timers: { dueMsOf(deferral: Deferral, logTimeMs: number): number };
 }
 
@@ -120,6 +122,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
       const row = this.#find(topicId, group, digest);
       if (row === NO_ROW) newKeys++;
       else if (isTaken(this.#progress(row, logTimeMs), until)) this.#taken |= 1 << i;
+      if (this.#state.moves.holderOf(body, i) !== undefined) this.#taken |= 1 << i;
     }
     if (this.#taken !== 0) return 'drop';
     return newKeys === 0 || (this.#hasRoom(topicId, newKeys) && this.#hasSlots(topicId, count)) ? 'admit' : 'TOO_MANY';
@@ -181,6 +184,17 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     if (row !== undefined) this.#remove(row);
   }
 
+  /** Another broker group has stored a delayed job of this one, with its key. @param batch has only that job */
+  left(topicId: number, msgId: string, batch: Uint8Array): void {
+    const key = dedupKeyOf(batch, 0);
+    const row = key === null ? NO_ROW : this.#find(topicId, dedupGroupOf(batch, 0) ?? '', digestOf(key));
+    if (row !== NO_ROW && idText(this.#rows.messageId(row)) === msgId) this.#remove(row);
+  }
+
+  hasDelayed(topicId: number): boolean {
+    return this.#rows.hasDelayed(topicId);
+  }
+
   // ---- the sweep ---------------------------------------------------------------------------------------------------------
 
   /** Called before a guarded batch is applied. */
@@ -224,6 +238,12 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
         return { msgId: idText(this.#rows.messageId(row)), untilMs: this.#rows.read(row, this.#row).untilMs };
     }
     return null;
+  }
+
+  /** The id of the job that would make a new one a duplicate; null if there is none. */
+  blockerOf(topicId: number, group: string, digest: Uint32Array, until: DedupUntil, nowMs: number): string | null {
+    const row = this.#find(topicId, group, digest);
+    return row !== NO_ROW && isTaken(this.#progress(row, nowMs), until) ? idText(this.#rows.messageId(row)) : null;
   }
 
   /** @returns null if the topic never had such a key */

@@ -61,6 +61,17 @@ export class KeyTable {
     return this.#bytes.subarray(at, at + ID_BYTES);
   }
 
+  digest(row: number): number[] {
+    return [...this.#words.subarray(row * ROW_WORDS, row * ROW_WORDS + DIGEST_WORDS)];
+  }
+
+  /** Up to `max` rows whose windows are open. Expired ones gather at the top of the heap, so it begins at the bottom. */
+  openRows(max: number, nowMs: number): number[] {
+    const rows: number[] = [];
+    for (let at = this.#size - 1; at >= 0 && rows.length < max; at--) if (this.#untilAt(at) > nowMs) rows.push(this.#order[at] as number);
+    return rows;
+  }
+
   /** @param id the 16 bytes of the message id */
   add(digest: Uint32Array, id: Uint8Array, untilMs: number): void {
     if (this.#size === this.#order.length) this.#grow(Math.max(FIRST_CAPACITY, 2 * this.#size));

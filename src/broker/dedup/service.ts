@@ -62,7 +62,7 @@ export function holdersOf({ state }: BrokerContext, topicId: number, batch: Uint
     const holder = isIn(batch, i, Property.dedupUntil)
       ? key && state.jobKeys.find(topicId, key, dedupGroupOf(batch, i), state.logTimeMs)
       : key && state.dedupKeys.find(topicId, key, state.logTimeMs);
-    ids.push(holder?.msgId ?? '');
+    ids.push(state.moves.holderOf(batch, i) ?? holder?.msgId ?? '');
   }
   return ids.join(' ');
 }

@@ -1,7 +1,8 @@
 import { isWithinShare, largestShare } from '../../base/fair-share.ts';
 import type { Budget, Task } from '../../base/task.ts';
-import { dedupKeyOf, dedupWindowOf, MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
+import { dedupKeyOf, dedupWindowOf, MAX_DEDUP_BATCH_MESSAGES, MAX_DEDUP_WINDOW_MS } from '../../protocol/dedup.ts';
 import type { DedupUse } from '../../protocol/operations/dedup.ts';
+import type { MovedKey } from '../../protocol/operations/moves.ts';
 import { Property } from '../../protocol/properties.ts';
 import { batchCount } from '../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
@@ -9,11 +10,12 @@ import { StateLimits } from '../limits.ts';
 import type { BatchGuard, GuardedBatch, GuardVerdict } from '../produce/guards.ts';
 import { LevelOf } from '../settings/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
+import type { CommandOf } from '../state/commands.ts';
 import { CapturedTable } from '../state/packed-writer.ts';
-import type { CommandHandler, CommandResult, LargeStateTable } from '../state/state-table.ts';
+import { type CommandHandler, type CommandResult, type LargeStateTable, resultOf } from '../state/state-table.ts';
 import type { TopicState } from '../topics/state.ts';
 import type { DEDUP_COMMANDS, HeldKey } from './commands.ts';
-import { DIGEST_WORDS, digestOf, ID_BYTES, idOf, idText, isRepeated } from './digest.ts';
+import { DIGEST_WORDS, digestOf, ID_BYTES, idBytes, idOf, idText, isRepeated } from './digest.ts';
 import { KeyTable, NO_ROW } from './key-table.ts';
 
 /** Expired rows that one entry removes. An entry adds at most half as many, so removal keeps up, and a million rows never go in one turn. */
@@ -28,6 +30,11 @@ interface TopicKeys {
 export interface KeyHolder {
   readonly msgId: string;
   readonly untilMs: number;
+}
+
+export interface KeysElsewhere {
+  /** The id of the message that has the key of message `i` in another broker group. */
+  holderOf(batch: Uint8Array, i: number): string | undefined;
 }
 
 const holderOf = (table: KeyTable, row: number): string => idText(table.messageId(row));
@@ -57,6 +64,11 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   /** Result of check(), for dropped(): the bitmap of the messages whose key is taken. */
   #taken = 0;
   readonly #id = new Uint8Array(ID_BYTES);
+  readonly #moves: KeysElsewhere;
+
+  constructor(moves: KeysElsewhere) {
+    this.#moves = moves;
+  }
 
   /** Rows of all topics, including expired ones that are not removed yet. */
   get size(): number {
@@ -74,6 +86,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
       const digest = digestOf(key, this.#digests[i] as Uint32Array);
       if (isRepeated(this.#digests, i)) return 'BAD_REQUEST';
       if (table !== undefined && table.find(digest, logTimeMs) !== NO_ROW) this.#taken |= 1 << i;
+      if (this.#moves.holderOf(body, i) !== undefined) this.#taken |= 1 << i;
     }
     if (this.#taken !== 0) return 'drop';
     return isWithinShare(table?.size ?? 0, count, this.#size, StateLimits.maxDedupKeys) ? 'admit' : 'TOO_MANY';
@@ -101,8 +114,12 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
 
   /** @returns null if the key is free */
   find(topicId: number, key: Uint8Array, nowMs: number): KeyHolder | null {
+    return this.findDigest(topicId, digestOf(key), nowMs);
+  }
+
+  findDigest(topicId: number, digest: Uint32Array, nowMs: number): KeyHolder | null {
     const table = this.#topics.get(topicId)?.table;
-    const row = table?.find(digestOf(key), nowMs) ?? NO_ROW;
+    const row = table?.find(digest, nowMs) ?? NO_ROW;
     if (table === undefined || row === NO_ROW) return null;
     return { msgId: holderOf(table, row), untilMs: table.untilMs(row) };
   }
@@ -115,7 +132,33 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     return table === undefined || row === NO_ROW ? null : [topicId, [...digest], holderOf(table, row)];
   }
 
-  handle({ keys }: CommandsIn<typeof DEDUP_COMMANDS>, { logTimeMs }: AppliedEntry): CommandResult {
+  /** Up to `max` of a topic's taken keys. */
+  some(topicId: number, max: number, nowMs: number): MovedKey[] {
+    const table = this.#topics.get(topicId)?.table;
+    if (table === undefined) return [];
+    return table
+      .openRows(max, nowMs)
+      .map((row) => ({ digest: table.digest(row), msgId: holderOf(table, row), untilMs: table.untilMs(row) }));
+  }
+
+  handle(command: CommandsIn<typeof DEDUP_COMMANDS>, { logTimeMs }: AppliedEntry): CommandResult {
+    return command.type === 'dedupAdopt' ? this.#adopt(command, logTimeMs) : this.#release(command, logTimeMs);
+  }
+
+  #adopt({ topicId, keys }: CommandOf<'dedupAdopt'>, logTimeMs: number): CommandResult {
+    const { table } = this.#keysOf(topicId);
+    if (!isWithinShare(table.size, keys.length, this.#size, StateLimits.maxDedupKeys)) return resultOf('TOO_MANY');
+    for (const [words, msgId, untilMs] of keys) {
+      const digest = Uint32Array.from(words);
+      if (table.find(digest, logTimeMs) !== NO_ROW) continue;
+      table.add(digest, idBytes(msgId, this.#id), Math.min(untilMs, logTimeMs + MAX_DEDUP_WINDOW_MS));
+      this.#size++;
+    }
+    this.#firstUntilMs = Math.min(this.#firstUntilMs, table.firstUntilMs);
+    return resultOf(null);
+  }
+
+  #release({ keys }: CommandOf<'dedupRelease'>, logTimeMs: number): CommandResult {
     const before = this.#size;
     for (const [topicId, digest, msgId] of keys) {
       const table = this.#topics.get(topicId)?.table;

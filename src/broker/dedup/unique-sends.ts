@@ -1,17 +1,18 @@
 import { AssertionError } from '../../base/assert.ts';
 import { isWithinShare } from '../../base/fair-share.ts';
 import { dedupGroupOf, dedupKeyOf, dedupUntilOf, MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import type { SendRequest } from '../../protocol/operations/send.ts';
 import { batchCount } from '../../protocol/record-batch.ts';
 import { refuse } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
-import type { JobService } from '../jobs/service.ts';
-import type { ProduceService } from '../produce/service.ts';
+import type { Duplicate, FormerHomes } from '../moves/former-homes.ts';
+import type { ProduceService, RefusedParts } from '../produce/service.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ANY_REQUEST } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import { LevelOf } from '../settings/feature-level.ts';
+import type { PlainCommand } from '../state/commands.ts';
 import type { TopicState } from '../topics/state.ts';
 import type { HeldKey } from './commands.ts';
 import type { GuardedOp } from './service.ts';
@@ -19,6 +20,8 @@ import type { GuardedOp } from './service.ts';
 /** Memory for the sends that wait, of all connections; and what one costs besides its batches. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 const SEND_BYTES = 1024;
+/** Parts of a send whose keys are asked for at a time. Each takes a datagram. */
+const ASKED_TOGETHER = 16;
 
 type Kind = 'send' | GuardedOp;
 
@@ -38,9 +41,15 @@ interface QueuedSends {
   sizeBytes: number;
 }
 
+interface Part {
+  /** Its position in the request. */
+  readonly at: number;
+  readonly topic: TopicState;
+  readonly batch: Uint8Array;
+}
+
 /** A taken key that a new message may have if the group has finished the old one. */
 interface Claim {
-  readonly topic: TopicState;
   readonly key: HeldKey;
   readonly group: string;
 }
@@ -50,40 +59,51 @@ interface Claim {
  * a release goes into the log just before the batch, which apply then judges like any other. So an acknowledgement knows nothing of keys,
  * and of several sends that find the same ended job, one is stored.
  *
- * The lookup may read files. Meanwhile the connection's later sends wait here, because their sequences must reach the log in order.
+ * If a job queue has moved, the leader also asks its former broker groups about all keys, and logs the duplicates before their batches.
+ *
+ * These lookups take time. Meanwhile the connection's later sends wait here, because their sequences must reach the log in order.
  */
 export class UniqueSends {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #produce: ProduceService;
-  readonly #jobs: JobService;
+  readonly #homes: FormerHomes;
   readonly #bySession = new Map<Session, QueuedSends>();
   #waitingBytes = 0;
 
-  constructor(context: BrokerContext, commands: PendingCommands, produce: ProduceService, jobs: JobService) {
+  constructor(context: BrokerContext, commands: PendingCommands, produce: ProduceService, homes: FormerHomes) {
     this.#context = context;
     this.#commands = commands;
     this.#produce = produce;
-    this.#jobs = jobs;
+    this.#homes = homes;
   }
 
   /** All sends pass here. One-way sends have no order, so they never wait. */
   send(kind: Kind, session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
     const send = { kind, requestId, request, raw };
-    if (request.oneWay || (!mayClaim(kind) && !this.#bySession.has(session))) this.#propose(session, send);
+    if (request.oneWay || (!mayClaim(kind) && !this.#bySession.has(session) && !this.#mustAsk(send))) this.#propose(session, send);
     else this.#enqueue(session, send);
   }
 
-  #propose(session: Session, { kind, requestId, request, raw }: Send): void {
+  #mustAsk({ kind, request }: Send): boolean {
+    const { moves, topics } = this.#context.state;
+    if (kind === 'send' || (kind !== 'sendRetries' && moves.formerHomes.size === 0)) return false;
+    return request.parts.some((part) => {
+      const topic = topics.named(part.topic);
+      return topic !== undefined && this.#homes.peersOf(topic, kind === 'sendRetries').length > 0;
+    });
+  }
+
+  #propose(session: Session, { kind, requestId, request, raw }: Send, refused?: RefusedParts): void {
     if (kind === 'send') this.#produce.send(session, requestId, request, raw);
-    else this.#produce.sendGuarded(kind, session, requestId, request, raw);
+    else this.#produce.sendGuarded(kind, session, requestId, request, raw, refused);
   }
 
   #enqueue(session: Session, send: Send): void {
     const queued = this.#bySession.get(session) ?? { sends: [], sizeBytes: 0 };
     const sizeBytes = SEND_BYTES + send.raw.length;
     if (!isWithinShare(queued.sizeBytes, sizeBytes, this.#waitingBytes, MAX_WAITING_BYTES)) {
-      session.refuse(send.requestId, 'BUSY', 'too many sends wait for the lookup of jobs (dedupUntilFinishedBy); try again');
+      session.refuse(send.requestId, 'BUSY', 'too many sends wait for the lookup of jobs with their deduplication keys; try again');
       return;
     }
     queued.sizeBytes += sizeBytes;
@@ -97,10 +117,11 @@ export class UniqueSends {
   async #work(session: Session, queued: QueuedSends): Promise<void> {
     const { scheduler } = this.#context;
     for (let send = queued.sends[0]; send !== undefined; send = queued.sends[0]) {
-      const claims = this.#claimsOf(session, send);
-      if (typeof claims === 'string') refuse(this.#context, session, send.requestId, claims, ANY_REQUEST);
-      else if (claims.length === 0) this.#propose(session, send);
-      else await this.#releaseAndPropose(session, send, claims);
+      const mustAsk = this.#mustAsk(send);
+      const parts = mustAsk || mayClaim(send.kind) ? this.#partsOf(session, send) : [];
+      if (typeof parts === 'string') refuse(this.#context, session, send.requestId, parts, ANY_REQUEST);
+      else if (mustAsk || parts.some((part) => this.#claimsOf(part).length > 0)) await this.#lookUpAndPropose(session, send, parts);
+      else this.#propose(session, send);
       if (queued.sends.length > 1 && scheduler.shouldYield()) await scheduler.pause('request');
       // The client of a closed connection sends its unanswered batches again.
       for (const { raw } of queued.sends.splice(0, session.closed ? queued.sends.length : 1)) {
@@ -112,46 +133,74 @@ export class UniqueSends {
   }
 
   /** Leaves out the parts that the produce service is going to refuse. */
-  #claimsOf(session: Session, { kind, request, raw }: Send): Claim[] | ErrorCode {
-    const { access, leadership, limits, replica, state } = this.#context;
-    if (!mayClaim(kind) || leadership.refusal() !== null || request.parts.length > limits.maxPartsPerSend) return [];
+  #partsOf(session: Session, { request, raw }: Send): Part[] | ErrorCode {
+    const { access, leadership, limits, state } = this.#context;
+    const refusal = leadership.refusal();
+    if (refusal !== null || request.parts.length > limits.maxPartsPerSend) return refusal ?? [];
     if (state.featureLevel < LevelOf.dedupUntilFinishedBy) return 'FEATURE_LEVEL';
-    const claims: Claim[] = [];
-    let at = 0;
-    for (const { topic: name, sizeBytes } of request.parts) {
+    let from = 0;
+    return request.parts.flatMap(({ topic: name, sizeBytes }, at) => {
       const topic = state.topics.named(name);
-      const batch = raw.subarray(at, at + sizeBytes);
-      at += sizeBytes;
-      if (topic === undefined || !access.maySend(session, name) || !this.#produce.isIntact(batch)) continue;
-      for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
-        const [bytes, group] = [dedupKeyOf(batch, i), dedupGroupOf(batch, i)];
-        const key = bytes && state.dedupKeys.held(topic.id, bytes, replica.logTimeMs());
-        if (key !== null && group !== null && dedupUntilOf(batch, i) === null) claims.push({ topic, key, group });
-      }
+      const batch = raw.subarray(from, from + sizeBytes);
+      from += sizeBytes;
+      return topic !== undefined && access.maySend(session, name) && this.#produce.isIntact(batch) ? { at, topic, batch } : [];
+    });
+  }
+
+  #claimsOf({ topic, batch }: Part): Claim[] {
+    const { replica, state } = this.#context;
+    const claims: Claim[] = [];
+    for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
+      const [bytes, group] = [dedupKeyOf(batch, i), dedupGroupOf(batch, i)];
+      const key = bytes && state.dedupKeys.held(topic.id, bytes, replica.logTimeMs());
+      if (key !== null && group !== null && dedupUntilOf(batch, i) === null) claims.push({ key, group });
     }
     return claims;
   }
 
-  async #releaseAndPropose(session: Session, send: Send, claims: readonly Claim[]): Promise<void> {
+  async #lookUpAndPropose(session: Session, send: Send, parts: readonly Part[]): Promise<void> {
+    const { moves } = this.#context.state;
     const keys: HeldKey[] = [];
+    const holders: Duplicate[] = [];
+    const refused = new Map<number, LedgerError>();
+    const lookUp = async (part: Part): Promise<void> => {
+      const { at, topic, batch } = part;
+      try {
+        holders.push(...(await this.#homes.duplicatesIn(topic, batch, send.kind === 'sendRetries')));
+        for (const { key, group } of mayClaim(send.kind) ? this.#claimsOf(part) : [])
+          if (await this.#homes.hasEnded(topic, key[2], group)) keys.push(key);
+      } catch (error) {
+        // A silent broker group concerns only its own topics.
+        if (error instanceof LedgerError && error.code === 'QUEUES_CLOSED') refused.set(at, error);
+        else throw error;
+      }
+    };
+
+    const versions = parts.map(({ topic }) => topic.version);
     try {
-      for (const { topic, key, group } of claims) if (await this.#jobs.hasEnded(topic, key[2], group)) keys.push(key);
+      for (let from = 0; from < parts.length; from += ASKED_TOGETHER)
+        await Promise.all(parts.slice(from, from + ASKED_TOGETHER).map(lookUp));
+      if (parts.some(({ topic }, i) => topic.version !== versions[i])) throw new LedgerError('BUSY', 'its topic has changed');
     } catch (error) {
       if (error instanceof AssertionError) throw error;
-      // Producers repeat a send after BUSY. The causes pass: damage under repair, a trim or a relocation.
+      // Producers repeat a send after BUSY. The causes pass: damage under repair, a trim, a relocation or a move.
       session.refuse(send.requestId, 'BUSY', `the job that has a deduplication key cannot be looked up now: ${String(error)}`);
       return;
     }
     if (session.closed) return;
-    const refusal = keys.length === 0 ? null : this.#release(keys);
-    if (refusal === null) this.#propose(session, send);
+
+    let refusal = keys.length === 0 ? null : this.#log({ type: 'dedupRelease', keys });
+    if (holders.length > 0 || moves.hasDuplicates) refusal ??= this.#log({ type: 'duplicatesSet', holders });
+    if (refusal === null) this.#propose(session, send, refused);
     else refuse(this.#context, session, send.requestId, refusal, ANY_REQUEST);
+    // The next retry of a dead letter has the same id, and may find its key free.
+    if (holders.length > 0) this.#log({ type: 'duplicatesSet', holders: [] });
   }
 
   /** Only a refusal of the proposal matters: if the entry is lost later, so is the batch behind it. */
-  #release(keys: readonly HeldKey[]): ErrorCode | null {
+  #log(command: PlainCommand): ErrorCode | null {
     let refusal: ErrorCode | null = null;
-    this.#commands.propose({ type: 'dedupRelease', keys }, (error) => {
+    this.#commands.propose(command, (error) => {
       refusal = error;
     });
     return refusal;

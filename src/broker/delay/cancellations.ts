@@ -16,7 +16,7 @@ export const NO_TOPIC = 0;
 /** The third and fourth element are written from feature level 10 on. */
 type PackedBatch = [position: number, indexes: readonly number[], topicId?: number, early?: 1];
 
-/** The messages of waiting batches that their timers must leave out: cancelled ones, and those that were run early. */
+/** The messages of waiting batches that their timers must leave out: cancelled ones, and those that were run early or moved away. */
 export class Cancellations {
   #rows = new SortedRows(COLUMNS);
   /** Number of rows by topic id. */

@@ -21,6 +21,7 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../limits.ts';
+import { checkNotInParcel } from '../moves/remains.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
@@ -166,6 +167,7 @@ export class DelayService {
       // The message was moved within the log after the search, so the command missed it: searches again.
       if (relocated.changes !== changes && this.#hasMissed([found.stored, found.messageIndex], error)) continue;
       if (error === null) return;
+      checkNotInParcel(this.#context.state, topic, { high, low });
       throw error === 'TOO_MANY' ? this.#tooMany(topic) : refusalError(this.#context, error, { messageId: id });
     }
   }
@@ -188,6 +190,7 @@ export class DelayService {
       const error = await new Promise<ErrorCode | null>((done) => this.#commands.propose(command, done, [found.reference], { key }));
       // As in cancel(), the message may have been moved within the log after the search.
       if (error === 'ALREADY_DELIVERED' && relocated.changes !== changes) continue;
+      if (error !== null) checkNotInParcel(this.#context.state, topic, { high, low });
       if (error === null || error === 'ALREADY_DELIVERED' || error === 'MESSAGE_NOT_FOUND') return error === null;
       throw error === 'TOO_MANY' ? this.#tooMany(topic) : refusalError(this.#context, error, { messageId: id });
     }
@@ -243,6 +246,8 @@ export class DelayService {
       found = true;
       // This may be an unused copy, to which nothing refers.
       if (place === null) continue;
+      // A job that has moved away and back waits in a later entry.
+      if (this.hasRunEarly(entry, messageIndex)) continue;
       // Each message of the batch that is not cancelled needs a reference of its own.
       if (count > MAX_CANCELLABLE_MESSAGES)
         throw new LedgerError(
@@ -251,6 +256,7 @@ export class DelayService {
         );
       return { ...place, stored: readU53(entry, Entry.position), messageIndex, reference: referenceTo(entry, messageIndex) };
     }
+    checkNotInParcel(this.#context.state, topic, { high, low });
     return found ? 'ALREADY_DELIVERED' : 'MESSAGE_NOT_FOUND';
   }
 

@@ -482,6 +482,26 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return this.#placeAll(placed, entry.logTimeMs);
   }
 
+  /**
+   * Ends the timer of a message that leaves for another broker group. It counts as run early, so it keeps its key and cannot be cancelled.
+   * @param at position of the reference, by which lookups learn of this @returns false if the message does not wait at that timer
+   */
+  takeOut(
+    timer: Pick<CommandOf<'delayRun'>, 'topicId' | 'level' | 'dueMs' | 'timerPosition'>,
+    reference: DeliveryReference,
+    at: number,
+    logTimeMs: number,
+  ): boolean {
+    const { topicId, level, dueMs, timerPosition } = timer;
+    const { position, messageIndex } = reference;
+    const waits = level > 0 ? this.levels.isPending(level, timerPosition) : this.isWaiting(dueMs, timerPosition);
+    if (!waits || this.cancelled.has(position, messageIndex) || !this.cancelled.hasRoomFor(topicId)) return false;
+
+    this.cancelled.add(position, messageIndex, topicId, true);
+    this.#ports.indexReference(reference, at, logTimeMs);
+    return true;
+  }
+
   #isDelivered({ position, messageIndex, level, dueMs }: Omit<CommandOf<'delayCancel'>, 'type'>): boolean {
     const isPending = level > 0 ? this.levels.isPending(level, position) : this.wheel.isPending(dueMs, position);
     return !isPending || this.cancelled.hasRunEarly(position, messageIndex);

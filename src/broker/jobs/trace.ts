@@ -12,6 +12,8 @@ import type { BrokerContext } from '../context.ts';
 import { timeOfDayOf } from '../delay/clock-wait.ts';
 import type { DelayedMessage, DelayService } from '../delay/service.ts';
 import { DELAY_FLAGS } from '../delay/state.ts';
+import { LEFT_TOPIC_ID } from '../moves/moved-batch.ts';
+import { checkNotInParcel } from '../moves/remains.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
 import { messageIndex } from '../search/message-get.ts';
@@ -93,14 +95,15 @@ export class Tracer {
    * and would pass for finished. Each move adds a reference, so a verdict counts only if none was added until after it.
    * @param groups whose dead letters must be found
    * @param judge reads the state in one step; it may be called several times
-   * @throws LedgerError NOT_READY, REPAIRING
+   * @throws LedgerError NOT_READY, REPAIRING, BUSY
    */
   follow<T>(topic: TopicState, id: MessageId, groups: readonly string[], judge: (trace: Trace) => T): Promise<T> {
     const { halfMessages } = this.#parts.context.state.transactions;
     const look = async (): Promise<T> => {
-      const all = await this.#entriesWith(topic, id);
-      await this.#readReferences(all);
+      const entries = await this.#entriesWith(topic, id);
+      await this.#readReferences(entries);
       for (let looks = 0; looks < MAX_LOOKS; looks++) {
+        const all = hereOf(entries);
         const sightings: Sighting[] = [];
         for (const stored of all) sightings.push(...(await this.#sightingsOf(stored, groups)));
         const isComplete = all.every(({ read }) => read.size < MAX_REFERENCES);
@@ -108,6 +111,7 @@ export class Tracer {
         if (cancellations.length > 0 && !(await this.#wasDelivered(all))) sightings.push(...cancellations);
         const halfPosition = all.map(({ entry }) => readU53(entry, Entry.position)).find((at) => halfMessages.get(at) !== undefined);
         const isRolledBack = halfPosition === undefined && all.some((stored) => isUncommitted(stored, topic));
+        checkNotInParcel(this.#parts.context.state, topic, id);
         const verdict = judge({ topic, sightings, isComplete, halfPosition, isRolledBack, ...originOf(all) });
         if ((await this.#readReferences(all)) === 0) return verdict;
       }
@@ -216,6 +220,14 @@ export class Tracer {
     if (attempts > 0 && named?.topic.internal !== true) for (const group of groups) yield* topics.named(dlqTopicOf(group))?.queues ?? [];
     else if (named !== undefined) yield named;
   }
+}
+
+/** Leaves out the entries from before the message last went to another broker group. */
+function hereOf(entries: readonly Stored[]): Stored[] {
+  let leftAt = -1;
+  for (const { references } of entries)
+    for (const [at, { topicId }] of references) if (topicId === LEFT_TOPIC_ID) leftAt = Math.max(leftAt, at);
+  return entries.filter(({ entry }) => readU53(entry, Entry.position) > leftAt);
 }
 
 /** Number of messages that a reference places before message `index` of its batch. */

@@ -2,6 +2,7 @@ import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { batchChecksum, batchCount } from '../../protocol/record-batch.ts';
 import { type AppliedEntry, EntryType, type ProposeRefusal, type ReplicaApi } from '../../replica/types.ts';
+import { isMovedJob } from '../moves/moved-batch.ts';
 import { LevelOf } from '../settings/feature-level.ts';
 
 /*
@@ -49,8 +50,10 @@ export class BatchGuards {
   readonly #guards: BatchGuard[] = [];
   readonly #overriding: BatchGuard[] = [];
   readonly #featureLevel: () => number;
+  readonly #ofMovedJobs: BatchGuard;
 
-  constructor(featureLevel: () => number) {
+  constructor(featureLevel: () => number, ofMovedJobs: BatchGuard) {
+    this.#ofMovedJobs = ofMovedJobs;
     this.#featureLevel = featureLevel;
   }
 
@@ -68,6 +71,7 @@ export class BatchGuards {
    * none, or of several: so a client that may use one guard cannot reach another one. Also null if the batch has too many messages.
    */
   of(batch: Uint8Array): { readonly guard: BatchGuard; readonly value: Uint8Array } | null {
+    if (isMovedJob(batch) && this.#featureLevel() >= LevelOf.queueMoves) return { guard: this.#ofMovedJobs, value: batch };
     if (this.#featureLevel() >= LevelOf.jobKeys)
       for (const guard of this.#overriding) {
         const value = findMessageProperty(batch, 0, guard.property);

@@ -1,8 +1,10 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
+import { retriedLetterOf } from '../../protocol/letter-retry.ts';
 import { ANY_QUEUE, type SendPart } from '../../protocol/operations/send.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { batchCount, batchFirstSequence, batchHasSequence, batchProducerEpoch, batchProducerId } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
+import { LevelOf } from '../settings/feature-level.ts';
 import type { TopicState } from '../topics/state.ts';
 
 type RouteRefusal = 'QUEUES_CLOSED' | 'ROUTE_CHANGED';
@@ -53,6 +55,11 @@ export class RouteCheck {
     if (refusal === 'QUEUES_CLOSED' || this.#mayHaveUnapplied(topic)) return 'QUEUES_CLOSED';
     // The table cannot tell what a forgotten or fenced producer has stored.
     return error === 'UNKNOWN_PRODUCER' || error === 'FENCED' ? error : refusal;
+  }
+
+  /** A dead letter is retried in the entry that marks it, so it goes back to its own queue even if that is closed. */
+  admitsRetry(batch: Uint8Array): boolean {
+    return this.#context.state.featureLevel >= LevelOf.queueMoves && this.#isIntact(batch) && retriedLetterOf(batch) !== null;
   }
 
   #byRoute(topic: TopicState, routeVersion: number | undefined): RouteRefusal | null {

@@ -46,6 +46,7 @@ const NO_OFFSET = -1;
 /** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next one. */
 const UNCERTAIN = Number.NaN;
 
+export type RefusedParts = ReadonlyMap<number, LedgerError>;
 type BatchListener = (queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean) => void;
 
 /**
@@ -111,13 +112,23 @@ export class ProduceService implements Lifecycle {
     this.#send(session, requestId, request, raw, null);
   }
 
-  /** Each part is a guarded batch, which apply stores only if its condition holds: for example, that its deduplication keys are free. */
-  sendGuarded(op: GuardedOp, session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
+  /**
+   * Each part is a guarded batch, which apply stores only if its condition holds: for example, that its deduplication keys are free.
+   * @param refused parts whose condition cannot be checked now
+   */
+  sendGuarded(op: GuardedOp, session: Session, requestId: number, request: SendRequest, raw: Uint8Array, refused?: RefusedParts): void {
     if (request.oneWay) session.refuse(requestId, 'BAD_REQUEST', 'a deduplicated send cannot be one-way: set oneWay to 0');
-    else this.#send(session, requestId, request, raw, op);
+    else this.#send(session, requestId, request, raw, op, refused);
   }
 
-  #send(session: Session, requestId: number, request: SendRequest, raw: Uint8Array, guarded: GuardedOp | null): void {
+  #send(
+    session: Session,
+    requestId: number,
+    request: SendRequest,
+    raw: Uint8Array,
+    guarded: GuardedOp | null,
+    refused?: RefusedParts,
+  ): void {
     const refusal = this.#requestRefusal(request, raw);
     if (refusal !== null) {
       this.#refuse(
@@ -155,7 +166,7 @@ export class ProduceService implements Lifecycle {
         this.#noteDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
         continue;
       }
-      const fault = this.#sendPart(session, request, part, batch, gather, guarded !== null);
+      const fault = refused?.get(part) ?? this.#sendPart(session, request, part, batch, gather, guarded);
       if (fault === null) this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
       else {
         const [code, cause] = typeof fault === 'string' ? [fault] : [fault.code, fault.detail];
@@ -206,16 +217,17 @@ export class ProduceService implements Lifecycle {
     part: number,
     batch: Uint8Array,
     gather: SendGather | null,
-    isGuarded: boolean,
+    guarded: GuardedOp | null,
   ): ErrorCode | LedgerError | null {
     const { state, replica, metrics } = this.#context;
+    const isGuarded = guarded !== null;
     const sent = request.parts[part] as SendPart;
     const { topic: topicName, queueId } = sent;
     const topic = state.topics.named(topicName);
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if ((topic.perm & Perm.write) === 0) return 'NO_PERMISSION';
     if (sent.routeVersion === undefined) this.#unversioned.add(session, topic.id);
-    const misrouted = this.#routes.refusal(topic, sent, batch);
+    const misrouted = guarded === 'sendRetries' && this.#routes.admitsRetry(batch) ? null : this.#routes.refusal(topic, sent, batch);
     if (misrouted !== null) return misrouted;
     const queue = topic.queues[queueId];
     if (queue === undefined) return 'QUEUE_NOT_FOUND';

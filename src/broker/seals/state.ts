@@ -142,7 +142,9 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     this.#sealing.delete(topicId);
     if (layout === keyLayoutOf(placement)) return false;
 
-    this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : (change?.[1] ?? purpose)]);
+    // The end of a drain must not bring back a queue that an operator has moved since.
+    const closedBy = purpose === 'move' ? purpose : (change?.[1] ?? purpose);
+    this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : closedBy]);
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
     const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (consumes(group, topic) ? group.name : [])));

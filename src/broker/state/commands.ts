@@ -14,6 +14,7 @@ import { TROUBLE_COMMANDS } from '../jobs/health/commands.ts';
 import { KEPT_RESULT_COMMANDS } from '../jobs/kept-results/commands.ts';
 import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
 import { LOAN_COMMANDS } from '../loans/commands.ts';
+import { MOVE_COMMANDS } from '../moves/commands.ts';
 import { POP_COMMANDS } from '../pop/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import {
@@ -63,6 +64,7 @@ const COMMANDS = {
   ...DEDUP_COMMANDS,
   ...JOB_KEY_COMMANDS,
   ...SCHEDULE_COMMANDS,
+  ...MOVE_COMMANDS,
   ...POP_COMMANDS,
   ...WORKER_COMMANDS,
   ...REMOVAL_COMMANDS,

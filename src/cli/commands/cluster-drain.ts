@@ -1,24 +1,29 @@
 import type { Command } from 'commander';
-import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS, askAll } from '../../client/admin/every-group.ts';
 import { keptResultsAt } from '../../client/admin/kept-results.ts';
 import { isApplied, removeLostGroup } from '../../client/admin/lost-group.ts';
 import { deadLettersAt } from '../../client/admin/partial-lists.ts';
+import { jobQueuesAt } from '../../client/admin/queue-moves.ts';
 import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts';
-import { type TopicOutcome, topicPortOf } from '../../client/admin/topic-admin.ts';
-import { isDrained } from '../../client/admin/topic-plan.ts';
+import { topicPortOf } from '../../client/admin/topic-admin.ts';
+import { isDrained, isOnlyOpenIn } from '../../client/admin/topic-plan.ts';
+import type { TopicOutcome } from '../../client/admin/topic-records.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { confirm, YES, type YesFlags } from '../input/confirm.ts';
+import { KEEP_ORDER, type KeepOrderFlags } from '../input/keep-order.ts';
 import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
+import { CarryReport } from '../output/carry-report.ts';
 import { endWith } from '../output/failed-groups.ts';
 import { note, write, writeJson } from '../output/output.ts';
 import { reportGroups } from '../output/topic-report.ts';
 
 const MAX_NAMED = 20;
+const ADVICE_MS = 2_000;
 
-interface DrainFlags extends ClientFlags, YesFlags {
+interface DrainFlags extends ClientFlags, KeepOrderFlags, YesFlags {
   readonly undo?: boolean;
 }
 interface RemoveFlags extends ClientFlags, YesFlags {
@@ -31,10 +36,11 @@ export function registerDrain(cluster: Command, context: Context): void {
     cluster
       .command('drain')
       .description(
-        'Drains a broker group: its queues accept no new messages, and consumers read them until they are empty. Its schedules, new messages and new topics go to the other groups, and each of its job queues gets another group.',
+        'Drains a broker group: its queues accept no new messages, and consumers read them until they are empty. Its schedules, new messages and new topics go to the other groups, and each of its job queues moves as with `topic move`.',
       )
       .argument('<brokerName>')
-      .option('--undo', 'end the draining: the group accepts messages and topics again')
+      .option('--undo', 'end the draining: the group accepts messages and topics again, and gets its job queues back')
+      .option(...KEEP_ORDER)
       .option(...YES),
   ).action((brokerName: string, flags: DrainFlags) => drain(context, brokerName, flags));
   withClientFlags(
@@ -55,9 +61,13 @@ async function drain(context: Context, brokerName: string, flags: DrainFlags): P
   const isUndo = flags.undo ?? false;
   if (!isUndo) await warnOfDeadLetters(context, session, brokerName);
   if (!isUndo) await warnOfResults(context, session, brokerName);
-  await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo), flags);
-  const outcomes = await (isUndo ? session.topics().open(brokerName) : session.topics().drain(brokerName));
-  report(context, flags, brokerName, isUndo ? 'opened' : 'drained', outcomes, await moveSchedules(session, brokerName));
+  if (flags.keepOrder !== true) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo), flags);
+
+  const carried = new CarryReport(context);
+  const outcomes = await session.topics()[isUndo ? 'open' : 'drain'](brokerName, flags.keepOrder, carried.listener);
+  report(context, flags, brokerName, isUndo ? 'opened' : 'drained', outcomes, await moveSchedules(session, brokerName), carried);
+  // After a drain, moveSchedules() has tried these again.
+  if (isUndo) for (const { schedules } of carried.done) endWith(context, schedules.failed);
 }
 
 async function remove(context: Context, brokerName: string, flags: RemoveFlags): Promise<void> {
@@ -71,14 +81,15 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   const hasLetters = await warnOfDeadLetters(context, session, brokerName);
   const hasResults = await warnOfResults(context, session, brokerName);
   if ((hasLetters || hasResults) && !isForced) await confirm(context, flags);
+  const carried = new CarryReport(context);
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
   if (isForced) {
     await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false), flags);
-    await session.topics().drain(brokerName);
+    await session.topics().drain(brokerName, false, carried.listener);
   }
   const schedules = await moveSchedules(session, brokerName);
   if (!isForced && schedules.failed[0] !== undefined) throw schedules.failed[0].error;
-  report(context, flags, brokerName, 'removed', await session.topics().remove(brokerName, isForced), schedules);
+  report(context, flags, brokerName, 'removed', await session.topics().remove(brokerName, isForced, carried.listener), schedules, carried);
 }
 
 /** No consumer takes dead letters out of a drained broker group, and a retry needs their own queue. @returns whether it has some */
@@ -87,7 +98,7 @@ async function warnOfDeadLetters(context: Context, session: AdminSession, broker
   if (letters.size === 0) return false;
   const groups = listText(Array.from(letters, ([group, count]) => `${group} (${count})`));
   note(context, `warning: broker group ${brokerName} has dead letters of the consumer groups ${groups}`);
-  note(context, 'They cannot be retried while it is drained, and are lost with it.');
+  note(context, 'They are lost when it is removed, so retry them before that.');
   note(context, 'To run them again elsewhere after the drain, use `ledgermq dlq replay GROUP --all --not-replayed --own-group-only`.');
   return true;
 }
@@ -97,17 +108,42 @@ async function warnOfResults(context: Context, session: AdminSession, brokerName
   const [results] = await keptResultsAt(session.groups(), [brokerName]);
   if (results === undefined) return false;
   note(context, `warning: broker group ${brokerName} has results of jobs (${results.count}), which are lost when it is removed`);
+  const queues = await queuesWithResults(session, brokerName);
+  if (queues.length > 0) note(context, `These job queues keep results there: ${listText(queues)}.`);
   note(context, 'Jobs that still wait for them become dead letters. Leave the group drained until those have run.');
   return true;
+}
+
+/** It serves advice, so it leaves out the job queues that cannot be asked. */
+async function queuesWithResults(session: AdminSession, brokerName: string): Promise<string[]> {
+  const names: string[] = [];
+  for (const topic of await jobQueueNames(session, brokerName)) {
+    const answer = await session.leader(Op.moveStatus, { topic }, brokerName).catch(() => null);
+    if (answer?.body.workers.some(({ isMarked }) => isMarked) === true) names.push(topic);
+  }
+  return names;
+}
+
+const jobQueueNames = async (session: AdminSession, brokerName: string): Promise<Set<string>> =>
+  new Set((await jobQueuesAt(session.groups(), brokerName, ADMIN_TIMEOUT_MS)).map(({ topic }) => topic));
+
+/** Whether all broker groups that answer can move a job queue with its order and keys. @param topic any */
+async function canSeal(session: AdminSession, topic: string): Promise<boolean> {
+  const port = session.groups();
+  const { answers } = await askAll(await port.brokerNames(), (name) => port.askLeader(name, Op.topicList, { topics: [topic] }, ADVICE_MS));
+  return answers.every(({ body }) => body.body.seals === true);
 }
 
 const listText = (names: readonly string[]): string =>
   names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '');
 
-/** The topics that a drain closes in the broker group, or that its end opens there. */
+/** The topics that a drain closes in the broker group, or that its end opens there, except job queues that move with their keys. */
 async function keyMovesOf(session: AdminSession, brokerName: string, isUndo: boolean): Promise<KeyMove[]> {
   const { topics } = (await session.leader(Op.topicList, { topics: [] }, brokerName)).body;
+  const isSealed = !isUndo && topics[0] !== undefined && (await canSeal(session, topics[0].topic));
+  const moving = isSealed ? await jobQueueNames(session, brokerName) : new Set();
   return topics
+    .filter((each) => each.movedAway === undefined && !(moving.has(each.topic) && isOnlyOpenIn(each, brokerName)))
     .filter((each) => isDrained(each, brokerName) === isUndo)
     .map(({ topic, placement }) => ({ topic, placement, changesGroups: true }));
 }
@@ -150,11 +186,25 @@ function report(
   brokerName: string,
   what: string,
   outcomes: readonly TopicOutcome[],
-  { moved, failed }: MoveOutcome,
+  schedules: MoveOutcome,
+  carried?: CarryReport,
 ): void {
+  const moved = [...(carried?.schedules ?? []), ...schedules.moved];
+  const delayedJobs = carried?.total('delayedJobs') ?? 0;
   const topics = outcomes.map((outcome) => ({ topic: outcome.record.topic, groups: reportGroups(context, outcome) }));
-  const changes = [topics.length > 0 && `${topics.length} topics changed`, moved.length > 0 && `${moved.length} schedules moved`];
-  if (flags.json) writeJson(context, { brokerName, [what]: true, topics, ...(moved.length > 0 && { schedules: moved }) });
+  const changes = [
+    topics.length > 0 && `${topics.length} topics changed`,
+    moved.length > 0 && `${moved.length} schedules moved`,
+    delayedJobs > 0 && `${delayedJobs} delayed jobs moved`,
+  ];
+  if (flags.json)
+    writeJson(context, {
+      brokerName,
+      [what]: true,
+      topics,
+      ...(moved.length > 0 && { schedules: moved }),
+      ...(delayedJobs > 0 && { delayedJobs }),
+    });
   else write(context, `${what} ${brokerName}: ${changes.filter(Boolean).join(', ') || 'nothing to change'}\n`);
-  endWith(context, failed);
+  endWith(context, schedules.failed);
 }

@@ -1,9 +1,10 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { totalDedupUse } from '../../client/admin/dedup-keys.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
-import { type TopicOutcome, topicPortOf } from '../../client/admin/topic-admin.ts';
+import { topicPortOf } from '../../client/admin/topic-admin.ts';
 import { mergeTopics } from '../../client/admin/topic-merge.ts';
 import { DEFAULT_TOPIC_QUEUES, newestRecord, openedBy, planUpdate } from '../../client/admin/topic-plan.ts';
+import type { TopicOutcome } from '../../client/admin/topic-records.ts';
 import { configuredQueues } from '../../client/producing/selector.ts';
 import { brokerPlacesOf } from '../../dashboard/readings/broker-places.ts';
 import { checkUserGroupName, topicNotFound } from '../../protocol/names.ts';
@@ -23,6 +24,7 @@ import { endWith, failedField } from '../output/failed-groups.ts';
 import { formatTable, note, write, writeJson } from '../output/output.ts';
 import { reportGroups } from '../output/topic-report.ts';
 import { registerActivity } from './topic-activity.ts';
+import { registerMove } from './topic-move.ts';
 
 interface CreateFlags extends ClientFlags {
   readonly group?: readonly string[];
@@ -102,6 +104,7 @@ export function register(program: Command, context: Context): void {
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => describe(context, name, flags));
   registerActivity(topic, context);
+  registerMove(topic, context);
   sub('merge', 'Makes one topic of two that were created with the same name. It keeps the queues and messages of both.')
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => merge(context, name, flags));

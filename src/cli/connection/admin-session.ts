@@ -129,13 +129,13 @@ export class AdminSession {
   groups(): GroupPort {
     return {
       brokerNames: this.#groups.brokerNames,
-      askLeader: async (brokerName, op, body, timeoutMs) => {
+      askLeader: async (brokerName, op, body, timeoutMs, sent) => {
         if (this.core.router.absent.includes(brokerName)) throw absentError(brokerName);
         // The placement of a topic may name a broker group that no longer exists.
         if (!this.brokers.some((broker) => broker.brokerName === brokerName))
           throw new LedgerError('NO_ROUTE', `there is no broker group ${brokerName}`);
         try {
-          return await this.#groups.askLeader(brokerName, op, body, timeoutMs);
+          return await this.#groups.askLeader(brokerName, op, body, timeoutMs, sent);
         } catch (error) {
           if (!isLate(error) || error.retry !== 'redirect' || error.code === 'NO_ROUTE') throw error;
           throw new LedgerError('NO_ROUTE', `no leader of broker group ${JSON.stringify(brokerName)} answers: ${error.message}`);

@@ -1,4 +1,4 @@
-import type { TopicOutcome } from '../../client/admin/topic-admin.ts';
+import type { TopicOutcome } from '../../client/admin/topic-records.ts';
 import { type Context, exitOf } from '../context.ts';
 import { note } from './output.ts';
 

@@ -47,6 +47,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxDeadLetterReasons: ['reasons of dead letters, below feature level 11', OLDEST_DROPPED],
   maxDedupKeys: ['deduplication keys with an open window; one topic may have four fifths', REFUSED],
   maxJobKeys: ['unfinished jobs with `dedupUntil`; one topic may have four fifths', REFUSED],
+  maxParcels: ['job queues whose delayed jobs are leaving a broker group at the same time', REFUSED],
   maxJobKeyGroups: ['consumer groups with such jobs in one topic', REFUSED],
   maxCancelledMessages: ['cancelled delayed messages that are not yet due, below feature level 10', REFUSED],
   maxCancelledMessagesSinceV10: ['the same from level 10 on; one topic may have four fifths', REFUSED],

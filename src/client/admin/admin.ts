@@ -84,8 +84,9 @@ import { replicasOf } from './replicas.ts';
 import { type GroupRetention, removeRetention, retentions, setRetention, type TopicRetention } from './retentions.ts';
 import type { Schedule, ScheduleDefinition, ScheduleList, TypedScheduleDefinition } from './schedule-types.ts';
 import { ScheduleAdmin } from './schedules.ts';
-import { assertApplied, type TopicAdmin, type TopicOutcome, topicsOf } from './topic-admin.ts';
+import { assertApplied, type TopicAdmin, topicsOf } from './topic-admin.ts';
 import { DEFAULT_TOPIC_QUEUES } from './topic-plan.ts';
+import type { TopicOutcome } from './topic-records.ts';
 import { endByHand, type PendingTransaction, pendingTransactions } from './transaction-admin.ts';
 import { type UserAdmin, usersOf } from './users.ts';
 

@@ -4,7 +4,7 @@ import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import { isFromOlderBroker } from '../older-brokers.ts';
 import { text } from '../options/field.ts';
-import { askAll, type GroupPort } from './every-group.ts';
+import { askAll, type GroupPort, lookInGroups } from './every-group.ts';
 
 /** A deduplication key whose window is open, or that follows an unfinished job. */
 export interface TakenDedupKey {
@@ -30,7 +30,12 @@ export async function findDedupKey(
   checkDedupKey(text.read(key, 'key'), 'key');
   const ask = async (brokerName: string): Promise<TakenDedupKey | undefined> =>
     (await port.askLeader(brokerName, Op.dedupKeyGet, { topic, key, ...(group !== '' && { group }) }, timeoutMs)).body.stored;
-  const { answers, failed } = await askAll(await port.brokerNames(topic), ask);
+  const { answers, failed } = await lookInGroups(
+    port,
+    topic,
+    (brokerNames) => askAll(brokerNames, ask),
+    (all) => all.failed.length === 0 && all.answers.every(({ body }) => body === undefined),
+  );
   const [taken] = answers.flatMap(({ body }) => body ?? []).sort((a, b) => b.untilMs - a.untilMs);
   if (taken !== undefined) return { msgId: taken.msgId, untilMs: taken.untilMs };
   // A broker group of a release that does not know the request has no keys.

@@ -1,6 +1,7 @@
+import type { LedgerError } from '../../protocol/errors.ts';
 import type { DelayListResponse } from '../../protocol/operations/delays.ts';
 import { Op } from '../../protocol/operations.ts';
-import { askEveryGroup, type GroupPort } from './every-group.ts';
+import { askEveryGroup, type GroupPort, lookInGroups } from './every-group.ts';
 
 /** Delayed messages of one broker group that are not delivered yet. */
 export interface DelayedInGroup extends DelayListResponse {
@@ -14,19 +15,26 @@ export interface DelayedInGroup extends DelayListResponse {
  *   belongs to a batch of more than 1,024 messages
  */
 export async function cancelDelayed(port: GroupPort, id: string, topic: string, timeoutMs: number): Promise<void> {
-  const asked = (await port.brokerNames(topic)).map(async (brokerName) => {
-    await port.askLeader(brokerName, Op.delayCancel, { id, topic }, timeoutMs);
-  });
-  await firstAnswer(asked);
+  const ask = (brokerName: string): Promise<unknown> => port.askLeader(brokerName, Op.delayCancel, { id, topic }, timeoutMs);
+  const failure = await lookInGroups(
+    port,
+    topic,
+    (brokerNames) => failureOf(brokerNames.map(ask)),
+    (error) => error?.code === 'ALREADY_DELIVERED',
+  );
+  if (failure !== undefined) throw failure;
 }
 
 /** Resolves when one group succeeds, since only one has the message. The errors of the others count only if none succeeds. */
-async function firstAnswer(asked: readonly Promise<void>[]): Promise<void> {
+async function failureOf(asked: readonly Promise<unknown>[]): Promise<LedgerError | undefined> {
   try {
     await Promise.any(asked);
+    return undefined;
   } catch (error) {
-    const failures = (error as AggregateError).errors as { code?: string }[];
-    throw failures.find(({ code }) => code !== 'MESSAGE_NOT_FOUND' && code !== 'TOPIC_NOT_FOUND') ?? failures[0];
+    const failures = (error as AggregateError).errors as LedgerError[];
+    const telling = failures.filter(({ code }) => code !== 'MESSAGE_NOT_FOUND' && code !== 'TOPIC_NOT_FOUND');
+    // A group that the message has left says ALREADY_DELIVERED, too.
+    return telling.find(({ code }) => code !== 'ALREADY_DELIVERED') ?? telling[0] ?? failures[0];
   }
 }
 

@@ -17,8 +17,8 @@ export interface GroupPort {
   brokerNames(topic?: string): Promise<readonly string[]>;
   /** brokerNames() leaves groups out on purpose, and changes must not reach those. */
   readonly isPartial?: boolean;
-  /** Follows redirects and elections until `timeoutMs`. Rejects with LedgerError. */
-  askLeader<O extends RequestOp>(brokerName: string, op: O, body: Requests[O], timeoutMs: number): Promise<Reply<O>>;
+  /** Follows redirects and elections until `timeoutMs`. Rejects with LedgerError. @param sent the data of the frame */
+  askLeader<O extends RequestOp>(brokerName: string, op: O, body: Requests[O], timeoutMs: number, sent?: Uint8Array): Promise<Reply<O>>;
 }
 
 /** @param timeoutMs how long brokerNames() waits for the first answer of any broker */
@@ -28,7 +28,8 @@ export function groupsOf(core: ClientCore, timeoutMs = ADMIN_TIMEOUT_MS): GroupP
       const all = await core.router.findBrokerNames(timeoutMs);
       return topic === '' || all.length === 1 ? all : ((await routedGroups(core, topic)) ?? all);
     },
-    askLeader: (brokerName, op, body, timeoutMs) => core.askLeader(brokerName, op, body, timeoutMs, { final: finalError(op, body) }),
+    askLeader: (brokerName, op, body, timeoutMs, sent) =>
+      core.askLeader(brokerName, op, body, timeoutMs, { final: finalError(op, body), ...(sent && { sent }) }),
   };
 }
 
@@ -109,6 +110,21 @@ export async function askEveryGroup<T>(
   const { answers, failed } = await askAll(brokerNames, ask, ({ code }) => code !== absent);
   if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
   return answers;
+}
+
+/**
+ * Looks for a job or a key in the broker groups of its topic. One that is moving can arrive after its new group has answered, and leave
+ * before the old one does. A second look finds it.
+ */
+export async function lookInGroups<T>(
+  port: GroupPort,
+  topic: string,
+  look: (brokerNames: readonly string[]) => Promise<T>,
+  isMiss: (found: T) => boolean,
+): Promise<T> {
+  const brokerNames = await port.brokerNames(topic);
+  const found = await look(brokerNames);
+  return brokerNames.length > 1 && isMiss(found) ? look(brokerNames) : found;
 }
 
 /** The outcome of a change to a setting that each broker group stores by itself. */

@@ -10,7 +10,7 @@ import { Shape } from '../options/shape.ts';
 import type { JobState } from '../results/job-state.ts';
 import { type ParseJson, stateWithNotes } from '../results/note-json.ts';
 import { findDedupKey } from './dedup-keys.ts';
-import { askAll, type GroupPort } from './every-group.ts';
+import { askAll, type GroupPort, lookInGroups } from './every-group.ts';
 import type { JobPage } from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
 
@@ -118,7 +118,12 @@ export class JobAdmin {
   ): Promise<Responses[O][]> {
     const ask = async (brokerName: string): Promise<Responses[O]> =>
       (await this.#port.askLeader(brokerName, op, request, this.#timeoutMs)).body;
-    const { answers, failed } = await askAll(await this.#port.brokerNames(request.topic), ask, ({ code }) => code === 'JOB_RUNNING');
+    const { answers, failed } = await lookInGroups(
+      this.#port,
+      request.topic,
+      (brokerNames) => askAll(brokerNames, ask, ({ code }) => code === 'JOB_RUNNING'),
+      (all) => all.failed.length === 0 && !all.answers.some(({ body }) => hasJob(body)),
+    );
     const found = answers.map(({ body }) => body).filter(hasJob);
     const failure = failed.find(({ error }) => error.code !== 'TOPIC_NOT_FOUND') ?? (answers.length === 0 ? failed[0] : undefined);
     if (found.length > 0 || failure === undefined) return found;

@@ -1,8 +1,9 @@
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS } from './every-group.ts';
-import { TopicAdmin, type TopicOutcome, type TopicPort } from './topic-admin.ts';
+import { TopicAdmin } from './topic-admin.ts';
 import { homeOf } from './topic-home.ts';
 import { type DescribedTopic, planRemove } from './topic-plan.ts';
+import type { TopicOutcome, TopicPort } from './topic-records.ts';
 import { redivideLimits } from './topic-spread.ts';
 
 export interface LostGroupOutcome {

@@ -1,10 +1,14 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
 import { registerWorkers } from '../jobs/register-workers.ts';
 import { isFromOlderBroker } from '../older-brokers.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
 import { assertEverywhere } from './group-controls.ts';
-import { homeOf } from './topic-home.ts';
-import { type DescribedTopic, isOnlyOpenIn, newestRecord, planUpdate } from './topic-plan.ts';
+import { type CarryListener, QueueCarrier } from './queue-carrier.ts';
+import { closedIn, type DescribedTopic, isOnlyOpenIn, newestRecord, planUpdate } from './topic-plan.ts';
+import type { TopicOutcome, TopicRecords } from './topic-records.ts';
+import { assertSealable } from './topic-seal.ts';
 import { TopicSpread } from './topic-spread.ts';
 
 /** A topic, and one of its groups of workers. */
@@ -24,47 +28,124 @@ export async function jobQueuesAt(port: GroupPort, brokerName: string, timeoutMs
   return rows;
 }
 
-/** Gives a job queue another broker group for its next jobs. Those that it has stay where they are, until workers have finished them. */
+type TopicRecord = RequestBody<'topicPut'>;
+
+/** Gives a job queue another broker group for its next jobs. */
 export interface QueueMove {
-  readonly from: string;
   readonly to: string;
-  /** With open queues in both groups. It is never applied like this: keys would move twice. */
-  readonly record: RequestBody<'topicPut'>;
+  /** It has queues in `to`, which are closed unless they were open before. */
+  readonly record: TopicRecord;
   readonly described: readonly DescribedTopic[];
   readonly workers: readonly string[];
   readonly spread: TopicSpread;
+  /** false below feature level 12: keys lose their order, and only the schedules can follow the queue. */
+  readonly isSealed: boolean;
 }
 
-/**
- * Plans a move for each job queue that takes jobs only in one broker group. Changes nothing.
- * @param others the broker groups that take queues @throws LedgerError BAD_REQUEST if a limit cannot be divided between two groups
- */
-export async function planMoves(
-  port: GroupPort,
-  from: string,
-  others: readonly string[],
-  byTopic: ReadonlyMap<string, readonly DescribedTopic[]>,
-): Promise<QueueMove[]> {
-  const confined = new Map([...byTopic].filter(([topic, described]) => isOnlyOpenIn(newestRecord(topic, described), from)));
-  if (confined.size === 0 || others.length === 0) return [];
-  const rows = (await jobQueuesAt(port, from, ADMIN_TIMEOUT_MS)).filter(({ topic }) => confined.has(topic));
-  const moves = Array.from(
-    Map.groupBy(rows, ({ topic }) => topic),
-    ([topic, ofTopic]) => {
-      const described = confined.get(topic) as readonly DescribedTopic[];
-      const to = homeOf(topic, others);
-      const queues = Math.max(...newestRecord(topic, described).placement.map((place) => place.queues));
-      return { from, to, record: planUpdate(topic, described, { queues }, [to]), described, workers: ofTopic.map(({ group }) => group) };
-    },
-  );
-  const records = moves.map(({ record }) => record);
-  const spreads = moves.length === 0 ? [] : await TopicSpread.read(port, records, [from]);
-  return moves.map((move, at) => ({ ...move, spread: spreads[at] as TopicSpread }));
+const isOpenIn = ({ placement }: TopicRecord, name: string): boolean => openPlaces(placement).some(({ brokerName }) => brokerName === name);
+const othersOf = ({ placement }: TopicRecord, name: string): string[] =>
+  placement.map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== name);
+
+function withQueuesIn(to: string, topic: string, described: readonly DescribedTopic[]): TopicRecord {
+  const known = newestRecord(topic, described);
+  const queues = Math.max(...known.placement.map((place) => place.queues));
+  const hasThem = isOpenIn(known, to) || known.placement.some((place) => place.brokerName === to && place.queues === queues);
+  return hasThem ? known : closedIn(planUpdate(topic, described, { queues }, [to]), [to]);
 }
 
-/** Gives the new broker group the queue's settings and workers. It must have the queues, closed for sends. Safe to repeat. */
-export async function prepareMove(port: GroupPort, { to, record: { topic }, workers, spread }: QueueMove): Promise<void> {
-  await spread.copyTo([to]);
-  for (const group of workers)
-    assertEverywhere(await registerWorkers(port, [to], { topic, group, consumeFromWhere: 'first' }, ADMIN_TIMEOUT_MS));
+function onlyOpenIn(to: string, record: TopicRecord): TopicRecord {
+  const placement = record.placement.map(({ brokerName, queues }) => ({ brokerName, queues }));
+  return closedIn({ ...record, version: record.version + 1, placement }, othersOf(record, to));
+}
+
+/** Plans and makes the moves of job queues. A plan changes nothing, and the other steps are safe to repeat. */
+export class QueueMover {
+  readonly #port: GroupPort;
+  readonly #topics: TopicRecords;
+
+  constructor(port: GroupPort, topics: TopicRecords) {
+    this.#port = port;
+    this.#topics = topics;
+  }
+
+  /** @throws LedgerError TOPIC_NOT_FOUND, FEATURE_LEVEL, BAD_REQUEST */
+  async planOne(topic: string, described: readonly DescribedTopic[], to: string): Promise<QueueMove> {
+    const record = withQueuesIn(to, topic, described);
+    await assertSealable(this.#port, record);
+    const from = openPlaces(record.placement)[0]?.brokerName ?? to;
+    const [move] = await this.planAll(from, new Map([[topic, described]]), () => to);
+    if (move !== undefined) return move;
+
+    const remedy = `register them with 'ledgermq topic create ${topic} --workers', or give a stream further queues with 'ledgermq topic update'`;
+    throw new LedgerError('BAD_REQUEST', `only a job queue can move, and ${topic} has no workers: ${remedy}`);
+  }
+
+  /** Plans a move for each of these topics that is a job queue in `from`. @throws LedgerError BAD_REQUEST if a limit cannot be divided */
+  async planAll(
+    from: string,
+    topics: ReadonlyMap<string, readonly DescribedTopic[]>,
+    targetOf: (topic: string) => string,
+  ): Promise<QueueMove[]> {
+    const rows = topics.size === 0 ? [] : await jobQueuesAt(this.#port, from, ADMIN_TIMEOUT_MS);
+    const moves: Omit<QueueMove, 'spread'>[] = [];
+    for (const [topic, ofTopic] of Map.groupBy(rows, (row) => row.topic)) {
+      const described = topics.get(topic);
+      if (described === undefined) continue;
+      const to = targetOf(topic);
+      const record = withQueuesIn(to, topic, described);
+      if (record.priorities !== undefined) await this.#topics.assertKnowPriorities(topic, [to]);
+      moves.push({ to, record, described, workers: ofTopic.map(({ group }) => group), isSealed: await this.#canSeal(record) });
+    }
+
+    const records = moves.map(({ record }) => record);
+    const spreads = moves.length === 0 ? [] : await TopicSpread.read(this.#port, records, [from]);
+    return moves.map((move, at) => ({ ...move, spread: spreads[at] as TopicSpread }));
+  }
+
+  async #canSeal(record: TopicRecord): Promise<boolean> {
+    try {
+      await assertSealable(this.#port, record);
+      return true;
+    } catch (error) {
+      if (error instanceof LedgerError && error.code === 'FEATURE_LEVEL') return false;
+      throw error;
+    }
+  }
+
+  /** The queue takes jobs throughout: in its old broker groups until the new one is prepared. */
+  async switch(move: QueueMove, purpose: 'move' | 'drain'): Promise<TopicOutcome> {
+    const { to, record, described } = move;
+    const prepared = await this.#topics.put(record, described);
+    if (prepared.groups.some(({ error }) => error !== null) || isOnlyOpenIn(record, to)) return prepared;
+    if (!isOpenIn(record, to)) await this.#copySettings(move);
+    if (!move.isSealed) return this.#topics.put(onlyOpenIn(to, record), described);
+
+    const { topic } = record;
+    const home = openPlaces(record.placement)[0]?.brokerName ?? to;
+    const carrier = new QueueCarrier(this.#port, record, home);
+    await carrier.finishParcels();
+    for (const { group, isMarked } of (await carrier.status(home)).workers)
+      if (isMarked) await this.#port.askLeader(to, Op.jobQueueMark, { topic, group }, ADMIN_TIMEOUT_MS);
+    await this.#port.askLeader(to, Op.moveExpect, { topic }, ADMIN_TIMEOUT_MS);
+    return this.#topics.putSealed(onlyOpenIn(to, record), described, { purpose });
+  }
+
+  async #copySettings({ to, record: { topic }, workers, spread }: QueueMove): Promise<void> {
+    await spread.copyTo([to]);
+    for (const group of workers)
+      assertEverywhere(await registerWorkers(this.#port, [to], { topic, group, consumeFromWhere: 'first' }, ADMIN_TIMEOUT_MS));
+  }
+
+  /** After the switch: gives the new broker group the whole of each limit, and all that can leave the others. */
+  async settle(record: TopicRecord, to: string, listener?: CarryListener): Promise<void> {
+    for (const spread of await TopicSpread.read(this.#port, [record], [to])) await spread.copyTo([]);
+    // A drain below feature level 12 has switched the queue without this.
+    await this.#port.askLeader(to, Op.moveExpect, { topic: record.topic }, ADMIN_TIMEOUT_MS);
+
+    const carrier = new QueueCarrier(this.#port, record, to, listener);
+    for (const from of othersOf(record, to)) {
+      const [failed] = (await carrier.carry(from, true)).schedules.failed;
+      if (failed !== undefined) throw failed.error;
+    }
+  }
 }

@@ -95,9 +95,10 @@ export class ScheduleAdmin {
    * Moves the schedules that a drained broker group cannot run, and completes moves that were interrupted. Each takes three steps that are
    * safe to repeat: stop it, copy it with its due times and waiting extra runs, remove it. So no two groups run it at once, and the new one
    * makes up for the gap.
+   * @param only a topic; default: all
    */
-  async moveFrom(source: string): Promise<MoveOutcome> {
-    const waiting = await this.#listAt(source, { isBrief: true });
+  async moveFrom(source: string, only = ''): Promise<MoveOutcome> {
+    const waiting = await this.#listAt(source, { topic: only, isBrief: true });
     const moved: MoveOutcome['moved'][number][] = [];
     const failed: FailedGroup[] = [];
     const work = async (): Promise<void> => {

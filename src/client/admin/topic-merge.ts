@@ -2,8 +2,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS } from './every-group.ts';
-import { awayError, TopicAdmin, type TopicOutcome, type TopicPort } from './topic-admin.ts';
+import { TopicAdmin } from './topic-admin.ts';
 import { type DescribedTopic, newestRecord } from './topic-plan.ts';
+import { awayError, type TopicOutcome, type TopicPort } from './topic-records.ts';
 import { placeGroup, readersAt } from './topic-spread.ts';
 
 /**

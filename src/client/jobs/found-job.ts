@@ -12,6 +12,8 @@ export interface FoundJob<Data = unknown> extends JobState {
   readonly message: ReceivedMessage<Data>;
 }
 
+const isNotFound = (error: unknown): boolean => error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND';
+
 /** @returns null if there is no such job, or no longer */
 export async function findJob(admin: Admin, group: string, topic: string | TypedTopic, job: JobId): Promise<FoundJob | null> {
   // A key is resolved once, so that state and body are those of one job.
@@ -19,11 +21,12 @@ export async function findJob(admin: Admin, group: string, topic: string | Typed
   const state = msgId === undefined ? null : await admin.jobState(group, nameOf(topic), msgId);
   if (msgId === undefined || state === null) return null;
   try {
-    const message = await admin.message(msgId);
+    // A job that moves to another broker group can escape one search.
+    const message = await admin.message(msgId).catch((error) => (isNotFound(error) ? admin.message(msgId) : Promise.reject(error)));
     if (isTypedTopic(topic)) Object.defineProperty(message, 'data', { get: () => topic.parse(message) });
     return { ...state, msgId: message.msgId, message };
   } catch (error) {
-    if (error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND') return null;
+    if (isNotFound(error)) return null;
     throw error;
   }
 }

@@ -1,8 +1,10 @@
 import type { NamedJob } from '../../protocol/after-list.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import { type EndOfJob, MAX_OUTCOMES } from '../../protocol/operations/notes.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
-import type { ClientCore } from '../client-core.ts';
+import { routedGroups } from '../admin/topic-route.ts';
+import { type ClientCore, isTransient } from '../client-core.ts';
 import { ANSWER_GRACE_MS } from '../link.ts';
 import { type ParseJson, valueOfNote } from './note-json.ts';
 import type { JobOutcome } from './types.ts';
@@ -12,19 +14,70 @@ const FIRST_WINDOW = 16;
 
 type Answer = ResponseBody<'jobOutcomes'>;
 
+const isMissing = ({ state }: EndOfJob): boolean => state === 'absent' || state === 'unknown';
+const allAbsent = (jobs: readonly NamedJob[]): Answer => ({ ends: jobs.map(() => ({ state: 'absent' })), isUnfinished: false });
+
 /**
- * Asks one broker group how jobs have ended. They are `absent` if their topic is gone, or the broker group has left the cluster.
+ * Asks how jobs have ended: the broker group that stored them, and then those to which they may have moved.
+ * They are `absent` if their topic is gone, or the broker group has left the cluster.
  * @param jobs of one topic, group and broker group; at least one
  * @throws LedgerError if the broker group does not answer: that says nothing about its jobs
  */
 export async function askForEnds(core: ClientCore, jobs: readonly NamedJob[], wantsResults: boolean, waitMs = 0): Promise<Answer> {
-  const { topic, group, brokerName } = jobs[0] as NamedJob;
+  const { topic, brokerName: home } = jobs[0] as NamedJob;
+  let failure: LedgerError | null = null;
+  let answer = await askGroup(core, home, jobs, wantsResults, waitMs).catch((error: unknown) => {
+    if (!(error instanceof LedgerError && isTransient(error)) || laterHomes(core, topic, home).length === 0) throw error;
+    failure = error;
+    return allAbsent(jobs);
+  });
+  if (!answer.ends.some(isMissing)) return answer;
+
+  await routedGroups(core, topic);
+  const others = laterHomes(core, topic, home);
+  // A job may move on, or back, between two questions.
+  for (const brokerName of failure === null && others.length > 0 ? [...others, home, ...others] : others) {
+    const missing = jobs.slice(0, answer.ends.length).filter((_, at) => isMissing(answer.ends[at] as EndOfJob));
+    if (missing.length > 0) answer = completed(answer, await askGroup(core, brokerName, missing, wantsResults, waitMs));
+  }
+  if (failure !== null && answer.ends.some(isMissing)) throw failure;
+  return answer;
+}
+
+/** The other broker groups of a job queue that has moved, the open ones first. */
+function laterHomes({ router }: ClientCore, topic: string, home: string): string[] {
+  const placement = router.topic(topic)?.route.placement ?? [];
+  const open = openPlaces(placement);
+  if (open.length === placement.length && open.some(({ brokerName }) => brokerName === home)) return [];
+  return [...new Set([...open, ...placement])].map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== home);
+}
+
+/** @param further the answer of another broker group about the missing jobs */
+function completed(answer: Answer, further: Answer): Answer {
+  const ends: EndOfJob[] = [];
+  let at = 0;
+  for (const end of answer.ends) {
+    const found = isMissing(end) ? further.ends[at++] : end;
+    if (found === undefined) return { ends, isUnfinished: further.isUnfinished };
+    ends.push(found.state === 'absent' ? end : found);
+  }
+  return { ends, isUnfinished: answer.isUnfinished };
+}
+
+async function askGroup(
+  core: ClientCore,
+  brokerName: string,
+  jobs: readonly NamedJob[],
+  wantsResults: boolean,
+  waitMs: number,
+): Promise<Answer> {
+  const { topic, group } = jobs[0] as NamedJob;
   const request = { topic, group, ids: jobs.map(({ msgId }) => msgId), wantsResults, waitMs };
   try {
     return (await core.askLeader(brokerName, Op.jobOutcomes, request, waitMs + Math.max(core.requestTimeoutMs, ANSWER_GRACE_MS))).body;
   } catch (error) {
     if (hasCode(error, 'TOPIC_NOT_FOUND') || (hasCode(error, 'NO_ROUTE') && (await hasLeft(core, brokerName, topic))))
-      return { ends: jobs.map(() => ({ state: 'absent' })), isUnfinished: false };
+      return allAbsent(jobs);
     throw error;
   }
 }

@@ -1,5 +1,5 @@
 import { ACTIONS } from '../access/actions.ts';
-import { bool, list, map, textUpTo, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
+import { bool, list, map, optional, textUpTo, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -39,6 +39,8 @@ const delayListResponse = map({
   /** Earliest first. */
   buckets: list(map({ fromMs: u53, toMs: u53, timers: u53 })),
   bucketCount: u32,
+  /** Messages that are still to be delivered: without cancelled and moved ones. Above 0, it may be too low. */
+  waiting: optional(u53),
 });
 export type DelayListResponse = Value<typeof delayListResponse>;
 
@@ -48,6 +50,8 @@ export const delayList = operation(61, {
   request: map({
     /** Maximum number of time buckets in the response. */
     maxBuckets: u16,
+    /** Asks for `waiting`, which reads all timers. */
+    countsWaiting: optional(bool),
   }),
   response: delayListResponse,
 });

@@ -4,6 +4,7 @@ import { DEFAULT_TOPIC_QUEUES, fixedPrioritiesText, isOnlyOpenIn, newestRecord }
 import { either, recordOf, text, whole, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
+import { openPlaces } from '../../../protocol/open-places.ts';
 import type { Place } from '../../../protocol/operations/routes.ts';
 import { messagesIn } from '../../../protocol/operations/topics.ts';
 import { Op } from '../../../protocol/operations.ts';
@@ -59,7 +60,7 @@ function placementOf({ queues }: Definition, existing: readonly Place[]): readon
 
 /**
  * The queues that an existing topic is to have. A file may be older than the drain or the removal of a broker group that it names. The topic
- * gets no queues there again, and keeps those that it got in their place.
+ * gets no queues there again, and keeps those that it got in their place. The same holds after a move.
  */
 async function nextPlacementOf(wanted: Definition, existing: readonly Place[], { session, outlook }: Target): Promise<readonly Place[]> {
   const placement = placementOf(wanted, existing);
@@ -67,7 +68,9 @@ async function nextPlacementOf(wanted: Definition, existing: readonly Place[], {
   const isOpen = ({ brokerName }: Place): boolean =>
     !closed.has(brokerName) && session.brokers.some((each) => each.brokerName === brokerName);
   const isIn = (places: readonly Place[], { brokerName }: Place): boolean => places.some((each) => each.brokerName === brokerName);
-  const replacements = placement.some(isOpen) ? [] : existing.filter((place) => !isIn(placement, place));
+  const left = existing.filter((place) => !isIn(openPlaces(existing), place));
+  const isAtHome = placement.some((place) => isOpen(place) && !isIn(left, place));
+  const replacements = (isAtHome ? left : existing).filter((place) => !isIn(placement, place));
   return [...placement.filter((place) => isOpen(place) || isIn(existing, place)), ...replacements];
 }
 
@@ -152,7 +155,8 @@ export const TOPICS: Kind<Definition, Topic> = {
   async differences(wanted, { definition, placement }, target) {
     const queues = byGroup(await nextPlacementOf(wanted, placement, target));
     const [named, used] = [byGroup(placementOf(wanted, placement)), queues].map((each) => Object.keys(each).join(', '));
-    if (named !== used)
+    const isLeft = (name: string): boolean => openPlaces(placement).every(({ brokerName }) => brokerName !== name);
+    if (named !== used && placementOf(wanted, placement).some(({ brokerName }) => isLeft(brokerName)))
       target.warn(`topic ${wanted.name} is in ${used}, not ${named}: "queues" names a broker group that is drained, removed or unknown`);
     return changedFields(
       { ...definition, ...wanted, queues, priorities: wanted.priorities ?? 0 },

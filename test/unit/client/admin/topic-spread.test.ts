@@ -2,7 +2,8 @@ import { expect, test } from 'vitest';
 import { GroupControlAdmin } from '../../../../src/client/admin/group-controls.ts';
 import { quotaOf } from '../../../../src/client/admin/quotas.ts';
 import { findDisagreements, settingsAt } from '../../../../src/client/admin/stored-settings.ts';
-import { TopicAdmin, type TopicPort } from '../../../../src/client/admin/topic-admin.ts';
+import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
+import type { TopicPort } from '../../../../src/client/admin/topic-records.ts';
 import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';
 import { Perm } from '../../../../src/protocol/perm.ts';
@@ -95,7 +96,7 @@ test.each([Op.quotaSet, Op.jobQueueRegister])(
     expect(await topics.drain('a')).toHaveLength(1);
     expect(await placement()).toEqual([Perm.read, undefined]);
     expect((await ask('b', Op.jobQueueList, { from: '' })).queues).toEqual([{ topic: 'mails', group: 'mailer', isRegistered: true }]);
-    expect(await limitsAt('b')).toMatchObject([{ concurrency: 6, parts: 2 }]);
+    expect(await limitsAt('b')).toMatchObject([{ concurrency: 6, parts: 1 }]);
     expect(await topics.drain('a')).toEqual([]);
   },
 );
@@ -116,8 +117,28 @@ test.each([6, 0])(
   },
 );
 
-test('a drain that cannot divide the limit of a job queue changes nothing', async () => {
-  const { ask, topics, placeOfB } = await cluster(1);
+/** Sees the broker groups as they are below feature level 12. */
+function withoutSeals(port: TopicPort): TopicAdmin {
+  const askLeader: TopicPort['askLeader'] = async (...request) => {
+    const reply = await port.askLeader(...request);
+    return { ...reply, body: { ...reply.body, seals: undefined } };
+  };
+  return new TopicAdmin({ ...port, askLeader });
+}
+
+test('without seals, a job queue cannot move, and a drain and its undo leave it spread', async () => {
+  const { ask, port, limitsAt } = await cluster();
+  const topics = withoutSeals(port);
+  await ask('a', Op.jobQueueRegister, { topic: 'mails', group: 'mailer', begin: 'first', isTrial: false });
+  await expect(topics.move('mails', 'b')).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
+  await topics.drain('a');
+  expect(await limitsAt('b')).toMatchObject([{ parts: 2 }]);
+  expect((await topics.open('a'))[0]?.record.placement.map(({ perm }) => perm)).toEqual([undefined, undefined]);
+});
+
+test('without seals, a drain that cannot divide the limit of a job queue changes nothing', async () => {
+  const { ask, port, placeOfB } = await cluster(1);
+  const topics = withoutSeals(port);
   await ask('a', Op.jobQueueRegister, { topic: 'mails', group: 'mailer', begin: 'first', isTrial: false });
   await expect(topics.drain('a')).rejects.toThrow('the limit of mailer on mails has the concurrency 1');
   expect([await placeOfB(), (await topics.described([])).closed.size]).toEqual([undefined, 0]);

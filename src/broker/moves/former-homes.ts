@@ -1,0 +1,146 @@
+import { unlessAssertion } from '../../base/assert.ts';
+import { dedupGroupOf, dedupKeyOf, dedupUntilOf, MAX_DEDUP_BATCH_MESSAGES } from '../../protocol/dedup.ts';
+import { isGroupName } from '../../protocol/names.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
+import { batchCount } from '../../protocol/record-batch.ts';
+import type { Deadline } from '../deadlines.ts';
+import { digestOf } from '../dedup/digest.ts';
+import { msgIdOf } from '../dedup/indexed-keys.ts';
+import type { Lifecycle } from '../lifecycle.ts';
+import { LevelOf } from '../settings/feature-level.ts';
+import type { TopicState } from '../topics/state.ts';
+import { digestText, HolderQuestions, type Question, type QuestionParts } from './holder-questions.ts';
+import { isClosedIn, resumeText } from './remains.ts';
+
+const CHECK = { everyMs: 1_000, topics: 64 } as const;
+/** A group that has announced the retry of a dead letter stores it well within this time. */
+const MIN_STAY_MS = 5_000;
+/** A parcel of this age is reported, and again at this interval. */
+const STRANDED_MS = 60_000;
+
+export type Duplicate = readonly [msgId: string, holder: string];
+
+/**
+ * Asks the broker groups from which job queues have come about keys and jobs, until they have none. Ask there first, and look here
+ * afterwards: keys and jobs travel this way, so none is missed in both places.
+ */
+export class FormerHomes implements Lifecycle, Deadline {
+  dueMs = 0;
+  slot = -1;
+  readonly #parts: QuestionParts;
+  readonly #questions: HolderQuestions;
+  /** Topic ids that this round of checks has not reached. */
+  #unchecked: number[] = [];
+  #reportedMs = 0;
+
+  constructor(parts: QuestionParts) {
+    this.#parts = parts;
+    this.#questions = new HolderQuestions(parts);
+  }
+
+  /** The other broker groups that may have a key of a send. A closed group stores only the retries of its dead letters. */
+  peersOf(topic: TopicState, isRetry = false): string[] {
+    const { brokerName, featureLevel, moves } = this.#parts.context.state;
+    if (!isClosedIn(topic, brokerName))
+      return [...(moves.formerHomes.get(topic.id)?.keys() ?? [])].filter((name) => isClosedIn(topic, name));
+    return isRetry && featureLevel >= LevelOf.queueMoves ? openPlaces(topic.placement).map((place) => place.brokerName) : [];
+  }
+
+  /** Whether a job has ended, wherever it is. @throws LedgerError if that cannot be told now */
+  async hasEnded(topic: TopicState, id: string, group: string, peers = this.peersOf(topic)): Promise<boolean> {
+    for (const peer of isGroupName(group) ? peers : [])
+      if ((await this.#ask(peer, { topic, group, subject: 'job', ids: [id] }))[0] !== null) return false;
+    return this.#parts.hasEnded(topic, id, group);
+  }
+
+  /** The messages of an intact batch whose keys are taken in another broker group. @throws LedgerError if that cannot be told now */
+  async duplicatesIn(topic: TopicState, batch: Uint8Array, isRetry: boolean): Promise<Duplicate[]> {
+    const peers = this.peersOf(topic, isRetry);
+    if (peers.length === 0) return [];
+
+    // A retry takes no key that only has a window.
+    const keys = keysOf(batch).filter(({ group }) => !isRetry || group !== '');
+    const duplicates: Duplicate[] = [];
+    for (const alike of Map.groupBy(keys, ({ subject, group }) => `${subject} ${group}`).values()) {
+      const { subject, group } = alike[0] as AskedKey;
+      for (const peer of peers) {
+        const holders = await this.#ask(peer, { topic, group, subject, ids: alike.map(({ digest }) => digest) });
+        for (const [i, { msgId }] of alike.entries()) {
+          const holder = holders[i] ?? null;
+          const isFree = holder === null || (subject === 'window' && group !== '' && (await this.hasEnded(topic, holder, group, peers)));
+          if (!isFree) duplicates.push([msgId, holder]);
+        }
+      }
+    }
+    return duplicates;
+  }
+
+  async #ask(peer: string, question: Question): Promise<readonly (string | null)[]> {
+    const isRetry = !isClosedIn(question.topic, peer);
+    if (!isRetry) this.#questions.checkAnswers(peer, question.topic);
+    return (await this.#questions.ask(peer, { ...question, isRetry })).holders;
+  }
+
+  afterApply(): void {
+    const { deadlines, leadership, state } = this.#parts.context;
+    if (this.slot < 0 && state.moves.formerHomes.size + state.moves.parcels.size > 0 && leadership.ready)
+      deadlines.set(this, CHECK.everyMs);
+  }
+
+  due(): void {
+    const { moves, topics } = this.#parts.context.state;
+    if (this.#unchecked.length === 0) this.#unchecked = [...moves.formerHomes.keys()];
+    for (const topicId of this.#unchecked.splice(0, CHECK.topics))
+      for (const [brokerName, sinceMs] of moves.formerHomes.get(topicId) ?? [])
+        void this.#check(topics.withId(topicId) as TopicState, brokerName, sinceMs).catch(unlessAssertion);
+
+    this.#reportStranded();
+    this.afterApply();
+  }
+
+  /** Its question also finds out that a silent group is back. An open group stays noted: the move may be about to close it. */
+  async #check(topic: TopicState, brokerName: string, sinceMs: number): Promise<void> {
+    const { commands, context } = this.#parts;
+    const mayDrop = context.replica.logTimeMs() >= sinceMs + MIN_STAY_MS;
+    const isDone = isClosedIn(topic, brokerName)
+      ? (await this.#questions.ask(brokerName, { topic, group: '', subject: 'job', ids: [] })).isVacated
+      : topic.placement.every((place) => place.brokerName !== brokerName);
+    if (isDone && mayDrop) await commands.commit({ type: 'formerHomeDrop', topicId: topic.id, brokerName, sinceMs });
+  }
+
+  #reportStranded(): void {
+    const { metrics, replica, state } = this.#parts.context;
+    const nowMs = replica.logTimeMs();
+    if (nowMs < this.#reportedMs + STRANDED_MS) return;
+    for (const [topicId, { to, packedMs, jobs }] of state.moves.parcels) {
+      if (nowMs < packedMs + STRANDED_MS) continue;
+      const { name } = state.topics.withId(topicId) as TopicState;
+      metrics.event('delayed jobs stranded', { topic: name, jobs: jobs.length, remedy: resumeText(name, to) });
+      this.#reportedMs = nowMs;
+    }
+  }
+
+  leadershipLost(): void {
+    this.#parts.context.deadlines.remove(this);
+  }
+
+  close(): void {
+    this.leadershipLost();
+  }
+}
+
+interface AskedKey extends Pick<Question, 'subject' | 'group'> {
+  readonly msgId: string;
+  readonly digest: string;
+}
+
+function keysOf(batch: Uint8Array): AskedKey[] {
+  const keys: AskedKey[] = [];
+  for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
+    const key = dedupKeyOf(batch, i);
+    const group = dedupGroupOf(batch, i) ?? '';
+    if (key === null || (group !== '' && !isGroupName(group))) continue;
+    keys.push({ msgId: msgIdOf(batch, i), digest: digestText(digestOf(key)), subject: dedupUntilOf(batch, i) ?? 'window', group });
+  }
+  return keys;
+}

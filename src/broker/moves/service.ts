@@ -1,0 +1,211 @@
+import { configuredQueues, selectByOrderingKeyHash } from '../../client/producing/selector.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import { parseMessageId } from '../../protocol/message-id.ts';
+import { topicNotFound } from '../../protocol/names.ts';
+import { MAX_MOVED_KEYS } from '../../protocol/operations/moves.ts';
+import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
+import { Property } from '../../protocol/properties.ts';
+import { checkBatch, DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
+import { checkReady, type ReadyAnswer, withBytes } from '../answers.ts';
+import { type BrokerContext, refusalCode } from '../context.ts';
+import { DIGEST_WORDS } from '../dedup/digest.ts';
+import { msgIdOf } from '../dedup/indexed-keys.ts';
+import { needsHold } from '../delay/clock-wait.ts';
+import { pendingTimers } from '../delay/pending-timers.ts';
+import { WaitingReferences } from '../delay/waiting-references.ts';
+import { propertyOf } from '../jobs/trace.ts';
+import { proposeGuarded } from '../produce/guards.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { Reader } from '../pull/reader.ts';
+import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
+import type { TopicState } from '../topics/state.ts';
+import { isMovedJob } from './moved-batch.ts';
+import { Packer } from './packer.ts';
+import { countUnfinished, isClosedIn } from './remains.ts';
+
+/** A count of waiting messages that has found some ends after this time. */
+const MAX_COUNT_MS = 1_000;
+
+interface Parts {
+  readonly context: BrokerContext;
+  readonly commands: PendingCommands;
+  readonly reader: Reader;
+  refusesSends(): boolean;
+}
+
+type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
+
+/**
+ * # The move of a job queue
+ *
+ * A command carries delayed jobs and keys from a broker group whose queues are closed to the open one. This service answers it at both
+ * ends; docs/decisions/0045 has the steps. What stays behind (`remains.ts`) is asked for by the new group's leader (`former-homes.ts`).
+ */
+export class MoveService {
+  readonly #parts: Parts;
+  readonly #waiting: WaitingReferences;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#waiting = new WaitingReferences(parts.context, parts.reader);
+  }
+
+  status(request: RequestBody<'moveStatus'>): ResponseBody<'moveStatus'> {
+    const { state } = this.#parts.context;
+    const topic = this.#topicOf(request);
+    return {
+      workers: state.workerGroups.of(topic).map((group) => ({ group, isMarked: state.notes.isMarked(group, topic.id) })),
+      unfinished: countUnfinished(state, topic),
+      lastParcel: state.moves.lastArrival(topic.id),
+      hasParcel: state.moves.parcels.has(topic.id),
+    };
+  }
+
+  async expect(request: RequestBody<'moveExpect'>): Promise<void> {
+    const { commands, context } = this.#parts;
+    const { id: topicId, placement } = this.#topicOf(request);
+    const brokerNames = placement.map(({ brokerName }) => brokerName).filter((name) => name !== context.state.brokerName);
+    await commands.commit({ type: 'formerHomesAdd', topicId, brokerNames });
+  }
+
+  async jobsOut(request: RequestBody<'moveJobsOut'>): Promise<ReadyAnswer<'moveJobsOut'>> {
+    const { commands, context } = this.#parts;
+    const { parcels } = context.state.moves;
+    const { stored, pack } = request;
+    const topic = this.#topicOf(request);
+    if (parcels.get(topic.id)?.number === stored) await commands.commit({ type: 'parcelConfirm', topicId: topic.id, number: stored });
+
+    let walked: Walked = { left: 0 };
+    if (pack !== undefined) walked = parcels.has(topic.id) ? { left: 0, next: pack.cursor } : await this.#pack(topic, pack);
+    const parcel = parcels.get(topic.id);
+    if (parcel === undefined) return walked;
+
+    const jobs = parcel.jobs.map(([, queueId, batch]) => ({ queueId, sizeBytes: batch.length }));
+    const batches = Buffer.concat(parcel.jobs.map(([, , batch]) => batch));
+    return withBytes<ResponseBody<'moveJobsOut'>>({ ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } }, batches);
+  }
+
+  async #pack(topic: TopicState, { to, above, cursor, withResults }: Required<RequestBody<'moveJobsOut'>>['pack']): Promise<Walked> {
+    const { commands, context } = this.#parts;
+    this.#checkClosed(topic);
+    const packer = new Packer(context, this.#waiting, topic.id, withResults);
+    const next = await packer.fill(cursor);
+
+    const { jobs, references, left } = packer;
+    if (jobs.length > 0) {
+      this.#checkSpace();
+      await commands.commit({ type: 'parcelPack', topicId: topic.id, to, above, jobs }, references);
+      // A timer that apply has left out may have moved within the log, so the same stretch is read again.
+      if (context.state.moves.parcels.get(topic.id)?.jobs.length !== jobs.length) return { left: 0, next: cursor };
+    }
+    return { left, ...(next !== undefined && { next }) };
+  }
+
+  /** @param raw valid only until the first wait */
+  async jobsIn(request: RequestBody<'moveJobsIn'>, raw: Uint8Array): Promise<void> {
+    const { commands, context } = this.#parts;
+    const { from, number } = request;
+    checkReady(context);
+    const topic = this.#topicOf(request);
+    const jobs = jobsOf(request, new Uint8Array(raw));
+    this.#checkSpace();
+
+    const announcement = { type: 'parcelAnnounce', topicId: topic.id, from, number } as const;
+    await commands.commit({ ...announcement, ids: jobs.map(({ msgId }) => msgId) });
+    checkReady(context);
+    const awaited = context.state.moves.awaited(topic.id, from, number);
+    const queueOf = queueChooser(topic, context.state.brokerName);
+    for (const job of jobs.filter(({ msgId }) => awaited.has(msgId))) {
+      if (needsHold(context, job.batch) && commands.propose({ type: 'timerHold' }, () => undefined) === null)
+        throw refusalError(context, 'BUSY', ANY_REQUEST);
+      const index = proposeGuarded(context.replica, topic.id, queueOf(job), job.batch);
+      if (typeof index === 'string') throw refusalError(context, refusalCode(index), ANY_REQUEST);
+    }
+
+    // A second announcement changes nothing, and is applied after the batches.
+    await commands.commit({ ...announcement, ids: [] });
+    const { size } = context.state.moves.awaited(topic.id, from, number);
+    if (size === 0) return;
+    const causes = `it has no room for their keys (\`ledgermq topic describe ${topic.name}\`), or its clocks are behind those of ${from}`;
+    throw new LedgerError('TOO_MANY', `broker group ${context.state.brokerName} has refused ${size} delayed jobs: ${causes}`);
+  }
+
+  async keysOut(request: RequestBody<'moveKeysOut'>): Promise<ResponseBody<'moveKeysOut'>> {
+    const { commands, context } = this.#parts;
+    const topic = this.#topicOf(request);
+    this.#checkClosed(topic);
+    const keys = request.stored.map(({ digest, msgId }) => [topic.id, digest, msgId] as const);
+    if (keys.length > 0) await commands.commit({ type: 'dedupRelease', keys });
+    return { keys: context.state.dedupKeys.some(topic.id, MAX_MOVED_KEYS, context.replica.logTimeMs()) };
+  }
+
+  async keysIn(request: RequestBody<'moveKeysIn'>): Promise<void> {
+    const keys = request.keys.map(({ digest, msgId, untilMs }) => {
+      parseMessageId(msgId);
+      if (digest.length !== DIGEST_WORDS) throw new LedgerError('BAD_REQUEST', `the digest of a key has ${DIGEST_WORDS} numbers`);
+      return [digest, msgId, untilMs] as const;
+    });
+    await this.#parts.commands.commit({ type: 'dedupAdopt', topicId: this.#topicOf(request).id, keys });
+  }
+
+  /** Counts the delayed messages and retries that would be lost with this broker group. A result above 0 may be too low. */
+  async countWaiting(): Promise<number> {
+    const { context } = this.#parts;
+    const { clock, state } = context;
+    const endMs = clock.monotonicMs() + MAX_COUNT_MS;
+    let waiting = 0;
+    for await (const timers of pendingTimers(context, this.#waiting)) {
+      for (const { reference, messages } of timers) if (state.topics.withId(reference.topicId) !== undefined) waiting += messages;
+      if (waiting > 0 && clock.monotonicMs() > endMs) break;
+    }
+    for (const { jobs } of state.moves.parcels.values()) waiting += jobs.length;
+    return waiting;
+  }
+
+  #topicOf({ topic: name }: { readonly topic: string }): TopicState {
+    const topic = this.#parts.context.state.topics.named(name);
+    if (topic === undefined) throw topicNotFound(name);
+    return topic;
+  }
+
+  #checkClosed(topic: TopicState): void {
+    const { brokerName } = this.#parts.context.state;
+    if (!isClosedIn(topic, brokerName))
+      throw new LedgerError('TOPIC_CONFLICT', `${topic.name} takes jobs in broker group ${brokerName}: another command has changed it`);
+  }
+
+  #checkSpace(): void {
+    if (this.#parts.refusesSends()) throw refusalError(this.#parts.context, 'DISK_FULL', ANY_REQUEST);
+  }
+}
+
+interface ArrivingJob {
+  readonly msgId: string;
+  /** In the former broker group. */
+  readonly queueId: number;
+  readonly batch: Uint8Array;
+}
+
+/** @throws LedgerError CORRUPT_BATCH */
+function jobsOf({ jobs }: RequestBody<'moveJobsIn'>, raw: Uint8Array): ArrivingJob[] {
+  let at = 0;
+  return jobs.map(({ queueId, sizeBytes }) => {
+    const batch = raw.subarray(at, at + sizeBytes);
+    at += sizeBytes;
+    if (checkBatch(batch, DEFAULT_BATCH_LIMITS) !== null || !isMovedJob(batch))
+      throw new LedgerError('CORRUPT_BATCH', 'a parcel must have the batches that moveJobsOut has returned');
+    return { msgId: msgIdOf(batch, 0), queueId, batch };
+  });
+}
+
+/** A job joins the later ones of its ordering key. Other jobs keep the number of their queue, which may be their priority. */
+function queueChooser(topic: TopicState, brokerName: string): (job: ArrivingJob) => number {
+  const placement = [{ brokerName, queues: topic.queues.length }];
+  const queues = configuredQueues({ ...topic, placement, topic: topic.name, topicId: topic.incarnation });
+  return ({ batch, queueId }) => {
+    const orderingKey = topic.priorities > 0 ? undefined : propertyOf(batch, 0, Property.shardingKey);
+    const chosen =
+      orderingKey === undefined ? null : selectByOrderingKeyHash(queues, { topic: topic.name, body: '', orderingKey }, undefined);
+    return chosen?.queueId ?? queueId % topic.queues.length;
+  };
+}

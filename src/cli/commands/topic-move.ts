@@ -1,0 +1,40 @@
+import type { Command } from 'commander';
+import { AdminSession } from '../connection/admin-session.ts';
+import { type Context, Exit } from '../context.ts';
+import { type ClientFlags, withClientFlags } from '../input/options.ts';
+import { CarryReport } from '../output/carry-report.ts';
+import { grouped, note, write, writeJson } from '../output/output.ts';
+import { reportGroups } from '../output/topic-report.ts';
+
+interface MoveFlags extends ClientFlags {
+  readonly to: string;
+}
+
+export function registerMove(topic: Command, context: Context): void {
+  withClientFlags(
+    topic
+      .command('move')
+      .description(
+        'Moves a job queue to another broker group, with its settings, schedules, delayed jobs and keys. Workers finish the due jobs where they are. Safe to repeat.',
+      )
+      .argument('<topic>')
+      .requiredOption('--to <brokerName>', 'the broker group that stores its jobs from now on'),
+  ).action((name: string, flags: MoveFlags) => move(context, name, flags));
+}
+
+async function move(context: Context, topic: string, flags: MoveFlags): Promise<void> {
+  using session = await AdminSession.open(context, flags);
+  const { to } = flags;
+  session.broker(to);
+  const report = new CarryReport(context);
+  const groups = reportGroups(context, await session.topics().move(topic, to, report.listener));
+  if (report.done.some(({ obstacle }) => obstacle !== null)) context.exit = Exit.failed;
+
+  const moved = { schedules: report.schedules.length, delayedJobs: report.total('delayedJobs'), keys: report.total('keys') };
+  const left = { unfinishedJobs: report.total('unfinished'), delayedJobs: report.total('delayedLeft') };
+  if (flags.json) return writeJson(context, { topic, to, groups, moved, left });
+  const counts = `${moved.schedules} schedules, ${grouped(moved.delayedJobs)} delayed jobs and ${grouped(moved.keys)} keys with a window`;
+  write(context, `${topic} lives in ${to}: moved ${counts}\n`);
+  for (const { from, unfinished } of report.done)
+    if (unfinished > 0) note(context, `workers still finish ${grouped(unfinished)} jobs in ${from}`);
+}

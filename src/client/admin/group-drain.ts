@@ -1,0 +1,168 @@
+import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
+import type { GroupMark } from '../../protocol/group-mark.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
+import type { TopicDescription } from '../../protocol/operations/topics.ts';
+import { Op, type RequestBody } from '../../protocol/operations.ts';
+import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
+import { leftOn } from './group-remains.ts';
+import { type CarryListener, QueueCarrier } from './queue-carrier.ts';
+import { type QueueMove, QueueMover } from './queue-moves.ts';
+import { homeOf } from './topic-home.ts';
+import { type DescribedTopic, isOnlyOpenIn, newestRecord, planDrain, planOpen, planRemove } from './topic-plan.ts';
+import type { TopicOutcome, TopicRecords } from './topic-records.ts';
+import { assertSealable } from './topic-seal.ts';
+import { redivideLimits } from './topic-spread.ts';
+
+/** Returns the new record of a topic for a change of one broker group; null: the topic does not change. */
+type GroupPlan = (topic: string, described: readonly DescribedTopic[], brokerName: string) => RequestBody<'topicPut'> | null;
+
+const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
+
+/** The one broker group that takes a topic's messages; undefined if it is spread. */
+function onlyHomeOf({ placement }: Pick<TopicDescription, 'placement'>): string | undefined {
+  const open = openPlaces(placement);
+  return open.length === 1 ? open[0]?.brokerName : undefined;
+}
+
+/** A job queue that has moved away does not open beside its new home. One that an operator has spread since the drain does. */
+const planReopen: GroupPlan = (topic, described, brokerName) => {
+  const movedAway = described.find(({ describedBy }) => describedBy === brokerName)?.movedAway;
+  return movedAway === 'move' ? null : planOpen(topic, described, brokerName);
+};
+
+/** Takes one broker group out of the cluster, or back into it. Each call is safe to repeat. */
+export class GroupDrain {
+  readonly #port: GroupPort;
+  readonly #topics: TopicRecords;
+  readonly #brokerName: string;
+  readonly #listener: CarryListener | undefined;
+  readonly #mover: QueueMover;
+
+  constructor(port: GroupPort, topics: TopicRecords, brokerName: string, listener?: CarryListener) {
+    this.#port = port;
+    this.#topics = topics;
+    this.#brokerName = brokerName;
+    this.#listener = listener;
+    this.#mover = new QueueMover(port, topics);
+  }
+
+  /**
+   * Stops writes to all topics in the group. Topics that are created later get no queues there; the existing queues are read until they
+   * are empty. A job queue that lives there moves to another group.
+   * @param withResults as in QueueCarrier.carry()
+   */
+  async drain(keepsOrder: boolean, withResults = false): Promise<TopicOutcome[]> {
+    const brokerName = this.#brokerName;
+    // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics avoid it.
+    const { described, closed, failed } = await this.#topics.described([]);
+    const isTarget = (name: string): boolean => name !== brokerName && !failed.some((each) => each.brokerName === name);
+    const targets = (await this.#topics.openGroups(closed)).filter(isTarget);
+    const byTopic = Map.groupBy(described, ({ topic }) => topic);
+    const confined = [...byTopic].filter(
+      ([topic, ofTopic]) => targets.length > 0 && isOnlyOpenIn(newestRecord(topic, ofTopic), brokerName),
+    );
+    const moves = await this.#mover.planAll(brokerName, new Map(confined), (topic) => homeOf(topic, targets));
+    for (const { record } of moves) byTopic.delete(record.topic);
+    for (const [topic, ofTopic] of byTopic) planDrain(topic, ofTopic, brokerName);
+    if (keepsOrder) for (const { record } of moves) await assertSealable(this.#port, record);
+
+    await this.#mark('drained', false);
+    const outcomes = await this.#switchAll(moves, 'drain');
+    if (!outcomes.every(isApplied)) return outcomes;
+    outcomes.push(...(await this.#changeAll(planDrain, keepsOrder)));
+    const closedHere = (await this.#topics.describe([])).filter((topic) => topic.describedBy === brokerName);
+    if (failed.length === 0) await redivideLimits(this.#port, closedHere);
+    await this.#carry('out', withResults);
+    return outcomes;
+  }
+
+  /** The job queues that a drain has moved come back, and the other topics can be written in the group again. */
+  async undo(keepsOrder: boolean): Promise<TopicOutcome[]> {
+    const brokerName = this.#brokerName;
+    await this.#mark('open', false);
+    const byTopic = Map.groupBy(await this.#topics.describe([]), ({ topic }) => topic);
+    const drained = [...byTopic].filter(([, all]) => all.some((each) => each.describedBy === brokerName && each.movedAway === 'drain'));
+    const moves: QueueMove[] = [];
+    for (const [home, topics] of Map.groupBy(drained, (topic) => onlyHomeOf(newestRecord(...topic))))
+      if (home !== undefined) moves.push(...(await this.#mover.planAll(home, new Map(topics), () => brokerName)));
+
+    const outcomes = await this.#switchAll(moves, 'move');
+    if (!outcomes.every(isApplied)) return outcomes;
+    const reopened = (await this.#planAll(planReopen)).map(({ record }) => ({ ...record, describedBy: brokerName }));
+    await redivideLimits(this.#port, reopened);
+    outcomes.push(...(await this.#changeAll(planReopen, keepsOrder)));
+    await this.#carry('in', false);
+    return outcomes;
+  }
+
+  /**
+   * Removes the drained group from all topics, with the messages that its queues still have.
+   * @param force also if some consumer group has not consumed all messages, or if no group has read them
+   * @throws LedgerError BAD_REQUEST if the group is not drained, or has such messages
+   */
+  async remove(force: boolean): Promise<TopicOutcome[]> {
+    if (force) await this.drain(false, true);
+    else {
+      await this.#carry('out', true);
+      const left = await leftOn(this.#port, this.#brokerName);
+      if (left.length > 0) throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${left.join('; ')}`);
+    }
+
+    await this.#mark('removed', force);
+    const outcomes = await this.#changeAll(planRemove, false);
+    if (outcomes.every(isApplied)) await redivideLimits(this.#port, await this.#topics.describe([]));
+    return outcomes;
+  }
+
+  /** Ends at the first move that a broker group has missed. */
+  async #switchAll(moves: readonly QueueMove[], purpose: 'move' | 'drain'): Promise<TopicOutcome[]> {
+    const outcomes: TopicOutcome[] = [];
+    for (const move of moves) {
+      const outcome = await this.#mover.switch(move, purpose);
+      outcomes.push(outcome);
+      if (!isApplied(outcome)) break;
+    }
+    return outcomes;
+  }
+
+  /** For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an interrupted command. */
+  async #carry(direction: 'out' | 'in', withResults: boolean): Promise<void> {
+    for (const [topic, described] of Map.groupBy(await this.#topics.describe([]), (each) => each.topic)) {
+      for (const { describedBy: from } of described.filter(({ movedAway }) => movedAway !== undefined)) {
+        const record = newestRecord(topic, described);
+        const home = onlyHomeOf(record);
+        if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
+        const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
+        await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
+        await carrier.carry(from, withResults);
+      }
+    }
+  }
+
+  async #mark(mark: GroupMark, forced: boolean): Promise<void> {
+    try {
+      await this.#port.askLeader(this.#brokerName, Op.groupMark, { mark, forced }, ADMIN_TIMEOUT_MS);
+    } catch (error) {
+      // A group of an earlier feature level has no mark of its own, only those of its topics.
+      if (asLedgerError(error).code !== 'FEATURE_LEVEL') throw error;
+    }
+  }
+
+  /** Plans all changes before it applies any, to report a topic that cannot leave the group before others have left it. */
+  async #changeAll(plan: GroupPlan, keepsOrder: boolean): Promise<TopicOutcome[]> {
+    const outcomes: TopicOutcome[] = [];
+    for (const { record, described } of await this.#planAll(plan))
+      outcomes.push(
+        await (keepsOrder ? this.#topics.putSealed(record, described, { purpose: 'order' }) : this.#topics.put(record, described)),
+      );
+    return outcomes;
+  }
+
+  async #planAll(plan: GroupPlan): Promise<{ record: RequestBody<'topicPut'>; described: DescribedTopic[] }[]> {
+    const byTopic = Map.groupBy(await this.#topics.describe([]), ({ topic }) => topic);
+    return [...byTopic].flatMap(([topic, described]) => {
+      const record = plan(topic, described, this.#brokerName);
+      return record === null ? [] : [{ record, described }];
+    });
+  }
+}

@@ -1,0 +1,227 @@
+import type { Clock } from '../../io/clock.ts';
+import type { Random } from '../../io/random.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import type { GroupMark } from '../../protocol/group-mark.ts';
+import { awayText } from '../../protocol/names.ts';
+import { Op, type RequestBody } from '../../protocol/operations.ts';
+import type { FailedGroup, GroupPort } from './every-group.ts';
+import { homeOf } from './topic-home.ts';
+import type { DescribedTopic } from './topic-plan.ts';
+import { commitSealed, type SealOptions } from './topic-seal.ts';
+
+/** Access to the broker groups for changes to topics. */
+export interface TopicPort extends GroupPort {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Whether no replica of the group is known any more: it was stopped for good or is completely down. New topics get no queues there. */
+  isGone?(brokerName: string): boolean;
+  sleep(delayMs: number): Promise<void>;
+}
+
+/** The outcome of a change at one broker group; `error` null = it was applied. */
+export interface GroupResult {
+  readonly brokerName: string;
+  readonly error: LedgerError | null;
+}
+export interface TopicOutcome {
+  readonly record: RequestBody<'topicPut'>;
+  readonly groups: readonly GroupResult[];
+  /** Set if the topic was changed, but its settings have not followed it. */
+  readonly warning?: string;
+  /** After a sealed change: connected producers whose keys may have lost their order. */
+  readonly unversioned?: readonly string[];
+}
+
+/** What the broker groups say about topics. */
+interface Described {
+  readonly described: DescribedTopic[];
+  /** Groups that get no more queues. */
+  readonly closed: ReadonlyMap<string, GroupMark>;
+  /** Groups that cannot change the type of a topic. */
+  readonly keepType: readonly string[];
+  /** Includes those in `away`. */
+  readonly failed: readonly FailedGroup[];
+  /** For a single topic that no group has described: its groups that have not answered. */
+  readonly away: readonly string[];
+}
+
+export const awayError = (topic: string, away: readonly string[]): LedgerError => new LedgerError('NO_ROUTE', awayText(topic, away));
+
+/** Short, so that a group without a leader does not delay the answers of the others. */
+const LIST_TIMEOUT_MS = 5_000;
+const PUT_TIMEOUT_MS = 15_000;
+const AGAIN_MS = 200;
+/** Time for the first leader of a new broker group to raise its feature level. */
+const RAISE_MS = 3_000;
+
+/**
+ * Changes topics on all broker groups, without a coordinator. The complete record is sent to the leader of each group in the placement. It
+ * is idempotent, and a group that is down gets it from the others when it is back. So each change reports its outcome for every group and
+ * is safe to repeat.
+ */
+export class TopicRecords {
+  protected readonly port: TopicPort;
+
+  constructor(port: TopicPort) {
+    this.port = port;
+  }
+
+  async openGroups(closed: ReadonlyMap<string, GroupMark>): Promise<string[]> {
+    return (await this.port.brokerNames()).filter((brokerName) => !closed.has(brokerName) && this.port.isGone?.(brokerName) !== true);
+  }
+
+  /**
+   * An earlier release would create the topic without priorities. Groups without queues of it must know them, too: their brokers answer
+   * route requests. Only those without a leader are passed over.
+   * @param placed groups that get queues
+   * @throws LedgerError FEATURE_LEVEL, or the error of a group in `placed`
+   */
+  async assertKnowPriorities(topic: string, placed: readonly string[]): Promise<void> {
+    const endMs = this.port.clock.monotonicMs() + RAISE_MS;
+    const check = async (brokerName: string): Promise<void> => {
+      const answer = await this.port.askLeader(brokerName, Op.topicList, { topics: [topic] }, LIST_TIMEOUT_MS).catch((error: unknown) => {
+        if (placed.includes(brokerName)) throw error;
+      });
+      // Types can change from the same feature level on.
+      if (answer === undefined || answer.body.changesType === true) return;
+      if (this.port.clock.monotonicMs() >= endMs)
+        throw new LedgerError(
+          'FEATURE_LEVEL',
+          `priorities need feature level 8 in every broker group: finish the upgrade of ${brokerName}, then try again`,
+        );
+      await this.port.sleep(AGAIN_MS);
+      await check(brokerName);
+    };
+    await Promise.all((await this.port.brokerNames()).map(check));
+  }
+
+  /**
+   * Returns the descriptions of topics by each broker group. Groups without a leader are omitted.
+   * @param topics empty: all
+   * @throws LedgerError if no group answers; NO_ROUTE for a single topic whose groups do not
+   */
+  async describe(topics: readonly string[]): Promise<DescribedTopic[]> {
+    const { described, away } = await this.described(topics);
+    if (away.length > 0) throw awayError(topics.join(), away);
+    return described;
+  }
+
+  /** Like describe(), with the state of the groups. A topic whose groups are away is no error. */
+  async described(topics: readonly string[]): Promise<Described> {
+    const brokerNames = await this.port.brokerNames();
+    const answers = await Promise.allSettled(
+      brokerNames.map((brokerName) => this.port.askLeader(brokerName, Op.topicList, { topics }, LIST_TIMEOUT_MS)),
+    );
+    const failed = answers.flatMap((answer, at) =>
+      answer.status === 'rejected' ? { brokerName: brokerNames[at] as string, error: orInternal(answer.reason) } : [],
+    );
+    if (failed[0] !== undefined && failed.length === answers.length) throw failed[0].error;
+    const described = answers.flatMap((answer, at) =>
+      answer.status === 'fulfilled' ? answer.value.body.topics.map((topic) => ({ ...topic, describedBy: brokerNames[at] as string })) : [],
+    );
+    const elsewhere = new Set(answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.body.elsewhere ?? []) : [])));
+    const isSilent = (brokerName: string): boolean => answers[brokerNames.indexOf(brokerName)]?.status !== 'fulfilled';
+    const away = described.length === 0 ? [...elsewhere].filter(isSilent) : [];
+    for (const brokerName of away.filter((each) => !brokerNames.includes(each)))
+      failed.push({ brokerName, error: awayError(topics.join(), [brokerName]) });
+
+    const closed = new Map<string, GroupMark>();
+    for (const [at, answer] of answers.entries()) {
+      const mark = answer.status === 'fulfilled' ? (answer.value.body.mark ?? 'open') : 'open';
+      if (mark !== 'open') closed.set(brokerNames[at] as string, mark);
+    }
+    const keepType = brokerNames.filter((_, at) => answers[at]?.status === 'fulfilled' && answers[at].value.body.changesType !== true);
+    return { described, closed, keepType, failed, away };
+  }
+
+  /** Sends a record to every group that it names, and to groups that have to give up the topic. */
+  async put(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], isNew = false): Promise<TopicOutcome> {
+    const places = [record, ...described.filter(({ topicId }) => topicId === record.topicId)].flatMap(({ placement }) => placement);
+    const names = [...new Set(places.map(({ brokerName }) => brokerName))].sort();
+    const alone = names.length === 1;
+    // Another client may be creating the name as a job queue. Its group must decide between the two, before any other has the topic.
+    if (described.length === 0) names.unshift(...names.splice(names.indexOf(homeOf(record.topic, names)), 1));
+    const knowing = new Set(described.filter(({ topicId }) => topicId === record.topicId).map(({ describedBy }) => describedBy));
+    const put = (brokerName: string, said: RequestBody<'topicPut'>) =>
+      this.#putOne(brokerName, { ...said, known: knowing.has(brokerName) }, alone, isNew);
+    const groups: GroupResult[] = [];
+    let agreed = record;
+    // If the record leaves the replication to the default of the brokers, ask one group for its value first: groups with different defaults
+    // would create different records.
+    while (agreed.replication === 0 && names.length > 0) {
+      const brokerName = names.shift() as string;
+      const { error, replication } = await put(brokerName, agreed);
+      groups.push({ brokerName, error });
+      // The other groups would give the same answer after the same wait. No group has created the topic yet.
+      if (record.version === 1 && groups.length === 1 && error?.code === 'TOPIC_CONFLICT') return { record, groups };
+      if (error === null) agreed = { ...agreed, replication };
+    }
+    const others = await Promise.all(names.map(async (brokerName) => ({ brokerName, error: (await put(brokerName, agreed)).error })));
+    return { record: agreed, groups: [...groups, ...others].sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1)) };
+  }
+
+  /**
+   * Like put(), but each key keeps its order. All broker groups of the record must have the one before it.
+   * @throws LedgerError FEATURE_LEVEL, or any error that has kept the first group from committing the change
+   */
+  async putSealed(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], options: SealOptions): Promise<TopicOutcome> {
+    const unversioned = await commitSealed(this.port, record, options);
+    return { ...(await this.put(record, described)), unversioned };
+  }
+
+  async #has(brokerName: string, topic: string): Promise<boolean> {
+    const answer = await this.port.askLeader(brokerName, Op.topicList, { topics: [topic] }, LIST_TIMEOUT_MS).catch(() => null);
+    return answer !== null && answer.body.topics.length > 0;
+  }
+
+  /** @param isNew no group had the topic a moment ago. If the group has it now, another client was faster, so a retry would be useless */
+  async #putOne(
+    brokerName: string,
+    record: RequestBody<'topicPut'>,
+    alone: boolean,
+    isNew: boolean,
+  ): Promise<{ readonly error: LedgerError | null; readonly replication: number }> {
+    const deadlineAt = this.port.clock.monotonicMs() + PUT_TIMEOUT_MS;
+    for (;;) {
+      const leftMs = deadlineAt - this.port.clock.monotonicMs();
+      try {
+        const { body } = await this.port.askLeader(brokerName, Op.topicPut, record, Math.max(1, leftMs));
+        return { error: null, replication: body.replication };
+      } catch (thrown) {
+        const error = orInternal(thrown);
+        if (error.code === 'FEATURE_LEVEL' && alone) return this.#putBefore(brokerName, record);
+        // Retry: the first leader of a new group is about to raise its feature level, or the tombstone of an earlier topic of this name is
+        // still on its way.
+        const soon = error.code === 'FEATURE_LEVEL' || (error.code === 'TOPIC_CONFLICT' && record.version === 1);
+        if (!soon || leftMs <= AGAIN_MS || (isNew && (await this.#has(brokerName, record.topic))))
+          return { error, replication: record.replication };
+        await this.port.sleep(AGAIN_MS);
+      }
+    }
+  }
+
+  /**
+   * Applies a change to a single group of feature level 1, with the commands of that level. Such a group manages its topics by itself. It
+   * stays at that level when its brokers run the first release with `featureLevelAutoRaise=off`.
+   */
+  async #putBefore(
+    brokerName: string,
+    record: RequestBody<'topicPut'>,
+  ): Promise<{ readonly error: LedgerError | null; readonly replication: number }> {
+    const { topic, perm, messageType, replication, placement, deleted, version } = record;
+    const queues = placement.find((place) => place.brokerName === brokerName)?.queues ?? 0;
+    try {
+      if (deleted) await this.port.askLeader(brokerName, Op.topicDelete, { topic }, PUT_TIMEOUT_MS);
+      else if (version === 1) {
+        await this.port.askLeader(brokerName, Op.topicCreate, { topic, queues, perm, messageType, replication }, PUT_TIMEOUT_MS);
+      } else await this.port.askLeader(brokerName, Op.topicUpdate, { topic, queues, perm, replication }, PUT_TIMEOUT_MS);
+      return { error: null, replication: replication === 0 ? 2 : replication };
+    } catch (error) {
+      return { error: orInternal(error), replication };
+    }
+  }
+}
+
+export function orInternal(error: unknown): LedgerError {
+  return error instanceof LedgerError ? error : new LedgerError('INTERNAL', String(error));
+}

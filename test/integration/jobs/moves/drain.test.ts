@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest';
+import { DAY_MS, inLab } from './lab.ts';
+
+test('an undo brings back the queues that the drain has moved, and no others', () =>
+  inLab(async ({ queue, create, move, topics, homes, delayed }) => {
+    await Promise.all([create('spread', ['a', 'b']), create('before'), create('after')]);
+    await queue.limit({ concurrency: 1 });
+    await queue.add('x', { delayMs: DAY_MS });
+    await queue.setSchedule('daily', { everyMs: DAY_MS });
+    await move('b', 'before');
+
+    await topics.drain('a');
+    expect((await delayed())[0]).toBe(0);
+    const [drainedTo = ''] = await homes();
+    const chosen = (await homes('after')).includes('b') ? 'c' : 'b';
+    await move(chosen, 'after');
+    await topics.open('a');
+    await topics.open(drainedTo);
+
+    expect(await Promise.all(['q', 'spread', 'before', 'after'].map(homes))).toEqual([['a'], ['a', 'b'], ['b'], [chosen]]);
+    expect(await delayed()).toEqual([1, 0, 0]);
+    expect(await queue.schedules()).toMatchObject([{ brokerName: 'a' }]);
+  }));
+
+test('a delayed job with a result leaves only with the removal, and a cancelled one does not block that', () =>
+  inLab(async ({ queue, create, topics, delayed }) => {
+    const spread = await create('spread');
+    const staying = await spread.add('x', { delayMs: DAY_MS });
+    await topics.update('spread', { queues: 8 }, ['b']);
+    const job = await queue.add('x', { delayMs: DAY_MS, keepResult: true });
+
+    await topics.drain('a');
+    expect(await delayed()).toEqual([2, 0, 0]);
+    await expect(topics.remove('a', false)).rejects.toThrow('1 messages wait there');
+    await spread.remove(staying);
+    await topics.remove('a', false);
+    expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
+  }));
+
+test('a spread queue moves into one of its groups, and a delayed job joins the later ones of its key', () =>
+  inLab(async ({ create, move, homes, topics, delayed }) => {
+    const queue = await create('spread', ['a', 'b'], { queues: 2 });
+    await topics.update('spread', { queues: 5 }, ['b']);
+    const add = () => queue.addMany([...'abcdefg'].map((orderingKey) => ({ body: 'x', orderingKey, delayMs: DAY_MS })));
+    const earlier = await add();
+    await move('b', 'spread');
+    const later = await add();
+
+    expect([await homes('spread'), await delayed()]).toEqual([['b'], [0, 14, 0]]);
+    for (const [i, job] of earlier.entries())
+      if (job.brokerName === 'a') expect((await queue.get(job))?.message.queueId).toBe(later[i]?.queueId);
+  }));
