@@ -464,6 +464,17 @@ spec:
           annotations:
             summary: '{{ if $labels.kind }}Job queue {{ $labels.consumer_group }} has been in trouble for {{ $value | humanizeDuration }}{{ else }}Consumer group {{ $labels.consumer_group }} is {{ $value | humanizeDuration }} behind{{ end }} in {{ $labels.topic }}'
             runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
+        - alert: LedgerMQStreamFails
+          # A stream commits the messages that fail or expire, so they cause no lag.
+          expr: >-
+            max by (namespace, cluster, consumer_group, topic) (
+              max_over_time(ledgermq_stream_trouble_seconds{cause=~"failing|partlyFailing|expiring|skipping"}[2m])
+            ) > 300
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: 'Messages of {{ $labels.topic }} keep failing or expiring in consumer group {{ $labels.consumer_group }}'
+            runbook_url: docs/operations/alerts.md#ledgermqstreamfails
         - alert: LedgerMQConsumersGone
           # Pop consumers are not members, so they are recognized by the messages that they get. Jobs that cannot run need no worker.
           expr: >-
@@ -498,9 +509,9 @@ spec:
             summary: 'Messages of {{ $labels.topic }} become dead letters of {{ $labels.consumer_group }}'
             runbook_url: docs/operations/alerts.md#ledgermqdeadletters
         - alert: LedgerMQTransactionsUnanswered
-          # The transactions of a replaced site are answered at the other one.
-          expr: max by (namespace, cluster, node_id) (ledgermq_transaction_unanswered_seconds unless ledgermq_group_superseded == 1) > 600
-          for: 5m
+          # The transactions of a replaced site are answered at the other one. By default, the brokers give up after 15 minutes.
+          expr: max by (namespace, cluster, node_id) (ledgermq_transaction_unanswered_seconds unless ledgermq_group_superseded == 1) > 180
+          for: 2m
           labels: { severity: warning }
           annotations:
             summary: 'Transactions of {{ $labels.node_id }} wait for a producer to report their outcome'
@@ -511,6 +522,15 @@ spec:
           annotations:
             summary: 'Transactions of {{ $labels.node_id }} were rolled back because no producer reported an outcome'
             runbook_url: docs/operations/alerts.md#ledgermqtransactionsdiscarded
+        - alert: LedgerMQResultsLost
+          # The count is replicated, and moves with the leader. A busy cluster fills the default quota even if no job needs old results.
+          expr: >-
+            max by (namespace, cluster, node_id) (max_over_time(ledgermq_results_lost_total[1h]))
+            - min by (namespace, cluster, node_id) (min_over_time(ledgermq_results_lost_total[1h])) > 0
+          labels: { severity: info }
+          annotations:
+            summary: '{{ $labels.node_id }} has deleted results of jobs before the end of their retention'
+            runbook_url: docs/operations/alerts.md#ledgermqresultslost
         - alert: LedgerMQDelayedLate
           expr: max by (namespace, cluster, node_id) (rocketmq_timer_dequeue_latency_milliseconds) > 5000
           for: 2m

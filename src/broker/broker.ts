@@ -249,8 +249,8 @@ export class Broker implements RequestHandler, ApplyListener {
     }
   }
 
-  /** The job queues that this replica has judged as the leader. */
-  jobQueues(): Iterable<WatchedQueue> {
+  /** The job queues and streams that this replica has judged as the leader. */
+  watchedQueues(): Iterable<WatchedQueue> {
     return this.#services.jobHealth.watch.all();
   }
 

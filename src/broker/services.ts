@@ -54,6 +54,7 @@ import { RetryService } from './retries/service.ts';
 import { Outlook } from './schedules/outlook.ts';
 import { ScheduleRunner } from './schedules/runner.ts';
 import { ScheduleService } from './schedules/service.ts';
+import { StuckSchedules } from './schedules/stuck.ts';
 import { handoverWaits } from './seals/handovers.ts';
 import { SealService } from './seals/service.ts';
 import { SealWaits } from './seals/waits.ts';
@@ -179,7 +180,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
   const jobParts = { context, commands, reader, entries, ids, delays, pops, hints, refusesSends: () => disks.refusesSends };
-  const ofJobs = createJobs(jobParts, produce, retryCounts, leaderNotes);
+  const ofJobs = createJobs(jobParts, produce, retryCounts, leaderNotes, outlook);
   return {
     commands,
     groups,
@@ -197,7 +198,6 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     keySweeper: new KeySweeper(context, commands),
     commits: new OffsetService(context, commands),
     locks: new LockService(context, commands),
-    schedules: new ScheduleService(context, outlook),
     scheduleRunner: new ScheduleRunner(context, commands, outlook, (...job) => ofJobs.formerHomes.hasEnded(...job)),
     settings: new ConfiguredSettings(context, commands, options.settings ?? {}, options.delayLevelsMs ?? null),
     featureLevel: new FeatureLevelRaiser(context, commands, options.featureLevel ?? { announcedLevel: () => 0, autoRaise: false }),
@@ -253,15 +253,18 @@ function createJobs(
   produce: ProduceService,
   retryCounts: RetryCounts,
   leaderNotes: LeaderNotePort,
-): Pick<Services, 'formerHomes' | 'moves' | 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
+  outlook: Outlook,
+): Pick<Services, 'formerHomes' | 'schedules' | 'moves' | 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
   const { context, commands, reader, pops } = parts;
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
   const jobLists = new JobListService({ ...parts, delayedCounts, retryCounts, notes: jobs.notes, sleepers: jobs.flows.sleepers });
-  const jobHealth = new HealthService({ context, pops }, delayedCounts, commands);
   const formerHomes = new FormerHomes({ context, commands, leaderNotes, hasEnded: (...job) => jobs.hasEnded(...job) });
   const sends = new UniqueSends(context, commands, produce, formerHomes);
-  return { jobs, sends, formerHomes, moves: new MoveService(parts), delayedCounts, jobLists, jobHealth };
+  const stuckSchedules = new StuckSchedules(context, outlook, (...job) => jobs.hasEnded(...job));
+  const schedules = new ScheduleService(context, outlook, stuckSchedules);
+  const jobHealth = new HealthService({ context, pops, retryCounts, stuckSchedules }, delayedCounts, commands);
+  return { jobs, sends, schedules, formerHomes, moves: new MoveService(parts), delayedCounts, jobLists, jobHealth };
 }
 
 function createRetention(

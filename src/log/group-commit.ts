@@ -107,7 +107,7 @@ export class GroupCommit {
     this.#store(bytes, position, copied).then(
       (hasCapacity) => {
         if (!hasCapacity) return this.#postpone(chunk, first.meta.firstIndex - 1);
-        counts.wrote(sizeBytes, count, clock.monotonicMs() - startedMs);
+        counts.wrote(sizeBytes, count, startedMs, clock.monotonicMs());
         this.#written(chunk, copied !== null);
       },
       (error: unknown) => this.#fail(error as Error, chunk),

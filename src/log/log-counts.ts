@@ -1,5 +1,6 @@
 import { BucketCounts } from '../metrics/bucket-counts.ts';
 import { METRICS } from '../metrics/definitions.ts';
+import { SlowWrites } from './slow-writes.ts';
 
 /** Counters of the CommitLog since it was opened, from which the metrics are made. */
 export class LogCounts {
@@ -16,8 +17,11 @@ export class LogCounts {
   corruptions = 0;
   readonly writeSeconds = new BucketCounts(METRICS.ledgermq_log_write_seconds.buckets);
   readonly writeBytes = new BucketCounts(METRICS.ledgermq_log_write_bytes.buckets);
+  readonly slowWrites: SlowWrites = new SlowWrites();
 
-  wrote(sizeBytes: number, groups: number, ms: number): void {
+  wrote(sizeBytes: number, groups: number, startedMs: number, nowMs: number): void {
+    const ms = nowMs - startedMs;
+    this.slowWrites.note(ms, nowMs);
     this.writtenBytes += sizeBytes;
     this.writeGroups += groups;
     this.writeSeconds.observe(ms / 1000);

@@ -220,6 +220,11 @@ export const METRICS = {
     ['consumer_group', 'topic'],
     'Jobs that are due, and that no pause or limit holds back; read every 10 s (leader).',
   ),
+  ledgermq_stream_trouble_seconds: gauge(
+    'seconds',
+    ['consumer_group', 'topic', 'cause'],
+    'How long a stream has been in trouble, with its present cause; a healthy one has no series (leader).',
+  ),
   ledgermq_job_notes_total: counter(
     'notes',
     ['kind'],

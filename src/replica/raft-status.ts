@@ -9,6 +9,7 @@ export function raftStatusOf(
   nowMs: number,
   voteFloor: number,
 ): Omit<RaftStatus, 'brokerName' | 'replicaId' | 'appliedIndex' | 'stateDigest'> {
+  const slowDisk = log.counts.slowWrites.report(nowMs);
   return {
     role: raft.role,
     term: raft.term,
@@ -20,6 +21,7 @@ export function raftStatusOf(
     startPosition: log.start.position,
     endPosition: log.endPosition,
     logDiskBytes: log.diskBytes(),
+    ...(slowDisk !== null && { slowDisk }),
     peers: raft.progress().map((peer) => ({
       replicaId: peer.id,
       matchIndex: peer.matchIndex,

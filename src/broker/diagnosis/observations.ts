@@ -30,6 +30,8 @@ export class Observations implements Lifecycle {
   readonly throttled: Episodes<{ readonly topic: string; readonly cause: string }>;
   /** Transactions that were rolled back after their last check. */
   readonly discarded: Episodes<{ readonly topicId: number; readonly producerGroup: string }>;
+  /** Consumer groups that have got dead letters. */
+  readonly deaths: Episodes<string>;
   /** Pops of fair groups that were served in order by queue. */
   readonly unfair: Episodes<{ readonly group: string; readonly topic: string }>;
   readonly skipped = new SkippedStarts();
@@ -54,6 +56,7 @@ export class Observations implements Lifecycle {
     this.throttled = new Episodes(clock, THROTTLED_QUIET_MS);
     this.discarded = new Episodes(clock, FAILED_QUIET_MS);
     this.handlerErrors = new Episodes(clock, FAILED_QUIET_MS);
+    this.deaths = new Episodes(clock, FAILED_QUIET_MS);
     this.unfair = new Episodes(clock, UNFAIR_QUIET_MS);
     this.refusals = new RefusalTable(clock);
   }
@@ -63,7 +66,8 @@ export class Observations implements Lifecycle {
   }
 
   leadershipLost(): void {
-    for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.unfair, this.skipped]) each.clear();
+    for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.deaths, this.unfair, this.skipped])
+      each.clear();
     this.memberFilters = new MemberFilters();
     this.attempts = new AttemptTable();
     this.oldBacklogs = [];

@@ -41,6 +41,7 @@ interface Tally {
   checked: number;
   overdue: number;
   discarded: number;
+  oldestMs: number;
 }
 
 export interface DiagnosisSources {
@@ -104,9 +105,19 @@ export class DiagnosisService {
       ...(expiring !== null && { expiring }),
       ...this.#retentionWait(session),
       ...this.#results(),
+      ...this.#deaths(session),
       ...(state.featureLevel >= LevelOf.keptBacklogs && { backlog: this.#backlog(session) }),
       extended: extended.filter(sees).slice(0, MAX_DIAGNOSED),
     };
+  }
+
+  #deaths(session: Session): Pick<Diagnosis, 'deaths'> {
+    const { access, clock, observations } = this.#context;
+    const deaths = observations.deaths
+      .current()
+      .filter(({ last }) => access.seesGroup(session, last))
+      .map(({ last, firstMs }) => ({ group: last, forMs: Math.floor(clock.monotonicMs() - firstMs) }));
+    return deaths.length === 0 ? {} : { deaths };
   }
 
   #results(): Pick<Diagnosis, 'results'> {
@@ -221,9 +232,10 @@ export class DiagnosisService {
     for (const [topicId, groups] of yield* this.#tallies()) {
       const topic = state.topics.withId(topicId)?.name;
       if (topic === undefined || !access.seesTopic(session, topic)) continue;
-      for (const [producerGroup, { open, checked, overdue, discarded }] of groups) {
+      for (const [producerGroup, { open, checked, overdue, discarded, oldestMs }] of groups) {
         const hasProducer = this.#sources.transactions.hasProducer(producerGroup, topic);
-        rows.push({ topic, producerGroup, open, unanswered: hasProducer ? overdue : checked, discarded, hasProducer });
+        const unanswered = hasProducer ? overdue : checked;
+        rows.push({ topic, producerGroup, open, unanswered, discarded, hasProducer, ...(unanswered > 0 && { oldestMs }) });
         if (scheduler.shouldYield()) yield;
       }
     }
@@ -237,7 +249,7 @@ export class DiagnosisService {
     const tallies = new Map<number, Map<string, Tally>>();
     const tallyOf = ({ topicId, producerGroup }: { readonly topicId: number; readonly producerGroup: string }): Tally => {
       const groups = tallies.get(topicId) ?? new Map<string, Tally>();
-      const tally = groups.get(producerGroup) ?? { open: 0, checked: 0, overdue: 0, discarded: 0 };
+      const tally = groups.get(producerGroup) ?? { open: 0, checked: 0, overdue: 0, discarded: 0, oldestMs: 0 };
       tallies.set(topicId, groups.set(producerGroup, tally));
       return tally;
     };
@@ -248,7 +260,10 @@ export class DiagnosisService {
     for (const half of [...state.transactions.halfMessages.all()]) {
       const tally = tallyOf(half);
       tally.open++;
-      if (half.checks > 0) tally.checked++;
+      if (half.checks > 0) {
+        tally.checked++;
+        tally.oldestMs = Math.max(tally.oldestMs, Math.floor(nowMs - half.storedMs));
+      }
       const firstCheckMs = half.nextCheckMs - half.checks * intervalMs;
       if (half.checks > 0 && nowMs - firstCheckMs >= UNANSWERED_MS) tally.overdue++;
       if (scheduler.shouldYield(1)) yield;

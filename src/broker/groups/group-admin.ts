@@ -3,6 +3,7 @@ import type { HandoverWait } from '../../protocol/operations/seals.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import { type Answer, answerLater, inSteps, type ReadyAnswer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
+import { noteExpired } from '../jobs/health/events.ts';
 import type { ListQueue } from '../list-queue.ts';
 import { groupLagOf } from '../offsets/backlog.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
@@ -99,10 +100,12 @@ export class GroupAdminService {
   countExpired({ group: name, topic, messages }: RequestBody<'groupExpired'>): Answer<'groupExpired'> {
     const { state, metrics, observations } = this.#context;
     const group = state.groups.named(name);
-    if (group !== undefined && state.topics.named(topic) !== undefined) {
+    const topicId = state.topics.named(topic)?.id;
+    if (group !== undefined && topicId !== undefined) {
       const sum = (observations.expired.get(group) ?? 0) + messages;
       observations.expired.set(group, Math.min(sum, Number.MAX_SAFE_INTEGER));
       metrics.messagesExpired(topic, name, messages);
+      noteExpired(this.#context, name, topicId, messages);
     }
     return {};
   }

@@ -1,6 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
+import { noteDead } from '../jobs/health/events.ts';
 import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { DeliveryReference } from '../references/delivery.ts';
@@ -72,6 +73,7 @@ export class PopDeadLetters {
   }
 
   #note(group: string, { topic }: QueueState, { length: messages }: readonly DeliveryReference[]): void {
+    noteDead(this.#context, group, topic.id, messages);
     this.#context.metrics.event('pop: messages given up', { group, topic: topic.name, messages });
   }
 

@@ -10,6 +10,7 @@ import { type Answer, refuse, refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { MemberOrder } from '../groups/member-order.ts';
 import { ownership } from '../groups/state.ts';
+import { noteDead, noteSentBack } from '../jobs/health/events.ts';
 import { change } from '../proposals/changes.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import { LogRanges } from '../pull/log-ranges.ts';
@@ -143,9 +144,10 @@ export class RetryService {
     if (error !== null) return error;
     if (before !== null) return errorsOf(before.note, results);
 
-    references.forEach(({ originTopicId }, i) => {
-      if (messages[i]?.[1] === DEAD && results[i] === 0)
-        this.#context.metrics.deadLetters(group, topics.withId(originTopicId)?.name ?? '', 1);
+    references.forEach((reference, i) => {
+      if ((results[i] ?? 0) !== 0) return;
+      noteSentBack(this.#context, group, topicId, reference);
+      if (messages[i]?.[1] === DEAD) noteDead(this.#context, group, reference.originTopicId, 1);
     });
     return errorsOf(refusals, results);
   }

@@ -20,6 +20,7 @@ import { type Calendar, NEVER } from './calendar.ts';
 import type { SCHEDULE_COMMANDS } from './commands.ts';
 import type { Outlook } from './outlook.ts';
 import type { ScheduleRow } from './state.ts';
+import type { StuckSchedules } from './stuck.ts';
 
 /** A part of the list ends when it has this many schedules, or their definitions have this size. */
 const PART_ROWS = 500;
@@ -47,10 +48,12 @@ export interface ScheduleSummary {
 export class ScheduleService {
   readonly #context: BrokerContext;
   readonly #outlook: Outlook;
+  readonly #stuck: StuckSchedules;
 
-  constructor(context: BrokerContext, outlook: Outlook) {
+  constructor(context: BrokerContext, outlook: Outlook, stuck: StuckSchedules) {
     this.#context = context;
     this.#outlook = outlook;
+    this.#stuck = stuck;
   }
 
   set(request: RequestBody<'scheduleSet'>): Answer<'scheduleSet'> {
@@ -198,7 +201,9 @@ export class ScheduleService {
     const topic = this.#outlook.topicOf(row);
     const calendar = this.#outlook.calendarOf(row.timing);
     const isBroken = calendar instanceof LedgerError;
-    const problem = isBroken ? `the leader cannot evaluate it: ${calendar.detail}` : this.#outlook.obstacle(topic);
+    const problem = isBroken
+      ? `the leader cannot evaluate it: ${calendar.detail}`
+      : (this.#outlook.obstacle(topic) ?? this.#stuck.problemOf(row));
     return {
       topic: topic.name,
       name,

@@ -5,7 +5,7 @@ import { handlerErrorText, refusedText } from '../../dashboard/diagnosis/evidenc
 import { BLOCKED } from '../../dashboard/diagnosis/limits.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
 import { causeWithCommand, healthText } from '../../dashboard/texts/health-texts.ts';
-import { paceRows } from '../../dashboard/texts/pace-texts.ts';
+import { paceRows, truePace } from '../../dashboard/texts/pace-texts.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output/output.ts';
@@ -39,14 +39,15 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
   }
   answers.endWith(page);
   const { blockedAt, lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, history, failed } = page;
-  const { pace, pop, queue } = page;
+  const { pace, pop } = page;
+  const health = page.queue ?? page.stream;
   const cause = causeWithCommand(page);
   const waitsFor = (pop?.postponed ?? 0) > 0 ? await awaitedQueues(answers, group, page.topics) : [];
   if (flags.json)
     return writeJson(context, {
       group,
       cause,
-      ...(queue?.isJudged === true && { trouble: queue.trouble }),
+      ...(health?.isJudged === true && { trouble: health.trouble }),
       blockedAt,
       lag,
       oldestMs,
@@ -72,16 +73,17 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
 }
 
 function fieldsOf(page: GroupPage, waitsFor: readonly { readonly topic: string; readonly group: string }[]): [string, string][] {
-  const { lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, pace, pop, queue, isPartial = false } = page;
+  const { lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, pop, isPartial = false } = page;
+  const health = page.queue ?? page.stream;
   const countText = (count: number): string => (!isPartial ? String(count) : count === 0 ? 'not known' : `at least ${count}`);
   return [
     ['lag', trend === null ? countText(lag) : `${countText(lag)}, ${trend}`],
     ['oldest message', lag === 0 || oldestMs === null ? '-' : `${Math.round(oldestMs / 1_000)} s`],
     pop === null ? ['members', countText(members)] : ['pop consumers', countText(pop.consumerCount)],
     ...(pop === null ? [] : [['jobs', popCountsText(pop, page.retrying !== undefined)] satisfies [string, string]]),
-    ...(queue === undefined ? [] : [['health', healthText(queue, isPartial)] satisfies [string, string]]),
+    ...(health === undefined ? [] : [['health', healthText(health, isPartial)] satisfies [string, string]]),
     ...waitsFor.map(({ topic, group: other }): [string, string] => ['waits for', `jobs of ${topic}: \`ledgermq group explain ${other}\``]),
-    ...paceRows(pace, pop !== null),
+    ...paceRows(truePace(page), pop !== null),
     ...page.filters.map(({ topic, text }): [string, string] => ['filter', `${topic}: ${text}`]),
     ...(page.retrying === undefined ? [] : [['retrying', String(page.retrying ?? 'not known')] satisfies [string, string]]),
     ['recent retries', `${recentRetries} in the last 10 min`],

@@ -1,17 +1,19 @@
 import { consumerCountOf } from '../../client/admin/group-merge.ts';
 import { isReservedTopic } from '../../protocol/names.ts';
 import { MAX_WATCHED } from '../../protocol/operations/job-health.ts';
-import type { GroupPage, GroupRow, GroupsPage } from '../api/groups.ts';
+import type { GroupPage, GroupRow, GroupsPage, ListedGroup } from '../api/groups.ts';
 import { evidenceAbout } from '../diagnosis/evidence.ts';
 import { filterText, withFindings } from '../diagnosis/findings.ts';
 import { groupNow, trendOf } from '../diagnosis/group-state.ts';
 import { pacePlots } from '../diagnosis/pace.ts';
+import { streamHealth } from '../diagnosis/stream-health.ts';
 import { brokerPlacesIn } from '../readings/broker-places.ts';
 import type { Dated } from '../readings/cached.ts';
 import type { JobQueues } from '../readings/job-queues.ts';
 import type { Groups } from '../readings/lists.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, diagnosisOf, type Sources } from '../sources.ts';
+import { endLabel, endsUnfinished } from '../texts/pace-texts.ts';
 
 const MAX_MEMBERS = 200;
 
@@ -19,14 +21,20 @@ export async function groupsPage(sources: Sources, query: Query): Promise<Groups
   const { lists, backlogs } = sources;
   const [groups, judged] = await Promise.all([lists.groups.get(), lists.jobQueues.get()]);
   await backlogs.refresh(groups.value.groups.values());
-  const sorts = { oldestMs: 'desc', group: 'asc', lag: 'desc', trend: 'asc', members: 'desc', deadLetters: 'desc' } as const;
+  const rows = groupRows(sources, groups, judged.value).map((row): ListedGroup => {
+    const health = judged.value.queues.get(row.group) ?? streamHealth(judged.value.streams.get(row.group), row.oldestMs);
+    return { ...row, ...(health !== undefined && { health }), rank: health?.rank ?? null };
+  });
+  // A stream that fails has no old message. It still comes before the groups that have nothing to do.
+  rows.sort((a, b) => Number(!a.trouble) - Number(!b.trouble));
+  const sorts = { oldestMs: 'desc', group: 'asc', rank: 'asc', lag: 'desc', trend: 'asc', members: 'desc', deadLetters: 'desc' } as const;
   return {
     ...answerOf(sources, [groups], groups.value.failed),
-    ...rowsOf(groupRows(sources, groups, judged.value), query, sorts, ({ group }) => [group]),
+    ...rowsOf(rows, query, sorts, ({ group }) => [group]),
   };
 }
 
-export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { queues, failed }: JobQueues): GroupRow[] {
+export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { queues, streams, failed }: JobQueues): GroupRow[] {
   const isComplete = value.failed.length === 0;
   // A leader that has only just begun is no reason to judge a queue by its oldest job. An older release or too many queues are.
   const willBeJudged = failed.length === 0 && [...queues.values()].reduce((sum, { topics }) => sum + topics.length, 0) <= MAX_WATCHED;
@@ -34,6 +42,7 @@ export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { qu
     const { group, lag, retrying, deadLetters } = state;
     const oldestMs = lag === 0 ? 0 : sources.backlogs.oldestMs(group);
     const queue = queues.get(group);
+    const stream = streamHealth(streams.get(group), oldestMs);
     return {
       group,
       lag,
@@ -43,6 +52,7 @@ export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { qu
       members: consumerCountOf(state),
       deadLetters,
       ...(queue !== undefined && (queue.isJudged || willBeJudged) && { trouble: queue.trouble }),
+      ...(stream?.trouble && { trouble: stream.trouble }),
     };
   });
 }
@@ -68,7 +78,7 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
     ...answerOf(sources, [], diagnosis.failed, failed),
     ...evidenceAbout(diagnosis, (row) => row.group === group || (row.group === '' && queues.some(({ topic }) => topic === row.topic))),
     ...now,
-    ...pacePlots(histories, pop !== null),
+    ...pacePlots(histories, pop !== null, endLabel(endsUnfinished(now))),
     group,
     cause: withFindings(now.cause, diagnosis, { group, pop, queues: backlogs.of(group)?.queues ?? [] }, viewer),
     ...(now.cause?.remedy && { remedy: now.cause.remedy }),

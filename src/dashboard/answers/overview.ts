@@ -95,7 +95,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
       .slice(0, MAX_LISTED),
     ...consumerFindings(diagnosis, sources.viewer),
     ...late,
-    ...deadLetterProblems(known),
+    ...deadLetterProblems(known, diagnosis),
   ];
   const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
   const read = known.filter(({ oldestMs }) => oldestMs !== null).length;

@@ -24,6 +24,8 @@ export interface ReplicaRow {
   readonly bytesPerS: number | null;
   /** Whether the free space is below the reserve, so that the broker refuses messages. */
   readonly diskFull: boolean;
+  /** Set while its writes are slow: the time of one, and how long that has lasted. */
+  readonly slowDisk?: { readonly writeMs: number; readonly forMs: number };
   readonly featureLevel: number | null;
   readonly healthy: boolean;
   /** What is wrong, in a few words; null if it is healthy. */

@@ -12,13 +12,20 @@ export interface GroupRow {
   readonly oldestMs: number | null;
   readonly trend: Trend | null;
   readonly members: number;
-  /** Only for a job queue that its leaders have judged; null: it is healthy. */
+  /** null: a healthy job queue. Missing: a healthy stream, or a group that its leaders have not judged. */
   readonly trouble?: QueueTrouble | null;
   readonly deadLetters: number | null;
 }
 
+export interface ListedGroup extends GroupRow {
+  /** Missing: its leaders do not judge it. */
+  readonly health?: QueueRow;
+  /** Groups with a lower number need attention sooner. */
+  readonly rank?: number | null;
+}
+
 /** Sorted by `oldestMs` by default. */
-export interface GroupsPage extends PageBase, Rows<GroupRow> {}
+export interface GroupsPage extends PageBase, Rows<ListedGroup> {}
 
 export interface GroupMember {
   readonly member: string;
@@ -156,6 +163,8 @@ export interface GroupPage extends PageBase, Evidence {
   readonly remedy?: Remedy;
   /** Missing: it is no job queue, or its brokers are of a release that judges none. */
   readonly queue?: QueueRow;
+  /** The same judgement of a stream. */
+  readonly stream?: QueueRow;
   /** A broker group did not answer, so lag and consumers are lower bounds. */
   readonly isPartial?: true;
   /** Settings, pause and limits; null if the group has none. */

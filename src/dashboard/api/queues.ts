@@ -1,16 +1,17 @@
 import type { Trouble } from '../../protocol/operations/job-health.ts';
 import type { BrokerPlace, PageBase, Rows } from './common.ts';
 
-/** What is wrong with a job queue, as its leaders judge it. */
+/** What is wrong with a job queue or a stream, as its leaders judge it. */
 export interface QueueTrouble {
   readonly kind: Trouble;
+  readonly isStream?: true;
   readonly topic: string;
   readonly forMs: number;
   /** The worker that fails every job. */
   readonly worker?: string | undefined;
 }
 
-/** A group of workers, over all its topics and broker groups. */
+/** A group of workers or a stream, over all its topics and broker groups. */
 export interface QueueRow {
   readonly group: string;
   readonly topics: readonly string[];
@@ -27,6 +28,9 @@ export interface QueueRow {
   readonly retrying: number;
   readonly delayed: number | null;
   readonly deadLetters: number;
+  readonly hasNewDeadLetters?: true;
+  /** Running jobs have just reported their progress. */
+  readonly isProgressing?: true;
   readonly workers: number;
   readonly finishedPerMin: number | null;
   readonly failedPerMin: number | null;

@@ -23,6 +23,8 @@ export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 
   readonly outOfRoom: readonly OutOfRoom[];
   readonly unfair: readonly Unfair[];
   readonly unread: readonly UnreadTopic[];
+  /** The longest first. */
+  readonly deaths: NonNullable<Diagnosis['deaths']>;
   /** By broker group. */
   readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait' | 'results'>>;
 }
@@ -89,6 +91,7 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
       ({ topic }) => topic,
       bothUnread,
     ),
+    deaths: parts.flatMap(({ deaths = [] }) => deaths).sort((a, b) => b.forMs - a.forMs),
     retention: new Map(answers.map(({ brokerName, body }) => [brokerName, body])),
   };
 }
@@ -119,7 +122,7 @@ const bothFilters = (a: FilterUse, b: FilterUse): FilterUse => ({
 });
 
 const bothTransactions = (a: OpenTransactions, b: OpenTransactions): OpenTransactions => ({
-  ...a,
+  ...((a.oldestMs ?? 0) >= (b.oldestMs ?? 0) ? a : b),
   open: a.open + b.open,
   unanswered: a.unanswered + b.unanswered,
   discarded: a.discarded + b.discarded,

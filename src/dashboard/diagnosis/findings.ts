@@ -31,7 +31,9 @@ export function topicFindings({ transactions, throttled }: ClusterDiagnosis): Fi
   const troubled = transactions.filter(({ unanswered, discarded }) => unanswered + discarded > 0);
   const unanswered = [...Map.groupBy(troubled, ({ topic }) => topic)].map(([topic, groups]): Finding => {
     const worst = groups.reduce((a, b) => (b.unanswered + b.discarded > a.unanswered + a.discarded ? b : a));
-    return { ...about('topic', topic), kind: 'transactionsUnanswered', title: 'Unanswered transactions', remedy: unansweredText(worst) };
+    const age = worst.oldestMs !== undefined && { forMs: worst.oldestMs };
+    const remedy = unansweredText(worst);
+    return { ...about('topic', topic), kind: 'transactionsUnanswered', title: 'Unanswered transactions', remedy, ...age };
   });
   const slowed = throttled.map(({ topic, refused, forMs, cause }): Finding => {
     const remedy = `Producers of ${topic} had to wait ${counted(refused, 'time')}: ${cause}.`;

@@ -27,8 +27,9 @@ import { withHandover } from './handover-cause.ts';
 import { sampleKeys } from './hot-key.ts';
 import { BLOCKED } from './limits.ts';
 import { directionOf, paceOf, popRetriesOf } from './pace.ts';
-import { heldCause, queueCause } from './queue-cause.ts';
+import { deathsCause, heldCause, queueCause, streamCause } from './queue-cause.ts';
 import { recentFailures } from './recent-failures.ts';
+import { streamHealth } from './stream-health.ts';
 
 /** A consumer group as it is now, and why it is behind. */
 export interface GroupNow {
@@ -45,6 +46,7 @@ export interface GroupNow {
   readonly strategy: string | null;
   readonly cause: Cause | null;
   readonly queue?: QueueRow;
+  readonly stream?: QueueRow;
   readonly isPartial?: true;
   readonly controls: GroupControls | null;
   readonly blockedAt: MessagePlace | null;
@@ -70,9 +72,10 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const [{ details, backlog, controls }, groups, judged] = await Promise.all([
     readGroup(sources, group),
     lists.groups.get(),
-    readJobQueues(cluster, { group, countsDelayed: false }),
+    readJobQueues(cluster, { group, countsDelayed: false, withStreams: true }),
   ]);
   const [queue, failed] = [judged.queues.get(group), [...details.failed, ...backlog.failed]];
+  const stream = streamHealth(judged.streams.get(group), backlog.ageMs);
   const state = groups.value.groups.get(group);
   const [histories, failures] = await Promise.all([askHistory(cluster, { group }), recentFailures(cluster, state ? [state] : [])]);
   const recentRetries = (failures.retries.get(group) ?? 0) + popRetriesOf(histories);
@@ -85,14 +88,9 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const nowMs = cluster.clock.wallMs();
   const label = pop === null ? 'lag' : 'unfinished';
   const noted = plotOf(histories, label, backlog.lag, nowMs);
-  const [first] = noted?.series ?? [];
   const workload = { lag: backlog.lag, oldestMs: backlog.ageMs, pop };
   const pace = paceOf(histories, workload);
-  const ofLag =
-    trendOf(sources, group, backlog.lag, backlog.failed.length === 0, nowMs) ??
-    (noted === null || first === undefined ? null : trendIn(noted.timesMs, first.values, backlog.lag, nowMs));
-  // A large backlog changes by a small part, which only the rates show.
-  const trend = ofLag === 'steady' && pace !== null && pace.backlog > 0 ? directionOf(pace) : ofLag;
+  const trend = trendWith(trendOf(sources, group, backlog.lag, backlog.failed.length === 0, nowMs), noted, pace, backlog.lag, nowMs);
   const retries = backlog.queues.filter(({ topic }) => topic === retryTopicOf(group)).reduce((sum, { lag }) => sum + lag, 0);
   const isBlocked = (queue: QueueLag): boolean =>
     queue.owner !== '' && (queue.ageMs ?? 0) >= BLOCKED.oldestMs && backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
@@ -118,13 +116,16 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     controls,
     cause: withHandover(
       ofQueue ??
+        streamCause(stream) ??
         (heldBack && heldCause(heldBack, queue)) ??
         known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
+        deathsCause(queue ?? stream, backlog.ageMs) ??
         likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys }) ??
         known(queue?.trouble ? troubleCause(queue.trouble) : null),
       details.parts,
     ),
     ...(queue !== undefined && { queue }),
+    ...(stream !== undefined && { stream }),
     ...(failed.length > 0 && { isPartial: true }),
     blockedAt: blocking === null ? null : nextMessageOf(blocking),
     ...(blockedKeys !== null && { blockedKeys }),
@@ -133,6 +134,14 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     histories,
     failed,
   };
+}
+
+/** @param seen the trend in the dashboard's own readings @param noted the brokers' history of the lag */
+function trendWith(seen: Trend | null, noted: Plot | null, pace: GroupPace | null, lag: number, nowMs: number): Trend | null {
+  const [first] = noted?.series ?? [];
+  const ofLag = seen ?? (noted === null || first === undefined ? null : trendIn(noted.timesMs, first.values, lag, nowMs));
+  // A large backlog changes by a small part, which only the rates show.
+  return ofLag === 'steady' && pace !== null && pace.backlog > 0 ? directionOf(pace) : ofLag;
 }
 
 /** The lag and the consumers may all be at a broker group that is silent. */

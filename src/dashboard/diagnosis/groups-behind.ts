@@ -17,8 +17,9 @@ export interface GroupsBehind extends Pick<OverviewPage, 'toWatch' | 'watched'> 
   readonly problems: readonly Finding[];
 }
 
-/** A job queue is behind while it is in trouble, and a stream by the age of its oldest message. */
-const behindMs = ({ trouble, oldestMs }: GroupRow): number => (trouble === undefined ? oldestMs : trouble?.forMs) ?? 0;
+/** A group is behind while it is in trouble, and a stream also by the age of its oldest message. */
+const behindMs = ({ trouble, oldestMs }: GroupRow): number =>
+  Math.max(trouble?.forMs ?? 0, trouble === undefined || trouble?.isStream ? (oldestMs ?? 0) : 0);
 const urgencyOf = ({ trouble, members }: GroupRow): number => rankOf(trouble?.kind ?? (members === 0 ? 'noWorker' : 'behind'));
 
 /** The most urgent first. @param retries recent ones of each stream */

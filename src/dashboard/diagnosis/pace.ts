@@ -67,7 +67,11 @@ export function directionOf({ arrivedPerS, finishedPerS }: Pick<GroupPace, 'arri
 }
 
 /** The last hour of the figures of paceOf(). A plot is null if it has no values. */
-export function pacePlots(histories: Histories, isPopping: boolean): { readonly rates: Plot | null; readonly times: Plot | null } {
+export function pacePlots(
+  histories: Histories,
+  isPopping: boolean,
+  endLabel = 'finished',
+): { readonly rates: Plot | null; readonly times: Plot | null } {
   const steps = stepsOf(histories);
   const first = steps.findIndex((step) => step !== null);
   const shown = steps.slice(first, steps.findLastIndex((step) => step !== null) + 1);
@@ -77,7 +81,7 @@ export function pacePlots(histories: Histories, isPopping: boolean): { readonly 
     return { timesMs: shown.map((_, at) => (shown[0] as Step).timeMs + at * HISTORY_STEP_MS), series };
   };
   return {
-    rates: plot({ arrived: (step) => sumOf(step, 'arrivedPerS'), finished: (step) => sumOf(step, 'finishedPerS') }),
+    rates: plot({ arrived: (step) => sumOf(step, 'arrivedPerS'), [endLabel]: (step) => sumOf(step, 'finishedPerS') }),
     times: plot(isPopping ? { wait: popWaitOf, 'in progress': handlingOf } : { wait: streamWaitOf }),
   };
 }

@@ -3,6 +3,8 @@ import type { ReplicaRow } from '../api/brokers.ts';
 import type { Trend } from '../api/common.ts';
 import type { Problem, Sends } from '../api/overview.ts';
 import type { TopicState } from '../readings/lists.ts';
+import { formatDuration } from '../texts/format.ts';
+import type { ClusterDiagnosis } from './diagnosis.ts';
 import type { Finding } from './findings.ts';
 import { LIMITS } from './limits.ts';
 import { storesNothing } from './replica-states.ts';
@@ -10,17 +12,23 @@ import { storesNothing } from './replica-states.ts';
 /** More groups with a problem are counted, not listed. */
 export const MAX_LISTED = 50;
 
-/** Remembers when each problem was first seen. */
+/** A problem may have ended and begun again while no page was open for this long. */
+const UNWATCHED_MS = 120_000;
+
+/** Remembers when each problem was first seen, for those whose age the brokers do not know. */
 export class ProblemAges {
   #since = new Map<string, number>();
+  #lookedMs = 0;
 
   /** Adds how long each problem has lasted, and forgets the others. */
   dated(problems: readonly Finding[], nowMs: number): Problem[] {
+    if (nowMs - this.#lookedMs > UNWATCHED_MS) this.#since.clear();
+    this.#lookedMs = nowMs;
     const since = new Map(problems.map(({ kind, object }) => [`${kind}/${object}`, this.#since.get(`${kind}/${object}`) ?? nowMs]));
     this.#since = since;
     return problems.map((problem) => {
       const seenMs = nowMs - (since.get(`${problem.kind}/${problem.object}`) ?? nowMs);
-      return { ...problem, forMs: Math.max(problem.forMs ?? 0, seenMs) };
+      return { ...problem, forMs: Math.max(problem.forMs ?? 0, seenMs), ...(problem.forMs === undefined && { mayBeOlder: true }) };
     });
   }
 }
@@ -29,6 +37,7 @@ const ON_RESERVE =
   'Only the reserve is left on this disk. Remove other files from it, or add space. Messages are refused when most replicas are full.';
 const STORES_NOTHING =
   'This replica stores no new messages, so they have one copy fewer. Remove other files from its disk, or add space. It also catches up when retention has made the log small enough.';
+const SLOW_DISK = 'Sends wait for it whenever the majority needs this replica. Stop other load on its disk, or move it to a faster one.';
 const TOO_SLOW = 'Its disk or its network is too slow for the load: mend that, or move the replica to another machine.';
 /** For a replica that is behind, by the trend of its distance. */
 const CATCHING_UP: Readonly<Record<Trend | 'unknown', string>> = {
@@ -74,7 +83,8 @@ export function replicaProblems(
       found.push({ kind: 'noAnswer', severity: 'bad', title: 'No answer', object: brokerName, link, remedy });
     }
     for (const replica of own) {
-      const { replicaId, fault, role, diskFull, diskUsed, silentMs } = replica;
+      const { replicaId, fault, role, diskFull, diskUsed, silentMs, slowDisk, behind } = replica;
+      const isSilent = (silentMs ?? 0) > LIMITS.silentMs;
       const object = `${brokerName}-${replicaId}`;
       const about = { object, link, severity: 'warning' } as const;
       if (diskFull) {
@@ -86,10 +96,14 @@ export function replicaProblems(
           'Old messages are deleted early. A full replica falls behind, and sends are refused when most are full. Remove other files from this disk, or add space.';
         found.push({ ...about, severity, kind: 'diskHigh', title: 'Disk nearly full', remedy });
       } else if (role === 'down') {
-        found.push({ ...about, kind: 'replicaDown', title: 'Replica down', remedy: 'Start the replica. Its log says why it ended.' });
+        const remedy = 'Start the replica. Its log says why it ended.';
+        found.push({ ...about, kind: 'replicaDown', title: 'Replica down', remedy, ...(silentMs !== null && { forMs: silentMs }) });
+      } else if (slowDisk !== undefined && !isSilent && (behind ?? 0) <= LIMITS.behindEntries) {
+        const remedy = `A durable write takes ${formatDuration(slowDisk.writeMs)}. ${SLOW_DISK}`;
+        found.push({ ...about, kind: 'diskSlow', title: 'Slow disk', remedy, forMs: slowDisk.forMs });
       } else if (fault !== null && replica.unverified === undefined) {
         const remedy = remedyOfLate(replica, trendOf(replica));
-        found.push({ ...about, kind: 'replicaBehind', title: 'Replica behind', remedy, ...(silentMs === null ? {} : { forMs: silentMs }) });
+        found.push({ ...about, kind: 'replicaBehind', title: 'Replica behind', remedy, ...(isSilent && { forMs: silentMs ?? 0 }) });
       }
     }
     return found;
@@ -185,12 +199,24 @@ export function sendProblems(sends: ReadonlyMap<string, Sends>): Finding[] {
 }
 
 /** Consumer groups with new dead letters. */
-export function deadLetterProblems(groups: readonly { readonly group: string; readonly newDeadLetters: number }[]): Finding[] {
+export function deadLetterProblems(
+  groups: readonly { readonly group: string; readonly newDeadLetters: number }[],
+  { deaths }: Pick<ClusterDiagnosis, 'deaths'>,
+): Finding[] {
   const dying = groups.filter(({ newDeadLetters }) => newDeadLetters > 0).slice(0, MAX_LISTED);
   return dying.map(({ group }): Finding => {
     const remedy =
       'Look at the reason of the last failure, mend the handler, then replay the letters on their page or with `ledgermq dlq retry`.';
     const link = { page: 'deadLetters', name: group } as const;
-    return { kind: 'deadLetters', severity: 'warning', title: 'New dead letters', object: group, link, remedy };
+    const age = deaths.find((each) => each.group === group);
+    return {
+      kind: 'deadLetters',
+      severity: 'warning',
+      title: 'New dead letters',
+      object: group,
+      link,
+      remedy,
+      ...(age && { forMs: age.forMs }),
+    };
   });
 }

@@ -2,6 +2,7 @@ import { type ReplicaView, unverifiedLeader } from '../../client/admin/replicas.
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
 import { replicaKey } from '../readings/rates.ts';
+import { formatDuration } from '../texts/format.ts';
 import { LIMITS } from './limits.ts';
 
 /** Leadership is only given to a replica that is about this close, so that writes wait for milliseconds. */
@@ -43,12 +44,14 @@ function stateOf(
   const log = { logBytes: status === null ? null : status.endPosition - status.startPosition, logDiskBytes: status?.logDiskBytes ?? null };
   const space = status?.disk;
   const diskSpace = space === undefined || space.totalBytes === 0 ? null : { freeBytes: space.freeBytes, totalBytes: space.totalBytes };
-  const disk = { diskUsed: diskSpace === null ? null : 1 - diskSpace.freeBytes / diskSpace.totalBytes, diskSpace, diskFull };
+  const diskUsed = diskSpace === null ? null : 1 - diskSpace.freeBytes / diskSpace.totalBytes;
+  const slowDisk = status?.slowDisk;
+  const disk = { diskUsed, diskSpace, diskFull, ...(slowDisk !== undefined && { slowDisk }) };
   const isVoter = status?.voters?.includes(replicaId) ?? true;
   const role = isLeader ? 'leader' : status !== null ? roleOf(status.role, isVoter) : unverified === undefined ? 'down' : 'unknown';
   const isLeaderless = leader === null && hidden === null && role !== 'down';
   const fault = unverified !== undefined ? 'cannot verify' : isLeaderless ? 'no leader' : faultOf(role, disk, behind, silentMs);
-  const canLead = role === 'follower' && !diskFull && behind !== null && behind <= NEARLY_EQUAL_ENTRIES;
+  const canLead = role === 'follower' && !diskFull && slowDisk === undefined && behind !== null && behind <= NEARLY_EQUAL_ENTRIES;
   const address = endpoint.replace(/^wss?:\/\//, '');
   const featureLevel = status?.featureLevel ?? null;
   const health = { healthy: fault === null, fault, ...(unverified === undefined ? {} : { unverified }) };
@@ -68,7 +71,7 @@ function roleOf(role: string, isVoter: boolean): ReplicaRow['role'] {
 
 function faultOf(
   role: ReplicaRow['role'],
-  { diskUsed, diskFull }: Pick<ReplicaRow, 'diskUsed' | 'diskFull'>,
+  { diskUsed, diskFull, slowDisk }: Pick<ReplicaRow, 'diskUsed' | 'diskFull' | 'slowDisk'>,
   behind: number | null,
   silentMs: number | null,
 ): string | null {
@@ -77,5 +80,5 @@ function faultOf(
   if ((diskUsed ?? 0) > LIMITS.diskUsed) return 'disk nearly full';
   if ((behind ?? 0) > LIMITS.behindEntries) return `${behind?.toLocaleString('en-US')} entries behind`;
   if ((silentMs ?? 0) > LIMITS.silentMs) return 'silent';
-  return null;
+  return slowDisk === undefined ? null : `slow disk: ${formatDuration(slowDisk.writeMs)} a write`;
 }

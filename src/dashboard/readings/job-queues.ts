@@ -2,7 +2,7 @@ import { askAll, type FailedGroup, type GroupPort } from '../../client/admin/eve
 import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import { HEALTH_STEP_MS, type QueueHealth, TROUBLES, type Trouble } from '../../protocol/operations/job-health.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
-import type { QueueRow } from '../api/queues.ts';
+import type { QueueRow, QueueTrouble } from '../api/queues.ts';
 import { ANSWER_MS } from '../cluster.ts';
 
 const STEPS_PER_MINUTE = 60_000 / HEALTH_STEP_MS;
@@ -10,6 +10,8 @@ const STEPS_PER_MINUTE = 60_000 / HEALTH_STEP_MS;
 export interface JobQueues {
   /** By group, in the order of their names. */
   readonly queues: ReadonlyMap<string, QueueRow>;
+  /** Empty without `withStreams`. */
+  readonly streams: ReadonlyMap<string, QueueRow>;
   readonly failed: readonly FailedGroup[];
 }
 
@@ -30,8 +32,16 @@ export async function readJobQueues(cluster: GroupPort, wanted: Omit<RequestBody
   });
   const parts = answers.flatMap(({ body }) => body).sort((a, b) => (a.group < b.group ? -1 : 1));
   const hasOlder = failed.some(({ error }) => isFromOlderBroker(error));
-  const rows = [...Map.groupBy(parts, ({ group }) => group)].map(([group, own]) => [group, rowOf(group, own, hasOlder)] as const);
-  return { queues: new Map(rows), failed };
+  const rowsOf = (some: readonly Part[]): Map<string, QueueRow> =>
+    new Map([...Map.groupBy(some, ({ group }) => group)].map(([group, own]) => [group, rowOf(group, own, hasOlder)]));
+  const queues = rowsOf(parts.filter(({ isStream }) => !isStream));
+  return { queues, streams: rowsOf(parts.filter(({ group }) => !queues.has(group))), failed };
+}
+
+function troubleOf({ trouble, topic, isStream }: Part): QueueTrouble[] {
+  if (trouble === undefined) return [];
+  const { exactKind, ...basic } = trouble;
+  return [{ ...basic, kind: TROUBLES.find((kind) => kind === exactKind) ?? basic.kind, topic, ...(isStream && { isStream }) }];
 }
 
 export const rankOf = (kind: Trouble): number => TROUBLES.indexOf(kind);
@@ -41,9 +51,10 @@ const sumOf = (values: readonly number[]): number => values.reduce((sum, value) 
 function rowOf(group: string, parts: readonly Part[], hasOlder: boolean): QueueRow {
   const total = (count: 'waiting' | 'dependent' | 'inProgress' | 'retrying' | 'delayed'): number =>
     sumOf(parts.map((part) => part[count] ?? 0));
-  const troubles = parts.flatMap(({ trouble, topic }) => (trouble === undefined ? [] : [{ ...trouble, topic }]));
+  const troubles = parts.flatMap(troubleOf);
   const [worst] = troubles.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
   const heldBy = parts.find((part) => part.heldBy !== undefined)?.heldBy ?? null;
+  const hasNewDeadLetters = parts.some((part) => part.hasNewDeadLetters);
   const [finished, failed] = [addSteps(parts.map((part) => part.finished)), addSteps(parts.map((part) => part.failed))];
   return {
     group,
@@ -51,13 +62,15 @@ function rowOf(group: string, parts: readonly Part[], hasOlder: boolean): QueueR
     trouble: worst === undefined ? null : { ...worst, forMs: Math.max(...troubles.map(({ forMs }) => forMs)) },
     isJudged: worst !== undefined || (!hasOlder && parts.every(({ isJudged }) => isJudged)),
     heldBy,
-    rank: worst === undefined ? TROUBLES.length + Number(heldBy !== 'pause') : rankOf(worst.kind),
+    rank: worst === undefined ? TROUBLES.length + Number(heldBy !== 'pause' && !hasNewDeadLetters) : rankOf(worst.kind),
     waiting: total('waiting'),
     dependent: total('dependent'),
     inProgress: total('inProgress'),
     retrying: total('retrying'),
     delayed: parts.some(({ delayed }) => delayed === undefined) ? null : total('delayed'),
     deadLetters: sumOf([...new Map(parts.map(({ brokerName, deadLetters }) => [brokerName, deadLetters])).values()]),
+    ...(hasNewDeadLetters && { hasNewDeadLetters }),
+    ...(parts.some((part) => part.isProgressing) && { isProgressing: true }),
     // A worker is connected to each broker group of its queue.
     workers: Math.max(...parts.map(({ workers }) => workers)),
     finishedPerMin: perMinute(finished),

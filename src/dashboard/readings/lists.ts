@@ -68,7 +68,7 @@ export class Lists {
     this.#cluster = cluster;
     this.topics = new Cached(cluster.clock, () => this.#readTopics());
     this.groups = new Cached(cluster.clock, () => this.#readGroups());
-    this.jobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: false }));
+    this.jobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: false, withStreams: true }));
     this.countedJobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: true }));
     this.replicas = new Cached(cluster.clock, () => this.#readReplicas());
     this.diagnosis = new Cached(cluster.clock, () => readDiagnosis(cluster));

@@ -1,17 +1,18 @@
+import { TROUBLES_WITHOUT_LAG } from '../../protocol/operations/job-health.ts';
 import type { GroupRow } from '../api/groups.ts';
 import type { Problem } from '../api/overview.ts';
-import { TROUBLE_TEXTS, troubleCause } from './health-texts.ts';
+import { troubleCause, troubleTitle } from './health-texts.ts';
 
-/** A group that is behind, as a row in the list of problems. A job queue is named by its trouble. */
+/** A group that is behind, as a row in the list of problems. */
 export function groupProblem(
   { group, trouble, members, oldestMs, lag }: GroupRow,
   cause: string | null,
 ): Problem & { readonly forMs: number } {
   const about = { object: group, severity: 'warning' } as const;
-  if (trouble) {
+  if (trouble && (!trouble.isStream || TROUBLES_WITHOUT_LAG.has(trouble.kind))) {
     const kind = trouble.kind === 'noWorker' ? 'noMembers' : 'consumerLag';
-    const { title } = TROUBLE_TEXTS[trouble.kind];
-    return { ...about, kind, title, link: { page: 'queue', name: group }, forMs: trouble.forMs, remedy: cause ?? troubleCause(trouble) };
+    const link = { page: trouble.isStream ? 'group' : 'queue', name: group } as const;
+    return { ...about, kind, title: troubleTitle(trouble), link, forMs: trouble.forMs, remedy: cause ?? troubleCause(trouble) };
   }
   const stream = { ...about, link: { page: 'group', name: group }, forMs: oldestMs ?? 0 } as const;
   if (members === 0) return { ...stream, kind: 'noMembers', title: 'No consumer', remedy: cause ?? 'Start a consumer of this group.' };

@@ -1,9 +1,14 @@
-/** The health of a job queue in words, for the command line and the page. */
+/** The health of a job queue or a stream in words, for the command line and the page. */
 import type { Trouble } from '../../protocol/operations/job-health.ts';
 import type { GroupPage } from '../api/groups.ts';
 import type { QueueRow, QueueTrouble } from '../api/queues.ts';
 
-export const TROUBLE_TEXTS: Readonly<Record<Trouble, { readonly title: string; readonly cause: string }>> = {
+interface Words {
+  readonly title: string;
+  readonly cause: string;
+}
+
+const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   noWorker: { title: 'No worker', cause: 'No worker is connected. Start one.' },
   failing: { title: 'Jobs fail', cause: 'Most jobs fail.' },
   stalled: { title: 'Stalled', cause: 'Jobs could run, but no worker takes them.' },
@@ -12,25 +17,57 @@ export const TROUBLE_TEXTS: Readonly<Record<Trouble, { readonly title: string; r
     cause: 'The workers postpone every job with giveBack() or backOff(), and finish none. Look at what they wait for.',
   },
   paused: { title: 'Paused for long', cause: 'Jobs have waited in a pause for over half an hour.' },
+  expiring: { title: 'Jobs expire', cause: 'Most jobs expire before a worker starts them. Add workers, or give the jobs a longer ttlMs.' },
+  skipping: {
+    title: 'Schedule skips',
+    cause:
+      'A schedule skips every occurrence, because its last job hangs or keeps failing. `ledgermq schedule list` names it. Mend or remove that job.',
+  },
   unknownTag: {
     title: 'Unknown tag',
     cause: 'No worker knows the tag of some jobs. They are postponed, and fail after an hour. Deploy a worker with a handler for it.',
   },
   failingWorker: { title: 'A worker fails', cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.' },
   blocked: { title: 'Blocked key', cause: 'Jobs wait behind a failed or slow job of their ordering key.' },
+  partlyFailing: {
+    title: 'Retries pile up',
+    cause: 'Some jobs keep failing while others are finished. Look for a tag or key that they share.',
+  },
   behind: { title: 'Behind', cause: 'New jobs wait behind a backlog that will not be gone soon.' },
   limited: { title: 'Over its limit', cause: 'For over half an hour, more jobs have arrived than a limit or back-off lets through.' },
 };
 
-export const troubleCause = ({ kind, worker }: QueueTrouble): string =>
-  TROUBLE_TEXTS[kind].cause.replace(/^One worker/, (anyone) => (worker === undefined ? anyone : `The worker ${worker}`));
+const OF_STREAMS: Readonly<Record<Trouble, Words>> = {
+  ...OF_JOBS,
+  noWorker: { title: 'No consumer', cause: 'No consumer is connected. Start one.' },
+  failing: { title: 'Messages fail', cause: 'Most messages fail. Their retries and dead letters are no part of the lag.' },
+  stalled: { title: 'Stalled', cause: 'Messages wait, but no member commits any.' },
+  paused: { title: 'Paused for long', cause: 'Messages have waited in a pause for over half an hour.' },
+  expiring: {
+    title: 'Messages expire',
+    cause: 'Most messages expire before a handler starts them. Add members, or give the messages a longer ttlMs.',
+  },
+  partlyFailing: {
+    title: 'Retries pile up',
+    cause: 'Some messages keep failing while others are finished. Look for a tag or key that they share.',
+  },
+  behind: { title: 'Behind', cause: 'New messages wait behind a backlog.' },
+};
+
+const wordsOf = ({ kind, isStream }: QueueTrouble): Words => (isStream ? OF_STREAMS : OF_JOBS)[kind];
+
+export const troubleTitle = (trouble: QueueTrouble): string => wordsOf(trouble).title;
+
+export const troubleCause = (trouble: QueueTrouble): string =>
+  wordsOf(trouble).cause.replace(/^One worker/, (anyone) => (trouble.worker === undefined ? anyone : `The worker ${trouble.worker}`));
 
 const HOLDS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is at its limit' } as const;
 
 /** A few words. @param isPartial a broker group did not answer */
-export function healthText({ trouble, isJudged, heldBy, dependent }: QueueRow, isPartial: boolean): string {
-  if (trouble !== null) return TROUBLE_TEXTS[trouble.kind].title;
+export function healthText({ trouble, isJudged, heldBy, dependent, hasNewDeadLetters }: QueueRow, isPartial: boolean): string {
+  if (trouble !== null) return troubleTitle(trouble);
   if (isPartial || !isJudged) return 'Not known yet';
+  if (hasNewDeadLetters && heldBy !== 'pause') return 'New dead letters';
   return heldBy !== null ? HOLDS[heldBy] : dependent > 0 ? 'Waits for other jobs' : 'Healthy';
 }
 

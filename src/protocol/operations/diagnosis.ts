@@ -36,6 +36,8 @@ const openTransactions = map({
   open: u32,
   /** Open ones whose first check was long ago, or found no producer. */
   unanswered: u32,
+  /** Age of the oldest one that has had a check. */
+  oldestMs: optional(u53),
   /** Rolled back recently, after their last check. */
   discarded: u53,
   /** Whether a member of the producer group can be asked. */
@@ -102,6 +104,8 @@ const diagnosis = map({
   unlikeFilters: optional(list(unlikeFilters, MAX_DIAGNOSED)),
   outOfRoom: optional(list(outOfRoom, MAX_DIAGNOSED)),
   unfair: optional(list(unfair, MAX_DIAGNOSED)),
+  /** For how long groups have got dead letters, with less than ten minutes between them. */
+  deaths: optional(list(map({ group: name, forMs: u53 }), MAX_DIAGNOSED)),
   /** The oldest first. Brokers of earlier releases have no such list. */
   unread: optional(list(unreadTopic, MAX_DIAGNOSED)),
   /** Missing: the log is near none of its limits. */

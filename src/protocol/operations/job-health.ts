@@ -1,30 +1,42 @@
 import { bool, list, map, oneOf, optional, text, u32, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
-/** What can be wrong with a job queue, the most urgent first. src/broker/jobs/health/rule.ts defines them. */
+/** What can be wrong with a job queue or a stream, the most urgent first. src/broker/jobs/health/rule.ts defines them. */
 export const TROUBLES = [
   'noWorker',
   'failing',
   'stalled',
   'postponed',
   'paused',
+  'expiring',
+  'skipping',
   'unknownTag',
   'failingWorker',
   'blocked',
+  'partlyFailing',
   'behind',
   'limited',
 ] as const;
 export type Trouble = (typeof TROUBLES)[number];
 
-/** A leader reads each job queue at this interval, and remembers this many steps. */
+const STAND_INS: Readonly<Partial<Record<Trouble, Trouble>>> = { expiring: 'behind', skipping: 'stalled', partlyFailing: 'failing' };
+
+/** The nearest trouble that release 0.5.0 knows. It rejects an answer with any other `kind`. */
+export const basicKindOf = (kind: Trouble): Trouble => STAND_INS[kind] ?? kind;
+
+/** A stream commits failed and expired messages, so it can have these troubles without lag. The others show in its oldest message. */
+export const TROUBLES_WITHOUT_LAG: ReadonlySet<Trouble> = new Set(['failing', 'partlyFailing', 'expiring', 'skipping']);
+
+/** A leader reads each job queue and stream at this interval, and remembers this many steps. */
 export const HEALTH_STEP_MS = 10_000;
 export const HEALTH_STEPS = 30;
-/** A leader needs about 3 KB for each. Further job queues are judged like streams. */
+/** Of job queues, and again of streams. A leader needs about 4 KB for each. Further ones are judged by their oldest message. */
 export const MAX_WATCHED = 10_000;
 
 const queueHealth = map({
   group: name,
   topic: name,
+  isStream: optional(bool),
   waiting: u53,
   /** The part of `waiting` that waits for other jobs. */
   dependent: u53,
@@ -34,14 +46,21 @@ const queueHealth = map({
   delayed: optional(u53),
   /** Of all topics of the group. */
   deadLetters: u53,
+  /** Some of them are from the last minutes. */
+  hasNewDeadLetters: optional(bool),
+  /** Running jobs have just reported their progress. */
+  isProgressing: optional(bool),
   workers: u32,
   /** The control that holds jobs back. */
   heldBy: optional(oneOf('pause', 'limit', 'keyLimit')),
   /** false: the leader has not read the queue yet, or watches too many. */
   isJudged: bool,
-  /** Without `isJudged`, what an earlier leader has found. `worker`: with failingWorker, if the user may inspect the group. */
-  trouble: optional(map({ kind: oneOf(...TROUBLES), forMs: u53, worker: optional(text) })),
-  /** Acknowledged jobs and failed attempts in each step, oldest first. */
+  /**
+   * Without `isJudged`, what an earlier leader has found. `exactKind` replaces `kind` for a client that knows it. `worker`: with
+   * failingWorker, if the user may inspect the group.
+   */
+  trouble: optional(map({ kind: oneOf(...TROUBLES), exactKind: optional(text), forMs: u53, worker: optional(text) })),
+  /** Finished jobs and failed attempts in each step, oldest first. An expired job is neither. */
   finished: list(u53, HEALTH_STEPS),
   failed: list(u53, HEALTH_STEPS),
 });
@@ -53,6 +72,6 @@ export const jobQueueHealth = operation(225, {
   answeredBy: 'currentLeader',
   isList: true,
   /** `from`: '', then `next` of each response. `group`: only this one. To count delayed jobs, the leader reads the log. */
-  request: map({ from: name, group: optional(name), countsDelayed: bool }),
+  request: map({ from: name, group: optional(name), countsDelayed: bool, withStreams: optional(bool) }),
   response: map({ queues: list(queueHealth), next: optional(name) }),
 });

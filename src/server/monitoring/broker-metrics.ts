@@ -1,4 +1,5 @@
 import { dedupUseOf } from '../../broker/dedup/service.ts';
+import type { WatchedQueue } from '../../broker/jobs/health/watch.ts';
 import { keptResultBytes } from '../../broker/jobs/kept-results/status.ts';
 import type { Invisible } from '../../broker/pop/describe-pops.ts';
 import type { Drops } from '../../broker/retention/backlog/drops.ts';
@@ -99,18 +100,24 @@ export function bindBroker(
   bindResults(registry, view);
   bindDedup(registry, view);
   bindSchedules(registry, view);
-  bindJobHealth(registry, view);
+  bindHealth(registry, view);
 }
 
-function bindJobHealth(registry: MetricsRegistry, view: ServerView): void {
+function bindHealth(registry: MetricsRegistry, view: ServerView): void {
+  const watched = (): WatchedQueue[] => [...(view.broker?.watchedQueues() ?? [])];
+  const jobQueues = (): WatchedQueue[] => watched().filter(({ isStream }) => !isStream);
   registry.source('ledgermq_job_queue_trouble_seconds', function* (emit) {
-    for (const { group, topic, trouble } of view.broker?.jobQueues() ?? []) yield emit((trouble?.forMs ?? 0) / 1_000, group, topic);
+    for (const { group, topic, trouble } of jobQueues()) yield emit((trouble?.forMs ?? 0) / 1_000, group, topic);
   });
   registry.source('ledgermq_job_queue_trouble', function* (emit) {
-    for (const { group, topic, trouble } of view.broker?.jobQueues() ?? []) yield trouble && emit(1, group, topic, trouble.kind);
+    for (const { group, topic, trouble } of jobQueues()) yield trouble && emit(1, group, topic, trouble.kind);
   });
   registry.source('ledgermq_job_queue_runnable_jobs', function* (emit) {
-    for (const { group, topic, samples } of view.broker?.jobQueues() ?? []) yield emit(samples.at(-1)?.ready ?? 0, group, topic);
+    for (const { group, topic, samples } of jobQueues()) yield emit(samples.at(-1)?.ready ?? 0, group, topic);
+  });
+  registry.source('ledgermq_stream_trouble_seconds', function* (emit) {
+    for (const { group, topic, trouble, isStream } of watched())
+      if (isStream && trouble !== undefined) yield emit(trouble.forMs / 1_000, group, topic, trouble.kind);
   });
 }
 

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
+import { isAboutMessages } from '../../unit/k8s/monitoring/alert-subjects.ts';
 import { alerts, allRules, type Rule, readRuleTests } from '../../unit/k8s/monitoring/rule-files.ts';
 import { promtool } from './promtool.ts';
 
@@ -21,9 +22,9 @@ async function testsOf(alert: string, expr: string): Promise<number> {
   return (await promtool(['test', 'rules', file])).exit;
 }
 
-test('the tests of every alert see it broken: one that never fires, one that always does', async () => {
+test('the written series of every alert see it broken: one that never fires, one that always does', async () => {
   const unseen: string[] = [];
-  for (const { alert, expr } of alerts()) {
+  for (const { alert, expr } of alerts().filter((rule) => !isAboutMessages(rule.alert))) {
     if ((await testsOf(alert, expr)) !== 0) unseen.push(`${alert} fails alone`);
     if ((await testsOf(alert, 'vector(0) > 1')) === 0) unseen.push(`${alert} never fires`);
     if ((await testsOf(alert, 'vector(1)')) === 0) unseen.push(`${alert} always fires`);

@@ -692,66 +692,6 @@ tests:
       - alertname: LedgerMQRetentionHeld
         eval_time: 90m
         exp_alerts: []
-  - name: 'LedgerMQMessagesLost fires'
-    interval: 1m
-    input_series:
-      - { series: 'ledgermq_consumer_loss_age_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="g",topic="t"}', values: '0+60x30' }
-    alert_rule_test:
-      - alertname: LedgerMQMessagesLost
-        eval_time: 20m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: g, topic: t, severity: critical }
-            exp_annotations:
-              summary: 'Retention has deleted messages of t that g had not finished'
-              runbook_url: docs/operations/alerts.md#ledgermqmessageslost
-  - name: 'LedgerMQMessagesLost does not'
-    interval: 1m
-    input_series:
-      - { series: 'ledgermq_consumer_loss_age_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="g",topic="t"}', values: '90000+60x30' }
-    alert_rule_test:
-      - alertname: LedgerMQMessagesLost
-        eval_time: 20m
-        exp_alerts: []
-  - name: 'LedgerMQBacklogOld fires'
-    interval: 1m
-    input_series:
-      - { series: 'ledgermq_backlog_old_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="g",topic="t"}', values: '300000+60x30' }
-    alert_rule_test:
-      - alertname: LedgerMQBacklogOld
-        eval_time: 20m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: g, topic: t, severity: warning }
-            exp_annotations:
-              summary: 'Old messages of t are kept for g, which may be forgotten'
-              runbook_url: docs/operations/alerts.md#ledgermqbacklogold
-  - name: 'LedgerMQBacklogOld does not'
-    interval: 1m
-    input_series:
-      - { series: 'ledgermq_backlog_old_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="g",topic="t"}', values: '300000+60x5' }
-    alert_rule_test:
-      - alertname: LedgerMQBacklogOld
-        eval_time: 20m
-        exp_alerts: []
-  - name: 'LedgerMQBacklogFillsDisk fires'
-    interval: 1m
-    input_series:
-      - { series: 'ledgermq_backlog_pins_disk{cluster="c",node_id="a",replica_id="1",consumer_group="g",topic="t"}', values: '1+0x30' }
-    alert_rule_test:
-      - alertname: LedgerMQBacklogFillsDisk
-        eval_time: 20m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: g, topic: t, severity: critical }
-            exp_annotations:
-              summary: 'The backlog of g in t fills the disks, and sends are refused when they are full'
-              runbook_url: docs/operations/alerts.md#ledgermqbacklogfillsdisk
-  - name: 'LedgerMQBacklogFillsDisk does not'
-    interval: 1m
-    input_series:
-      - { series: 'ledgermq_backlog_pins_disk{cluster="c",node_id="a",replica_id="1",consumer_group="g",topic="t"}', values: '0+0x30' }
-    alert_rule_test:
-      - alertname: LedgerMQBacklogFillsDisk
-        eval_time: 20m
-        exp_alerts: []
   - name: 'LedgerMQStandbyBehind fires (one replica is stuck)'
     interval: 15s
     input_series:
@@ -1132,40 +1072,6 @@ tests:
       - alertname: LedgerMQConnectionsRefused
         eval_time: 10m
         exp_alerts: []
-  - name: 'LedgerMQConsumerLag fires'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_consumer_lag_latency_milliseconds{cluster="c",node_id="a",replica_id="1",consumer_group="billing",topic="orders",is_retry="false",is_system="false"}', values: '400000+0x60' }
-    alert_rule_test:
-      - alertname: LedgerMQConsumerLag
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: billing, topic: orders, severity: warning }
-            exp_annotations:
-              summary: 'Consumer group billing is 6m 40s behind in orders'
-              runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
-  - name: 'LedgerMQConsumerLag does not'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_consumer_lag_latency_milliseconds{cluster="c",node_id="a",replica_id="1",consumer_group="billing",topic="orders",is_retry="false",is_system="false"}', values: '400000+0x8 9000+0x60' }
-    alert_rule_test:
-      - alertname: LedgerMQConsumerLag
-        eval_time: 10m
-        exp_alerts: []
-  - name: 'LedgerMQConsumerLag fires for a job queue in trouble, and not for a healthy one with an old job'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_consumer_lag_latency_milliseconds{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '900000+15000x60' }
-      - { series: 'ledgermq_job_queue_trouble_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '0+0x60' }
-      - { series: 'ledgermq_job_queue_trouble_seconds{cluster="c",node_id="a",replica_id="1",consumer_group="mails",topic="mails"}', values: '0+15x60' }
-    alert_rule_test:
-      - alertname: LedgerMQConsumerLag
-        eval_time: 12m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: mails, topic: mails, kind: jobs, severity: warning }
-            exp_annotations:
-              summary: 'Job queue mails has been in trouble for 12m 0s in mails'
-              runbook_url: docs/operations/alerts.md#ledgermqconsumerlag
   - name: 'LedgerMQConsumerLag fires for a job queue although its leader changes every four minutes, and ends after the trouble'
     interval: 15s
     input_series:
@@ -1182,27 +1088,6 @@ tests:
       - alertname: LedgerMQConsumerLag
         eval_time: 15m
         exp_alerts: []
-  - name: 'LedgerMQConsumersGone does not (no job could run)'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_consumer_lag_messages{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '5+0x60' }
-      - { series: 'ledgermq_job_queue_runnable_jobs{cluster="c",node_id="a",replica_id="1",consumer_group="hooks",topic="hooks"}', values: '0+0x60' }
-    alert_rule_test:
-      - alertname: LedgerMQConsumersGone
-        eval_time: 12m
-        exp_alerts: []
-  - name: 'LedgerMQConsumersGone fires'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_consumer_lag_messages{cluster="c",node_id="a",replica_id="1",consumer_group="billing",topic="orders",is_retry="false",is_system="false"}', values: '50+0x60' }
-    alert_rule_test:
-      - alertname: LedgerMQConsumersGone
-        eval_time: 12m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: billing, severity: warning }
-            exp_annotations:
-              summary: 'Consumer group billing has no connected member, and 50 messages are waiting for it'
-              runbook_url: docs/operations/alerts.md#ledgermqconsumersgone
   - name: 'LedgerMQConsumersGone does not (one is connected to another replica; and one whose group has nothing to do)'
     interval: 15s
     input_series:
@@ -1243,38 +1128,6 @@ tests:
       - alertname: LedgerMQGroupsNearLimit
         eval_time: 20m
         exp_alerts: []
-  - name: 'LedgerMQDeadLetters fires (the first one there is)'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_send_to_dlq_messages_total{cluster="c",node_id="a",replica_id="1",consumer_group="billing",topic="orders",is_system="false"}', values: '_x20 1+0x40' }
-    alert_rule_test:
-      - alertname: LedgerMQDeadLetters
-        eval_time: 7m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: billing, topic: orders, severity: warning }
-            exp_annotations:
-              summary: 'Messages of orders become dead letters of billing'
-              runbook_url: docs/operations/alerts.md#ledgermqdeadletters
-  - name: 'LedgerMQDeadLetters does not (three, a while ago)'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_send_to_dlq_messages_total{cluster="c",node_id="a",replica_id="1",consumer_group="billing",topic="orders",is_system="false"}', values: '3+0x80' }
-    alert_rule_test:
-      - alertname: LedgerMQDeadLetters
-        eval_time: 15m
-        exp_alerts: []
-  - name: 'LedgerMQTransactionsUnanswered fires'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_transaction_unanswered_seconds{cluster="c",node_id="a",replica_id="1"}', values: '0+15x80' }
-    alert_rule_test:
-      - alertname: LedgerMQTransactionsUnanswered
-        eval_time: 17m
-        exp_alerts:
-          - exp_labels: { cluster: c, node_id: a, severity: warning }
-            exp_annotations:
-              summary: 'Transactions of a wait for a producer to report their outcome'
-              runbook_url: docs/operations/alerts.md#ledgermqtransactionsunanswered
   - name: 'LedgerMQTransactionsUnanswered does not (a replaced site)'
     interval: 15s
     input_series:
@@ -1283,34 +1136,6 @@ tests:
     alert_rule_test:
       - alertname: LedgerMQTransactionsUnanswered
         eval_time: 8m
-        exp_alerts: []
-  - name: 'LedgerMQTransactionsUnanswered does not'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_transaction_unanswered_seconds{cluster="c",node_id="a",replica_id="1"}', values: '3600+15x8 0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQTransactionsUnanswered
-        eval_time: 2m
-        exp_alerts: []
-  - name: 'LedgerMQTransactionsDiscarded fires'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_transactions_discarded_total{cluster="c",node_id="a",replica_id="1"}', values: '0 0 2+0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQTransactionsDiscarded
-        eval_time: 4m
-        exp_alerts:
-          - exp_labels: { cluster: c, node_id: a, severity: warning }
-            exp_annotations:
-              summary: 'Transactions of a were rolled back because no producer reported an outcome'
-              runbook_url: docs/operations/alerts.md#ledgermqtransactionsdiscarded
-  - name: 'LedgerMQTransactionsDiscarded does not'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_transactions_discarded_total{cluster="c",node_id="a",replica_id="1"}', values: '2+0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQTransactionsDiscarded
-        eval_time: 4m
         exp_alerts: []
   - name: 'LedgerMQArchiveBehind fires'
     interval: 15s
@@ -1372,46 +1197,6 @@ tests:
       - alertname: LedgerMQArchiveGap
         eval_time: 4m
         exp_alerts: []
-  - name: 'LedgerMQScheduleOverdue fires'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_schedule_overdue_seconds{cluster="c",node_id="a",replica_id="1"}', values: '0+15x20' }
-    alert_rule_test:
-      - alertname: LedgerMQScheduleOverdue
-        eval_time: 4m
-        exp_alerts:
-          - exp_labels: { cluster: c, node_id: a, severity: warning }
-            exp_annotations:
-              summary: 'A schedule of a does not store its message'
-              runbook_url: docs/operations/alerts.md#ledgermqscheduleoverdue
-  - name: 'LedgerMQScheduleOverdue does not'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_schedule_overdue_seconds{cluster="c",node_id="a",replica_id="1"}', values: '0+15x8 0+0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQScheduleOverdue
-        eval_time: 4m
-        exp_alerts: []
-  - name: 'LedgerMQDelayedLate fires'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_timer_dequeue_latency_milliseconds{cluster="c",node_id="a",replica_id="1"}', values: '8000+0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQDelayedLate
-        eval_time: 4m
-        exp_alerts:
-          - exp_labels: { cluster: c, node_id: a, severity: warning }
-            exp_annotations:
-              summary: 'Delayed messages of a are delivered late'
-              runbook_url: docs/operations/alerts.md#ledgermqdelayedlate
-  - name: 'LedgerMQDelayedLate does not'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_timer_dequeue_latency_milliseconds{cluster="c",node_id="a",replica_id="1"}', values: '8000+0x4 20+0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQDelayedLate
-        eval_time: 4m
-        exp_alerts: []
   - name: 'LedgerMQMajorityDown fires (all are gone)'
     interval: 15s
     input_series:
@@ -1425,18 +1210,6 @@ tests:
             exp_annotations:
               summary: 'Broker group a: fewer than a majority of its replicas are running'
               runbook_url: docs/operations/alerts.md#ledgermqmajoritydown
-  - name: 'LedgerMQDeadLetters fires (one more)'
-    interval: 15s
-    input_series:
-      - { series: 'rocketmq_send_to_dlq_messages_total{cluster="c",node_id="a",replica_id="1",consumer_group="billing",topic="orders",is_system="false"}', values: '3+0x60 4+0x20' }
-    alert_rule_test:
-      - alertname: LedgerMQDeadLetters
-        eval_time: 17m
-        exp_alerts:
-          - exp_labels: { cluster: c, consumer_group: billing, topic: orders, severity: warning }
-            exp_annotations:
-              summary: 'Messages of orders become dead letters of billing'
-              runbook_url: docs/operations/alerts.md#ledgermqdeadletters
   - name: 'LedgerMQDigestMismatch fires (still, while one is a minute behind)'
     interval: 15s
     input_series:

@@ -25,7 +25,7 @@ export const GATE = {
     ],
   },
   manifests: {
-    tests: external('k8s/rendered', 'prometheus/promtool.test.ts'),
+    tests: external('k8s/rendered', 'prometheus/promtool.test.ts', 'prometheus/incidents'),
     testCommand: ['test/external/k8s/with-helm.sh', 'npm', 'test', '--'],
     packages: ['prometheus'],
   },

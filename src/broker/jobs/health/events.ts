@@ -1,9 +1,10 @@
-/* Notes how attempts end, for the health of their queue. */
+/* Notes how attempts end, for the health of their job queue or stream. */
 
 import type { PopChangeRequest } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Checkpoint } from '../../pop/checkpoints.ts';
 import type { KnownConsumer } from '../../pop/consumer-registry.ts';
+import type { DeliveryReference } from '../../references/delivery.ts';
 import type { Attempts } from './attempts.ts';
 
 const attemptsOf = ({ observations, state }: BrokerContext, group: string, topicId: number): Attempts =>
@@ -16,7 +17,8 @@ export function noteFinished(
   count: number,
   worker: KnownConsumer | undefined,
 ): void {
-  attemptsOf(context, group, topicId).finish(count);
+  const attempts = attemptsOf(context, group, topicId);
+  attempts.finish(attempts.settle(count));
   if (worker !== undefined) worker.failures.length = 0;
 }
 
@@ -27,10 +29,39 @@ export function noteFailed(
   checkpoint: Checkpoint,
   worker: KnownConsumer | undefined,
 ): void {
+  const nowMs = context.clock.monotonicMs();
+  attemptsOf(context, group, topicId).fail(1, checkpoint.attempts === 0, nowMs);
+  if (checkpoint.attempts === 0) worker?.failures.add(1, nowMs);
+}
+
+/** @param topicId where the stream has read the messages: in their own topic, or among its retries */
+export function noteSentBack(context: BrokerContext, group: string, topicId: number, { originTopicId, count }: DeliveryReference): void {
+  attemptsOf(context, group, originTopicId).fail(count, topicId === originTopicId, context.clock.monotonicMs());
+  notePassedOver(context, group, topicId, count);
+}
+
+export function notePassedOver(context: BrokerContext, group: string, topicId: number, count: number): void {
+  if (count > 0) attemptsOf(context, group, topicId).passedOver += count;
+}
+
+/** Every path to a dead letter ends here. */
+export function noteDead(context: BrokerContext, group: string, topicId: number, count: number): void {
+  const { metrics, observations, state } = context;
+  attemptsOf(context, group, topicId).died += count;
+  observations.deaths.add(group, group);
+  metrics.deadLetters(group, state.topics.withId(topicId)?.name ?? '', count);
+}
+
+/** A consumer reports these before it acknowledges them. */
+export function noteExpired(context: BrokerContext, group: string, topicId: number, count: number): void {
   const attempts = attemptsOf(context, group, topicId);
-  attempts.failed++;
-  if (checkpoint.attempts > 0) return;
-  for (const streak of [attempts.failures, worker?.failures]) streak?.add(1, context.clock.monotonicMs());
+  attempts.expired += count;
+  attempts.passedOver += count;
+  attempts.expiredMs = context.clock.monotonicMs();
+}
+
+export function noteProgress(context: BrokerContext, group: string, topicId: number): void {
+  attemptsOf(context, group, topicId).progressMs = context.clock.monotonicMs();
 }
 
 /** @param id of the checkpoint that the returned jobs have now */

@@ -1,5 +1,5 @@
 import type { Task } from '../../../base/task.ts';
-import { dlqTopicOf } from '../../../protocol/names.ts';
+import { retryTopicOf } from '../../../protocol/names.ts';
 import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
 import { MAX_LISTED_TOPICS } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
@@ -10,11 +10,13 @@ import { BlockedKeySummary } from '../../pop/by-key/blocked-keys.ts';
 import { countHeldByKeys } from '../../pop/by-key/keyed-pops.ts';
 import type { KnownConsumer } from '../../pop/consumer-registry.ts';
 import type { PopService } from '../../pop/service.ts';
+import type { RetryCounts } from '../../retries/retry-counts.ts';
+import type { StuckSchedules } from '../../schedules/stuck.ts';
 import type { TopicState } from '../../topics/state.ts';
 import { stateOfCheckpoint } from '../job-state.ts';
 import type { Attempts } from './attempts.ts';
 
-/** The figures that are compared over time. The last five are counters. */
+/** The figures that are compared over time. Those from `arrived` on are counters. */
 export interface Sample {
   /** Monotonic. */
   readonly atMs: number;
@@ -26,16 +28,21 @@ export interface Sample {
   readonly arrived: number;
   readonly finished: number;
   readonly failed: number;
+  readonly failedFirst: number;
   readonly died: number;
+  readonly expired: number;
   /** Jobs that have ended in any way, have failed, or were returned. */
   readonly moved: number;
 }
 
-/** A job queue as it is now. */
+/** A job queue as it is now, or a stream in one of its topics. */
 export interface Reading {
+  readonly isStream: boolean;
   readonly sample: Sample;
   readonly attempts: Attempts;
   readonly workers: readonly KnownConsumer[];
+  /** The workers, or the members of a stream. */
+  readonly consumers: number;
   readonly unfinished: number;
   readonly inProgress: number;
   /** Retries that are due. They are not part of `sample.retrying`. */
@@ -50,45 +57,76 @@ export interface Reading {
   readonly hasLimit: boolean;
   /** New jobs can pass a backlog, by fairness between keys or by priority. */
   readonly hasLanes: boolean;
+  /** A schedule keeps skipping, because its last job here is unfinished. */
+  readonly holdsUpSchedule: boolean;
   readonly pause: Pause | null;
 }
 
 export interface HealthSources {
   readonly context: BrokerContext;
   readonly pops: Pick<PopService, 'gate' | 'registry'>;
+  readonly retryCounts: Pick<RetryCounts, 'of'>;
+  readonly stuckSchedules: StuckSchedules;
 }
 
-/** The topics in which a group has job queues. A stream has none. */
-export function* jobTopicsOf({ scheduler, state }: BrokerContext, group: GroupState): Task<TopicState[]> {
+export const isStream = ({ state }: BrokerContext, group: GroupState): boolean => isClaimed(group) || !state.workerGroups.has(group.name);
+
+/** The topics in which a group is judged. */
+export function* judgedTopicsOf({ scheduler, state }: BrokerContext, group: GroupState): Task<TopicState[]> {
   if (scheduler.shouldYield(1)) yield;
-  if (!state.workerGroups.has(group.name) || isClaimed(group)) return [];
-  return [...(yield* state.backlogs.topicsOf(group, scheduler))].filter(({ internal }) => !internal);
+  // Below feature level 10, workers are not registered. They are no stream either.
+  if (!isClaimed(group) && !state.workerGroups.has(group.name) && state.pop.queuesOf(group.name) !== undefined) return [];
+  return (yield* state.backlogs.topicsOf(group, scheduler)).filter(({ internal }) => !internal);
 }
 
-export function* readQueue({ context, pops }: HealthSources, group: GroupState, topic: TopicState): Task<Reading> {
+export function* readQueue(sources: HealthSources, group: GroupState, topic: TopicState): Task<Reading> {
+  const { context, pops, retryCounts, stuckSchedules } = sources;
   const { clock, observations, state } = context;
   const { arrived, retrying, heldByKeys, ...jobs } = yield* countJobs(context, group, topic);
   const attempts = observations.attempts.of(group, topic);
-  const { finished, failed, returned } = attempts;
+  const ofStream = isStream(context, group);
+  const { finished, failed, failedFirst, died, expired, returned } = attempts;
   const { pause = null, limits } = state.controls.of(group.name) ?? {};
   const share = limits?.get(topic.name);
   const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - heldByKeys);
   const isLimited = due > 0 && share !== undefined && pops.gate.useOf(group.name, share).reached !== undefined;
   const ready = pause !== null || isLimited ? 0 : due;
   const held = due - ready + heldByKeys;
-  const died = state.topics.named(dlqTopicOf(group.name))?.queues[0]?.nextOffset ?? 0;
-  const moved = arrived - jobs.unfinished + failed + returned;
+  // A stream commits a failed message, and its retry is no part of the lag.
+  const moved = arrived - jobs.unfinished + (ofStream ? 0 : failed + returned);
+  const counts = { ready, held, retrying: ofStream ? (retryCounts.of(group.name, topic.name) ?? 0) : retrying };
   const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
+  const workers = pops.registry.of(group.name).filter(readsTopic);
   return {
     ...jobs,
-    sample: { atMs: clock.monotonicMs(), ready, held, retrying, arrived, finished, failed, died, moved },
+    isStream: ofStream,
+    sample: { atMs: clock.monotonicMs(), ...counts, arrived, finished, failed, failedFirst, died, expired, moved },
     attempts,
-    workers: pops.registry.of(group.name).filter(readsTopic),
+    workers,
+    consumers: ofStream ? group.members.size : workers.length,
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
     hasLimit: [share?.limit, share?.limit.perKey].some((limit) => limit !== undefined && limit.messages + limit.concurrency > 0),
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
+    holdsUpSchedule: stuckSchedules.waitsFor(topic.id, group.name),
     pause,
   };
+}
+
+/** Counts the messages that a stream has finished since the last call. */
+export function* settleStream(context: BrokerContext, group: GroupState, topics: readonly TopicState[]): Task {
+  const { attempts } = context.observations;
+  for (const topic of topics) attempts.of(group, topic).finish(yield* finishedIn(context, group, topic));
+
+  // The retries of all topics share a queue. Those that succeed count for the topic with the most failures.
+  const retries = context.state.topics.named(retryTopicOf(group.name));
+  if (retries === undefined) return;
+  const [worst] = topics.map((topic) => attempts.of(group, topic)).sort((a, b) => b.failed - a.failed);
+  worst?.finish(yield* finishedIn(context, group, retries));
+}
+
+function* finishedIn(context: BrokerContext, group: GroupState, topic: TopicState): Task<number> {
+  const { arrived, unfinished } = yield* countJobs(context, group, topic);
+  return context.observations.attempts.of(group, topic).settleCommits(arrived - unfinished, unfinished);
 }
 
 type Count = 'arrived' | 'unfinished' | 'inProgress' | 'retrying' | 'dueRetries' | 'postponed' | 'dependent' | 'heldByKeys' | 'blocked';

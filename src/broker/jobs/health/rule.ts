@@ -1,8 +1,10 @@
 /**
- * # The health of a job queue
+ * # The health of a job queue or a stream
  *
  * A queue is in trouble when jobs that could run do not, or when it finishes fewer jobs than arrive. The age of its oldest job says
  * nothing: a job may wait by intent for its retry, for other jobs, for a limit, or for the end of a pause.
+ *
+ * A stream is judged like a queue whose jobs are its messages. Its leader sees only commits, so it cannot tell which messages are running.
  *
  * A *fault* is a trouble at once. A *hold* is a pause or limit that lets a queue fall behind. That is their purpose for a while, so a hold
  * is a trouble only after HELD_MS.
@@ -11,7 +13,7 @@
  * (verdict.ts). The alerts, the dashboard and the commands repeat that report.
  */
 
-import type { Trouble } from '../../../protocol/operations/job-health.ts';
+import { HEALTH_STEPS, type Trouble } from '../../../protocol/operations/job-health.ts';
 import { UNTIL_RESUMED } from '../../controls/state.ts';
 import type { Streak } from './attempts.ts';
 import type { Reading, Sample } from './reading.ts';
@@ -26,25 +28,57 @@ const UNKNOWN_TAG_MS = 45_000;
 const RECENT_STEPS = 6;
 /** A backlog has reversed when it has lost this part in that time. */
 const REVERSAL = 0.2;
+/** Retries pile up when they grow by this part of the finished jobs. */
+const PILING = 0.1;
+/** A backlog of long jobs keeps growing when this many more readings have found it larger than smaller. */
+const MANY_RISES = 5;
 /** A backlog that is gone within this time is a burst. */
 const CATCH_UP_MS = 300_000;
 /** Longer than a deployment, or than a peak that a limit is meant to flatten. */
 export const HELD_MS = 1_800_000;
 
-/** @param earlier the samples of the last minutes, oldest first */
-export function faultOf(now: Reading, earlier: readonly Sample[]): Trouble | null {
+/** What earlier readings have found. */
+export interface Past {
+  /** The samples of the last minutes, oldest first. */
+  readonly earlier: readonly Sample[];
+  /** The result of risesOf(). */
+  readonly rises: number;
+  readonly fault: Trouble | undefined;
+}
+
+export function faultOf(now: Reading, { earlier, rises, fault }: Past): Trouble | null {
   const { sample, attempts, unfinished, pause } = now;
   const isBackingOff = pause?.isBackOff === true;
   if (pause !== null && !isBackingOff) return null;
   // An operator's pause excuses missing workers. A handler's back-off does not.
-  if ((isBackingOff ? unfinished : sample.ready) > 0 && now.workers.length + now.inProgress === 0) return 'noWorker';
+  if ((isBackingOff ? unfinished : sample.ready) > 0 && isDeserted(now, earlier)) return 'noWorker';
   if (isBackingOff && unfinished > 0 && sample.finished === earlier[0]?.finished) return 'postponed';
-  if (unfinished > 0 && sample.atMs - attempts.unknownTagMs < UNKNOWN_TAG_MS) return 'unknownTag';
+  if (!now.isStream && unfinished > 0 && sample.atMs - attempts.unknownTagMs < UNKNOWN_TAG_MS) return 'unknownTag';
   if (failingWorkerOf(now) !== undefined) return 'failingWorker';
   if (isFailing(now, earlier.at(-RECENT_STEPS) ?? earlier[0] ?? sample)) return 'failing';
   if (now.postponed >= MANY_JOBS && isCurrent(attempts.postponements, sample)) return 'postponed';
-  const trouble = backlogTrouble(now, earlier);
-  return trouble !== null && 2 * now.blocked > sample.ready ? 'blocked' : trouble;
+
+  const [first = sample] = earlier;
+  // A new leader has few samples, so one more job confirms what it has inherited.
+  const leastFor = (kind: Trouble): number => (fault === kind && earlier.length < HEALTH_STEPS ? 1 : MANY_JOBS);
+  if (isExpiring(now, first, leastFor('expiring'))) return 'expiring';
+  const backlog = backlogTrouble(now, earlier, rises);
+  if (backlog !== null && 2 * now.blocked > sample.ready) return 'blocked';
+  if (backlog !== 'stalled' && isPartlyFailing(now, first, leastFor('partlyFailing'))) return 'partlyFailing';
+  return backlog ?? (now.holdsUpSchedule && !isProgressing(now) ? 'skipping' : null);
+}
+
+/** Long jobs arrive too seldom for the samples to show a trend. So this count lasts as long as the backlog. */
+export function risesOf({ sample: { ready } }: Reading, last: Sample | undefined, rises: number): number {
+  return ready === 0 ? 0 : Math.min(MANY_RISES + 1, Math.max(0, rises + Math.sign(ready - (last?.ready ?? ready))));
+}
+
+export const isProgressing = ({ attempts, inProgress, sample }: Reading): boolean =>
+  inProgress > 0 && sample.atMs - attempts.progressMs < CURRENT_MS;
+
+/** A program may commit the offsets of a stream without being a member. */
+function isDeserted({ consumers, inProgress, isStream, sample }: Reading, earlier: readonly Sample[]): boolean {
+  return consumers + inProgress === 0 && (!isStream || sample.moved === (earlier.at(-1) ?? sample).moved);
 }
 
 /** Jobs wait in a pause without an end, or the backlog behind a limit or a back-off grows. A bulk that is worked off is no hold. */
@@ -80,18 +114,41 @@ const isCurrent = ({ length, lastMs }: Streak, { atMs }: Sample): boolean => len
 /** All jobs fail, or retries and dead letters pile up faster than jobs are finished. */
 function isFailing({ sample, attempts: { failures } }: Reading, before: Sample): boolean {
   if (isCurrent(failures, sample) || Math.min(failures.length, sample.retrying) >= MANY_JOBS) return true;
-  // The dead letters are those of all topics of the group.
   const died = Math.min(sample.died - before.died, sample.failed - before.failed);
-  return sample.retrying - before.retrying + died >= Math.max(MANY_JOBS, sample.finished - before.finished);
+  return newRetries(sample, before) + died >= Math.max(MANY_JOBS, sample.finished - before.finished);
 }
 
-function backlogTrouble({ sample: now, hasLanes }: Reading, earlier: readonly Sample[]): 'stalled' | 'behind' | null {
+/** The count of a stream's retries jumps when a new leader has recounted them. */
+const newRetries = (now: Sample, before: Sample): number => Math.min(now.retrying - before.retrying, now.failed - before.failed);
+
+/** Other jobs are finished, but retries pile up: they are many, or most of them fail again. */
+function isPartlyFailing({ sample, attempts }: Reading, before: Sample, leastJobs: number): boolean {
+  const added = newRetries(sample, before);
+  if (added < leastJobs || sample.atMs - attempts.failures.lastMs >= CURRENT_MS) return false;
+  const failAgain = sample.failed - before.failed > 2 * (sample.failedFirst - before.failedFirst);
+  return failAgain || added >= PILING * (sample.finished - before.finished);
+}
+
+/** A time to live is meant to drop some jobs, but not most of them. */
+function isExpiring({ sample, attempts }: Reading, before: Sample, leastJobs: number): boolean {
+  if (sample.atMs - attempts.expiredMs >= CURRENT_MS) return false;
+  return sample.expired - before.expired >= Math.max(leastJobs, sample.finished - before.finished);
+}
+
+function backlogTrouble(reading: Reading, earlier: readonly Sample[], rises: number): 'stalled' | 'behind' | null {
+  const { sample: now, hasLanes, isStream } = reading;
   const backlog = earlier.slice(earlier.findLastIndex(({ ready }) => ready === 0) + 1);
-  const [first, last] = [backlog[0], backlog.at(-1)];
+  const [first, last] = [backlog[0], backlog.at(isStream ? -RECENT_STEPS : -1)];
   // A busy queue has ready jobs at any moment. They are a backlog only if some have waited for a whole step.
+  // Those of a stream may be running, and get more time.
   if (first === undefined || last === undefined || now.ready === 0 || now.moved - last.moved >= last.ready) return null;
+
   const recent = backlog.at(-RECENT_STEPS) ?? first;
-  if (now.moved === recent.moved) return 'stalled';
+  const isAlive = isProgressing(reading);
+  if (!isAlive && now.moved === recent.moved) return 'stalled';
+  // Behind long jobs, a bulk or a few others may wait for a free handler.
+  if (isAlive && rises < MANY_RISES && (now.arrived === first.arrived || now.ready < MANY_JOBS)) return null;
+
   const isWorkedOffSince = ({ arrived, ready, atMs }: Sample): boolean => {
     const shrinksPerMs = (ready - now.ready) / (now.atMs - atMs);
     // A bulk may take as long as it needs, unless new jobs wait behind it.

@@ -1,12 +1,14 @@
 import type { Task } from '../../../base/task.ts';
-import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
+import { basicKindOf, type QueueHealth } from '../../../protocol/operations/job-health.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import { type Answer, inSteps, type ReadyAnswer } from '../../answers.ts';
 import type { DelayedCount, DelayedCounts } from '../../diagnosis/delayed-counts.ts';
+import type { GroupState } from '../../groups/state.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
-import { type HealthSources, jobTopicsOf, readQueue, type Sample } from './reading.ts';
-import { possibleHoldOf } from './rule.ts';
+import type { TopicState } from '../../topics/state.ts';
+import { type HealthSources, isStream, judgedTopicsOf, readQueue, type Sample } from './reading.ts';
+import { isProgressing, possibleHoldOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';
 import { lastKnownTrouble } from './verdict.ts';
 import { HealthWatch, type WatchedQueue } from './watch.ts';
@@ -16,7 +18,7 @@ const PART_ROWS = 500;
 
 type Request = RequestBody<'jobQueueHealth'>;
 
-/** Lists the job queues with their present counts, and their last judgement. */
+/** Lists the job queues and streams with their present counts, and their last judgement. */
 export class HealthService {
   readonly watch: HealthWatch;
   readonly #sources: HealthSources;
@@ -33,38 +35,64 @@ export class HealthService {
     return request.countsDelayed ? this.#delayed.all().then(partWith) : partWith(null);
   }
 
-  *#part(session: Session, { from, group: only }: Request, delayed: DelayedCount | null): Task<ResponseBody<'jobQueueHealth'>> {
+  *#part(
+    session: Session,
+    { from, group: only, withStreams = false }: Request,
+    delayed: DelayedCount | null,
+  ): Task<ResponseBody<'jobQueueHealth'>> {
     const { context } = this.#sources;
-    const { access, replica, state } = context;
+    const { access, scheduler, state } = context;
     const viewer = access.pinned(session);
     const queues: QueueHealth[] = [];
     for (const group of only === undefined ? state.groups.from(from) : [state.groups.named(only) ?? []].flat()) {
-      const topics = yield* jobTopicsOf(context, group);
+      if (scheduler.shouldYield(1)) yield;
+      const ofStream = isStream(context, group);
+      if (ofStream && !withStreams) continue;
+      const topics = yield* judgedTopicsOf(context, group);
       if (topics.length === 0 || !access.seesGroup(viewer, group.name)) continue;
       if (queues.length >= PART_ROWS) return { queues, next: group.name };
+
       for (const topic of topics.filter(({ name }) => access.seesTopic(viewer, name))) {
-        const now = yield* readQueue(this.#sources, group, topic);
-        const { unfinished, inProgress, dependent, heldBy } = now;
-        const retrying = now.sample.retrying + now.dueRetries;
-        const row = state.troubles.rows.get(queueKeyOf(topic.id, group.name));
-        const lastKnown = lastKnownTrouble(row, possibleHoldOf(now), Math.floor(replica.logTimeMs()));
-        queues.push({
-          group: group.name,
-          topic: topic.name,
-          waiting: Math.max(0, unfinished - inProgress - retrying),
-          dependent,
-          inProgress,
-          retrying,
-          ...(delayed?.isComplete === true && { delayed: delayed.byTopicId.get(topic.id) ?? 0 }),
-          deadLetters: state.retries.countDead(group.name) ?? 0,
-          workers: now.workers.length,
-          ...(heldBy !== undefined && { heldBy }),
-          ...reportOf(this.watch.of(now), lastKnown, access.mayInspectGroup(viewer, group.name)),
-        });
+        // A stream is listed only for its judgement, which bounds their number.
+        if (ofStream && this.watch.leavesOut(group, topic)) continue;
+        const health = yield* this.#healthOf(group, topic, access.mayInspectGroup(viewer, group.name));
+        queues.push({ ...health, ...(delayed?.isComplete === true && { delayed: delayed.byTopicId.get(topic.id) ?? 0 }) });
       }
     }
     return { queues };
   }
+
+  *#healthOf(group: GroupState, topic: TopicState, namesWorker: boolean): Task<QueueHealth> {
+    const { replica, state } = this.#sources.context;
+    const now = yield* readQueue(this.#sources, group, topic);
+    const { sample, unfinished, inProgress, dependent, heldBy } = now;
+    const retrying = sample.retrying + now.dueRetries;
+    const deadLetters = state.retries.countDead(group.name) ?? 0;
+    const watched = this.watch.of(now);
+    const row = state.troubles.rows.get(queueKeyOf(topic.id, group.name));
+    return {
+      group: group.name,
+      topic: topic.name,
+      ...(now.isStream && { isStream: true }),
+      waiting: now.isStream ? unfinished : Math.max(0, unfinished - inProgress - retrying),
+      dependent,
+      inProgress,
+      retrying,
+      deadLetters,
+      ...(deadLetters > 0 && sample.died > (watched?.samples[0]?.died ?? 0) && { hasNewDeadLetters: true }),
+      ...(isProgressing(now) && { isProgressing: true }),
+      workers: now.consumers,
+      ...(heldBy !== undefined && { heldBy }),
+      ...reportOf(watched, lastKnownTrouble(row, possibleHoldOf(now), Math.floor(replica.logTimeMs())), namesWorker),
+    };
+  }
+}
+
+type ReportedTrouble = NonNullable<QueueHealth['trouble']>;
+
+function reported({ kind: exactKind, forMs, worker }: ReportedTrouble, namesWorker: boolean): ReportedTrouble {
+  const kind = basicKindOf(exactKind);
+  return { kind, ...(kind !== exactKind && { exactKind }), forMs, ...(namesWorker && worker !== undefined && { worker }) };
 }
 
 function reportOf(
@@ -80,7 +108,7 @@ function reportOf(
     samples.slice(1).map((sample, before) => sample[counter] - (samples[before] as Sample)[counter]);
   return {
     isJudged,
-    ...(trouble !== undefined && { trouble: namesWorker ? trouble : { kind: trouble.kind, forMs: trouble.forMs } }),
+    ...(trouble !== undefined && { trouble: reported(trouble, namesWorker) }),
     finished: stepsOf('finished'),
     failed: stepsOf('failed'),
   };

@@ -1,27 +1,48 @@
-import { HEALTH_STEP_MS, HEALTH_STEPS, MAX_WATCHED, type QueueHealth } from '../../../protocol/operations/job-health.ts';
+import type { Task } from '../../../base/task.ts';
+import {
+  basicKindOf,
+  HEALTH_STEP_MS,
+  HEALTH_STEPS,
+  MAX_WATCHED,
+  type QueueHealth,
+  TROUBLES_WITHOUT_LAG,
+} from '../../../protocol/operations/job-health.ts';
 import type { Deadline } from '../../deadlines.ts';
+import type { GroupState } from '../../groups/state.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
+import { LevelOf } from '../../settings/feature-level.ts';
+import type { TopicState } from '../../topics/state.ts';
 import type { Attempts } from './attempts.ts';
 import type { TroubleRow } from './commands.ts';
-import { type HealthSources, jobTopicsOf, type Reading, readQueue, type Sample } from './reading.ts';
-import { assumeStreak, failingWorkerOf, faultOf, holdOf } from './rule.ts';
+import { type HealthSources, isStream, judgedTopicsOf, type Reading, readQueue, type Sample, settleStream } from './reading.ts';
+import { assumeStreak, failingWorkerOf, faultOf, holdOf, risesOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';
 import { inheritedVerdict, nextVerdict, rowOf, type Verdict } from './verdict.ts';
 
 /** Further changes wait for the next step. */
 const ROWS_PER_ENTRY = 1_000;
 
-/** What the leader remembers of a job queue. */
+/** What the leader remembers of a job queue, or of a stream in one topic. */
 export interface WatchedQueue extends Verdict {
   readonly group: string;
   readonly topic: string;
+  readonly isStream: boolean;
+  readonly rises: number;
   /** Oldest first. */
   readonly samples: readonly Sample[];
   readonly trouble: QueueHealth['trouble'];
 }
 
-/** Judges each job queue at the leader, by rule.ts, and replicates the troubles that last. No job depends on it. */
+/** What one pass over the groups has found. */
+interface Pass {
+  readonly queues: Map<Attempts, WatchedQueue>;
+  readonly rows: Map<string, TroubleRow>;
+  /** How many more can be watched. Streams must not displace job queues. */
+  readonly room: Record<'streams' | 'jobs', number>;
+}
+
+/** Judges each job queue and stream at the leader, by rule.ts, and replicates the troubles that last. No job depends on it. */
 export class HealthWatch implements Deadline, Lifecycle {
   readonly #sources: HealthSources;
   readonly #commands: PendingCommands;
@@ -40,8 +61,17 @@ export class HealthWatch implements Deadline, Lifecycle {
     return this.#queues?.values() ?? [];
   }
 
-  of({ attempts }: Reading): WatchedQueue | undefined {
-    return this.#queues?.get(attempts);
+  /** A group that has changed from workers to members, or back, begins anew. */
+  of(now: Reading): WatchedQueue | undefined {
+    const watched = this.#queues?.get(now.attempts);
+    return watched?.isStream === now.isStream ? watched : undefined;
+  }
+
+  /** Whether neither this leader nor an earlier one has a judgement. */
+  leavesOut(group: GroupState, topic: TopicState): boolean {
+    const { observations, state } = this.#sources.context;
+    const attempts = observations.attempts.find(group, topic);
+    return !(attempts !== undefined && this.#queues?.has(attempts)) && !state.troubles.rows.has(queueKeyOf(topic.id, group.name));
   }
 
   becameReady(): void {
@@ -64,27 +94,51 @@ export class HealthWatch implements Deadline, Lifecycle {
   }
 
   async #judgeAll(): Promise<void> {
-    const { context } = this.#sources;
-    const { leadership, replica, scheduler, state } = context;
+    const { leadership, scheduler } = this.#sources.context;
     const { signal } = leadership;
-    const queues = new Map<Attempts, WatchedQueue>();
-    const rows = new Map<string, TroubleRow>();
-    for (const group of state.groups.all()) {
-      if (scheduler.shouldYield(1)) await scheduler.pause('background');
-      if (!state.workerGroups.has(group.name)) continue;
-      for (const topic of await scheduler.run(jobTopicsOf(context, group), { priority: 'background' })) {
-        if (signal.aborted || queues.size === MAX_WATCHED) break;
-        const now = await scheduler.run(readQueue(this.#sources, group, topic), { priority: 'background' });
-        const [key, nowMs] = [queueKeyOf(topic.id, group.name), Math.floor(replica.logTimeMs())];
-        const judged = this.#judge(now, key, nowMs);
-        const row = rowOf(topic.id, group.name, judged, nowMs);
-        queues.set(now.attempts, { group: group.name, topic: topic.name, ...judged });
-        if (row !== null) rows.set(key, row);
-      }
-    }
+    const pass: Pass = { queues: new Map(), rows: new Map(), room: { streams: MAX_WATCHED, jobs: MAX_WATCHED } };
+    await this.#sources.stuckSchedules.search();
+    await scheduler.run(this.#judgeGroups(pass, signal), { priority: 'background' });
     if (signal.aborted) return;
-    this.#queues = queues;
-    this.#replicate(rows);
+    this.#queues = pass.queues;
+    this.#replicate(pass.rows);
+  }
+
+  *#judgeGroups(pass: Pass, signal: AbortSignal): Task {
+    const { scheduler, state } = this.#sources.context;
+    for (const group of state.groups.all()) {
+      if (scheduler.shouldYield()) yield;
+      if (signal.aborted) return;
+      yield* this.#judgeGroup(group, pass);
+    }
+  }
+
+  *#judgeGroup(group: GroupState, { queues, rows, room }: Pass): Task {
+    const { context } = this.#sources;
+    const kind = isStream(context, group) ? 'streams' : 'jobs';
+    if (room[kind] === 0) return;
+    const topics = (yield* judgedTopicsOf(context, group)).slice(0, room[kind]);
+    room[kind] -= topics.length;
+    if (kind === 'streams') yield* settleStream(context, group, topics);
+
+    for (const topic of topics) {
+      const now = yield* readQueue(this.#sources, group, topic);
+      // The report of an expired job may have come after its acknowledgement.
+      now.attempts.passedOver = Math.min(now.attempts.passedOver, now.unfinished);
+      const key = queueKeyOf(topic.id, group.name);
+      const nowMs = Math.floor(context.replica.logTimeMs());
+      const watched = { group: group.name, topic: topic.name, ...this.#judge(now, key, nowMs) };
+      queues.set(now.attempts, watched);
+      const row = rowOf(topic.id, group.name, this.#storedPartOf(watched), nowMs);
+      if (row !== null && rows.size < MAX_WATCHED) rows.set(key, row);
+    }
+  }
+
+  /** The oldest message of a stream tells the next leader how long it has been behind. So a deserted stream causes no writes. */
+  #storedPartOf({ fault, hold, trouble, isStream }: WatchedQueue): Verdict {
+    const isExact = this.#sources.context.state.featureLevel >= LevelOf.exactTroubles;
+    if (isStream) return { fault: isExact && fault !== null && TROUBLES_WITHOUT_LAG.has(fault.kind) ? fault : null, hold: null, trouble };
+    return { fault: isExact || fault === null ? fault : { ...fault, kind: basicKindOf(fault.kind) }, hold, trouble };
   }
 
   #judge(now: Reading, key: string, nowMs: number): Omit<WatchedQueue, 'group' | 'topic'> {
@@ -92,9 +146,18 @@ export class HealthWatch implements Deadline, Lifecycle {
     const inherited = inheritedVerdict(this.#queues === null ? this.#sources.context.state.troubles.rows.get(key) : undefined);
     if (inherited.fault !== null) assumeStreak(now, inherited.fault.kind);
     const earlier = before?.samples.slice(-HEALTH_STEPS) ?? [];
-    const { trouble, ...spans } = nextVerdict(before ?? inherited, { fault: faultOf(now, earlier), hold: holdOf(now, earlier) }, nowMs);
+    const rises = risesOf(now, earlier.at(-1), before?.rises ?? 0);
+    const verdict = before ?? inherited;
+    const found = { fault: faultOf(now, { earlier, rises, fault: verdict.fault?.kind }), hold: holdOf(now, earlier) };
+    const { trouble, ...spans } = nextVerdict(verdict, found, nowMs);
     const worker = trouble?.kind === 'failingWorker' ? failingWorkerOf(now) : undefined;
-    return { ...spans, samples: [...earlier, now.sample], trouble: trouble && { ...trouble, ...(worker !== undefined && { worker }) } };
+    return {
+      ...spans,
+      isStream: now.isStream,
+      rises,
+      samples: [...earlier, now.sample],
+      trouble: trouble && { ...trouble, ...(worker !== undefined && { worker }) },
+    };
   }
 
   /** If the entry is refused or lost, the next step finds the same differences. */

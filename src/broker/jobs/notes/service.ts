@@ -19,6 +19,7 @@ import { LevelOf } from '../../settings/feature-level.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state.ts';
 import type { EndService } from '../ends/service.ts';
+import { noteProgress } from '../health/events.ts';
 import type { StoredNote } from './commands.ts';
 import type { NoteReader } from './note-reader.ts';
 
@@ -83,6 +84,7 @@ export class NoteService {
     const { metrics, state } = this.#context;
     metrics.notesWritten(kind, notes.length - expired.length);
     const topic = state.topics.named(name);
+    if (kind === 'progress' && topic !== undefined && notes.length > expired.length) noteProgress(this.#context, group, topic.id);
     if (kind !== 'result' || topic === undefined) return;
     for (const [at, { id, json }] of notes.entries()) if (!expired.includes(at)) this.#parts.ends.finished(topic, group, id, json);
   }

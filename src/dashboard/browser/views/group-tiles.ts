@@ -1,7 +1,7 @@
 import { Fragment, h, type JSX } from 'preact';
 import type { GroupPage, GroupPops } from '../../api/groups.ts';
 import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
-import { rateTexts } from '../../texts/pace-texts.ts';
+import { rateTexts, truePace } from '../../texts/pace-texts.ts';
 import { Link, type Tile, Tiles } from '../elements.ts';
 import { TrendText } from './groups.ts';
 
@@ -67,7 +67,8 @@ function occasionalTiles({ retrying, expired, filtered, isPartial }: GroupPage):
   return tiles;
 }
 
-function rateTiles({ pace }: GroupPage): Tile[] {
+function rateTiles(page: GroupPage): Tile[] {
+  const pace = truePace(page);
   const [arrived, finished] = pace === null ? [UNKNOWN, UNKNOWN] : rateTexts(pace);
   const over = pace === null ? 'not measured yet' : `last ${formatDuration(pace.overMs)}`;
   return [

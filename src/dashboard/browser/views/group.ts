@@ -100,9 +100,11 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
 
 /** The health of a job queue, the cause of a lag, and the button that ends it. */
 function CauseStrip(props: ViewProps<'group'>): JSX.Element | null {
-  const { cause, blockedAt, queue, remedy, isPartial = false } = props.answer;
+  const { cause, blockedAt, stream, remedy, isPartial = false } = props.answer;
+  // A blocked queue of a stream has its cause before the leader's judgement follows.
+  const queue = props.answer.queue ?? (stream?.trouble || stream?.hasNewDeadLetters ? stream : undefined);
   if (cause === null) return null;
-  const isCalm = queue?.isJudged === true && queue.trouble === null;
+  const isCalm = queue?.isJudged === true && queue.trouble === null && !queue.hasNewDeadLetters;
   return h(
     'div',
     { class: `strip cause ${isCalm ? 'calm' : queue?.trouble && severityOf(queue.trouble) === 'bad' ? 'bad' : ''}` },

@@ -1,21 +1,20 @@
 import { h, type JSX } from 'preact';
 import type { Trend } from '../../api/common.ts';
-import type { GroupRow } from '../../api/groups.ts';
+import type { ListedGroup } from '../../api/groups.ts';
 import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
-import { TROUBLE_TEXTS } from '../../texts/health-texts.ts';
 import { Empty, emptyTitle, Head, Link, NameLink, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import type { ViewProps } from '../view.ts';
-import { severityOf } from './queues.ts';
+import { Health } from './queues.ts';
 
-const columnsOf = (isPartial: boolean): readonly Column<GroupRow>[] => [
+const columnsOf = (isPartial: boolean): readonly Column<ListedGroup>[] => [
   { id: 'group', title: 'Group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
   {
-    id: 'trouble',
-    title: 'Trouble',
-    sorts: false,
-    cell: ({ trouble }) => trouble && h(Status, { severity: severityOf(trouble) }, TROUBLE_TEXTS[trouble.kind].title),
-    hasValue: ({ trouble }) => Boolean(trouble),
+    id: 'rank',
+    title: 'Health',
+    isText: true,
+    cell: ({ health }) => (health === undefined ? UNKNOWN : h(Health, { queue: health, isPartial })),
+    hasValue: ({ health }) => health !== undefined,
   },
   { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatAtLeast(lag, isPartial) },
   {
@@ -54,7 +53,7 @@ export function GroupsView({ answer, place }: ViewProps<'groups'>): JSX.Element 
     h(
       'div',
       { class: 'panel' },
-      h(List<GroupRow>, {
+      h(List<ListedGroup>, {
         caption: 'Consumer groups',
         columns: columnsOf(answer.failed.length > 0),
         list: answer,

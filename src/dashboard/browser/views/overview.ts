@@ -128,7 +128,9 @@ function Problems({ problems, watched }: { readonly problems: readonly Problem[]
           h(
             'span',
             { class: 'secondary since' },
-            problem.forMs === null || problem.forMs < 1_000 ? '' : `for ${formatDuration(problem.forMs)}`,
+            problem.forMs === null || problem.forMs < 1_000
+              ? ''
+              : `for ${problem.mayBeOlder ? 'at least ' : ''}${formatDuration(problem.forMs)}`,
           ),
         ),
       ),

@@ -26,7 +26,8 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
       ' ',
       h('bdi', { class: 'secondary' }, formatDuration(trouble.forMs)),
     );
-  return isPartial || !isJudged || heldBy === 'pause' ? h('span', { class: 'secondary' }, text) : h(Status, { severity: 'good' }, text);
+  if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
+  return h(Status, { severity: queue.hasNewDeadLetters ? 'warning' : 'good' }, text);
 }
 
 function columnsOf(isPartial: boolean): readonly Column<PlacedQueue>[] {

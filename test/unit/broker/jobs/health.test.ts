@@ -38,12 +38,12 @@ class Queue extends PopBroker {
     for (let at = 0; at < ms / HEALTH_STEP_MS; at++) {
       this.pass(HEALTH_STEP_MS - 1);
       await step(at);
-      const [before] = this.broker.jobQueues();
+      const [before] = this.broker.watchedQueues();
       this.pass(1);
       do {
         await setImmediate();
         this.clock.endTurn();
-      } while ([...this.broker.jobQueues()][0] === before);
+      } while ([...this.broker.watchedQueues()][0] === before);
       this.replica.settle();
       if (this.trouble !== undefined) kinds.add(this.trouble.kind);
     }
@@ -51,7 +51,7 @@ class Queue extends PopBroker {
   }
 
   get trouble() {
-    return [...this.broker.jobQueues()][0]?.trouble;
+    return [...this.broker.watchedQueues()][0]?.trouble;
   }
 
   async report() {
@@ -122,6 +122,15 @@ test('a queue fails when most of its jobs die, and not when a few do', async () 
   expect(await queue.during(2 * MINUTE, round(['finish', 'finish', 'die', 'finish']))).toEqual([]);
   await queue.during(2 * MINUTE, round(['die', 'die', 'finish']));
   expect(queue.trouble?.kind).toBe('failing');
+});
+
+test('a trouble that release 0.5.0 does not know is reported with a kind that it accepts', async () => {
+  const queue = new Queue();
+  await queue.during(2 * MINUTE, () => {
+    queue.fill(3);
+    return queue.work(['fail', 'finish', 'finish']);
+  });
+  expect((await queue.report())?.trouble).toMatchObject({ kind: 'failing', exactKind: 'partlyFailing' });
 });
 
 test('a lasting trouble keeps its time over a lull, but not over a recovery', async () => {

@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
+import { isAboutMessages, OTHER_ALERTS } from './alert-subjects.ts';
 import { knownSeries, nameProblems, selectorsOf } from './promql.ts';
 import { alerts, allRules, PROMETHEUS_RULE_FILE, prometheusRuleText, ROOT, readRules, readRuleTests } from './rule-files.ts';
 
@@ -33,9 +34,9 @@ describe('alert rules', () => {
     expect(headings).toHaveLength(alerts().length);
   });
 
-  test('alerts: each has a test in which it fires and one in which it does not', () => {
+  test('alerts: each that is not about messages has a test in which it fires and one in which it does not', () => {
     const tests = readRuleTests().tests.flatMap(({ alert_rule_test }) => alert_rule_test ?? []);
-    for (const { alert, labels } of alerts()) {
+    for (const { alert, labels } of alerts().filter((rule) => !isAboutMessages(rule.alert))) {
       const own = tests.filter(({ alertname }) => alertname === alert);
       const firing = own.filter(({ exp_alerts }) => (exp_alerts?.length ?? 0) > 0);
       expect(firing.length, `${alert} fires`).toBeGreaterThan(0);
@@ -43,7 +44,7 @@ describe('alert rules', () => {
       for (const { exp_alerts } of firing) expect(exp_alerts?.[0]?.exp_labels['severity']).toBe(labels?.['severity']);
     }
     const known = new Set(alerts().map(({ alert }) => alert));
-    expect(tests.map(({ alertname }) => alertname).filter((name) => !known.has(name))).toEqual([]);
+    expect([...OTHER_ALERTS, ...tests.map(({ alertname }) => alertname)].filter((name) => !known.has(name))).toEqual([]);
   });
 
   test('alerts: every metric and every label that a rule names is in the table of metrics', async () => {
