@@ -42,6 +42,11 @@ describe('compose.yaml', () => {
     for (const { config } of configs) expect(config.replicas).toEqual(own);
   });
 
+  test('builds no tag twice, and creates the topic of a first job', () => {
+    expect(new Set(services.map(([, { image }]) => image)).size).toBe(services.length);
+    for (const [, service] of services) expect(resolveConfig({ env: environmentOf(service) }).autoCreateTopics).toBe('on');
+  });
+
   test("a container's gateway for RocketMQ clients reaches the others, although brokers tell clients to use localhost", async () => {
     const [first] = services;
     const config = resolveConfig({ env: environmentOf((first as (typeof services)[number])[1]) });
@@ -56,7 +61,7 @@ describe('compose.yaml', () => {
   test.each(services)('%s runs the image of the Dockerfile, and what clients are told leads to it', (name, service) => {
     const config = resolveConfig({ env: environmentOf(service) });
     expect(join(ROOT, service.build.context, service.build.dockerfile)).toBe(DOCKERFILE);
-    expect(readFileSync(DOCKERFILE, 'utf8')).toContain(`-t ${service.image} `);
+    expect(readFileSync(DOCKERFILE, 'utf8')).toContain(`-t ${service.image.replace(`-${name}`, '')} `);
     expect(service.command).toEqual(['ledgermq', 'broker']);
     // Clients on the host connect to the advertised port, so the container must publish the same number.
     for (const port of [config.port, config.port + 2, config.port + 4]) expect(service.ports).toContain(`127.0.0.1:${port}:${port}`);
