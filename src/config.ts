@@ -429,7 +429,7 @@ export const SETTINGS = {
     kind: 'choice',
     choices: ['on', 'off'],
     default: 'on',
-    text: 'on: the leader raises the feature level as soon as all replicas of the broker group support a higher one. off: it is raised only by `ledgermq cluster upgrade`; until then, you can go back to the older release. A new broker group also needs that command, for delayed messages, transactions and retries.',
+    text: 'on: the leader raises the feature level as soon as all replicas of the broker group support a higher one. off: it is raised only by `ledgermq cluster upgrade`; until then, you can go back to the older release. A new cluster also needs that command, for delayed messages, transactions and retries. A further broker group begins at the lowest level of the others.',
   },
   autoCreateTopics: {
     kind: 'choice',

@@ -15,7 +15,7 @@ export type Evidence = 'reset' | 'silent';
 export interface ClusterGossip extends Routing {
   /** Updates the own broker record. Changes are sent at once. */
   publishBroker(change: OwnBrokerChange): void;
-  /** Called by the group's leader only, when it is elected, when the group's members change, and when the group is removed. */
+  /** Called by the group's leader only, when it is elected, when the group's members or level change, and when the group is removed. */
   publishGroup(record: GroupRecord): void;
   /**
    * Publishes a topic's record as this replica has applied it. Every replica calls it, so that its own routes are current; only the

@@ -25,6 +25,7 @@ const BELOW_RESERVE = 1;
 const LAGGING = 2;
 const HAS_IP = 4;
 const GROUP_REMOVED = 1;
+const HAS_LEVEL = 2;
 const MESSAGE_TYPES = ['normal', 'fifo'] as const;
 const DELETED = 1;
 /** Their number is that of the queues of each place. Earlier releases ignore the flag, and pass it on. */
@@ -166,8 +167,10 @@ export function encodeGroup(record: GroupRecord): Uint8Array {
     to.u16(record.leader);
     writeReplicas(to, record.voters);
     writeReplicas(to, record.learners);
-    // A byte of flags, which is left out if it is 0. Write it always before you add a field behind it.
-    if (record.isRemoved === true) to.u8(GROUP_REMOVED);
+    // The byte of flags is left out if it is 0, so each field behind it needs a flag.
+    const flags = (record.isRemoved === true ? GROUP_REMOVED : 0) | (record.featureLevel === undefined ? 0 : HAS_LEVEL);
+    if (flags !== 0) to.u8(flags);
+    if (record.featureLevel !== undefined) to.u16(record.featureLevel);
   });
 }
 
@@ -195,6 +198,7 @@ export function decodeGroup(bytes: Uint8Array): GroupRecord {
     voters,
     learners,
     ...((flags & GROUP_REMOVED) === 0 ? {} : { isRemoved: true }),
+    ...((flags & HAS_LEVEL) === 0 ? {} : { featureLevel: from.u16() }),
   };
 }
 

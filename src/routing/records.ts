@@ -71,6 +71,8 @@ export interface GroupRecord {
   readonly learners: readonly GroupReplica[];
   /** An operator has removed the group from all topics. It leaves the routes as soon as none of its replicas runs. */
   readonly isRemoved?: boolean;
+  /** Missing if the leader has not applied its log yet, or runs a release up to 0.5.0. */
+  readonly featureLevel?: number | undefined;
 }
 
 /** The cluster-wide record of a topic. */

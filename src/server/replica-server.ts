@@ -293,6 +293,7 @@ export class Server implements ServerView {
     archiver?.start();
     if (isNew) peers.links.reintroduce();
     if (isNew) gossip.newlyFormed((term) => replica.heardTerm(term));
+    if (isNew && formedWith[config.replicaId] === incarnation) gossip.founded();
     this.#keep({ quarantineWatch: watchQuarantine(host, recovered, replica) });
   }
 

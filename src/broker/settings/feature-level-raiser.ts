@@ -8,6 +8,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ANY_REQUEST } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
+import { FIRST_FEATURE_LEVEL } from './feature-level.ts';
 
 /**
  * Wait between two checks. A replica announces its level when it connects, but nothing announces that the last replica of an older
@@ -21,6 +22,8 @@ export interface FeatureLevelPorts {
   readonly announcedLevel: () => number;
   /** Raise the level automatically; otherwise only raise() does. */
   readonly autoRaise: boolean;
+  /** The level of the cluster that a new group joins. The group takes it even without `autoRaise`. */
+  readonly startingLevel?: () => number;
 }
 
 /** Raises the feature level of the group once all its replicas support a higher one (leader only). The level is never lowered. */
@@ -61,10 +64,15 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
 
   #look(): void {
     const { state, leadership, deadlines } = this.#context;
-    if (!leadership.ready || !this.#ports.autoRaise || state.featureLevel >= state.newestFeatureLevel) return;
+    const { autoRaise, announcedLevel, startingLevel } = this.#ports;
+    const highestLevel = autoRaise ? state.newestFeatureLevel : startingLevel?.();
+    const mayRise = autoRaise ? state.featureLevel < state.newestFeatureLevel : state.featureLevel === FIRST_FEATURE_LEVEL;
+    if (!leadership.ready || !mayRise || highestLevel === undefined) return;
+
     deadlines.set(this, this.#waitMs);
-    const level = this.#ports.announcedLevel();
-    if (level > state.featureLevel) this.#raise(level, { by: 'all members announce it' }, () => undefined);
+    const level = Math.min(announcedLevel(), highestLevel);
+    const by = autoRaise ? 'all members announce it' : 'the other broker groups have it';
+    if (level > state.featureLevel) this.#raise(level, { by }, () => undefined);
   }
 
   /** Level 0 asks for the highest that all replicas support. */

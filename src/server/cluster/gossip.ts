@@ -1,5 +1,6 @@
 import { hostPort } from '../../base/host-port.ts';
 import type { OwnRoutes } from '../../broker/ports.ts';
+import { FIRST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
 import { peerSecretsOf } from '../../config/peer-secrets.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { Timer } from '../../io/clock.ts';
@@ -19,6 +20,7 @@ import type { BrokerRecord, GroupRecord, GroupReplica, HostPort, TopicRecord } f
 import type { RouteListener } from '../../routing/routing.ts';
 import { ANNOUNCE_MS, Discovery } from './discovery.ts';
 import { GossipSilence } from './gossip-silence.ts';
+import { StartingLevel } from './starting-level.ts';
 
 /** File in the data directory that stores the last boot generation. */
 const GENERATION_FILE = 'gossip-generation';
@@ -48,6 +50,8 @@ export interface GossipPorts {
   group(): { readonly configVersion: number; readonly voters: readonly GroupReplica[]; readonly learners: readonly GroupReplica[] };
   /** Whether an operator has removed the group (`cluster remove`). */
   isRemoved(): boolean;
+  /** The group's level; undefined unless this replica leads and has applied its log. */
+  featureLevel(): number | undefined;
   newestFeatureLevel(): number;
   belowReserve(): boolean;
   linked(replicaId: number): boolean;
@@ -67,6 +71,7 @@ export class ServerGossip implements OwnRoutes {
   #socket: DatagramSocket | null = null;
   #timer: Timer | null = null;
   #onFormerTerm: ((term: number) => void) | null = null;
+  #starting: StartingLevel | null = null;
   readonly #silence: GossipSilence;
   readonly #startedMs: number;
   #discovery: Discovery | null = null;
@@ -169,6 +174,16 @@ export class ServerGossip implements OwnRoutes {
     this.#onFormerTerm = onFormerTerm;
   }
 
+  /** Call it if this run is one of the group's founders, and not the replacement of a lost directory. */
+  founded(): void {
+    this.#starting = new StartingLevel();
+  }
+
+  /** The feature level at which the group joins the cluster. It is the first one unless this run has founded the group. */
+  startingLevel(): number {
+    return this.#starting?.level ?? FIRST_FEATURE_LEVEL;
+  }
+
   /** The link to a replica of the own group was lost. */
   linkLost(replicaId: number, evidence: Evidence): void {
     this.routing.suspect({ brokerName: this.#config.brokerName, replicaId }, evidence);
@@ -223,6 +238,7 @@ export class ServerGossip implements OwnRoutes {
         this.#publishGroup(raft.term);
         this.#compareTerm(raft.term);
       }
+      this.#starting?.observe(this.#otherGroups());
       this.#silence.check();
       this.#endAnnouncement();
       this.#watch();
@@ -257,6 +273,10 @@ export class ServerGossip implements OwnRoutes {
     return this.routing.groups().find(({ brokerName }) => brokerName === this.#config.brokerName);
   }
 
+  #otherGroups(): GroupRecord[] {
+    return this.routing.groups().filter(({ brokerName }) => brokerName !== this.#config.brokerName && !this.routing.isGivenUp(brokerName));
+  }
+
   #publishState(): void {
     const raft = this.#ports.raft();
     const role = raft === null ? 'none' : raft.role === 'leader' ? 'leader' : 'follower';
@@ -270,7 +290,7 @@ export class ServerGossip implements OwnRoutes {
   }
 
   /**
-   * Publishes the group's record once per term, and once per change of its members or of its removal. The log index orders records within a
+   * Publishes the group's record once per term, and once per change of its members, level or removal. The log index orders records within a
    * term; a higher index alone is no reason to publish.
    */
   #publishGroup(term: number): void {
@@ -278,11 +298,12 @@ export class ServerGossip implements OwnRoutes {
     const { configVersion, voters, learners } = this.#ports.group();
     const known = this.#ownGroup();
     const isRemoved = this.#ports.isRemoved();
+    const featureLevel = this.#ports.featureLevel();
     const isSameEpoch = known !== undefined && known.term === term && known.configVersion === configVersion;
-    if (isSameEpoch && (known.isRemoved ?? false) === isRemoved) return;
+    if (isSameEpoch && (known.isRemoved ?? false) === isRemoved && known.featureLevel === featureLevel) return;
     // A new leader may apply the removal after its first record, while its log does not grow.
     const logIndex = Math.max(this.#ports.raft()?.lastIndex ?? 0, isSameEpoch ? known.logIndex + 1 : 0);
-    const record = { brokerName, term, configVersion, logIndex, leader: replicaId, voters, learners };
+    const record = { brokerName, term, configVersion, logIndex, leader: replicaId, voters, learners, featureLevel };
     this.routing.publishGroup(isRemoved ? { ...record, isRemoved } : record);
   }
 

@@ -10,6 +10,7 @@ export function startGossip(host: Host, { stateMachine }: Storage): Promise<Serv
   return ServerGossip.start(config, io, directory.meta.incarnation, {
     raft: () => parts().replica?.status() ?? null,
     group: () => gossipedGroup(parts().replica?.membership() ?? NOBODY, parts().replica?.membershipIndex ?? 0),
+    featureLevel: () => (parts().broker?.isEstablished ? stateMachine.featureLevel : undefined),
     newestFeatureLevel: () => stateMachine.newestFeatureLevel,
     belowReserve: () => parts().recovered?.log.diskFull ?? false,
     isRemoved: () => GROUP_MARKS[stateMachine.setting('groupMark')] === 'removed',

@@ -109,6 +109,7 @@ function makeBroker(host: Host, connected: Connected, replica: Replica, archiver
           io.clock.monotonicMs(),
         ),
       autoRaise: config.featureLevelAutoRaise === 'on',
+      startingLevel: () => gossip.startingLevel(),
     },
     ...brokerSettings(config, {
       space: () => diskUse.measure(),
