@@ -42,6 +42,7 @@ storage:
   # ReadWriteOncePod keeps a second pod away from the log, but needs a CSI driver.
   accessMode: ReadWriteOnce
 
+# With limits.cpu, the pods for definitions, secrets and `helm test` get a limit of 500m. Leave room for that in a quota.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }

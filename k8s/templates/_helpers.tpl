@@ -249,6 +249,16 @@ LEDGERMQ_{{ snakecase $key | upper }}: {{ kindIs "string" $value | ternary $valu
 {{- end }}
 {{- end }}
 
+{{/* The limits of a short-lived pod: (list $ memory). A quota that demands a limit for the brokers' processors demands one here, too. */}}
+{{- define "ledgermq.jobLimits" -}}
+{ {{ if (((index . 0).Values.resources).limits).cpu }}cpu: 500m, {{ end }}memory: {{ index . 1 }} }
+{{- end }}
+
+{{/* Not empty if only an operator raises the feature level. */}}
+{{- define "ledgermq.holdsLevel" -}}
+{{ if has ((.Values.settings).featureLevelAutoRaise | toString | lower) (list "off" "no" "false" "0") }}yes{{ end }}
+{{- end }}
+
 {{/* The end of a pod whose last container runs `ledgermq` as the administrator. It begins within that container. */}}
 {{- define "ledgermq.asAdmin" }}
 {{- $name := include "ledgermq.name" . }}
@@ -264,7 +274,7 @@ LEDGERMQ_{{ snakecase $key | upper }}: {{ kindIs "string" $value | ternary $valu
       {{- end }}
     resources:
       requests: { cpu: 10m, memory: 128Mi }
-      limits: { memory: 512Mi }
+      limits: {{ include "ledgermq.jobLimits" (list . "512Mi") }}
     {{- include "ledgermq.containerSecurity" . | nindent 4 }}
     volumeMounts:
       - { name: tmp, mountPath: /tmp }

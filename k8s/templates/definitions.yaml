@@ -21,9 +21,20 @@ spec:
         # A refused login may pass, too: brokers read a changed secret within two minutes. 25 attempts take a little longer.
         - |
           attempt() {
-            for group in {{ join " " .Values.groups }}; do ledgermq raft status --group "$group" > /dev/null || return 3; done
-            printf %s "$1" | ledgermq definitions apply -
+            for group in {{ join " " .Values.groups }}; do output=$(ledgermq raft status --group "$group" 2>&1 > /dev/null) || return 3; done
+            {{- if include "ledgermq.holdsLevel" . }}
+            if [ -z "$first_topics" ]; then
+              output=$(ledgermq topic list --json 2>&1) || return 3
+              first_topics=$output
+            fi
+            {{- end }}
+            # A rollback applies older definitions to topics that have grown. Images up to 0.5.0 lack the flags for that.
+            flags=$(ledgermq definitions apply --help | grep -oE -- '--(keep-queues|partial)')
+            output=$(printf %s "$1" | ledgermq definitions apply $flags - 2>&1)
           }
+          {{- if include "ledgermq.holdsLevel" . }}
+          {{- .Files.Get "programs/held-level.sh" | trim | nindent 10 }}
+          {{- end }}
           refusals=0
           while [ $refusals -lt 25 ]; do
             {{- with include "ledgermq.otherSite" . }}
@@ -33,12 +44,13 @@ spec:
               exit 0
             fi
             {{- end }}
-            output=$(attempt "$1" 2>&1)
+            attempt "$1"
             status=$?
             printf '%s\n' "$output"
             case "$status $output" in
               [13]*AUTHENTICATION_FAILED*) refusals=$((refusals + 1)) ;;
-              [34]* | 1*FEATURE_LEVEL* | 1*UNKNOWN_OPERATION*) ;;
+              1*FEATURE_LEVEL*) {{ if include "ledgermq.holdsLevel" . }}level_is_too_low {{ end }};;
+              [34]* | 1*UNKNOWN_OPERATION*) ;;
               *) exit $status ;;
             esac
             sleep 3
@@ -66,11 +78,18 @@ spec:
     {{- if hasPrefix (printf "%s/" (clean .mountPath)) (printf "%v/" $user.passwordFile) }}{{ $mounts = append $mounts . | uniq }}{{ end }}
   {{- end }}
 {{- end }}
-{{- with $variables }}{{ $_ := set $container "envFrom" . }}{{ end }}
+{{- $sources := $mounts }}
+{{- with $variables }}
+  {{- $_ := set $container "envFrom" . }}
+  {{- $sources = append $sources . }}
+{{- end }}
 {{- range $mount := $mounts }}
   {{- $_ := set $container "volumeMounts" (append $container.volumeMounts $mount) }}
   {{- range $.Values.extra.volumes }}
-    {{- if eq .name $mount.name }}{{ $_ := set $pod.spec "volumes" (append $pod.spec.volumes . | uniq) }}{{ end }}
+    {{- if eq .name $mount.name }}
+      {{- $_ := set $pod.spec "volumes" (append $pod.spec.volumes . | uniq) }}
+      {{- $sources = append $sources . }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
@@ -86,7 +105,12 @@ spec:
     {{- $newest = . }}
   {{- end }}
 {{- end }}
-{{- if and (dig "status" "succeeded" 0 $newest) (eq (dig "metadata" "annotations" "ledgermq.io/applies" "" $newest) $applies) }}
+{{- $isApplied := and (dig "status" "succeeded" 0 $newest) (eq (dig "metadata" "annotations" "ledgermq.io/applies" "" $newest) $applies) }}
+{{- /* Another source has other passwords. Sources are not part of the hash, so that the Jobs of earlier charts still count. */}}
+{{- range $sources }}
+  {{- $isApplied = and $isApplied (contains (toJson .) (dig "metadata" "annotations" "ledgermq.io/template" "" $newest)) }}
+{{- end }}
+{{- if $isApplied }}
   {{- /* The Job stays as it is, even with another image. A further run would undo what operators have changed since. */}}
   {{- $name = $newest.metadata.name }}
   {{- $template = get $newest.metadata.annotations "ledgermq.io/template" }}
@@ -102,7 +126,7 @@ metadata:
   labels: {{ merge (dict "app.kubernetes.io/component" "definitions") $labels | toJson }}
   annotations: {{ dict "ledgermq.io/applies" $applies "ledgermq.io/template" $template | toJson }}
 spec:
-  # Exit code 2 means a wrong definition or password. Other failures may come from a rollout, and get two more attempts.
+  # Exit code 2 means a wrong definition, password or level. Other failures may come from a rollout, and get two more attempts.
   backoffLimit: 2
   podFailurePolicy:
     rules:

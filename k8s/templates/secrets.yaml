@@ -85,6 +85,6 @@ spec:
             - { name: NODE_EXTRA_CA_CERTS, value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt }
           resources:
             requests: { cpu: 10m, memory: 64Mi }
-            limits: { memory: 256Mi }
+            limits: {{ include "ledgermq.jobLimits" (list . "256Mi") }}
           {{- include "ledgermq.containerSecurity" . | nindent 10 }}
 {{- end }}

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { Context } from '../context.ts';
 import type { DefinitionsFlags } from '../definitions/commands.ts';
 import { YES } from '../input/confirm.ts';
@@ -33,6 +33,8 @@ export function register(program: Command, context: Context): void {
     .argument(...FILE)
     .option('--prune', 'also delete what the sections of the file do not have')
     .option('--force', 'also make changes that cost messages: shorten retentions, and with --prune delete topics and retentions')
+    .option('--keep-queues', 'read "queues" as "at least", so that an older file applies to a topic that has grown')
+    .addOption(new Option('--partial', 'if changes need --force, make all others, and then exit with 2').conflicts(['force', 'prune']))
     .option(...YES)
     .action(async (file: string, flags: DefinitionsFlags) => (await load()).applyDefinitions(context, file, flags));
 }

@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { refuseAll, type Section } from './file.ts';
-import { type Action, changedFields, type Existing, type Kind, type Target } from './kind.ts';
+import { type Action, changedFields, type Existing, type Kind, NeedsForce, type Target } from './kind.ts';
 
 /** A difference between the file and the cluster. */
 export interface Change {
@@ -49,13 +49,29 @@ export async function changesOf(sections: readonly Section[], target: Target): P
   return [...changes, ...deletions];
 }
 
-/** @returns an action for each change @throws CommandError (usage) with all changes that are not allowed */
-export async function checkAll(changes: readonly Change[]): Promise<Action[]> {
+export interface Plan {
+  readonly actions: ReadonlyMap<Change, Action>;
+  /** The changes that are left out, with their reasons. */
+  readonly skipped: readonly string[];
+}
+
+/** @param isPartial skips the updates that need --force @throws CommandError (usage) with all changes that are not allowed */
+export async function checkAll(changes: readonly Change[], isPartial: boolean): Promise<Plan> {
   const problems: string[] = [];
-  const actions: (Action | undefined)[] = [];
-  for (const { name, check } of changes) actions.push(await collecting(problems, name, async () => check()));
+  const skipped: string[] = [];
+  const actions = new Map<Change, Action>();
+  for (const change of changes) {
+    await collecting(problems, change.name, async () => {
+      try {
+        actions.set(change, await change.check());
+      } catch (error) {
+        if (!isPartial || !(error instanceof NeedsForce)) throw error;
+        skipped.push(`${change.name}: ${error.detail}`);
+      }
+    });
+  }
   refuseAll(problems);
-  return actions as Action[];
+  return { actions, skipped };
 }
 
 async function collecting<T>(problems: string[], name: string, work: () => Promise<T>): Promise<T | undefined> {

@@ -27,6 +27,8 @@ export interface DefinitionsFlags extends ClientFlags, YesFlags {
   readonly only?: readonly string[];
   readonly prune?: boolean;
   readonly force?: boolean;
+  readonly keepQueues?: boolean;
+  readonly partial?: boolean;
 }
 
 interface Definitions {
@@ -62,20 +64,22 @@ export async function applyDefinitions(context: Context, path: string, flags: De
   using target = await connect(context, flags, path, file);
   const all = await changesOf(file.sections, target);
   const changes = all.filter(({ action }) => flags.prune === true || action !== 'delete');
-  const actions = await checkAll(changes);
+  const { actions, skipped } = await checkAll(changes, flags.partial === true);
   await confirmKeyMoves(context, target.session.groups(), target.outlook.keyMoves, flags);
-  for (const [at, action] of actions.entries()) {
-    const change = changes[at] as Change;
+
+  for (const [at, [change, action]] of [...actions].entries()) {
     await action().catch((error: unknown) => {
       note(context, `${at} of ${changes.length} changes are made; ${change.name} failed. Repeat the command to continue`);
       throw error;
     });
     if (!flags.json) write(context, lineOf(change));
   }
-  if (flags.json) writeJson(context, { changes });
+
+  if (flags.json) writeJson(context, { changes: [...actions.keys()] });
   else if (changes.length === 0) write(context, 'no changes\n');
   if (all.length > changes.length)
     note(context, `the cluster has ${all.length - changes.length} more definitions; "definitions diff" lists them, --prune deletes them`);
+  if (skipped.length > 0) throw usageError(['all changes were made except these:', ...skipped].join('\n  '));
 }
 
 const lineOf = ({ action, name, differences }: Change): string =>
@@ -123,6 +127,7 @@ async function connect(
     outlook: new Outlook(session),
     caller: credentials?.user,
     isForced: flags.force === true,
+    keepsQueues: flags.keepQueues === true,
     defines: (name) => sections.some(({ wanted }) => wanted.has(name)),
     isJobQueue,
     async secret({ file, variable }) {

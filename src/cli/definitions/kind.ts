@@ -12,6 +12,8 @@ export interface Target {
   readonly caller: string | undefined;
   /** Data may be deleted. */
   readonly isForced: boolean;
+  /** A topic may have more queues than the file names. */
+  readonly keepsQueues: boolean;
   /** Whether the file has a definition. @param name as Kind.nameOf() gives it */
   defines(name: string): boolean;
   /** Whether the file has a job queue in this topic, even if `--only` leaves that section out. An export has all, or none. */
@@ -66,6 +68,13 @@ export function changedFields(wanted: object, existing: object): string[] {
 }
 
 export const invalid = (text: string): LedgerError => new LedgerError('BAD_REQUEST', text);
+
+/** Refuses an update that can cost messages. No other change of the file depends on it. */
+export class NeedsForce extends LedgerError {
+  constructor(text: string) {
+    super('BAD_REQUEST', text);
+  }
+}
 
 /** @throws LedgerError of the first broker group that failed */
 export function needAll<T extends { readonly failed: readonly FailedGroup[] }>(outcome: T): T {

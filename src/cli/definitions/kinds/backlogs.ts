@@ -4,7 +4,7 @@ import { text, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
 import { ALL_TOPICS, type BacklogPolicy } from '../../../protocol/operations/backlogs.ts';
-import { acrossGroups, invalid, type Kind, needAll } from '../kind.ts';
+import { acrossGroups, invalid, type Kind, NeedsForce, needAll } from '../kind.ts';
 
 interface Definition {
   readonly topic: string;
@@ -39,7 +39,7 @@ export const BACKLOGS: Kind<Definition> = {
     );
   },
   put({ topic, policy }, existing, { session, isForced }) {
-    if (policy === 'drop' && existing?.definition.policy === 'keep' && !isForced) throw invalid(NEEDS_FORCE);
+    if (policy === 'drop' && existing?.definition.policy === 'keep' && !isForced) throw new NeedsForce(NEEDS_FORCE);
     return async () => void needAll(await setBacklogPolicy(session.groups(), topic, policy));
   },
   remove({ definition }, { session, isForced }) {

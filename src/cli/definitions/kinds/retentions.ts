@@ -8,7 +8,7 @@ import { isDlqTopic, RESULTS_TOPIC } from '../../../protocol/names.ts';
 import type { LongerRetention } from '../../../protocol/operations/retentions.ts';
 import { Op } from '../../../protocol/operations.ts';
 import { duration, size } from '../fields.ts';
-import { acrossGroups, type Existing, invalid, type Kind, needAll, type Target } from '../kind.ts';
+import { acrossGroups, type Existing, invalid, type Kind, NeedsForce, needAll, type Target } from '../kind.ts';
 
 const SHAPE = new Shape<LongerRetention>(
   'retentions',
@@ -66,7 +66,7 @@ export const RETENTIONS: Kind<LongerRetention, Existing<LongerRetention> & { rea
     const { session, isForced } = target;
     const lower = isForced ? [] : await lowerLimits(wanted, target);
     if (lower.length > 0 && (await mayHaveMessages(wanted.name, target)))
-      throw invalid(`lowering ${lower.join(' and ')} can delete messages; check the units (m is minutes), or add --force`);
+      throw new NeedsForce(`lowering ${lower.join(' and ')} can delete messages; check the units (m is minutes), or add --force`);
     return async () => void needAll(await setRetention(session.groups(), wanted, ADMIN_TIMEOUT_MS));
   },
   remove({ definition, keptMessages }, { session, isForced }) {

@@ -8,6 +8,7 @@ import { openPlaces } from '../../../protocol/open-places.ts';
 import type { Place } from '../../../protocol/operations/routes.ts';
 import { messagesIn } from '../../../protocol/operations/topics.ts';
 import { Op } from '../../../protocol/operations.ts';
+import { Perm } from '../../../protocol/perm.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesFault, prioritiesField } from '../../../protocol/priorities.ts';
 import { parsePerm, parseReplication, showPerm, showReplication } from '../../input/options.ts';
 import { changedFields, type Existing, invalid, type Kind, needAll, type Target } from '../kind.ts';
@@ -72,6 +73,17 @@ async function nextPlacementOf(wanted: Definition, existing: readonly Place[], {
   const isAtHome = placement.some((place) => isOpen(place) && !isIn(left, place));
   const replacements = (isAtHome ? left : existing).filter((place) => !isIn(placement, place));
   return [...placement.filter((place) => isOpen(place) || isIn(existing, place)), ...replacements];
+}
+
+/** With `keepsQueues`, raises `queues` to what the topic has. @returns `wanted` itself if the topic has no more than that */
+function withPresentQueues(wanted: Definition, existing: readonly Place[], { keepsQueues }: Target): Definition {
+  const queues = byGroup(placementOf(wanted, existing));
+  const isLarger = (place: Place): boolean => place.queues > (queues[place.brokerName] ?? 0);
+  if (!keepsQueues || !existing.some(isLarger)) return wanted;
+
+  // Growing a drained place by its name would open it again.
+  const kept = existing.filter((place) => isLarger(place) || place.perm === Perm.read);
+  return { ...wanted, queues: { ...queues, ...byGroup(kept) } };
 }
 
 async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue }: Target): Promise<readonly Place[]> {
@@ -152,7 +164,9 @@ export const TOPICS: Kind<Definition, Topic> = {
       };
     });
   },
-  async differences(wanted, { definition, placement }, target) {
+  async differences(given, { definition, placement }, target) {
+    const wanted = withPresentQueues(given, placement, target);
+    if (wanted !== given) target.warn(`topic ${wanted.name} has more queues than "queues" names, and keeps them`);
     const queues = byGroup(await nextPlacementOf(wanted, placement, target));
     const [named, used] = [byGroup(placementOf(wanted, placement)), queues].map((each) => Object.keys(each).join(', '));
     const isLeft = (name: string): boolean => openPlaces(placement).every(({ brokerName }) => brokerName !== name);
@@ -163,7 +177,8 @@ export const TOPICS: Kind<Definition, Topic> = {
       { ...definition, queues: byGroup(placement), priorities: definition.priorities ?? 0 },
     );
   },
-  async put(wanted, existing, target) {
+  async put(given, existing, target) {
+    const wanted = withPresentQueues(given, existing?.placement ?? [], target);
     const { name, messageType, queues, priorities } = wanted;
     if (existing !== undefined && existing.definition.priorities !== priorities)
       throw invalid(fixedPrioritiesText({ topic: name, ...prioritiesField(existing.definition.priorities) }));

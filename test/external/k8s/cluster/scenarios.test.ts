@@ -1,6 +1,7 @@
 import { beforeAll, describe } from 'vitest';
 import { ROOT } from '../tools.ts';
 import { backupAndRestore } from './backup.ts';
+import { heldLevel } from './held-level.ts';
 import { badUpgrade, firstRelease, lateRollback, secureRelease } from './helm.ts';
 import { Load } from './load.ts';
 import { Operations } from './operations.ts';
@@ -25,7 +26,10 @@ describe('on Kubernetes', () => {
   describe('side by side', () => {
     sequence('operations', () => operations.onPods());
     sequence('secrets', () => securedLater(new Site('secrets').use()));
-    sequence('subchart', () => subchart(new Site('subchart').use()));
+    sequence('definitions', () => {
+      describe('subchart', () => subchart(new Site('subchart').use()));
+      describe('a held level', () => heldLevel(new Site('held').use()));
+    });
     sequence('recovery', () => {
       backupAndRestore();
       describe('a bad upgrade', () => badUpgrade(new Site('rollback').use()));

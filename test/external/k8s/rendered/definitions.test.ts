@@ -57,16 +57,22 @@ test("of the brokers' additions, the Job gets only those with passwords", async 
   expect(await additions({ passwordFile: '/passwords/shop' })).toEqual([undefined, [extra.volumes[0]], [extra.volumeMounts[0]]]);
 });
 
-/** Runs the Job's script with a stand-in for `ledgermq`, whose `command` fails the first `failures` times. */
-async function runJob(command: string, failures: number, code: number, text: string) {
+/** Runs the Job's script. @param program stands in for `ledgermq`, and adds a byte to the file `attempts` for each one */
+async function runWith(program: string, flags = '') {
   const { directory } = tempDisk();
-  const program = `[ "$1" = ${command} ] || exit 0; echo >>attempts; [ $(wc -l <attempts) -gt ${failures} ] && exit; echo '${text}' >&2; exit ${code}`;
-  for (const [name, script] of Object.entries({ ledgermq: program, sleep: '' }))
+  for (const [name, script] of Object.entries({ ledgermq: `[ "$3" = --help ] && exit\n${program}`, sleep: '' }))
     writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
   const env = { PATH: `${directory}:${process.env['PATH']}` };
-  const { status, stdout } = spawnSync('sh', ['-c', ...(containerOf(await jobOf(MAILS)).args ?? [])], { cwd: directory, env });
+  const { args = [] } = containerOf(await jobOf(MAILS, flags));
+  const { status, stdout } = spawnSync('sh', ['-c', ...args], { cwd: directory, env });
   return { status, log: String(stdout), attempts: readFileSync(join(directory, 'attempts')).length };
 }
+
+/** `command` fails the first `failures` times. */
+const runJob = (command: string, failures: number, code: number, text: string) =>
+  runWith(
+    `[ "$1" = ${command} ] || exit 0; echo >>attempts; [ $(wc -l <attempts) -gt ${failures} ] && exit; echo '${text}' >&2; exit ${code}`,
+  );
 
 test.each([
   [3, 'no broker answers', 2],
@@ -88,4 +94,34 @@ test.each(['raft', 'definitions'])('the Job outlasts a login that is refused to 
 
 test('the Job waits without a limit for brokers that do not know their users yet', async () => {
   expect(await runJob('raft', 50, 3, 'NOT_READY: this broker has just started')).toMatchObject({ status: 0, attempts: 51 });
+});
+
+test('an older image gets no flags that it does not know', async () => {
+  const program = '[ "$1" = definitions ] || exit 0; echo >>attempts; echo "$*"';
+  expect(await runWith(program)).toMatchObject({ log: 'definitions apply -\n' });
+});
+
+test.each([
+  ['raises a new cluster', 'off', [1, 1], [], { status: 0, attempts: 2 }],
+  ['does not raise a cluster with topics', 'off', [1, 1], ['mails'], { status: 2, attempts: 10 }],
+  ['does not raise an upgraded cluster', 'false', [1, 11], [], { status: 2, log: expect.stringContaining('`ledgermq cluster upgrade`') }],
+  ['waits if the level is not held', 'on', [11], [], { status: 0, attempts: 50 }],
+])('for definitions that need a higher level, the Job %s', async (_, setting, levels, topics, outcome) => {
+  // The first raise finds a replica down.
+  const program = `case "$1 $2" in
+    'topic list') echo '${JSON.stringify({ topics })}' ;;
+    'cluster status') echo '${JSON.stringify(levels.map((featureLevel) => ({ featureLevel })))}' ;;
+    'cluster upgrade') if [ -e asked ]; then touch raised; else touch asked; echo '{"featureLevel":1}'; fi ;;
+    'definitions apply') echo >>attempts; [ -e raised ] || [ $(wc -l <attempts) -eq 50 ] || { echo FEATURE_LEVEL; exit 1; } ;;
+  esac`;
+  expect(await runWith(program, `--set settings.featureLevelAutoRaise=${setting}`)).toMatchObject(outcome);
+});
+
+test('the Jobs and the test have a limit for the processor exactly if the brokers have one', async () => {
+  const limits = async (flags: string) =>
+    (await chartObjects(`--set-json definitions=${JSON.stringify(MAILS)} ${flags}`))
+      .filter(({ kind }) => kind === 'Job' || kind === 'Pod')
+      .map((object) => JSON.stringify(object).includes('"limits":{"cpu"'));
+  expect(await limits('--set resources.limits.cpu=2')).toEqual([true, true, true]);
+  expect(await limits('')).toEqual([false, false, false]);
 });

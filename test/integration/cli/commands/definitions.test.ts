@@ -126,6 +126,46 @@ test('shortening the retention of a topic with messages needs --force', SLOW, as
   expect([(await apply('60d', 900)).exit, (await apply('6m', 50, '--force')).exit]).toEqual([0, 0]);
 });
 
+test('--partial makes the changes that need no --force, and fails with the others', SLOW, async () => {
+  const { broker, run } = await started();
+  const fileOf = (retentionMs: number, policy: string, maxAttempts: number) => ({
+    topics: [{ name: 'audit' }],
+    retentions: [{ name: 'audit', retentionMs, maxBytes: 900 }],
+    backlogs: [{ topic: 'audit', policy }],
+    groupSettings: [{ group: 'mailer', maxAttempts }],
+  });
+  const exported = async () => JSON.parse((await broker.cli('definitions', 'export')).stdout);
+  await run('apply', fileOf(9e9, 'keep', 9));
+  await broker.client.producer().send({ topic: 'audit', body: 'x' });
+
+  const older = fileOf(3e9, 'drop', 3);
+  expect((await run('apply', { ...older, jobQueues: [{ topic: 'typo' }] }, '--partial')).exit).toBe(2);
+  expect(await exported()).toMatchObject(fileOf(9e9, 'keep', 9));
+
+  const stderr = expect.stringMatching(/except these:\n +retention audit: .*\n +backlog policy of audit: /);
+  expect(await run('apply', older, '--partial')).toMatchObject({ exit: 2, stderr });
+  expect(await exported()).toMatchObject(fileOf(9e9, 'keep', 3));
+});
+
+test('--keep-queues keeps further queues and broker groups, adds missing queues, and opens no drained group', SLOW, async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const { endpoints } = cluster.local;
+  using session = await AdminSession.connect({ endpoints });
+  await until('both groups are known', () => session.brokers.length === 2);
+  const apply = async (queues: number | object) => {
+    const file = JSON.stringify({ topics: [{ name: 'orders', queues }] });
+    expect(await cli(['definitions', 'apply', '-', '--keep-queues', '--endpoint', String(endpoints)], {}, file)).toMatchObject({ exit: 0 });
+    return (await session.topics().describe(['orders']))[0]?.placement;
+  };
+
+  await apply({ a: 1, b: 8 });
+  expect(await apply({ a: 2 })).toMatchObject([{ queues: 2 }, { queues: 8 }]);
+  expect(await apply(4)).toMatchObject([{ queues: 4 }, { queues: 8 }]);
+  await cluster.cli('cluster', 'drain', 'a');
+  expect(await apply(6)).toMatchObject([{ queues: 4, perm: 4 }, { queues: 8 }]);
+});
+
 test('with two broker groups, placements are kept, a group that differs is mended, and messages keep their queues', SLOW, async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
