@@ -33,7 +33,7 @@ settings: {}
 # It gets users' passwords from `extra`: the mount that has a passwordFile, and envFrom if a user has a passwordVariable.
 definitions: {}
 
-# Kubernetes allows no change of these after the installation. docs/operations/kubernetes.md#volumes has the way around it.
+# Kubernetes allows no change of these after the installation. docs/operations/kubernetes-operating.md#volumes has the way around it.
 storage:
   # A new broker group takes a 32nd of this as the size of its log's segments, at most 1 GiB, and keeps that if the volumes grow.
   size: 10Gi

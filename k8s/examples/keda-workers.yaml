@@ -1,5 +1,5 @@
 # Scales the Deployment `billing` by the backlog of its consumer group, with KEDA's Prometheus scaler. Apply it in the Deployment's
-# namespace. docs/operations/kubernetes.md#scale explains the numbers.
+# namespace. docs/operations/kubernetes-operating.md#scale explains the numbers.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

@@ -92,7 +92,7 @@
 {{- with $steps }}
   {{- $advice := "If you did not mean that, correct the values. Otherwise run these commands, and then repeat the upgrade:" }}
   {{- if include "ledgermq.otherSite" $ }}
-    {{- $advice = print "The commands below are for the site that serves: for a standby, see docs/operations/kubernetes.md#change-the-two-sites. " $advice }}
+    {{- $advice = print "The commands below are for the site that serves: for a standby, see docs/operations/kubernetes-operating.md#change-the-two-sites. " $advice }}
   {{- end }}
   {{- fail (printf "nothing was changed, because the values add or remove replicas. %s\n\n%s\n" $advice (join "\n" .)) }}
 {{- end }}

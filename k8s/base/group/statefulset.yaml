@@ -13,7 +13,7 @@ spec:
   updateStrategy: { type: RollingUpdate }
   # Long enough for the service and for clients to see the replica before the next one stops.
   minReadySeconds: 5
-  # Volumes stay after a scale-down, until an operator deletes them (docs/operations/kubernetes.md#scale).
+  # Volumes stay after a scale-down, until an operator deletes them (docs/operations/kubernetes-operating.md#scale).
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector:
     matchLabels: { app.kubernetes.io/name: ledgermq, app.kubernetes.io/component: broker }
@@ -85,7 +85,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - name: LEDGERMQ_PEER_SECRET
               valueFrom: { secretKeyRef: { name: ledgermq-peers, key: secret } }
-            # A second secret that is accepted, while the secret is changed (docs/operations/kubernetes.md).
+            # A second secret that is accepted, while the secret is changed (docs/operations/kubernetes-operating.md).
             - name: LEDGERMQ_PEER_SECRET_ALSO
               valueFrom: { secretKeyRef: { name: ledgermq-peers, key: also, optional: true } }
           envFrom:

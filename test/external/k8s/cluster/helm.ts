@@ -32,7 +32,7 @@ export function firstRelease(site: Site): void {
     const secret = (): Promise<string> => site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'");
     const before = [await site.podIds(), await site.claims(), await secret()];
     for (const replicas of [5, 3]) {
-      const upgrade = runbook('kubernetes.md', 'Change the number of replicas')(0).replace('replicas=5', `replicas=${replicas}`);
+      const upgrade = runbook('kubernetes-operating.md', 'Change the number of replicas')(0).replace('replicas=5', `replicas=${replicas}`);
       await site.run(await stepsFor(site, upgrade));
       await site.run(upgrade);
       await site.settled(replicas);
@@ -69,7 +69,7 @@ export function badUpgrade(site: Site): void {
     await partition(0);
     await crash();
 
-    await site.run(runbook('kubernetes.md', 'A bad upgrade')(0));
+    await site.run(runbook('kubernetes-operating.md', 'A bad upgrade')(0));
     await site.settled(3);
     expect(await untouched()).toEqual(before);
     return load.check();
@@ -79,7 +79,7 @@ export function badUpgrade(site: Site): void {
 /** A release that is rolled back to an older image after its feature level has risen. */
 export function lateRollback(site: Site): void {
   site.scenario('a late rollback stops only one pod, and the newer image brings it back', async () => {
-    const forward = runbook('kubernetes.md', 'A rollback after the level has risen')(0);
+    const forward = runbook('kubernetes-operating.md', 'A rollback after the level has risen')(0);
     await site.run('helm install ledgermq ./k8s -n ledgermq --create-namespace --wait --timeout 10m');
     const load = await Load.start(site);
     const untouched = (await site.podIds()).slice(0, 2);
@@ -129,7 +129,7 @@ export function secureRelease(site: Site): void {
 
   site.scenario('helm upgrade refuses to drop a group, and its steps remove it', async () => {
     const pods = await site.podIds();
-    const upgrade = `${runbook('kubernetes.md', 'Upgrade')(0)} --set 'groups={a}'`;
+    const upgrade = `${runbook('kubernetes-operating.md', 'Upgrade')(0)} --set 'groups={a}'`;
     const steps = await stepsFor(site, upgrade);
     await until('the removal of group b', () => site.run(steps).then(() => true));
     await site.run(upgrade);

@@ -7,8 +7,8 @@ import { runbook } from './runbook.ts';
 import { until } from './shell.ts';
 import { nameOf, type Site, secondsSince } from './site.ts';
 
-const APPLY = runbook('kubernetes.md', 'Apply a change')(0);
-const scale = runbook('kubernetes.md', 'Scale by hand');
+const APPLY = runbook('kubernetes-operating.md', 'Apply a change')(0);
+const scale = runbook('kubernetes-operating.md', 'Scale by hand');
 
 /** The life of one broker group of `prod`, under load. Each scenario continues where the previous one ended. */
 export class Operations {
@@ -97,7 +97,7 @@ export class Operations {
   async #replaceVolume(pod: string, before?: readonly string[]): Promise<string> {
     const site = this.#site;
     const data = before ?? (await site.incarnations());
-    await site.run(runbook('kubernetes.md', 'Replace a volume')(0).replaceAll('ledgermq-a-1', pod));
+    await site.run(runbook('kubernetes-operating.md', 'Replace a volume')(0).replaceAll('ledgermq-a-1', pod));
     await site.settled(3);
     const changed = (await site.incarnations()).flatMap((id, ordinal) => (id === data[ordinal] ? [] : [`ledgermq-a-${ordinal}`]));
     expect(changed).toEqual([pod]);
@@ -124,7 +124,7 @@ export class Operations {
     editOverlay(site, (prod) => prod.resources.push('group-d'));
     await site.run(APPLY);
     await site.knowsGroups(2);
-    await site.run(runbook('kubernetes.md', 'Add or remove a broker group')(0));
+    await site.run(runbook('kubernetes-operating.md', 'Add or remove a broker group')(0));
     await until('messages in group d', async () => {
       const { queues } = JSON.parse(await site.ledgermq('topic describe orders --json')) as {
         queues: { brokerName: string; maxOffset: number }[];
@@ -146,7 +146,7 @@ export class Operations {
     const pods = await site.podIds();
     patchSets(site, '/spec/volumeClaimTemplates/0/spec/resources/requests/storage', '3Gi');
     // The block before it grows the existing volumes, which needs a CSI driver.
-    const [deleteSet = ''] = runbook('kubernetes.md', 'Larger volumes')(1).split('\n');
+    const [deleteSet = ''] = runbook('kubernetes-operating.md', 'Larger volumes')(1).split('\n');
     await site.run(`${deleteSet}\n${APPLY}`);
     expect(await site.kubectl("get statefulset ledgermq-a -o 'jsonpath={..requests.storage}'")).toBe('3Gi');
     await site.settled(3);
@@ -171,7 +171,7 @@ export class Operations {
   async #drain(): Promise<string> {
     const site = this.#site;
     const [data, { pod, node, other }] = [await site.incarnations(), await this.#victim()];
-    const block = (index: number): string => runbook('kubernetes.md', 'Take a node out')(index).replaceAll('NODE', node);
+    const block = (index: number): string => runbook('kubernetes-operating.md', 'Take a node out')(index).replaceAll('NODE', node);
     const [drain = '', uncordon = ''] = block(0).split('\n');
     try {
       await site.run(drain);
@@ -193,7 +193,7 @@ export class Operations {
   async #loseZone(): Promise<string> {
     const site = this.#site;
     const [data, { pod, node, zone }] = [await site.incarnations(), await this.#victim()];
-    const [taint = ''] = runbook('kubernetes.md', 'A zone is lost')(0).replaceAll('ZONE', zone).split('\n');
+    const [taint = ''] = runbook('kubernetes-operating.md', 'A zone is lost')(0).replaceAll('ZONE', zone).split('\n');
     await site.run(taint);
     try {
       await until(`${pod} to wait for its zone`, () => this.#isPending(pod));

@@ -62,9 +62,9 @@ export function securedLater(site: Site): void {
     const secret = async (): Promise<object> => JSON.parse(await site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'")) as object;
     const former = await secret();
     const durations: string[] = [];
-    for (const step of [0, 1, 2].map(runbook('kubernetes.md', 'Another peer secret'))) {
+    for (const step of [0, 1, 2].map(runbook('kubernetes-operating.md', 'Another peer secret'))) {
       const startedMs = performance.now();
-      await site.run(`${step}\n${runbook('kubernetes.md', 'Restart')(0)}`);
+      await site.run(`${step}\n${runbook('kubernetes-operating.md', 'Restart')(0)}`);
       durations.push(secondsSince(startedMs));
       await site.settled(3);
     }
@@ -74,7 +74,7 @@ export function securedLater(site: Site): void {
   });
 
   site.scenario('secure a running cluster', async () => {
-    const apply = runbook('kubernetes.md', 'Apply a change')(0);
+    const apply = runbook('kubernetes-operating.md', 'Apply a change')(0);
     await site.run(SECRETS);
     await makeCertificate(site);
     await site.run(withOverlay(apply, 'secure-optional'));
@@ -94,7 +94,7 @@ export function securedLater(site: Site): void {
     const loaded = (): Promise<number[]> =>
       Promise.all(pods.map(async (pod) => (await site.kubectl(`logs ${nameOf(pod)}`)).split('"certificate loaded"').length));
     const before = await loaded();
-    await site.run(`${certificate(1)}\n${runbook('kubernetes.md', 'Renew a certificate')(0)}`);
+    await site.run(`${certificate(1)}\n${runbook('kubernetes-operating.md', 'Renew a certificate')(0)}`);
     await until('all brokers to load it', async () => (await loaded()).every((count, at) => count > (before[at] as number)));
     await site.settled(3);
     return load.check();

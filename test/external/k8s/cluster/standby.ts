@@ -10,7 +10,7 @@ import { Site } from './site.ts';
 /** An address of this machine that pods can reach. The store listens there. */
 const OWN_ADDRESS = process.env['LEDGERMQ_TEST_OWN_ADDRESS'];
 const install = runbook('kubernetes.md', 'Install the standby');
-const change = runbook('kubernetes.md', 'Promote and fail back');
+const change = runbook('kubernetes-operating.md', 'Promote and fail back');
 const [PROMOTE, REJOIN] = [change(0), change(1)];
 const STATUS = 'kubectl -n ledgermq exec ledgermq-a-0 -- ledgermq standby status';
 const TEST = 'helm test ledgermq -n ledgermq --logs';
