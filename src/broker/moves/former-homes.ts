@@ -15,6 +15,8 @@ import { isClosedIn, resumeText } from './remains.ts';
 const CHECK = { everyMs: 1_000, topics: 64 } as const;
 /** A group that has announced the retry of a dead letter stores it well within this time. */
 const MIN_STAY_MS = 5_000;
+/** A move closes a noted group well within this time. */
+const MAX_OPEN_MS = 3_600_000;
 /** A parcel of this age is reported, and again at this interval. */
 const STRANDED_MS = 60_000;
 
@@ -98,14 +100,14 @@ export class FormerHomes implements Lifecycle, Deadline {
     this.afterApply();
   }
 
-  /** Its question also finds out that a silent group is back. An open group stays noted: the move may be about to close it. */
+  /** Its question also finds out that a silent group is back. */
   async #check(topic: TopicState, brokerName: string, sinceMs: number): Promise<void> {
     const { commands, context } = this.#parts;
-    const mayDrop = context.replica.logTimeMs() >= sinceMs + MIN_STAY_MS;
+    const ageMs = context.replica.logTimeMs() - sinceMs;
     const isDone = isClosedIn(topic, brokerName)
       ? (await this.#questions.ask(brokerName, { topic, group: '', subject: 'job', ids: [] })).isVacated
-      : topic.placement.every((place) => place.brokerName !== brokerName);
-    if (isDone && mayDrop) await commands.commit({ type: 'formerHomeDrop', topicId: topic.id, brokerName, sinceMs });
+      : ageMs >= MAX_OPEN_MS;
+    if (isDone && ageMs >= MIN_STAY_MS) await commands.commit({ type: 'formerHomeDrop', topicId: topic.id, brokerName, sinceMs });
   }
 
   #reportStranded(): void {

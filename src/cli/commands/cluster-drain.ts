@@ -192,11 +192,7 @@ function report(
   const moved = [...(carried?.schedules ?? []), ...schedules.moved];
   const delayedJobs = carried?.total('delayedJobs') ?? 0;
   const topics = outcomes.map((outcome) => ({ topic: outcome.record.topic, groups: reportGroups(context, outcome) }));
-  const changes = [
-    topics.length > 0 && `${topics.length} topics changed`,
-    moved.length > 0 && `${moved.length} schedules moved`,
-    delayedJobs > 0 && `${delayedJobs} delayed jobs moved`,
-  ];
+  const changes = [topics.length > 0 && `${topics.length} topics changed`, moved.length > 0 && `${moved.length} schedules moved`];
   if (flags.json)
     writeJson(context, {
       brokerName,
@@ -206,5 +202,6 @@ function report(
       ...(delayedJobs > 0 && { delayedJobs }),
     });
   else write(context, `${what} ${brokerName}: ${changes.filter(Boolean).join(', ') || 'nothing to change'}\n`);
+  if (delayedJobs > 0 && !flags.json) note(context, `${delayedJobs} delayed jobs have moved with their queues`);
   endWith(context, schedules.failed);
 }

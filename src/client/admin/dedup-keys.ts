@@ -4,7 +4,7 @@ import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import { isFromOlderBroker } from '../older-brokers.ts';
 import { text } from '../options/field.ts';
-import { askAll, type GroupPort, lookInGroups } from './every-group.ts';
+import { askAll, type GroupPort, lacksTopic, lookInGroups } from './every-group.ts';
 
 /** A deduplication key whose window is open, or that follows an unfinished job. */
 export interface TakenDedupKey {
@@ -34,7 +34,7 @@ export async function findDedupKey(
     port,
     topic,
     (brokerNames) => askAll(brokerNames, ask),
-    (all) => all.failed.length === 0 && all.answers.every(({ body }) => body === undefined),
+    (all) => all.failed.every(lacksTopic) && all.answers.every(({ body }) => body === undefined),
   );
   const [taken] = answers.flatMap(({ body }) => body ?? []).sort((a, b) => b.untilMs - a.untilMs);
   if (taken !== undefined) return { msgId: taken.msgId, untilMs: taken.untilMs };

@@ -20,10 +20,12 @@ export async function cancelDelayed(port: GroupPort, id: string, topic: string, 
     port,
     topic,
     (brokerNames) => failureOf(brokerNames.map(ask)),
-    (error) => error?.code === 'ALREADY_DELIVERED',
+    (error) => error?.code === 'ALREADY_DELIVERED' || (error !== undefined && isAbsence(error)),
   );
   if (failure !== undefined) throw failure;
 }
+
+const isAbsence = ({ code }: LedgerError): boolean => code === 'MESSAGE_NOT_FOUND' || code === 'TOPIC_NOT_FOUND';
 
 /** Resolves when one group succeeds, since only one has the message. The errors of the others count only if none succeeds. */
 async function failureOf(asked: readonly Promise<unknown>[]): Promise<LedgerError | undefined> {
@@ -32,7 +34,7 @@ async function failureOf(asked: readonly Promise<unknown>[]): Promise<LedgerErro
     return undefined;
   } catch (error) {
     const failures = (error as AggregateError).errors as LedgerError[];
-    const telling = failures.filter(({ code }) => code !== 'MESSAGE_NOT_FOUND' && code !== 'TOPIC_NOT_FOUND');
+    const telling = failures.filter((failure) => !isAbsence(failure));
     // A group that the message has left says ALREADY_DELIVERED, too.
     return telling.find(({ code }) => code !== 'ALREADY_DELIVERED') ?? telling[0] ?? failures[0];
   }

@@ -1,5 +1,6 @@
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { operationOf, type RequestOp, type Requests } from '../../protocol/operations.ts';
+import { Perm } from '../../protocol/perm.ts';
 import type { ClientCore, Reply } from '../client-core.ts';
 import type { Warnings } from '../warnings.ts';
 import { routedGroups } from './topic-route.ts';
@@ -15,6 +16,8 @@ export interface GroupPort {
    * @param topic only the groups in its route, so that an outage of another one does not delay a call. All, if its route is unknown
    */
   brokerNames(topic?: string): Promise<readonly string[]>;
+  /** Whether a topic's queues in a group are closed, and that group cannot be reached now. */
+  isFormerAndAway?(topic: string, brokerName: string): boolean;
   /** brokerNames() leaves groups out on purpose, and changes must not reach those. */
   readonly isPartial?: boolean;
   /** Follows redirects and elections until `timeoutMs`. Rejects with LedgerError. @param sent the data of the frame */
@@ -28,6 +31,9 @@ export function groupsOf(core: ClientCore, timeoutMs = ADMIN_TIMEOUT_MS): GroupP
       const all = await core.router.findBrokerNames(timeoutMs);
       return topic === '' || all.length === 1 ? all : ((await routedGroups(core, topic)) ?? all);
     },
+    isFormerAndAway: (topic, brokerName) =>
+      core.router.topic(topic)?.route.placement.find((place) => place.brokerName === brokerName)?.perm === Perm.read &&
+      core.router.leader(brokerName)?.ready !== true,
     askLeader: (brokerName, op, body, timeoutMs, sent) =>
       core.askLeader(brokerName, op, body, timeoutMs, { final: finalError(op, body), ...(sent && { sent }) }),
   };
@@ -114,7 +120,7 @@ export async function askEveryGroup<T>(
 
 /**
  * Looks for a job or a key in the broker groups of its topic. One that is moving can arrive after its new group has answered, and leave
- * before the old one does. A second look finds it.
+ * before the old one does. A second look finds it. Only that look waits for a former group of the topic that is down.
  */
 export async function lookInGroups<T>(
   port: GroupPort,
@@ -123,9 +129,12 @@ export async function lookInGroups<T>(
   isMiss: (found: T) => boolean,
 ): Promise<T> {
   const brokerNames = await port.brokerNames(topic);
-  const found = await look(brokerNames);
+  const present = brokerNames.filter((brokerName) => port.isFormerAndAway?.(topic, brokerName) !== true);
+  const found = await look(present.length > 0 ? present : brokerNames);
   return brokerNames.length > 1 && isMiss(found) ? look(brokerNames) : found;
 }
+
+export const lacksTopic = ({ error }: FailedGroup): boolean => error.code === 'TOPIC_NOT_FOUND';
 
 /** The outcome of a change to a setting that each broker group stores by itself. */
 export interface GroupOutcome {

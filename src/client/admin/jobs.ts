@@ -10,7 +10,7 @@ import { Shape } from '../options/shape.ts';
 import type { JobState } from '../results/job-state.ts';
 import { type ParseJson, stateWithNotes } from '../results/note-json.ts';
 import { findDedupKey } from './dedup-keys.ts';
-import { askAll, type GroupPort, lookInGroups } from './every-group.ts';
+import { askAll, type GroupPort, lacksTopic, lookInGroups } from './every-group.ts';
 import type { JobPage } from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
 
@@ -122,7 +122,7 @@ export class JobAdmin {
       this.#port,
       request.topic,
       (brokerNames) => askAll(brokerNames, ask, ({ code }) => code === 'JOB_RUNNING'),
-      (all) => all.failed.length === 0 && !all.answers.some(({ body }) => hasJob(body)),
+      (all) => all.failed.every(lacksTopic) && !all.answers.some(({ body }) => hasJob(body)),
     );
     const found = answers.map(({ body }) => body).filter(hasJob);
     const failure = failed.find(({ error }) => error.code !== 'TOPIC_NOT_FOUND') ?? (answers.length === 0 ? failed[0] : undefined);

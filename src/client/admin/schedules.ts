@@ -16,6 +16,11 @@ import type { Schedule, ScheduleDefinition, ScheduleList } from './schedule-type
 /** A schedule, and the broker group that has it. */
 type Copy = GroupAnswer<ListedSchedule>;
 
+interface Located {
+  readonly record: TopicDescription;
+  readonly copies: readonly Copy[];
+}
+
 /** Selects schedules. A missing field matches all. */
 type Wanted = Partial<Omit<RequestBody<'scheduleList'>, 'after'>>;
 
@@ -44,7 +49,7 @@ export class ScheduleAdmin {
   async set(name: string, definition: ScheduleDefinition): Promise<Schedule> {
     checkScheduleName(text.read(name, 'name'));
     const request = { name, ...wireDefinition(definition) };
-    const { record, copies } = await this.#locate(request.topic, name);
+    const { record, copies } = await this.#locateLive(request.topic, name);
     if (request.message.keepResultIn !== undefined) await this.#mark(record, request.message.keepResultIn);
     const brokerNames = copies.length > 0 ? liveOnes(copies) : [homeOf(record, name, request.message)];
     const set = await this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
@@ -65,12 +70,12 @@ export class ScheduleAdmin {
   }
 
   async get(topic: string, name: string): Promise<Schedule | null> {
-    const schedules = described((await this.#locate(topic, name)).copies);
+    const schedules = described((await this.#locateLive(topic, name)).copies);
     return schedules.find(({ state }) => state !== 'moving') ?? schedules[0] ?? null;
   }
 
   async change(operation: 'schedulePause' | 'scheduleResume' | 'scheduleRun', topic: string, name: string): Promise<Schedule> {
-    const all = liveOnes((await this.#locate(topic, name)).copies);
+    const all = liveOnes((await this.#locateLive(topic, name)).copies);
     const brokerNames = operation === 'scheduleRun' ? all.slice(0, 1) : all;
     return this.#changeAt(brokerNames, { topic, name }, (at) => this.#port.askLeader(at, Op[operation], { topic, name }, this.#timeoutMs));
   }
@@ -162,13 +167,24 @@ export class ScheduleAdmin {
     return first;
   }
 
-  /** @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group of the topic, since that group may have the schedule */
-  async #locate(topic: string, name: string): Promise<{ readonly record: TopicDescription; readonly copies: readonly Copy[] }> {
+  /** Like #locate(), but a schedule that runs in the topic's new broker group is found while a former one is down. */
+  async #locateLive(topic: string, name: string): Promise<Located> {
     checkScheduleName(text.read(name, 'name'));
-    const { topics, failed } = await listTopics(this.#port, [text.read(topic, 'topic')], this.#timeoutMs);
+    const all = await this.#port.brokerNames(text.read(topic, 'topic'));
+    const away = all.filter((brokerName) => this.#port.isFormerAndAway?.(topic, brokerName) === true);
+    const found = await this.#locate(topic, name, away);
+    return away.length === 0 || found.copies.some(({ body }) => !body.isMoving) ? found : this.#locate(topic, name);
+  }
+
+  /** @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group of the topic, since that group may have the schedule */
+  async #locate(topic: string, name: string, skipped: readonly string[] = []): Promise<Located> {
+    checkScheduleName(text.read(name, 'name'));
+    const isAsked = (brokerName: string): boolean => !skipped.includes(brokerName);
+    const port: GroupPort = { ...this.#port, brokerNames: async (of) => (await this.#port.brokerNames(of)).filter(isAsked) };
+    const { topics, failed } = await listTopics(port, [text.read(topic, 'topic')], this.#timeoutMs);
     const [record] = topics.toSorted((a, b) => b.version - a.version);
     if (record === undefined) throw failed[0]?.error ?? topicNotFound(topic);
-    const places = record.placement.map(({ brokerName }) => brokerName);
+    const places = record.placement.map(({ brokerName }) => brokerName).filter(isAsked);
     const missing = failed.find(({ brokerName }) => places.includes(brokerName));
     if (missing !== undefined) throw new LedgerError(missing.error.code, `broker group ${missing.brokerName}: ${missing.error.detail}`);
     const answers = await askEveryGroup(places, (at) => this.#listAt(at, { topic, name }));

@@ -171,7 +171,9 @@ export const TOPICS: Kind<Definition, Topic> = {
     const [named, used] = [byGroup(placementOf(wanted, placement)), queues].map((each) => Object.keys(each).join(', '));
     const isLeft = (name: string): boolean => openPlaces(placement).every(({ brokerName }) => brokerName !== name);
     if (named !== used && placementOf(wanted, placement).some(({ brokerName }) => isLeft(brokerName)))
-      target.warn(`topic ${wanted.name} is in ${used}, not ${named}: "queues" names a broker group that is drained, removed or unknown`);
+      target.warn(
+        `topic ${wanted.name} is in ${used}, not ${named}: "queues" names a broker group that is drained, removed or unknown, or one that the queue has left`,
+      );
     return changedFields(
       { ...definition, ...wanted, queues, priorities: wanted.priorities ?? 0 },
       { ...definition, queues: byGroup(placement), priorities: definition.priorities ?? 0 },

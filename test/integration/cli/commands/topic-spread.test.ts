@@ -39,14 +39,15 @@ test('a job queue gets one broker group, and another one in a drain, which first
     (await client.admin().topics([topic]))[0]?.placement.flatMap(({ brokerName, perm }) => (perm === undefined ? brokerName : []));
   await cluster.json('topic', 'create', 'mails', '--workers');
   await cluster.json('topic', 'create', 'wide', '--workers', '--spread');
-  for (const topic of ['unique', 'long']) await cluster.json('topic', 'create', topic, '--workers', '--group', 'a');
+  for (const topic of ['unique', 'long']) await cluster.json('topic', 'create', topic, '--workers', '--spread');
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
   const mails = client.jobs('mails');
   await mails.add('old', { orderingKey: 'ann' });
   await mails.limit({ concurrency: 4 });
+  await mails.add('later', { delayMs: 3_600_000 });
   await mails.setSchedule('digest', { everyMs: 3_600_000, job: { body: 'x' } });
   await client.jobs('unique').add('x', { dedupKey: 'k', dedupUntil: 'finished', delayMs: 3_600_000 });
-  await client.jobs('long').addMany(Array.from({ length: 1_100 }, () => ({ body: 'x' })));
+  await client.jobs('long').addMany(Array.from({ length: 2_200 }, () => ({ body: 'x' })));
   await client.jobs('wide').add('no key');
 
   expect(await atTerminal('', 'topic', 'update', 'unique', '--queues', '9')).toMatchObject({ exit: 0, stderr: '' });
@@ -57,9 +58,7 @@ test('a job queue gets one broker group, and another one in a drain, which first
 
   const refused = await atTerminal('\n', 'cluster', 'drain', 'a');
   expect(refused.exit).toBe(1);
-  expect(refused.stderr).toMatch(
-    /moves the keys of unfinished jobs in mails, unique\n.*may move .* in long;.*\n.*dedupKey can be stored again/,
-  );
+  expect(refused.stderr).toMatch(/moves the keys of unfinished jobs in unique\n.*may move .* in long;.*\n.*dedupKey can be stored again/);
   expect(await openGroups('mails')).toEqual(['a']);
   expect(await atTerminal('y\n', 'cluster', 'drain', 'a')).toMatchObject({
     exit: 0,
@@ -70,6 +69,18 @@ test('a job queue gets one broker group, and another one in a drain, which first
   const ran: string[] = [];
   await using _worker = await mails.work((job) => void ran.push(job.text()));
   await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
+
+  expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe(
+    '1 delayed jobs have moved with their queues\n',
+  );
+  expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
+  expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({ moved: { schedules: 1, delayedJobs: 1 } });
+  for (const home of ['a', 'b']) {
+    const file = JSON.stringify({ topics: [{ name: 'mails', queues: { [home]: 10 } }] });
+    const applied = await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, file);
+    expect(applied).toMatchObject({ exit: 0, stdout: 'no changes\n' });
+    expect(applied.stderr.includes('one that the queue has left')).toBe(home === 'a');
+  }
 });
 
 test('when its lost broker group is given up, a job queue goes on in another one, for the clients that run', async () => {

@@ -88,6 +88,23 @@ test('a schedule skips while its last job runs in the old group', () =>
     await until(() => runs.includes('b'));
   }));
 
+test('what has moved is found at once while the old group is down, and nothing else passes for absent', () =>
+  inLab(async ({ queue, move, kill, sleep, nowMs }) => {
+    const stayed = await queue.add('x');
+    await queue.add('y', { delayMs: DAY_MS, ...unique('k') });
+    await queue.setSchedule('daily', { everyMs: DAY_MS });
+    await move('b');
+    kill('a');
+    await sleep(2_000);
+
+    const beganMs = nowMs();
+    expect(await queue.get({ dedupKey: 'k' })).toMatchObject({ state: 'delayed' });
+    expect(await queue.remove({ dedupKey: 'k' })).toBe(true);
+    expect(nowMs() - beganMs).toBeLessThan(1_000);
+    expect(await queue.setSchedule('daily', { everyMs: DAY_MS })).toMatchObject({ brokerName: 'b' });
+    await expect(queue.remove(stayed)).rejects.toThrow();
+  }));
+
 test('only a job queue moves, and only to an open group', () =>
   inLab(async ({ app, move, topics }) => {
     await app.admin().createTopic('stream', {}, ['a']);

@@ -7,6 +7,7 @@ const STEPS: readonly number[] = [Op.topicPut, Op.topicSeal, Op.moveExpect, Op.m
 const KEYS = 150;
 const LONGEST_DELAY_MS = 40_000;
 
+const byText = (a: string, b: string) => a.localeCompare(b);
 const below = (lab: Lab, count: number) => lab.options.io.random.u32() % count;
 
 /** Moves the queue five times. The command dies between its steps, and brokers within them. */
@@ -84,7 +85,7 @@ test.each(seedsOr(seedsFrom(1, 4)))('seed %i: each key has one job, which is sto
     const runs: string[] = [];
     await queue.work(({ msgId }) => void runs.push(msgId));
     await queue.idle();
-    expect(runs.sort()).toEqual([...holders.values(), ...earlyIds].sort());
+    expect(runs.sort(byText)).toEqual([...holders.values(), ...earlyIds].sort(byText));
     expect(await lab.delayed()).toEqual([0, 0, 0]);
   }, seed),
 );

@@ -1,0 +1,121 @@
+import { expect, test, vi } from 'vitest';
+import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
+import { Perm } from '../../../../src/protocol/perm.ts';
+import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
+
+const idOf = (low: number): string => `0102030405060708${String(low).padStart(16, '0')}`;
+const PACK = { to: 'broker-b', above: 0, cursor: { list: 0, unit: 0 }, withResults: true };
+
+class Group extends SmallDisks {
+  constructor() {
+    super({ formedAt: NEWEST_FEATURE_LEVEL });
+  }
+
+  /** Stores a batch of three jobs for 30 days in the topic `q`, and closes that. */
+  async leave(): Promise<this> {
+    const record = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+    const own = { brokerName: 'broker-a', queues: 1 };
+    await this.ask(Op.topicPut, { ...record, version: 1, placement: [own] });
+    this.broker.sent(this.session, 'q', 0, makeBatch({ count: 3, idLow: 0, deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } }));
+    await this.ask(Op.topicPut, {
+      ...record,
+      version: 2,
+      placement: [
+        { ...own, perm: Perm.read },
+        { ...own, brokerName: 'broker-b' },
+      ],
+    });
+    return this;
+  }
+
+  async pack(above = 0) {
+    const id = this.broker.request(this.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack: { ...PACK, above } });
+    await this.settle();
+    const { parcel } = await this.ask(Op.moveJobsOut, { topic: 'q', stored: 0 });
+    return { number: parcel?.number ?? 0, jobs: parcel?.jobs ?? [], raw: this.session.raws.get(id) };
+  }
+
+  receive({ raw, ...parcel }: Awaited<ReturnType<Group['pack']>>): number {
+    return this.broker.request(this.session, Op.moveJobsIn, { topic: 'jobs', from: 'broker-z', ...parcel }, raw);
+  }
+
+  async waiting() {
+    await this.settle();
+    return (await this.ask(Op.delayList, { maxBuckets: 0, countsWaiting: true })).waiting;
+  }
+
+  async trim(): Promise<void> {
+    const before = this.deletedSegments;
+    this.fill(3);
+    await this.check(4);
+    expect(this.deletedSegments).toBeGreaterThan(before);
+  }
+}
+
+test('a parcel outlasts trims and snapshots, and its jobs are neither delivered nor found here afterwards', async () => {
+  const old = await new Group().leave();
+  await old.trim();
+  const parcel = await old.pack();
+  expect(parcel.jobs).toHaveLength(3);
+  await old.trim();
+  old.expectSameElsewhere();
+  expect(await old.pack()).toEqual(parcel);
+
+  await old.ask(Op.moveJobsOut, { topic: 'q', stored: parcel.number });
+  for (const days of [0, 30]) {
+    await old.check(days);
+    expect(await old.ask(Op.jobState, { topic: 'q', group: '', id: idOf(1) })).toEqual({ hasMore: false });
+  }
+  expect([await old.waiting(), old.state.timers.wheel.pending, await old.read('q')]).toEqual([0, 0, []]);
+});
+
+test.each([
+  ['is cancelled', 2, (old: Group) => old.broker.request(old.session, Op.delayCancel, { topic: 'q', id: idOf(1) })],
+  ['falls due', 0, (old: Group) => old.beginCheck(31)],
+])('a job stays if it %s after the leader has read it', async (_, packed, interfere) => {
+  const old = await new Group().leave();
+  const { commit } = PendingCommands.prototype;
+  const gate = Promise.withResolvers<void>();
+  const held = vi.spyOn(PendingCommands.prototype, 'commit').mockImplementationOnce(function (this: PendingCommands, ...all) {
+    return gate.promise.then(() => commit.apply(this, all));
+  });
+  await old.pack();
+  expect(held.mock.calls[0]?.[0]).toMatchObject({ type: 'parcelPack', jobs: { length: 3 } });
+  held.mockRestore();
+
+  interfere(old);
+  await old.settle();
+  gate.resolve();
+  expect(await old.waiting()).toBe(packed);
+});
+
+test('each job is stored once, after a partial attempt, a restore, and two repetitions at a time', async () => {
+  const parcel = await (await new Group().leave()).pack();
+  const home = new Group();
+  const { replica } = home.broker;
+  const propose = replica.propose.bind(replica);
+  let batches = 0;
+  replica.propose = (type, ...rest) => (type === EntryType.guarded && ++batches === 2 ? 'tooManyUncommitted' : propose(type, ...rest));
+  home.receive(parcel);
+  expect(await home.waiting()).toBe(1);
+  home.expectSameElsewhere();
+  expect(home.state.restore(home.state.snapshot())).toBe(true);
+
+  const answers = [home.receive(parcel), home.receive(parcel)];
+  expect([await home.waiting(), batches]).toEqual([3, 6]);
+  expect(answers.map((id) => home.session.answers.get(id))).toEqual([{}, {}]);
+});
+
+test('a group that has forgotten its parcels numbers the next one above those that have arrived', async () => {
+  const home = new Group();
+  for (const jobs of [3, 6]) {
+    const { lastParcel } = await home.ask(Op.moveStatus, { topic: 'jobs' });
+    home.receive(await (await new Group().leave()).pack(lastParcel));
+    expect(await home.waiting()).toBe(jobs);
+  }
+});
