@@ -35,10 +35,11 @@ function expectOrder(results: readonly SendResult[]): number {
 type Send = (producer: Producer, key: string, round: number) => Promise<SendResult | SendResult[]>;
 const message = (orderingKey: string) => ({ topic, body: 'x', orderingKey });
 const byKey: Send = (producer, key) => producer.send(message(key));
+const inBurst: Send = (producer, key, round) => Promise.all(Array.from({ length: round === 10 ? 300 : 1 }, () => producer.send(message(key))));
 
 const WAYS: [string, Send, ProducerOptions][] = [
   ['ordering keys', byKey, {}],
-  ['a full buffer', byKey, { maxBufferedMessages: 24 }],
+  ['a full buffer', inBurst, { maxBufferedMessages: 120 }],
   ['lingering batches', byKey, { lingerMs: 70 }],
   ["the selector's argument", (producer, key) => producer.send({ topic, body: 'x' }, key), {}],
   ['deduplication', (producer, key, round) => producer.send({ ...message(key), dedupKey: `${key} ${round}` }), {}],
@@ -107,7 +108,7 @@ describe('while a broker group is drained', () => {
       await cluster.client().admin().createTopic(topic, {}, ['b']);
       const topics = topicsOf(openCore(cluster.options, 'test'));
       await cluster.client().jobs(topic).add({});
-      cluster.setRoundTrip('b', 40);
+      for (const brokerName of GROUPS) cluster.setRoundTrip(brokerName, 40);
       // The senders are out of step, so that the route changes during an add().
       const senders = KEYS.map(async (_, at) => {
         const jobs = cluster.client().jobs(topic);
