@@ -10,6 +10,7 @@ const FIELDS = {
   lend: ['version', 'term', 'serial', 'running'],
   askHolders: ['index', 'serial', 'version', 'subject', 'isRetry'],
   holders: ['index', 'serial', 'isVacated'],
+  stragglers: ['version', 'token'],
 } as const;
 type Kind = keyof typeof FIELDS;
 const KINDS = Object.keys(FIELDS) as Kind[];

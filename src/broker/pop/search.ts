@@ -5,7 +5,7 @@ import { queueKey } from '../topics/state.ts';
 import { type Bid, byBid } from './by-key/fair-choice.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import { countHeldByKeys, hasTrimmed, type KeyedStep, needsPreparing } from './by-key/keyed-pops.ts';
-import { endForPop, isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
+import { barriersFor, endForPop, isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
 import type { Checkpoint } from './checkpoints.ts';
 import type { Take } from './plans.ts';
 import type { PopQueue, Skipped } from './pop-queue.ts';
@@ -241,6 +241,7 @@ export class PopSearch {
 
   #indexOf(popped: PopQueue, { request, logTimeMs }: Pick<Search, 'request' | 'logTimeMs'>): KeyIndex {
     const index = KeyIndex.for(popped, request, logTimeMs);
+    index.stopAt(barriersFor(this.#state.seals, popped.topicId, popped.queueId, request));
     this.#state.pop.room.noteKeys(popped, index.keys.size);
     return index;
   }

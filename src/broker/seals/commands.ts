@@ -4,7 +4,7 @@ import { command, field, number, text } from '../state/command.ts';
 
 export const SEAL_COMMANDS = {
   topicSeal: command(223, LevelOf.seals, { name: text, incarnation: number, version: number, purpose: field<SealPurpose>() }),
-  /** The consumer group may pass these seals. Its fencing tokens continue above `token`. */
+  /** The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above `token`. */
   sealsPass: command(224, LevelOf.seals, {
     group: text,
     seals: field<readonly (readonly [topicId: number, version: number])[]>(),

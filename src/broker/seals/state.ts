@@ -10,6 +10,7 @@ import { type CommandHandler, type CommandResult, resultOf, type StateTable } fr
 import type { Tokens } from '../state/tokens.ts';
 import { type QueueState, queueKey, type TopicState, type Topics } from '../topics/state.ts';
 import type { SEAL_COMMANDS } from './commands.ts';
+import type { KeyFilter } from './key-filter.ts';
 
 /** A topic that waits for its next record. `version` and `layout` are those of the present one. */
 type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number];
@@ -27,6 +28,8 @@ export interface Seal {
   /** The other broker groups that have sealed. */
   readonly peers: readonly string[];
   readonly waiting: Set<string>;
+  /** By consumer group, in all broker groups (stragglers.ts). Other keys need not wait. Only a leader knows them: no part of the state. */
+  readonly stragglers: Map<string, KeyFilter>;
 }
 
 type PackedSeal = readonly [number, number, SealPurpose, ends: readonly number[], peers: readonly string[], waiting: readonly string[]];
@@ -112,6 +115,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   }
 
   #pass({ group, seals, token }: CommandIn<typeof SEAL_COMMANDS, 'sealsPass'>, index: number): void {
+    if (seals.length === 0) {
+      this.#ports.tokens.lift(index, token);
+      this.#groupChanged(group);
+    }
     for (const [topicId, version] of seals) {
       const seal = this.of(topicId).find((each) => each.version === version);
       if (seal?.waiting.delete(group) !== true) continue;
@@ -148,7 +155,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
     const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (consumes(group, topic) ? group.name : [])));
-    this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, ends, peers, waiting }]);
+    this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, ends, peers, waiting, stragglers: new Map() }]);
     return true;
   }
 
@@ -170,6 +177,9 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     for (const row of sealing) this.#sealing.set(...row);
     for (const row of changes) this.#changes.set(...row);
     for (const [topicId, version, purpose, ends, peers, waiting] of seals)
-      this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, ends, peers, waiting: new Set(waiting) }]);
+      this.#set(topicId, [
+        ...this.of(topicId),
+        { topicId, version, purpose, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
+      ]);
   }
 }

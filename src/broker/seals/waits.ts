@@ -12,11 +12,15 @@ import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { tokenAt } from '../state/tokens.ts';
-import { queueKey, type TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state.ts';
 import { placeOf } from '../topics/topic-records.ts';
-import { consumes, type Seal } from './state.ts';
+import { filterOfIds, idsOfFilter, type KeyFilter } from './key-filter.ts';
+import type { Seal } from './state.ts';
+import { stragglersIn, unfinishedQueues } from './stragglers.ts';
 
 const CHECK_MS = 200;
+/** Finding the stragglers passes over all keys that wait. */
+const STRAGGLERS_MS = 1_000;
 /** The broker group that finishes last tells the others. So a repetition only makes up for a lost note or another leader. */
 const MAX_REPEAT_MS = 10_000;
 /** A larger burst could displace pings in the receiver's socket buffer. */
@@ -26,7 +30,10 @@ const MAX_NOTES_PER_CHECK = 100;
 interface Wait {
   /** The peers in which the group has finished, with their tokens at that time. */
   readonly tokens: Map<string, number>;
+  /** What the other peers have last told. */
+  readonly stragglers: Map<string, { readonly keys: KeyFilter; readonly token: number }>;
   /** Monotonic. */
+  stragglersAtMs: number;
   tellAtMs: number;
   repeatMs: number;
   isPassing: boolean;
@@ -50,6 +57,7 @@ export class SealWaits implements Deadline, Lifecycle {
     this.#notes = notes;
     this.#wakePulls = wakePulls;
     notes.listen('finished', (note) => this.#heard(note));
+    notes.listen('stragglers', (note) => this.#heard(note));
   }
 
   afterApply(): void {
@@ -75,7 +83,8 @@ export class SealWaits implements Deadline, Lifecycle {
     for (const seal of state.seals.all()) {
       for (const group of seal.waiting) {
         this.#check(seal, group);
-        if (scheduler.shouldYield(seal.ends.length)) yield;
+        this.#checkStragglers(seal, group);
+        if (scheduler.shouldYield()) yield;
       }
     }
     this.#isChecking = false;
@@ -98,12 +107,41 @@ export class SealWaits implements Deadline, Lifecycle {
     }
   }
 
-  #isFinishedHere(topic: TopicState, { ends }: Seal, name: string): boolean {
-    const group = this.#context.state.groups.named(name);
-    if (group === undefined || !consumes(group, topic)) return true;
-    return topic.queues.every((queue) => {
-      const from = Math.max(queue.minOffset, group.offsets.get(queueKey(topic.id, queue.queueId)) ?? 0);
-      return queue.gaps.skip(from) >= (ends[queue.queueId] ?? 0);
+  #isFinishedHere(topic: TopicState, seal: Seal, group: string): boolean {
+    return unfinishedQueues(this.#context.state, topic, seal, group).length === 0;
+  }
+
+  /** Tells the peers which keys are unfinished here, and frees the keys that are unfinished nowhere. */
+  #checkStragglers(seal: Seal, group: string): void {
+    const { clock, state } = this.#context;
+    const topic = state.topics.withId(seal.topicId);
+    const wait = this.#waitOf(seal, group);
+    if (topic === undefined || wait.isPassing || clock.monotonicMs() < wait.stragglersAtMs || this.#notesLeft <= 0) return;
+    wait.stragglersAtMs = clock.monotonicMs() + STRAGGLERS_MS;
+    const queues = unfinishedQueues(state, topic, seal, group);
+    let all = stragglersIn(state, queues, seal, group);
+    if (all === null) return;
+
+    if (queues.length > 0) {
+      const note = { topic: topic.name, group, version: seal.version, token: state.tokens.of(state.appliedIndex), ids: idsOfFilter(all) };
+      this.#notesLeft -= seal.peers.length;
+      for (const peer of seal.peers) this.#notes.send('stragglers', { ...note, peer });
+    }
+
+    let token = Math.max(0, ...wait.tokens.values());
+    for (const peer of this.#awaitedPeers(topic, seal, group)) {
+      const told = wait.stragglers.get(peer);
+      if (told === undefined) return;
+      all |= told.keys;
+      token = Math.max(token, told.token);
+    }
+    if (all !== seal.stragglers.get(group)) this.#freeOthers(seal, group, all, token);
+  }
+
+  /** The fencing tokens rise first. */
+  #freeOthers(seal: Seal, group: string, stragglers: KeyFilter, token: number): void {
+    this.#commands.propose(passing(group, [], token), (error) => {
+      if (error === null) seal.stragglers.set(group, stragglers);
     });
   }
 
@@ -115,7 +153,14 @@ export class SealWaits implements Deadline, Lifecycle {
 
   #waitOf(seal: Seal, group: string): Wait {
     const waits = this.#waits.get(seal) ?? new Map<string, Wait>();
-    const wait = waits.get(group) ?? { tokens: new Map(), tellAtMs: Number.NEGATIVE_INFINITY, repeatMs: CHECK_MS / 2, isPassing: false };
+    const wait = waits.get(group) ?? {
+      tokens: new Map(),
+      stragglers: new Map(),
+      stragglersAtMs: Number.NEGATIVE_INFINITY,
+      tellAtMs: Number.NEGATIVE_INFINITY,
+      repeatMs: CHECK_MS / 2,
+      isPassing: false,
+    };
     this.#waits.set(seal, waits.set(group, wait));
     return wait;
   }
@@ -125,16 +170,21 @@ export class SealWaits implements Deadline, Lifecycle {
     this.#notes.send('finished', { ...note, token: tokens.of(appliedIndex) });
   }
 
-  #heard(note: LeaderNote<'finished'>): void {
+  #heard(note: LeaderNote<'finished'> | LeaderNote<'stragglers'>): void {
     const { leadership, state } = this.#context;
-    const { peer, group, version, token, wantsAnswer } = note;
+    const { peer, group, version, token, ids = [] } = note;
     const topic = state.topics.named(note.topic);
     if (!leadership.ready || topic === undefined || topic.version <= version) return;
 
+    const isFinished = 'wantsAnswer' in note;
     const seal = state.seals.of(topic.id).find((each) => each.version === version && each.waiting.has(group));
-    if (wantsAnswer === 1 && (seal === undefined || this.#isFinishedHere(topic, seal, group))) this.#tell({ ...note, wantsAnswer: 0 });
+    if ((!isFinished || note.wantsAnswer === 1) && (seal === undefined || this.#isFinishedHere(topic, seal, group)))
+      this.#tell({ peer, topic: topic.name, group, version, wantsAnswer: 0 });
     if (seal === undefined) return;
-    this.#waitOf(seal, group).tokens.set(peer, token);
+
+    const wait = this.#waitOf(seal, group);
+    if (isFinished) wait.tokens.set(peer, token);
+    else wait.stragglers.set(peer, { keys: filterOfIds(ids), token });
     this.#check(seal, group);
   }
 

@@ -1,5 +1,6 @@
 import { SortedList } from '../../../base/sorted-list.ts';
 import type { LimitShare } from '../../controls/limit-share.ts';
+import { mayHave } from '../../seals/key-filter.ts';
 import { type Checkpoint, Phase } from '../checkpoints.ts';
 import type { PopQueue, QueueWatcher, Skipped } from '../pop-queue.ts';
 import { type EndState, type Hold, type Job, type JobState, Key, NO_KEY, type Rule } from './key.ts';
@@ -7,7 +8,7 @@ import { KeyLines } from './key-lines.ts';
 import { KeyRates } from './key-rates.ts';
 import { KeylessTenant } from './keyless-tenant.ts';
 import { OffsetRuns } from './offset-runs.ts';
-import type { ServedRequest } from './pop-order.ts';
+import type { Barrier, ServedRequest } from './pop-order.ts';
 
 /** A fair group keeps the order of keys for this time after a pop has asked for it. Mixed consumers would change the rule at each pop. */
 const ORDERED_MS = 10_000;
@@ -68,6 +69,7 @@ export class KeyIndex implements QueueWatcher {
   /** Chosen jobs that do not count towards the rate. */
   readonly #exempt = new WeakSet<Job>();
   #rule: Rule;
+  #barriers: readonly Barrier[] = [];
   /** null: the group is not fair. */
   #keyless: KeylessTenant | null;
   #heldCount = 0;
@@ -116,6 +118,23 @@ export class KeyIndex implements QueueWatcher {
     // Two keys must never have the same place in a list, but the places with and without fairness may coincide.
     if (!keepsPlaces) for (const key of this.#keys.values()) this.#place(key, null, 0, 0);
     for (const key of this.#keys.values()) this.#file(key);
+  }
+
+  /** Call it before the index is asked for offers. */
+  stopAt(barriers: readonly Barrier[]): void {
+    const old = this.#barriers;
+    if (
+      barriers.length === old.length &&
+      barriers.every(({ end, stragglers }, i) => end === old[i]?.end && stragglers === old[i].stragglers)
+    )
+      return;
+    this.#barriers = barriers;
+    for (const key of this.#keys.values()) if (key.isBarred !== this.#isBarred(key)) this.#file(key);
+  }
+
+  #isBarred({ line, isKeyless }: Key): boolean {
+    if (this.#barriers.length === 0 || line.length === 0 || isKeyless) return false;
+    return this.#barriers.some(({ end, stragglers }) => line.head >= end && (stragglers === undefined || mayHave(stragglers, line.hash)));
   }
 
   /** Notes what time alone has changed. If that is much, the index stops at an earlier time, which only holds keys back for longer. */
@@ -234,7 +253,7 @@ export class KeyIndex implements QueueWatcher {
       if (!skipped.has(this.#jobs.get(offset)?.checkpoint?.id ?? 0)) return offset;
     }
     const isHeadFree = isOrdered ? key.isHeadNext : !key.hasTooManyRetries;
-    return isHeadFree && !onlyRetries && key.line.length > 0 ? key.line.head : undefined;
+    return isHeadFree && !key.isBarred && !onlyRetries && key.line.length > 0 ? key.line.head : undefined;
   }
 
   /** Reserves the job of an offer that was just made. Pass it to release() when its delivery has ended. */
@@ -397,6 +416,7 @@ export class KeyIndex implements QueueWatcher {
   #file(key: Key): void {
     const nowMs = this.#nowMs;
     const isFair = this.#rule.limit !== undefined;
+    key.isBarred = this.#isBarred(key);
     const hold = key.line.length > 0 || (isFair && key.due.size > 0) ? this.holdOf(key) : undefined;
     const heldCount = hold === null || hold === 'order' ? 0 : key.line.length;
     this.#heldCount += heldCount - key.heldCount;

@@ -54,6 +54,8 @@ export class Key {
   order = 0;
   /** Whether the index also lists it among the keys with a retry to start. */
   offersRetry = false;
+  /** The head of its line is behind a seal, before which the key may have unfinished messages in another queue. */
+  isBarred = false;
   /** Its part of KeyIndex.heldCount. */
   heldCount = 0;
 
@@ -115,6 +117,7 @@ export class Key {
     if (limit !== undefined && this.counts.resting > 0) return 'backOff';
     const hasRetry = limit !== undefined && (isOrdered ? this.due.first === this.first : this.due.size > 0);
     if (isOrdered && (this.inProgress > 0 || !(hasRetry || this.isHeadNext))) return 'order';
+    if (this.isBarred && !hasRetry) return 'order';
     if (limit === undefined) return null;
     if (limit.concurrency > 0 && this.inProgress >= limit.concurrency) return 'concurrency';
     if (!isOrdered && !hasRetry && this.hasTooManyRetries) return 'retries';

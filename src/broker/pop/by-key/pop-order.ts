@@ -1,5 +1,6 @@
 import type { GroupOrder, KeyLimit } from '../../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../../protocol/operations/pops.ts';
+import type { KeyFilter } from '../../seals/key-filter.ts';
 import type { Seal, Seals } from '../../seals/state.ts';
 import { LevelOf } from '../../settings/feature-level.ts';
 import type { QueueState } from '../../topics/state.ts';
@@ -20,10 +21,26 @@ export const isLimitedByKey = ({ byKey, perKey }: ServedRequest): boolean =>
 export const stopsAt = ({ purpose }: Seal, request: ServedRequest): boolean =>
   request.ordered || request.byKey !== undefined || (purpose === 'order' && isLimitedByKey(request));
 
-/** The end of the messages that the pop may take. */
-export function endForPop(seals: Seals, queue: QueueState, request: ServedRequest): number {
-  const seal = seals.before(request.group, queue.topic.id);
-  return seal !== undefined && stopsAt(seal, request) ? seals.endFor(request.group, queue) : queue.nextOffset;
+/** A seal in one queue. From `end` on, the messages of its stragglers wait; all do while those are unknown. */
+export interface Barrier {
+  readonly end: number;
+  readonly stragglers: KeyFilter | undefined;
+}
+const NO_BARRIERS: readonly Barrier[] = [];
+
+/** Oldest first. */
+export function barriersFor(seals: Seals, topicId: number, queueId: number, request: ServedRequest): readonly Barrier[] {
+  const { group } = request;
+  if (seals.before(group, topicId) === undefined) return NO_BARRIERS;
+  return seals
+    .of(topicId)
+    .filter((seal) => seal.waiting.has(group) && stopsAt(seal, request))
+    .map(({ ends, stragglers }) => ({ end: ends[queueId] ?? 0, stragglers: isKeyed(request) ? stragglers.get(group) : undefined }));
+}
+
+/** The end of the messages that the pop may take, or whose keys it may look at. */
+export function endForPop(seals: Seals, { topic, queueId, nextOffset }: QueueState, request: ServedRequest): number {
+  return barriersFor(seals, topic.id, queueId, request).find(({ stragglers }) => stragglers === undefined)?.end ?? nextOffset;
 }
 
 /**

@@ -17,7 +17,8 @@ type Reader = (lab: Lab, handler: Handle) => Promise<unknown>;
 
 const READERS = {
   'ordered stream': ({ app }: Lab, handler: Handle) => app.consumer({ group: topic, topic, ordered: true, handler, ...QUIET }).start(),
-  'workers in order by key': ({ app }: Lab, handler: Handle) => app.jobs(topic).work(handler, { ordered: 'key', ...QUIET }),
+  'workers in order by key': ({ app }: Lab, handler: Handle) =>
+    app.jobs(topic).work(handler, { ordered: 'key', concurrency: 100, ...QUIET }),
   'workers in order by queue': ({ app }: Lab, handler: Handle) => app.jobs(topic).work(handler, { ordered: true, ...QUIET }),
 };
 const CHANGES = {
@@ -74,7 +75,8 @@ describe.each(Object.entries(READERS))('%s', (_, read) => {
     inLab(2, async (lab) => {
       const { send, hold, countOf } = await open(lab, read);
       hold.inB = NEVER;
-      await lab.app.producer().send({ topic, body: '0', queue: { topic, brokerName: 'b', queueId: 0 } });
+      const queue = { topic, brokerName: 'b', queueId: 0 };
+      await lab.app.producer().sendBatch(KEYS.map((orderingKey) => ({ topic, orderingKey, body: '0', queue })));
       await lab.topics.drain('b', true);
       await send(1);
       await lab.sleep(10_000);
@@ -101,6 +103,33 @@ test.each([
     expect(await lab.explain(topic, ['a', 'b'])).toBeUndefined();
   }),
 );
+
+test('a job that waits for its retry holds back only its own key, through two changes and restarts', () =>
+  inLab(10, async (lab) => {
+    const failing = new Set(KEYS.slice(0, 6));
+    const { send, countOf, expectInOrder } = await open(lab, ({ app }, handler) =>
+      app.jobs(topic).work(
+        (job, context) => {
+          context.retryDelayMs = 3_600_000;
+          if (job.text() === '0' && failing.has(job.orderingKey as string)) throw new Error('the carrier is down');
+          return handler(job, context);
+        },
+        { ordered: 'key', ...QUIET },
+      ),
+    );
+    const changes = [CHANGES['more queues'], CHANGES['a drain'], () => lab.restart('a'), () => lab.restart('b')];
+    await send(0);
+    for (const [at, change] of changes.entries()) {
+      await change(lab.topics);
+      await send(at + 1);
+      await lab.sleep(10_000);
+      expect([countOf(1), countOf(at + 1)]).toEqual([18, 18]);
+    }
+
+    failing.clear();
+    await lab.app.jobs(topic).runRetries();
+    await expectInOrder(changes.length + 1);
+  }));
 
 test('a consumer group passes several seals in turn, and the refusal beyond their limit names it', () =>
   inLab(4, async (lab) => {

@@ -1,0 +1,35 @@
+import type { BrokerContext } from '../context.ts';
+import { KeyIndex } from '../pop/by-key/key-index.ts';
+import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
+import { filterOf, type KeyFilter, MAX_FILTER_KEYS } from './key-filter.ts';
+import { consumes, type Seal } from './state.ts';
+
+type State = BrokerContext['state'];
+
+/** The queues in which a consumer group has unfinished messages before the seal. */
+export function unfinishedQueues({ groups }: State, topic: TopicState, { ends }: Seal, name: string): QueueState[] {
+  const group = groups.named(name);
+  if (group === undefined || !consumes(group, topic)) return [];
+  return topic.queues.filter((queue) => {
+    const from = Math.max(queue.minOffset, group.offsets.get(queueKey(topic.id, queue.queueId)) ?? 0);
+    return queue.gaps.skip(from) < (ends[queue.queueId] ?? 0);
+  });
+}
+
+/**
+ * The *stragglers* of a seal are the keys that still have unfinished messages before it, such as a retry that waits for an hour. They only
+ * become fewer, so an outdated filter is safe to use.
+ * @returns null if they are too many, or not all known: only pops that look at keys read them
+ */
+export function stragglersIn({ pop }: State, queues: readonly QueueState[], { ends }: Seal, group: string): KeyFilter | null {
+  const hashes: number[] = [];
+  for (const { topic, queueId, gaps } of queues) {
+    const end = ends[queueId] ?? 0;
+    const popped = pop.queue(group, topic.id, queueId);
+    const index = KeyIndex.of(popped);
+    if (popped === undefined || index?.knowsStarted !== true || (index.unread(1)[0] ?? gaps.skip(popped.cursor)) < end) return null;
+
+    for (const [hash, key] of index.keys) if (key.first < end && hashes.push(hash) > MAX_FILTER_KEYS) return null;
+  }
+  return filterOf(hashes);
+}
