@@ -5,13 +5,14 @@ import { Borrower } from '../loans/borrower.ts';
 import { Lender } from '../loans/lender.ts';
 import { ALL_IN_USE, type LoanParts } from '../loans/parts.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
-import { inOrder, type ServedRequest, stopsAt } from '../pop/by-key/pop-order.ts';
+import { inOrder, type ServedRequest, sealFor } from '../pop/by-key/pop-order.ts';
 import type { Checkpoint } from '../pop/checkpoints.ts';
 import type { PopReceipt } from '../pop/commands.ts';
 import type { Reservation } from '../pop/reservations.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Seal } from '../seals/state.ts';
 import type { TopicState } from '../topics/state.ts';
+import { keyRatesUsedForMs } from './key-rate-use.ts';
 import type { LimitShare } from './limit-share.ts';
 
 /** A limit counts as reached for this long after it has held a pop back. */
@@ -81,9 +82,8 @@ export class PopGate {
   admit(pop: GatedPop, topic: TopicState, logTimeMs: number): number | null {
     const heldUntilMs = this.#admit(pop, topic, logTimeMs);
     const { group } = pop.request;
-    const seal = this.#context.state.seals.before(group, topic.id);
-    if (seal !== undefined && stopsAt(seal, pop.request))
-      this.#stopping.set(seal, (this.#stopping.get(seal) ?? new Set<string>()).add(group));
+    const seal = sealFor(this.#context.state.seals, topic.id, pop.request);
+    if (seal !== undefined) this.#stopping.set(seal, (this.#stopping.get(seal) ?? new Set<string>()).add(group));
     return heldUntilMs;
   }
 
@@ -142,7 +142,9 @@ export class PopGate {
     const reserved = this.#reserved.get(keyOf(topic.id, group)) ?? 0;
     const running = state.pop.inProgress(group, topic.id, replica.logTimeMs()).messages + reserved;
     const usesRate = share.hasRate && (reserved > 0 || share.emptyInMs(replica.logTimeMs()) > 0);
-    if (usesRate || (running > 0 && (share.limit.perKey?.concurrency ?? 0) > 0)) return ALL_IN_USE;
+    const { concurrency = 0, messages = 0 } = share.limit.perKey ?? {};
+    const usesKeys = (concurrency > 0 && running > 0) || (messages > 0 && reserved > 0);
+    if (usesRate || usesKeys || keyRatesUsedForMs(this.#context, group, topic) > 0) return ALL_IN_USE;
     return share.limit.concurrency > 0 ? running : 0;
   }
 

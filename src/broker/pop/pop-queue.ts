@@ -63,6 +63,12 @@ export class PopQueue {
     this.cursor = cursor;
   }
 
+  /** An unknown time of the last delivery becomes that of the first call, so that a wait from it ends. */
+  lastDeliveryBy(logTimeMs: number): number {
+    this.lastDeliveryMs = Math.min(this.lastDeliveryMs, logTimeMs);
+    return this.lastDeliveryMs;
+  }
+
   /** Messages before the cursor that were not delivered yet (by-key/keyed-pops.ts). */
   get waiting(): ReadonlyRuns {
     return this.#waiting ?? NO_OFFSETS;

@@ -26,7 +26,7 @@ export interface Change<T> {
   /** The text of an error that only this request can explain; undefined selects the usual text. */
   cause?(code: ErrorCode, results: readonly number[]): string | undefined;
   /** The response to an applied command; it may refuse, too. @param before the outcome of an earlier attempt, if that was applied instead */
-  response(results: readonly number[], before: StoredResult | null): T;
+  response(results: readonly number[], before: StoredResult | null): T | Promise<T>;
 }
 
 /** Proposes the command, unless an earlier attempt of the request was applied. Then logs the outcome and answers. */

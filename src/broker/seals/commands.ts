@@ -2,6 +2,9 @@ import type { SealPurpose } from '../../protocol/operations/seals.ts';
 import { LevelOf } from '../settings/feature-level.ts';
 import { command, field, number, text } from '../state/command.ts';
 
+/** In place of a token, for a consumer group that needs no order. */
+export const KEEP_TOKENS = 0;
+
 export const SEAL_COMMANDS = {
   topicSeal: command(223, LevelOf.seals, { name: text, incarnation: number, version: number, purpose: field<SealPurpose>() }),
   /** The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above `token`. */

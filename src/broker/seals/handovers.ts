@@ -7,7 +7,9 @@ import type { SealWaits } from './waits.ts';
 /** What a consumer group waits for here because its topics have grown or moved. */
 export function handoverWaits({ state }: BrokerContext, waits: SealWaits, { gate }: PopService, group: string): HandoverWait[] {
   const hasMembers = (state.groups.named(group)?.members.size ?? 0) > 0;
-  const ofSeals = waits.describe(group).flatMap(({ seal, ...wait }) => (hasMembers || gate.stopsAt(seal, group) ? wait : []));
+  const ofSeals = waits.describe(group, (seal) =>
+    hasMembers ? state.seals.before(group, seal.topicId) === seal : gate.stopsAt(seal, group),
+  );
   const ofLoan = (topic = '', peer = ''): HandoverWait => ({ topic, kind: 'loan', brokerNames: [peer] });
   const lent = state.loans.all().filter((loan) => loan.group === group);
   return [

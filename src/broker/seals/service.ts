@@ -1,3 +1,4 @@
+import { sleep } from '../../io/waits.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { SEAL_MS } from '../../protocol/operations/seals.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
@@ -12,6 +13,10 @@ import { recordOf } from '../topics/state.ts';
 import { changeOfRecord, versionAfter } from '../topics/topic-records.ts';
 
 const CHECK_MS = 500;
+/** The decider waits first, and then the other broker groups, all within SEAL_MS. */
+const TRANSACTIONS_MS = 1_000;
+const TRANSACTIONS_CHECK_MS = 20;
+const MAX_NAMED_GROUPS = 20;
 
 /** Seals topics, and reopens those whose new placement does not come. */
 export class SealService implements Deadline, Lifecycle {
@@ -33,8 +38,27 @@ export class SealService implements Deadline, Lifecycle {
       logged: ['topic seal', { topic, version, purpose }],
       subject: { topic },
       cause: (code) => this.#causeOf(code, topic),
-      response: () => ({ unversioned: this.#unversionedSenders(this.#idOf(topic)) }),
+      response: async () => {
+        const topicId = this.#idOf(topic);
+        return { unversioned: [...this.#unversionedSenders(topicId), ...(await this.#awaitTransactions(topicId))] };
+      },
     });
+  }
+
+  /** A later commit would place its message in its key's old queue, but behind the seal. @returns the producers that take too long */
+  async #awaitTransactions(topicId: number): Promise<string[]> {
+    const { clock, state } = this.#context;
+    const { halfMessages } = state.transactions;
+    const endMs = clock.monotonicMs() + TRANSACTIONS_MS;
+
+    let open = [...halfMessages.all()].filter((half) => half.topicId === topicId);
+    while (open.length > 0 && clock.monotonicMs() < endMs) {
+      await sleep(clock, TRANSACTIONS_CHECK_MS);
+      open = open.filter(({ transaction }) => halfMessages.get(transaction) !== undefined);
+    }
+
+    const groups = [...new Set(open.map(({ producerGroup }) => producerGroup))];
+    return groups.slice(0, MAX_NAMED_GROUPS).map((group) => `producer group ${group} (open transaction)`);
   }
 
   #idOf(topic: string): number {

@@ -9,7 +9,7 @@ import type { CommandIn, CommandsIn } from '../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../state/state-table.ts';
 import type { Tokens } from '../state/tokens.ts';
 import { type QueueState, queueKey, type TopicState, type Topics } from '../topics/state.ts';
-import type { SEAL_COMMANDS } from './commands.ts';
+import { KEEP_TOKENS, type SEAL_COMMANDS } from './commands.ts';
 import type { KeyFilter } from './key-filter.ts';
 
 /** A topic that waits for its next record. `version` and `layout` are those of the present one. */
@@ -31,6 +31,10 @@ export interface Seal {
   /** By consumer group, in all broker groups (stragglers.ts). Other keys need not wait. Only a leader knows them: no part of the state. */
   readonly stragglers: Map<string, KeyFilter>;
 }
+
+/** Where a queue ends for a reader that stops at the seal. */
+export const endAt = (seal: Seal | undefined, { queueId, nextOffset }: QueueState): number =>
+  seal === undefined ? nextOffset : (seal.ends[queueId] ?? 0);
 
 type PackedSeal = readonly [number, number, SealPurpose, ends: readonly number[], peers: readonly string[], waiting: readonly string[]];
 type Packed = readonly [readonly [number, Sealing][], readonly [number, Change][], readonly PackedSeal[]];
@@ -94,9 +98,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   }
 
   /** Where the queue ends for a consumer group that needs order. */
-  endFor(group: string, { topic, queueId, nextOffset }: QueueState): number {
-    const seal = this.before(group, topic.id);
-    return seal === undefined ? nextOffset : (seal.ends[queueId] ?? 0);
+  endFor(group: string, queue: QueueState): number {
+    return endAt(this.before(group, queue.topic.id), queue);
   }
 
   handle(command: CommandsIn<typeof SEAL_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
@@ -124,7 +127,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
       if (seal?.waiting.delete(group) !== true) continue;
       this.#set(topicId, this.of(topicId));
       this.#ports.tokens.lift(index, token);
-      this.#ports.groups.renewEpochsIn(group, topicId, index);
+      // Under a new epoch, a member drops the queues that it is handing over, and their running messages are repeated.
+      if (token !== KEEP_TOKENS) this.#ports.groups.renewEpochsIn(group, topicId, index);
       this.#groupChanged(group);
     }
   }

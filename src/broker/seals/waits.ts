@@ -6,6 +6,7 @@ import type { RequestBody } from '../../protocol/operations.ts';
 import type { LeaderNote, LeaderNotePort } from '../../routing/leader-notes.ts';
 import type { Answer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
+import { keyRatesUsedForMs } from '../controls/key-rate-use.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { change } from '../proposals/changes.ts';
@@ -14,8 +15,9 @@ import type { CommandOf } from '../state/commands.ts';
 import { tokenAt } from '../state/tokens.ts';
 import type { TopicState } from '../topics/state.ts';
 import { placeOf } from '../topics/topic-records.ts';
+import { KEEP_TOKENS } from './commands.ts';
 import { filterOfIds, idsOfFilter, type KeyFilter } from './key-filter.ts';
-import type { Seal } from './state.ts';
+import { endAt, type Seal } from './state.ts';
 import { stragglersIn, unfinishedQueues } from './stragglers.ts';
 
 const CHECK_MS = 200;
@@ -32,7 +34,10 @@ interface Wait {
   readonly tokens: Map<string, number>;
   /** What the other peers have last told. */
   readonly stragglers: Map<string, { readonly keys: KeyFilter; readonly token: number }>;
+  /** The stragglers here at the last look. */
+  seen: KeyFilter | null;
   /** Monotonic. */
+  finishedAtMs: number | null;
   stragglersAtMs: number;
   tellAtMs: number;
   repeatMs: number;
@@ -98,7 +103,7 @@ export class SealWaits implements Deadline, Lifecycle {
 
     const wait = this.#waitOf(seal, group);
     const awaited = this.#awaitedPeers(topic, seal, group);
-    if (awaited.length === 0) this.#pass(topic, seal, group, Math.max(0, ...wait.tokens.values()));
+    if (awaited.length === 0) this.#pass(topic, seal, group, Math.max(state.tokens.of(state.appliedIndex), ...wait.tokens.values()));
     else if (clock.monotonicMs() >= wait.tellAtMs && this.#notesLeft > 0) {
       this.#notesLeft -= awaited.length;
       wait.repeatMs = Math.min(2 * wait.repeatMs, MAX_REPEAT_MS);
@@ -108,7 +113,16 @@ export class SealWaits implements Deadline, Lifecycle {
   }
 
   #isFinishedHere(topic: TopicState, seal: Seal, group: string): boolean {
-    return unfinishedQueues(this.#context.state, topic, seal, group).length === 0;
+    const { clock, state } = this.#context;
+    if (unfinishedQueues(state, topic, seal, group).length > 0) return false;
+    const wait = this.#waitOf(seal, group);
+    wait.finishedAtMs ??= clock.monotonicMs() + this.#restMs(topic, seal, group);
+    return clock.monotonicMs() >= wait.finishedAtMs;
+  }
+
+  /** A key that has just finished must wait for its rate. When a whole queue moves, the loan does that. */
+  #restMs(topic: TopicState, { purpose }: Seal, group: string): number {
+    return purpose === 'order' ? keyRatesUsedForMs(this.#context, group, topic) : 0;
   }
 
   /** Tells the peers which keys are unfinished here, and frees the keys that are unfinished nowhere. */
@@ -117,9 +131,13 @@ export class SealWaits implements Deadline, Lifecycle {
     const topic = state.topics.withId(seal.topicId);
     const wait = this.#waitOf(seal, group);
     if (topic === undefined || wait.isPassing || clock.monotonicMs() < wait.stragglersAtMs || this.#notesLeft <= 0) return;
-    wait.stragglersAtMs = clock.monotonicMs() + STRAGGLERS_MS;
+
     const queues = unfinishedQueues(state, topic, seal, group);
-    let all = stragglersIn(state, queues, seal, group);
+    const seen = stragglersIn(state, queues, seal, group);
+    const restMs = seen === null ? 0 : this.#restMs(topic, seal, group);
+    let all = restMs > 0 ? wait.seen : seen;
+    wait.seen = seen;
+    wait.stragglersAtMs = clock.monotonicMs() + Math.max(STRAGGLERS_MS, restMs);
     if (all === null) return;
 
     if (queues.length > 0) {
@@ -156,6 +174,8 @@ export class SealWaits implements Deadline, Lifecycle {
     const wait = waits.get(group) ?? {
       tokens: new Map(),
       stragglers: new Map(),
+      seen: null,
+      finishedAtMs: null,
       stragglersAtMs: Number.NEGATIVE_INFINITY,
       tellAtMs: Number.NEGATIVE_INFINITY,
       repeatMs: CHECK_MS / 2,
@@ -207,7 +227,7 @@ export class SealWaits implements Deadline, Lifecycle {
     for (const name of groups.named(group)?.members.get(member)?.topics ?? []) {
       const topic = topics.named(name);
       const seal = topic && seals.before(group, topic.id);
-      if (topic !== undefined && seal !== undefined) this.#pass(topic, seal, group, 0);
+      if (topic !== undefined && seal !== undefined) this.#pass(topic, seal, group, KEEP_TOKENS);
     }
   }
 
@@ -228,15 +248,14 @@ export class SealWaits implements Deadline, Lifecycle {
     });
   }
 
-  /** The seals behind which the group has messages here. */
-  describe(group: string): (HandoverWait & { readonly seal: Seal })[] {
+  /** The seals at which the group stops, and behind which it has messages here. */
+  describe(group: string, stopsAt: (seal: Seal) => boolean): HandoverWait[] {
     const { brokerName, seals, topics } = this.#context.state;
     return seals.all().flatMap((seal) => {
       const topic = topics.withId(seal.topicId) as TopicState;
-      if (seals.before(group, topic.id) !== seal || topic.queues.every((queue) => seals.endFor(group, queue) === queue.nextOffset))
-        return [];
+      if (!seal.waiting.has(group) || !stopsAt(seal) || topic.queues.every((queue) => endAt(seal, queue) === queue.nextOffset)) return [];
       const own = this.#isFinishedHere(topic, seal, group) ? [] : [brokerName];
-      return { topic: topic.name, kind: 'seal', brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)], seal };
+      return { topic: topic.name, kind: 'seal', brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)] };
     });
   }
 }

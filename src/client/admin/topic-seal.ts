@@ -5,8 +5,6 @@ import { ADMIN_TIMEOUT_MS, askAll, type GroupPort } from './every-group.ts';
 
 export interface SealOptions {
   readonly purpose: SealPurpose;
-  /** Runs while no broker group takes keyed sends. The change fails unless it ends within SEAL_MS. */
-  readonly whileSealed?: () => Promise<void>;
 }
 
 type TopicRecord = RequestBody<'topicPut'>;
@@ -28,7 +26,7 @@ export async function assertSealable(port: GroupPort, { topic, placement }: Topi
  * Seals the record before this one in all broker groups, and then commits this one in the first (docs/decisions/0044-seals.md).
  * @returns the connected producers that a seal does not stop
  */
-export async function commitSealed(port: GroupPort, record: TopicRecord, { purpose, whileSealed }: SealOptions): Promise<string[]> {
+export async function commitSealed(port: GroupPort, record: TopicRecord, { purpose }: SealOptions): Promise<string[]> {
   const { topic, topicId, version, placement } = record;
   const [decider = '', ...others] = placement.map(({ brokerName }) => brokerName);
   const seal = async (brokerName: string): Promise<readonly string[]> =>
@@ -39,7 +37,6 @@ export async function commitSealed(port: GroupPort, record: TopicRecord, { purpo
   const first = await seal(decider).catch(unchanged(topic));
   const { answers, failed } = await askAll(others, seal);
   if (failed[0] !== undefined) unchanged(topic)(failed[0].error);
-  await whileSealed?.();
 
   await port.askLeader(decider, Op.topicPut, { ...record, known: true }, ADMIN_TIMEOUT_MS).catch((thrown: unknown) => {
     const { code, detail } = asLedgerError(thrown);

@@ -15,7 +15,7 @@ export const topicSeal = operation(216, {
   isCreation: true,
   request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose }),
   response: map({
-    /** Connected clients whose batches pass a seal, because they are too old or choose their queues. */
+    /** Producers that a seal does not stop: their batches name no route, or their transactions stay open. */
     unversioned: list(text),
   }),
 });

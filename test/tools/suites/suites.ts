@@ -114,6 +114,8 @@ export const OTHERS = {
     checks: [
       ...testSeeds('test/integration/jobs/combinations.test.ts', { first: 41, blocks: 1, perBlock: 250 }),
       ...testSeeds('test/integration/jobs/removal.test.ts', { first: 7, blocks: 1, perBlock: 200 }),
+      ...testSeeds('test/integration/jobs/seals/order.test.ts', { first: 6, blocks: 1, perBlock: 15 }),
+      ...testSeeds('test/integration/jobs/seals/limits.test.ts', { first: 5, blocks: 1, perBlock: 15 }),
     ],
   },
   'disk-seeds': { checks: testSeeds('test/integration/sim/full-disks.test.ts', { first: 101, blocks: 2, perBlock: 25 }) },

@@ -18,8 +18,12 @@ export const isLimitedByKey = ({ byKey, perKey }: ServedRequest): boolean =>
   byKey !== undefined || (perKey !== undefined && (perKey.concurrency > 0 || perKey.messages > 0));
 
 /** When a whole queue moves, a loan keeps the limits of its keys, and does not wait for retries. */
-export const stopsAt = ({ purpose }: Seal, request: ServedRequest): boolean =>
+const stopsAt = ({ purpose }: Seal, request: ServedRequest): boolean =>
   request.ordered || request.byKey !== undefined || (purpose === 'order' && isLimitedByKey(request));
+
+/** The first seal that holds the pop back. */
+export const sealFor = (seals: Seals, topicId: number, request: ServedRequest): Seal | undefined =>
+  seals.isIdle ? undefined : seals.of(topicId).find((seal) => seal.waiting.has(request.group) && stopsAt(seal, request));
 
 /** A seal in one queue. From `end` on, the messages of its stragglers wait; all do while those are unknown. */
 export interface Barrier {

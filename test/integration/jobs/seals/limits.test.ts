@@ -54,6 +54,64 @@ test.each([{ concurrency: 1 }, { perKey: { concurrency: 1 } }])(
     }),
 );
 
+const grow = (lab: Lab) => lab.topics.update('calls', { queues: 5 }, undefined, true);
+
+test.each([
+  ['', () => {}],
+  [', also behind a move that is not finished', (lab: Lab) => lab.move('calls', 'b')],
+])('a key keeps its concurrency when queues are added%s', (_, move) =>
+  inLab(6, async (lab) => {
+    const { seen, add, finish } = await open(lab, { perKey: { concurrency: 1 } });
+    await add(1, 100, 2);
+    await move(lab);
+    await add(20);
+    await lab.topics.update('calls', { queues: 5 }, [(await add(1))[0]?.brokerName ?? ''], true);
+    await add(20);
+    await finish(42);
+    expect(seen.most).toBe(1);
+  }),
+);
+
+test.each([
+  ['queues are added', grow],
+  ['its queue moves', (lab: Lab) => lab.move('calls', 'b')],
+])('a key keeps its rate when %s', (_, change) =>
+  inLab(7, async (lab) => {
+    const { add, finish, shortestGapMs } = await open(lab, { perKey: { messages: 1, perMs: 3_000 } });
+    await add(3, 1);
+    await change(lab);
+    await add(3, 1);
+    await finish(6, 20_000);
+    expect(shortestGapMs()).toBeGreaterThan(2_900);
+  }),
+);
+
+test('a key keeps its rate and goes on at a seal, while another is unfinished', () =>
+  inLab(9, async (lab) => {
+    const jobs = lab.app.jobs('calls');
+    await lab.app.admin().createTopic('calls', { queues: 2 }, ['a']);
+    await jobs.limit({ perKey: { messages: 1, perMs: 3_000 } });
+    const startsMs = range(8).map((): number[] => []);
+    const add = () => jobs.addMany(range(24).map((i) => ({ body: String(i % 8), orderingKey: `k${i % 8}` })));
+    const handler: Handle = async (job) =>
+      job.text() === 'slow' ? lab.sleep(600_000) : void startsMs[Number(job.text())]?.push(lab.nowMs());
+    await jobs.work(handler, { concurrency: 16 });
+    await jobs.add('slow', { orderingKey: 'slow' });
+    await add();
+    await grow(lab);
+    await add();
+    await lab.until(() => startsMs.flat().length === 48, 25_000);
+    expect(Math.min(...startsMs.flatMap((own) => own.slice(1).map((atMs, i) => atMs - (own[i] as number))))).toBeGreaterThan(2_900);
+  }));
+
+test('a timer and a retry in the old broker group get the rate when they are due', () =>
+  inLab(8, async (lab) => {
+    const { jobs, finish } = await open(lab, { messages: 10, perMs: 1_000 });
+    await jobs.add({ ms: 1_000, failures: 1 }, { delayMs: 2_000 });
+    await lab.move('calls', 'b');
+    await finish(1, 13_000);
+  }));
+
 test('a retry in the old broker group neither stops the queue nor exceeds its limit', () =>
   inLab(2, async (lab) => {
     const { seen, add, finish } = await open(lab, { concurrency: 1 });

@@ -41,7 +41,7 @@ async function open(lab: Lab, read: Reader = READERS['ordered stream']) {
   const [tokens, fenced, places] = [new Map<string, number>(), [] as string[], new Set<string>()];
   const hold = { inB: Promise.resolve() as Promise<unknown> };
   await read(lab, async (message, { fencingToken }) => {
-    const { orderingKey: key, brokerName, queueId, offset } = message;
+    const { orderingKey: key = '', brokerName, queueId, offset } = message;
     await (brokerName === 'b' ? Promise.all([hold.inB, sleep(60)]) : sleep(10));
     if (places.size === places.add(`${brokerName} ${queueId} ${offset}`).size) return;
     steps.get(key)?.push(Number(message.text()));
