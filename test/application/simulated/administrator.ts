@@ -17,6 +17,7 @@ import { SUPER_USER } from '../../sim/logins.ts';
 import type { Application } from '../application.ts';
 import { DEFINITIONS } from '../definitions.ts';
 import { BROKER_GROUPS, DESERTED } from '../queues.ts';
+import { REMINDERS } from '../streams/waiting-retries.ts';
 
 /** Does the work of `definitions apply` and `cluster check`. The commands themselves need real time. */
 export class Administrator implements AsyncDisposable {
@@ -81,6 +82,8 @@ export class Administrator implements AsyncDisposable {
     const sources = sourcesOf(clusterOf(this.#core, []));
     await sources.backlogs.complete((await sources.lists.groups.get()).value.groups.values());
     const { toWatch } = (await answerPage(sources, 'overview', new Query(new URLSearchParams()))) as Pages['overview'];
-    return toWatch.flatMap(({ group, trouble }) => (trouble ? `${group} ${trouble.kind}` : []));
+    const troubles = toWatch.flatMap(({ group, trouble }) => (trouble ? `${group} ${trouble.kind}` : []));
+    // All its messages fail on purpose. The present leaders know that only if one that saw it has led for another minute.
+    return troubles.filter((trouble) => trouble !== `${REMINDERS} failing`);
   }
 }
