@@ -261,7 +261,7 @@ function createJobs(
   const jobLists = new JobListService({ ...parts, delayedCounts, retryCounts, notes: jobs.notes, sleepers: jobs.flows.sleepers });
   const formerHomes = new FormerHomes({ context, commands, leaderNotes, hasEnded: (...job) => jobs.hasEnded(...job) });
   const sends = new UniqueSends(context, commands, produce, formerHomes);
-  const stuckSchedules = new StuckSchedules(context, outlook, (...job) => jobs.hasEnded(...job));
+  const stuckSchedules = new StuckSchedules(context, outlook, (...job) => formerHomes.hasEnded(...job));
   const schedules = new ScheduleService(context, outlook, stuckSchedules);
   const jobHealth = new HealthService({ context, pops, retryCounts, stuckSchedules }, delayedCounts, commands);
   return { jobs, sends, schedules, formerHomes, moves: new MoveService(parts), delayedCounts, jobLists, jobHealth };

@@ -16,7 +16,8 @@ export class CarryReport {
   readonly listener: CarryListener = (carried) => {
     const { topic, from, to, delayedJobs, keys, delayedLeft, obstacle, isDone } = carried;
     if (!isDone) {
-      this.#progress.tick(() => `${topic}: ${grouped(delayedJobs)} delayed jobs and ${grouped(keys)} keys have moved to ${to}`);
+      if (delayedJobs + keys > 0)
+        this.#progress.tick(() => `${topic}: ${grouped(delayedJobs)} delayed jobs and ${grouped(keys)} keys have moved to ${to}`);
       return;
     }
 

@@ -6,17 +6,19 @@ import { isDrained } from './topic-plan.ts';
 
 /** Maximum number of reasons in one error message. */
 const MAX_NAMED = 8;
+/** The leader may have to read a million timers to find that all are cancelled. */
+const COUNT_TIMEOUT_MS = 120_000;
 
 /** Returns the reasons why a broker group cannot be removed, as text. */
 export async function leftOn(port: GroupPort, brokerName: string): Promise<string[]> {
-  const ask = async <O extends RequestOp>(op: O, body: Requests[O]): Promise<Responses[O]> =>
-    (await port.askLeader(brokerName, op, body, ADMIN_TIMEOUT_MS)).body;
+  const ask = async <O extends RequestOp>(op: O, body: Requests[O], timeoutMs = ADMIN_TIMEOUT_MS): Promise<Responses[O]> =>
+    (await port.askLeader(brokerName, op, body, timeoutMs)).body;
   const { topics } = await ask(Op.topicList, { topics: [] });
   const open = topics.filter((topic) => !isDrained(topic, brokerName));
   if (open.length > 0) return open.slice(0, MAX_NAMED).map(({ topic }) => `${topic} still takes messages there, drain it first`);
   // Retries are stored as delayed messages. Brokers of earlier releases count a cancelled one until its delivery time.
   const countWaiting = async (): Promise<number> => {
-    const { levels, timers, waiting } = await ask(Op.delayList, { maxBuckets: 0, countsWaiting: true });
+    const { levels, timers, waiting } = await ask(Op.delayList, { maxBuckets: 0, countsWaiting: true }, COUNT_TIMEOUT_MS);
     return waiting ?? levels.reduce((sum, { pending }) => sum + pending, timers);
   };
   // Before and after the lags: a message that becomes due or fails meanwhile would be in neither answer.

@@ -174,7 +174,9 @@ test('a drain and a removal warn of results, whose default retention is no defin
   const shorter = JSON.stringify({ retentions: [{ name: '%RESULTS%', retentionMs: '75m', maxBytes: '2GiB' }] });
   expect((await cli(['definitions', 'apply', '-'], env, shorter)).stderr).toContain('lowering retentionMs');
 
-  const stderr = expect.stringContaining('broker group a has results of jobs (1)');
+  const stderr = expect.stringContaining(
+    'has results of jobs (1), which are lost when it is removed\nThese job queues keep results there: parts.',
+  );
   expect(await cli(['cluster', 'drain', 'a'], env)).toMatchObject({ exit: 0, stderr });
   expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 1, stderr });
   expect(await cli(['cluster', 'remove', 'a'], env)).toMatchObject({ exit: 0, stderr });
