@@ -129,6 +129,7 @@ export class AdminSession {
   groups(): GroupPort {
     return {
       brokerNames: this.#groups.brokerNames,
+      routeVersion: (topic) => this.#groups.routeVersion?.(topic),
       askLeader: async (brokerName, op, body, timeoutMs, sent) => {
         if (this.core.router.absent.includes(brokerName)) throw absentError(brokerName);
         // The placement of a topic may name a broker group that no longer exists.

@@ -18,6 +18,8 @@ export interface GroupPort {
   brokerNames(topic?: string): Promise<readonly string[]>;
   /** Whether a topic's queues in a group are closed, and that group cannot be reached now. */
   isFormerAndAway?(topic: string, brokerName: string): boolean;
+  /** Of the route from which brokerNames() has last answered for a topic. */
+  routeVersion?(topic: string): number | undefined;
   /** brokerNames() leaves groups out on purpose, and changes must not reach those. */
   readonly isPartial?: boolean;
   /** Follows redirects and elections until `timeoutMs`. Rejects with LedgerError. @param sent the data of the frame */
@@ -31,6 +33,7 @@ export function groupsOf(core: ClientCore, timeoutMs = ADMIN_TIMEOUT_MS): GroupP
       const all = await core.router.findBrokerNames(timeoutMs);
       return topic === '' || all.length === 1 ? all : ((await routedGroups(core, topic)) ?? all);
     },
+    routeVersion: (topic) => core.router.topic(topic)?.route.version,
     isFormerAndAway: (topic, brokerName) =>
       core.router.topic(topic)?.route.placement.find((place) => place.brokerName === brokerName)?.perm === Perm.read &&
       core.router.leader(brokerName)?.ready !== true,
@@ -120,7 +123,7 @@ export async function askEveryGroup<T>(
 
 /**
  * Looks for a job or a key in the broker groups of its topic. One that is moving can arrive after its new group has answered, and leave
- * before the old one does. A second look finds it. Only that look waits for a former group of the topic that is down.
+ * before the old one does. It moves at most once under one route, so it is absent only if two looks under that route miss it.
  */
 export async function lookInGroups<T>(
   port: GroupPort,
@@ -128,10 +131,20 @@ export async function lookInGroups<T>(
   look: (brokerNames: readonly string[]) => Promise<T>,
   isMiss: (found: T) => boolean,
 ): Promise<T> {
-  const brokerNames = await port.brokerNames(topic);
-  const present = brokerNames.filter((brokerName) => port.isFormerAndAway?.(topic, brokerName) !== true);
-  const found = await look(present.length > 0 ? present : brokerNames);
-  return brokerNames.length > 1 && isMiss(found) ? look(brokerNames) : found;
+  let brokerNames = await port.brokerNames(topic);
+  for (;;) {
+    const version = port.routeVersion?.(topic);
+    const present = brokerNames.filter((brokerName) => port.isFormerAndAway?.(topic, brokerName) !== true);
+    // Only a miss waits for a former group that is down.
+    const isPartial = present.length > 0 && present.length < brokerNames.length;
+    let found = await look(isPartial ? present : brokerNames);
+    if (isPartial && isMiss(found)) found = await look(brokerNames);
+    if (brokerNames.length > 1 && isMiss(found)) found = await look(brokerNames);
+    if (version === undefined || !isMiss(found)) return found;
+
+    brokerNames = await port.brokerNames(topic);
+    if (port.routeVersion?.(topic) === version) return found;
+  }
 }
 
 export const lacksTopic = ({ error }: FailedGroup): boolean => error.code === 'TOPIC_NOT_FOUND';

@@ -33,7 +33,7 @@ export async function askForEnds(core: ClientCore, jobs: readonly NamedJob[], wa
   });
   if (!answer.ends.some(isMissing)) return answer;
 
-  await routedGroups(core, topic);
+  const version = await currentVersion(core, topic);
   const others = laterHomes(core, topic, home);
   // A job may move on, or back, between two questions.
   for (const brokerName of failure === null && others.length > 0 ? [...others, home, ...others] : others) {
@@ -41,7 +41,13 @@ export async function askForEnds(core: ClientCore, jobs: readonly NamedJob[], wa
     if (missing.length > 0) answer = completed(answer, await askGroup(core, brokerName, missing, wantsResults, waitMs));
   }
   if (failure !== null && answer.ends.some(isMissing)) throw failure;
-  return answer;
+  const mayHaveMoved = others.length > 0 && answer.ends.some(isMissing) && (await currentVersion(core, topic)) !== version;
+  return mayHaveMoved ? askForEnds(core, jobs, wantsResults, waitMs) : answer;
+}
+
+async function currentVersion(core: ClientCore, topic: string): Promise<number | undefined> {
+  await routedGroups(core, topic);
+  return core.router.topic(topic)?.route.version;
 }
 
 /** The other broker groups of a job queue that has moved, the open ones first. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { seedsFrom, seedsOr } from '../../../tools/seeds/chosen.ts';
+import { seedsOr } from '../../../tools/seeds/chosen.ts';
 import { DAY_MS, GROUPS, inLab, type Lab, range, unique } from './lab.ts';
 
 const STEPS: readonly number[] = [Op.topicPut, Op.topicSeal, Op.moveExpect, Op.moveJobsOut, Op.moveJobsIn, Op.moveKeysOut, Op.moveKeysIn];
@@ -39,7 +39,7 @@ async function moveAround(lab: Lab) {
   expect(faults).toBeGreaterThan(0);
 }
 
-test.each(seedsOr(seedsFrom(1, 4)))('seed %i: each key has one job, which is stored once unless it was removed', (seed) =>
+test.each(seedsOr([1, 2, 12, 13]))('seed %i: each key has one job, which is stored once unless it was removed', (seed) =>
   inLab(async (lab) => {
     const queue = lab.app.jobs('q', { producer: { deliveryTimeoutMs: 120_000 } });
     const holders = new Map<number, string>();
