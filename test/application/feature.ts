@@ -29,6 +29,8 @@ export interface Feature<Data extends object = object> {
   readonly promise: string;
   /** It runs in two queues of these kinds, of which one is spread. */
   readonly queues: readonly QueueKind[];
+  /** It runs only in the queue that is not spread. */
+  readonly avoidsSpread?: boolean;
   /** The average pause between two rounds. Default: 30 s. */
   readonly pauseMs?: number;
   /** What the web server and the operator do. It is repeated until the incidents are over, and any of them may hit it. */

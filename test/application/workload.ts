@@ -52,10 +52,11 @@ export async function workloadsOf(application: Application, features: readonly F
 }
 
 /** The seed chooses a spread queue and another one. Many short runs find more than a few that have every combination. */
-function queuesOf({ queues, whileOtherGroupIsAway }: Feature, random: Prng): Queue[] {
+function queuesOf({ queues, avoidsSpread, whileOtherGroupIsAway }: Feature, random: Prng): Queue[] {
   const all = QUEUES.filter(({ kind }) => queues.includes(kind));
   const spread = all.filter(({ isSpread }) => isSpread);
   const others = all.filter(({ isSpread }) => !isSpread);
+  if (avoidsSpread === true) return others;
   // A single one might be in the broker group that is away.
   return [random.pick(spread), ...(whileOtherGroupIsAway === undefined ? [random.pick(others)] : others)];
 }

@@ -11,12 +11,14 @@ import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { Query } from '../../../src/dashboard/rows.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
+import { openPlaces } from '../../../src/protocol/open-places.ts';
 import { HEALTH_STEP_MS } from '../../../src/protocol/operations/job-health.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { SUPER_USER } from '../../sim/logins.ts';
 import type { Application } from '../application.ts';
 import { DEFINITIONS } from '../definitions.ts';
 import { BROKER_GROUPS, DESERTED } from '../queues.ts';
+import { ORDERS } from '../streams/readers.ts';
 import { REMINDERS } from '../streams/waiting-retries.ts';
 
 /** Does the work of `definitions apply` and `cluster check`. The commands themselves need real time. */
@@ -52,15 +54,21 @@ export class Administrator implements AsyncDisposable {
     await this.#client.jobs(DESERTED).add('x');
   }
 
-  /** Topics, limits and users as the cluster has them. Fairness is left out, because the operator changes it. */
+  /** Topics, limits and users as the cluster has them. The operator changes fairness and the size of the stream, so they are left out. */
   async definitions(): Promise<string[]> {
     const admin = this.#client.admin();
-    const topics = (await admin.topics()).map(({ topic, placement }) => [topic, placement]);
+    const topics = (await admin.topics()).map(({ topic, placement }) => [
+      topic,
+      openPlaces(placement).map(({ brokerName, queues }) => (topic === ORDERS ? brokerName : [brokerName, queues])),
+    ]);
     const limits = (await admin.groupControls()).groups
       .flatMap(({ limits }) => limits)
       .map(({ topic, messages, perMs, concurrency, perKey }) => [topic, messages, perMs, concurrency, perKey]);
     const { users } = await admin.users().list();
-    return [...topics, ...limits, ...users].map((definition) => JSON.stringify(definition)).sort((a, b) => a.localeCompare(b));
+    // Each broker group that a queue has been in describes it.
+    return [...new Set([...topics, ...limits, ...users].map((definition) => JSON.stringify(definition)))].sort((a, b) =>
+      a.localeCompare(b),
+    );
   }
 
   /** The definitions are still these, no message was dropped, and the only queue in trouble is the one without a worker. */

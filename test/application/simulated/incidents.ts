@@ -15,6 +15,21 @@ const FREEZE_MS = 4_500;
 /** A worker keeps its jobs unless it is cut off for a whole reservation. That includes the time to elect a leader and to connect again. */
 const LONGEST_OUTAGE_MS = POP_CONSUMER_DEFAULTS.invisibleMs - 3_000;
 
+/** The incidents before the days, and those after them. */
+export type Halves = readonly [readonly Incident[], readonly Incident[]];
+
+export function outages(scene: Scene): Halves {
+  const { random } = scene;
+  const incidents = random.shuffle([
+    ...BROKER_GROUPS.map((brokerName) => killedLeader(scene, brokerName)),
+    absentGroup(scene, random.pick(BROKER_GROUPS)),
+    maintenance(scene, random.pick(BROKER_GROUPS)),
+    cutOffWorkers(scene),
+    freeze(scene),
+  ]);
+  return [incidents.slice(0, 4), incidents.slice(4)];
+}
+
 export const deployment = ({ workers }: Scene): Incident => ({ title: 'a worker is deployed', happen: () => workers.deploy() });
 
 export const killedLeader = (scene: Scene, brokerName: string): Incident => ({

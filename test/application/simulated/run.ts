@@ -8,28 +8,20 @@ import { Application } from '../application.ts';
 import { Director } from '../director.ts';
 import type { Feature } from '../feature.ts';
 import { FEATURES } from '../features.ts';
-import { BROKER_GROUPS } from '../queues.ts';
 import type { Rewind } from '../streams/audits.ts';
 import { ACCOUNTING, READERS } from '../streams/readers.ts';
 import { streamWorkloads, untilRead } from '../streams/workloads.ts';
 import { workloadsOf } from '../workload.ts';
 import { Administrator } from './administrator.ts';
 import { assertTrimmed, logEnds, passDays, restartEverything, untilIdle } from './days.ts';
-import { absentGroup, cutOffWorkers, deployment, freeze, killedLeader, maintenance, promotion } from './incidents.ts';
+import { deployment, type Halves, outages, promotion } from './incidents.ts';
 import { Production } from './production.ts';
 import type { Scene } from './scene.ts';
 import { Workers } from './workers.ts';
 
 /** Work under half of the incidents, weeks with trims, a restart, and work under the other half. */
-async function wholeStory(scene: Scene): Promise<void> {
-  const { production, application, director, random } = scene;
-  const incidents = random.shuffle([
-    ...BROKER_GROUPS.map((brokerName) => killedLeader(scene, brokerName)),
-    absentGroup(scene, random.pick(BROKER_GROUPS)),
-    maintenance(scene, random.pick(BROKER_GROUPS)),
-    cutOffWorkers(scene),
-    freeze(scene),
-  ]);
+export async function wholeStory(scene: Scene, [firstHalf, secondHalf]: Halves = outages(scene)): Promise<void> {
+  const { production, application, director } = scene;
   const inBothHalves = [deployment(scene), promotion(scene)];
   const unpaused = READERS.filter((reader) => reader !== ACCOUNTING);
 
@@ -37,7 +29,7 @@ async function wholeStory(scene: Scene): Promise<void> {
   const atLast = await director.begin('throughout');
   const oldEntries = logEnds(scene);
   const firstDayMs = production.nowMs;
-  await director.workThrough([...inBothHalves, ...incidents.slice(0, 4)]);
+  await director.workThrough([...inBothHalves, ...firstHalf]);
   await untilRead(application, unpaused);
   await untilIdle(scene);
   await director.lookUpJobs(firstDayMs);
@@ -48,7 +40,7 @@ async function wholeStory(scene: Scene): Promise<void> {
 
   const lastDayMs = production.nowMs;
   await afterDays();
-  await director.workThrough([...inBothHalves, ...incidents.slice(4)]);
+  await director.workThrough([...inBothHalves, ...secondHalf]);
   await application.calmly(atLast);
   await director.untilQueuesAreEmpty();
   await director.lookUpJobs(lastDayMs);
