@@ -148,13 +148,20 @@ export class GroupSession {
       if (!(error instanceof LedgerError)) throw error;
       delayMs = REJOIN_DELAY_MS;
       this.#joinAgain = true;
-      if (!this.#closed) this.#events.failed(this, error);
+      const isEarly = error.code === 'TOPIC_NOT_FOUND' && (await this.#existElsewhere());
+      if (!this.#closed && !isEarly) this.#events.failed(this, error);
     }
     this.#answer.resolve();
     if (delayMs > 0) await this.#core.sleep(delayMs);
     this.#joining = false;
     this.#takenInJoin = null;
     if (this.#joinAgain) this.join();
+  }
+
+  /** A broker group that joins a topic may learn of it later than the clients. */
+  async #existElsewhere(): Promise<boolean> {
+    const known = await Promise.all(this.#options.topics.map((topic) => this.#core.router.isKnownBeside(topic, this.brokerName)));
+    return known.every(Boolean);
   }
 
   /**

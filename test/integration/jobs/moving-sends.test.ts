@@ -35,7 +35,8 @@ function expectOrder(results: readonly SendResult[]): number {
 type Send = (producer: Producer, key: string, round: number) => Promise<SendResult | SendResult[]>;
 const message = (orderingKey: string) => ({ topic, body: 'x', orderingKey });
 const byKey: Send = (producer, key) => producer.send(message(key));
-const inBurst: Send = (producer, key, round) => Promise.all(Array.from({ length: round === 10 ? 300 : 1 }, () => producer.send(message(key))));
+const inBurst: Send = (producer, key, round) =>
+  Promise.all(Array.from({ length: round === 10 ? 300 : 1 }, () => producer.send(message(key))));
 
 const WAYS: [string, Send, ProducerOptions][] = [
   ['ordering keys', byKey, {}],
@@ -123,7 +124,7 @@ describe('while a broker group is drained', () => {
       expect(await Promise.all(senders)).not.toContain('b');
     }));
 
-  test('a worker does not miss its topic in a group that has yet to learn of it, but reports a deletion', () =>
+  test('consumers do not miss their topic in a group that has yet to learn of it, but report a deletion', () =>
     simulate(5, ['a', 'b'], async (cluster) => {
       const admin = cluster.client().admin();
       await admin.createTopic(topic, {}, ['a']);
@@ -133,6 +134,10 @@ describe('while a broker group is drained', () => {
         .client()
         .jobs(topic)
         .work(() => {}, { onError });
+      await cluster
+        .client()
+        .consumer({ topic, group: 'billing', handler: () => {}, onError })
+        .start();
       const core = openCore(cluster.options, 'test');
       const record = planUpdate(topic, await topicsOf(core).describe([topic]), { queues: 1 }, ['b']);
 
@@ -159,3 +164,20 @@ describe('while a broker group is drained', () => {
       await expect(producer.send({ topic, body: 'x' }, 7)).rejects.toMatchObject({ code: 'QUEUES_CLOSED' });
     }));
 });
+
+test("a sealed topic does not delay its producer's other topics", () =>
+  simulate(6, ['a'], async (cluster) => {
+    const { producer, topics } = await prepared(cluster);
+    await cluster.client().admin().createTopic('other');
+    const [{ topicId, version }] = (await topics.describe([topic])) as [DescribedTopic];
+    await openCore(cluster.options, 'test').askLeader('a', Op.topicSeal, { topic, topicId, version, purpose: 'order' });
+
+    const sealed = producer.send(message('key')).then(() => 'sealed');
+    const others = async () => {
+      for (let i = 0; i < 200; i++) await producer.send({ topic: 'other', body: 'x' });
+      return 'others';
+    };
+
+    expect(await Promise.race([sealed, others()])).toBe('others');
+    await sealed;
+  }));
