@@ -2,7 +2,6 @@ import { LedgerClient } from 'ledgermq';
 
 export const client = new LedgerClient({ endpoints: process.env.LEDGERMQ_ENDPOINT ?? 'ws://127.0.0.1:7460' });
 await client.admin().createTopic('orders');
-await client.admin().createTopic('mails');
 export const mails = client.jobs('mails');
 
 export function onShutdown(stop) {
