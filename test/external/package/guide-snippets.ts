@@ -23,15 +23,12 @@ declare global {
     insert(table: object): { values(row: object): Promise<unknown> & { returning(): Promise<[{ id: number }]> } };
   }
   const histogram: import('prom-client').Histogram;
-  const audit: mq.Consumer, writable: import('node:stream').Writable;
   const cache: { load(queues: readonly object[]): Promise<void>; drop(queues: readonly object[]): void };
   function alert(text: string): void;
   function reload(text: string): void;
   function sendMail(text: string): Promise<void>;
   function saveDocument(msgId: string): Promise<void>;
   function hasDocument(msgId: string): Promise<boolean>;
-  class ConfigModule {}
-  class ConfigService { getOrThrow(name: string): string }
 }`;
 
 /** A snippet may be a consumer's option or a decorated method. */
