@@ -32,7 +32,7 @@ beforeAll(async () => {
   mkdirSync(installed, { recursive: true });
   writeFileSync(join(installed, 'package.json'), JSON.stringify({ exports: './index.mjs' }));
   writeFileSync(join(installed, 'index.mjs'), `export * from "${pathToFileURL(join(ROOT, 'src', 'index.ts'))}";`);
-  cluster = await TestCluster.start();
+  cluster = await TestCluster.start({ autoCreateTopics: 'on' });
 });
 
 afterAll(async () => {
