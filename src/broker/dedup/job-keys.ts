@@ -109,7 +109,12 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
 
   // ---- the guard ---------------------------------------------------------------------------------------------------------
 
-  check({ body, topicId, logTimeMs }: GuardedBatch): GuardVerdict {
+  check(batch: GuardedBatch): GuardVerdict {
+    return this.judge(batch, false);
+  }
+
+  /** @param hasRoom the keys need not fit into their topic's share */
+  judge({ body, topicId, logTimeMs }: GuardedBatch, hasRoom: boolean): GuardVerdict {
     const count = batchCount(body, 0);
     let newKeys = 0;
     this.#taken = 0;
@@ -125,7 +130,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
       if (this.#state.moves.holderOf(body, i) !== undefined) this.#taken |= 1 << i;
     }
     if (this.#taken !== 0) return 'drop';
-    return newKeys === 0 || (this.#hasRoom(topicId, newKeys) && this.#hasSlots(topicId, count)) ? 'admit' : 'TOO_MANY';
+    return newKeys === 0 || ((hasRoom || this.#hasRoom(topicId, newKeys)) && this.#hasSlots(topicId, count)) ? 'admit' : 'TOO_MANY';
   }
 
   #hasSlots(topicId: number, count: number): boolean {

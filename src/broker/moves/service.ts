@@ -87,7 +87,7 @@ export class MoveService {
 
   async #pack(topic: TopicState, { to, above, cursor, withResults }: Required<RequestBody<'moveJobsOut'>>['pack']): Promise<Walked> {
     const { commands, context } = this.#parts;
-    this.#checkClosed(topic);
+    this.#checkIs('closed', topic);
     const packer = new Packer(context, this.#waiting, topic.id, withResults);
     const next = await packer.fill(cursor);
 
@@ -108,7 +108,9 @@ export class MoveService {
     checkReady(context);
     const topic = this.#topicOf(request);
     const jobs = jobsOf(request, new Uint8Array(raw));
-    this.#checkSpace();
+    if (!topic.placement.some(({ brokerName }) => brokerName === from))
+      throw new LedgerError('TOPIC_CONFLICT', `${topic.name} has no queues in broker group ${from}`);
+    if (jobs.length === 0) return this.#checkTakesParcel(topic);
 
     const announcement = { type: 'parcelAnnounce', topicId: topic.id, from, number } as const;
     await commands.commit({ ...announcement, ids: jobs.map(({ msgId }) => msgId) });
@@ -130,22 +132,33 @@ export class MoveService {
     throw new LedgerError('TOO_MANY', `broker group ${context.state.brokerName} has refused ${size} delayed jobs: ${causes}`);
   }
 
+  /** Asked before each parcel is packed. Afterwards its jobs have no timers, so none of this is a reason to refuse them. */
+  #checkTakesParcel(topic: TopicState): void {
+    const { brokerName, jobKeys } = this.#parts.context.state;
+    this.#checkIs('open', topic);
+    this.#checkSpace();
+    if (jobKeys.isFullFor(topic.id))
+      throw new LedgerError('TOO_MANY', `broker group ${brokerName} has no room for further jobs of ${topic.name} with dedupUntil`);
+  }
+
   async keysOut(request: RequestBody<'moveKeysOut'>): Promise<ResponseBody<'moveKeysOut'>> {
     const { commands, context } = this.#parts;
     const topic = this.#topicOf(request);
-    this.#checkClosed(topic);
+    this.#checkIs('closed', topic);
     const keys = request.stored.map(({ digest, msgId }) => [topic.id, digest, msgId] as const);
     if (keys.length > 0) await commands.commit({ type: 'dedupRelease', keys });
     return { keys: context.state.dedupKeys.some(topic.id, MAX_MOVED_KEYS, context.replica.logTimeMs()) };
   }
 
   async keysIn(request: RequestBody<'moveKeysIn'>): Promise<void> {
+    const topic = this.#topicOf(request);
+    this.#checkIs('open', topic);
     const keys = request.keys.map(({ digest, msgId, untilMs }) => {
       parseMessageId(msgId);
       if (digest.length !== DIGEST_WORDS) throw new LedgerError('BAD_REQUEST', `the digest of a key has ${DIGEST_WORDS} numbers`);
       return [digest, msgId, untilMs] as const;
     });
-    await this.#parts.commands.commit({ type: 'dedupAdopt', topicId: this.#topicOf(request).id, keys });
+    await this.#parts.commands.commit({ type: 'dedupAdopt', topicId: topic.id, keys });
   }
 
   /** Counts the delayed messages and retries that would be lost with this broker group. A result above 0 may be too low. */
@@ -168,10 +181,11 @@ export class MoveService {
     return topic;
   }
 
-  #checkClosed(topic: TopicState): void {
+  #checkIs(expected: 'open' | 'closed', topic: TopicState): void {
     const { brokerName } = this.#parts.context.state;
-    if (!isClosedIn(topic, brokerName))
-      throw new LedgerError('TOPIC_CONFLICT', `${topic.name} takes jobs in broker group ${brokerName}: another command has changed it`);
+    const found = isClosedIn(topic, brokerName) ? 'closed' : 'open';
+    if (found !== expected)
+      throw new LedgerError('TOPIC_CONFLICT', `${topic.name} is ${found} in broker group ${brokerName}: another command has changed it`);
   }
 
   #checkSpace(): void {

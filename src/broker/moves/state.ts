@@ -1,5 +1,6 @@
 import { dedupUntilOf } from '../../protocol/dedup.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
+import { MAX_PARCEL_JOBS } from '../../protocol/operations/moves.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
 import { msgIdOf } from '../dedup/indexed-keys.ts';
 import type { JobKeys } from '../dedup/job-keys.ts';
@@ -31,6 +32,7 @@ interface Arrival {
 }
 
 interface Tables {
+  readonly brokerName: string;
   readonly topics: Topics;
   readonly timers: Timers;
   readonly jobKeys: JobKeys;
@@ -87,15 +89,25 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     return [...(this.#arrivals.get(topicId)?.values() ?? [])];
   }
 
+  /** Whether the topic's parcel has come back to this broker group, because its addressee is lost. Its keys stay here. */
+  #isReturned(topicId: number): boolean {
+    const parcel = this.parcels.get(topicId);
+    return parcel !== undefined && this.#arrivals.get(topicId)?.get(this.#tables.brokerName)?.number === parcel.number;
+  }
+
   // ---- the guard ---------------------------------------------------------------------------------------------------------
 
   check(batch: GuardedBatch): GuardVerdict {
     const msgId = msgIdOf(batch.body, 0);
     if (!this.#arrivalsOf(batch.topicId).some(({ awaited }) => awaited.has(msgId))) return 'drop';
 
+    // A refused job would have no timer anywhere. So the room for keys is checked before a parcel is packed, and that may exceed it.
+    const { jobKeys } = this.#tables;
+    const hasRoom = jobKeys.size < StateLimits.maxJobKeys + MAX_PARCEL_JOBS;
+
     // The job was acknowledged, so it is stored even if another one has its key, as can happen in a queue that was spread.
-    const verdict = dedupUntilOf(batch.body, 0) === null ? null : this.#tables.jobKeys.check(batch);
-    this.#takesKey = verdict === 'admit';
+    const verdict = dedupUntilOf(batch.body, 0) === null ? null : jobKeys.judge(batch, hasRoom);
+    this.#takesKey = verdict === 'admit' || (verdict === 'drop' && this.#isReturned(batch.topicId));
     return verdict === 'TOO_MANY' ? verdict : 'admit';
   }
 
@@ -154,7 +166,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   #confirm({ topicId, number }: CommandOf<'parcelConfirm'>): void {
     const parcel = this.parcels.get(topicId);
     if (parcel?.number !== number) return;
-    for (const [msgId, , batch] of parcel.jobs) this.#tables.jobKeys.left(topicId, msgId, batch);
+    if (!this.#isReturned(topicId)) for (const [msgId, , batch] of parcel.jobs) this.#tables.jobKeys.left(topicId, msgId, batch);
     this.parcels.delete(topicId);
   }
 

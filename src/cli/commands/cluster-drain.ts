@@ -81,7 +81,7 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   const hasLetters = await warnOfDeadLetters(context, session, brokerName);
   const hasResults = await warnOfResults(context, session, brokerName);
   if ((hasLetters || hasResults) && !isForced) await confirm(context, flags);
-  const carried = new CarryReport(context);
+  const carried = new CarryReport(context, 'removed');
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
   if (isForced) {
     await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false), flags);
@@ -192,6 +192,7 @@ function report(
   const moved = [...(carried?.schedules ?? []), ...schedules.moved];
   const delayedJobs = carried?.total('delayedJobs') ?? 0;
   const topics = outcomes.map((outcome) => ({ topic: outcome.record.topic, groups: reportGroups(context, outcome) }));
+  for (const { warning } of outcomes) if (warning !== undefined) note(context, `warning: ${warning}`);
   const changes = [topics.length > 0 && `${topics.length} topics changed`, moved.length > 0 && `${moved.length} schedules moved`];
   if (flags.json)
     writeJson(context, {

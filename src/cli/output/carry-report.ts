@@ -7,8 +7,10 @@ export class CarryReport {
   readonly done: Carried[] = [];
   readonly #context: Context;
   readonly #progress: Progress;
+  readonly #isRemoval: boolean;
 
-  constructor(context: Context) {
+  constructor(context: Context, formerGroup: 'stays' | 'removed' = 'stays') {
+    this.#isRemoval = formerGroup === 'removed';
     this.#context = context;
     this.#progress = new Progress(context);
   }
@@ -22,6 +24,15 @@ export class CarryReport {
     }
 
     this.done.push(carried);
+    if (this.#isRemoval) {
+      if (obstacle !== null)
+        note(
+          this.#context,
+          `warning: delayed jobs and keys of ${topic} cannot leave ${from}, and a removal loses them: ${obstacle.detail}`,
+        );
+      return;
+    }
+
     const again = `\`ledgermq topic move ${topic} --to ${to}\``;
     if (obstacle !== null)
       note(this.#context, `warning: delayed jobs and keys of ${topic} stay in ${from} until you run ${again}: ${obstacle.detail}`);

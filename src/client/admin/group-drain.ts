@@ -82,15 +82,22 @@ export class GroupDrain {
     await this.#mark('open', false);
     const byTopic = Map.groupBy(await this.#topics.describe([]), ({ topic }) => topic);
     const drained = [...byTopic].filter(([, all]) => all.some((each) => each.describedBy === brokerName && each.movedAway === 'drain'));
+    // A move needs all broker groups of its queue. Without one, the queue opens like any topic, so that it takes jobs.
+    const movable = new Map(drained.filter(([topic, all]) => all.length >= newestRecord(topic, all).placement.length));
+    const spread = new Set(drained.map(([topic]) => topic).filter((topic) => !movable.has(topic)));
     const moves: QueueMove[] = [];
-    for (const [home, topics] of Map.groupBy(drained, (topic) => onlyHomeOf(newestRecord(...topic))))
+    for (const [home, topics] of Map.groupBy(movable, (topic) => onlyHomeOf(newestRecord(...topic))))
       if (home !== undefined) moves.push(...(await this.#mover.planAll(home, new Map(topics), () => brokerName)));
 
     const outcomes = await this.#switchAll(moves, 'move');
     if (!outcomes.every(isApplied)) return outcomes;
     const reopened = (await this.#planAll(planReopen)).map(({ record }) => ({ ...record, describedBy: brokerName }));
     await redivideLimits(this.#port, reopened);
-    outcomes.push(...(await this.#changeAll(planReopen, keepsOrder)));
+    for (const outcome of await this.#changeAll(planReopen, keepsOrder)) {
+      const { topic } = outcome.record;
+      const warning = `${topic} is spread now: when all its broker groups answer, run \`ledgermq topic move ${topic} --to ${brokerName}\``;
+      outcomes.push(spread.has(topic) ? { ...outcome, warning } : outcome);
+    }
     await this.#carry('in', false);
     return outcomes;
   }

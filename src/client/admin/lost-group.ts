@@ -1,3 +1,4 @@
+import { openPlaces } from '../../protocol/open-places.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS } from './every-group.ts';
 import { TopicAdmin } from './topic-admin.ts';
@@ -13,6 +14,8 @@ export interface LostGroupOutcome {
 }
 
 interface Survey {
+  /** The broker groups that are not drained. */
+  readonly open: readonly string[];
   readonly described: readonly DescribedTopic[];
   /** The records that give the topics which only the lost group had another one. */
   readonly replacements: readonly RequestBody<'topicPut'>[];
@@ -46,8 +49,19 @@ export async function removeLostGroup(port: TopicPort, lost: string, running: re
     outcomes.push(outcome);
     if (isApplied(outcome)) emptied.push(record.topic);
   }
-  if (outcomes.every(isApplied)) await redivideLimits(port, (await survey(port, lost, running)).described);
+  if (outcomes.every(isApplied)) {
+    await reopenMoved(topics, await survey(port, lost, running));
+    await redivideLimits(port, (await survey(port, lost, running)).described);
+  }
   return { outcomes, emptied };
+}
+
+/** A job queue that had moved to the lost group has only closed queues left. It goes back, unless its former groups are drained. */
+async function reopenMoved(topics: TopicAdmin, { open, described }: Survey): Promise<void> {
+  if (open.length === 0) return;
+  const closed = described.filter(({ movedAway, placement }) => movedAway !== undefined && openPlaces(placement).length === 0);
+  for (const [topic, former] of Map.groupBy(closed, (each) => each.topic))
+    await topics.move(topic, former.find(({ describedBy }) => open.includes(describedBy))?.describedBy ?? homeOf(topic, open));
 }
 
 export const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
@@ -69,5 +83,5 @@ async function survey(port: TopicPort, lost: string, running: readonly string[])
     placement: record.placement.map(({ queues }) => ({ brokerName: homeOf(record.topic, open), queues })),
     deleted: false,
   }));
-  return { described, replacements };
+  return { open, described, replacements };
 }

@@ -53,9 +53,7 @@ export class QueueCarrier {
   /** Delivers the parcels of an interrupted command. Call it before the queue moves on, or they would arrive in a group that it has left. */
   async finishParcels(brokerNames = this.#brokerNames): Promise<void> {
     for (const from of brokerNames) {
-      if (!(await this.status(from)).hasParcel) continue;
-      const stored = await this.#deliver(from, await this.#takeOut(from, { stored: 0 }));
-      await this.#takeOut(from, { stored });
+      if ((await this.status(from)).hasParcel) await this.#deliver(from, await this.#takeOut(from, { stored: 0 }));
     }
   }
 
@@ -89,14 +87,14 @@ export class QueueCarrier {
 
   async #carryJobs(carried: Carried, withResults: boolean): Promise<void> {
     const { topic, from, to } = carried;
-    // A group that cannot take jobs must show before any have lost their timers.
-    await this.#port.askLeader(to, Op.moveJobsIn, { topic, from, number: 0, jobs: [] }, ADMIN_TIMEOUT_MS);
     const { lastParcel: above } = await this.status(to);
 
     let cursor: TimerCursor | undefined = { list: 0, unit: 0 };
-    for (let stored = 0; cursor !== undefined || stored > 0; ) {
-      const reply = await this.#takeOut(from, { stored, ...(cursor && { pack: { to, above, cursor, withResults } }) });
-      stored = await this.#deliver(from, reply);
+    while (cursor !== undefined) {
+      // A group that cannot take jobs must show before they lose their timers.
+      await this.#port.askLeader(to, Op.moveJobsIn, { topic, from, number: 0, jobs: [] }, ADMIN_TIMEOUT_MS);
+      const reply = await this.#takeOut(from, { stored: 0, pack: { to, above, cursor, withResults } });
+      await this.#deliver(from, reply);
       cursor = reply.body.next;
       carried.delayedJobs += reply.body.parcel?.jobs.length ?? 0;
       carried.delayedLeft += reply.body.left;
@@ -108,13 +106,13 @@ export class QueueCarrier {
     return this.#port.askLeader(from, Op.moveJobsOut, { topic: this.#topic, ...request }, ADMIN_TIMEOUT_MS);
   }
 
-  /** Only its addressee knows which jobs of a parcel it has. If that was removed, they went with it. @returns the parcel's number, or 0 */
-  async #deliver(from: string, { body: { parcel }, raw }: Reply<typeof Op.moveJobsOut>): Promise<number> {
-    if (parcel === undefined) return 0;
+  /** Only its addressee knows which jobs of a parcel it has. If that was removed, they went with it. */
+  async #deliver(from: string, { body: { parcel }, raw }: Reply<typeof Op.moveJobsOut>): Promise<void> {
+    if (parcel === undefined) return;
     const { number, jobs } = parcel;
     const to = this.#brokerNames.includes(parcel.to) ? parcel.to : this.#home;
     await this.#port.askLeader(to, Op.moveJobsIn, { topic: this.#topic, from, number, jobs }, ADMIN_TIMEOUT_MS, raw);
-    return number;
+    await this.#takeOut(from, { stored: number });
   }
 
   async #carryKeys(carried: Carried): Promise<void> {

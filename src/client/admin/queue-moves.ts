@@ -32,6 +32,8 @@ type TopicRecord = RequestBody<'topicPut'>;
 
 /** Gives a job queue another broker group for its next jobs. */
 export interface QueueMove {
+  /** A broker group with the queue's settings: an open one, unless that is lost. */
+  readonly from: string;
   readonly to: string;
   /** It has queues in `to`, which are closed unless they were open before. */
   readonly record: TopicRecord;
@@ -72,7 +74,7 @@ export class QueueMover {
   async planOne(topic: string, described: readonly DescribedTopic[], to: string): Promise<QueueMove> {
     const record = withQueuesIn(to, topic, described);
     await assertSealable(this.#port, record);
-    const from = openPlaces(record.placement)[0]?.brokerName ?? to;
+    const from = openPlaces(record.placement)[0]?.brokerName ?? described.find(({ movedAway }) => movedAway)?.describedBy ?? to;
     const [move] = await this.planAll(from, new Map([[topic, described]]), () => to);
     if (move !== undefined) return move;
 
@@ -94,10 +96,10 @@ export class QueueMover {
       const to = targetOf(topic);
       const record = withQueuesIn(to, topic, described);
       if (record.priorities !== undefined) await this.#topics.assertKnowPriorities(topic, [to]);
-      moves.push({ to, record, described, workers: ofTopic.map(({ group }) => group), isSealed: await this.#canSeal(record) });
+      moves.push({ from, to, record, described, workers: ofTopic.map(({ group }) => group), isSealed: await this.#canSeal(record) });
     }
 
-    const records = moves.map(({ record }) => record);
+    const records = moves.map(({ record, to }) => (openPlaces(record.placement).length > 0 ? record : onlyOpenIn(to, record)));
     const spreads = moves.length === 0 ? [] : await TopicSpread.read(this.#port, records, [from]);
     return moves.map((move, at) => ({ ...move, spread: spreads[at] as TopicSpread }));
   }
@@ -114,17 +116,16 @@ export class QueueMover {
 
   /** The queue takes jobs throughout: in its old broker groups until the new one is prepared. */
   async switch(move: QueueMove, purpose: 'move' | 'drain'): Promise<TopicOutcome> {
-    const { to, record, described } = move;
+    const { from, to, record, described } = move;
     const prepared = await this.#topics.put(record, described);
     if (prepared.groups.some(({ error }) => error !== null) || isOnlyOpenIn(record, to)) return prepared;
     if (!isOpenIn(record, to)) await this.#copySettings(move);
     if (!move.isSealed) return this.#topics.put(onlyOpenIn(to, record), described);
 
     const { topic } = record;
-    const home = openPlaces(record.placement)[0]?.brokerName ?? to;
-    const carrier = new QueueCarrier(this.#port, record, home);
+    const carrier = new QueueCarrier(this.#port, record, from);
     await carrier.finishParcels();
-    for (const { group, isMarked } of (await carrier.status(home)).workers)
+    for (const { group, isMarked } of (await carrier.status(from)).workers)
       if (isMarked) await this.#port.askLeader(to, Op.jobQueueMark, { topic, group }, ADMIN_TIMEOUT_MS);
     await this.#port.askLeader(to, Op.moveExpect, { topic }, ADMIN_TIMEOUT_MS);
     return this.#topics.putSealed(onlyOpenIn(to, record), described, { purpose });
@@ -143,6 +144,7 @@ export class QueueMover {
     await this.#port.askLeader(to, Op.moveExpect, { topic: record.topic }, ADMIN_TIMEOUT_MS);
 
     const carrier = new QueueCarrier(this.#port, record, to, listener);
+    await carrier.finishParcels();
     for (const from of othersOf(record, to)) {
       const [failed] = (await carrier.carry(from, true)).schedules.failed;
       if (failed !== undefined) throw failed.error;

@@ -26,7 +26,7 @@ export interface GroupResult {
 export interface TopicOutcome {
   readonly record: RequestBody<'topicPut'>;
   readonly groups: readonly GroupResult[];
-  /** Set if the topic was changed, but its settings have not followed it. */
+  /** Set if the topic was changed, but an operator has to complete the change. */
   readonly warning?: string;
   /** After a sealed change: connected producers whose keys may have lost their order. */
   readonly unversioned?: readonly string[];

@@ -61,7 +61,7 @@ export const moveJobsOut = operation(242, {
 
 const jobsInRequest = map({ topic: name, from: name, ...parcelFields });
 
-/** Stores each job of a parcel once. */
+/** Stores each job of a parcel once. Without jobs, it asks whether the broker group takes another parcel. */
 export const moveJobsIn = operation(243, {
   needs: ({ topic }: Value<typeof jobsInRequest>) => [onTopic(topic, 'Update'), onTopic(topic, 'Pub')],
   answeredBy: 'leader',

@@ -1,6 +1,6 @@
 import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
 import type { Carried } from '../../../../src/client/admin/queue-carrier.ts';
-import { topicsOf } from '../../../../src/client/admin/topic-admin.ts';
+import { topicPortOf, topicsOf } from '../../../../src/client/admin/topic-admin.ts';
 import { newestRecord } from '../../../../src/client/admin/topic-plan.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
@@ -27,6 +27,7 @@ async function labOf(cluster: Cluster) {
     ...cluster,
     app,
     topics,
+    port: topicPortOf(core, port),
     create,
     /** It lives in `a`. */
     queue: await create('q'),
