@@ -1,6 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ScheduleTiming } from '../../protocol/operations/schedules.ts';
 import type { BrokerContext } from '../context.ts';
+import { jobKeyOf } from '../jobs/health/attempts.ts';
 import { queueKeyOf } from '../jobs/health/state.ts';
 import { occurrenceId } from './occurrence-batch.ts';
 import type { Outlook } from './outlook.ts';
@@ -12,9 +13,14 @@ const MANY_SKIPS = 3;
 /** Longer than the lull that a trouble survives, so that the skips for one job and for the next do not add up. */
 const MIN_AGE_MS = 45_000;
 
+interface Stuck {
+  readonly row: ScheduleRow;
+  readonly group: string;
+}
+
 const keyOf = ({ topicId, name, lastDueMs }: ScheduleRow): string => `${topicId} ${name} ${lastDueMs}`;
 
-/** Finds the schedules that keep skipping because one job does not end. It reads only replicated state, so a new leader finds the same. */
+/** Finds the schedules that keep skipping because one job does not end. Replicated state shows that, so a new leader finds the same. */
 export class StuckSchedules {
   readonly #context: BrokerContext;
   readonly #outlook: Outlook;
@@ -23,8 +29,8 @@ export class StuckSchedules {
   readonly #sound = new WeakSet<ScheduleRow>();
   /** The group that has not finished the job, by keyOf(). */
   #groups: ReadonlyMap<string, string> = new Map();
-  /** By queueKeyOf(). */
-  #queues: ReadonlySet<string> = new Set();
+  /** The oldest of the last reports of progress of those jobs, by queueKeyOf(). */
+  #progressMs: ReadonlyMap<string, number> = new Map();
 
   constructor(context: BrokerContext, outlook: Outlook, hasEnded: HasEnded) {
     this.#context = context;
@@ -32,8 +38,9 @@ export class StuckSchedules {
     this.#hasEnded = hasEnded;
   }
 
-  waitsFor(topicId: number, group: string): boolean {
-    return this.#queues.has(queueKeyOf(topicId, group));
+  /** undefined: no job of this queue holds up a schedule. */
+  progressMsIn(topicId: number, group: string): number | undefined {
+    return this.#progressMs.get(queueKeyOf(topicId, group));
   }
 
   problemOf(row: ScheduleRow): string | null {
@@ -43,8 +50,7 @@ export class StuckSchedules {
 
   async search(): Promise<void> {
     const { leadership, scheduler, state } = this.#context;
-    const groups = new Map<string, string>();
-    const queues = new Set<string>();
+    const stuck: Stuck[] = [];
     for (const row of [...state.schedules.rows()]) {
       if (this.#sound.has(row) || this.#outlook.nowMs() - row.lastDueMs < MIN_AGE_MS) continue;
       if (scheduler.shouldYield()) await scheduler.pause('background');
@@ -55,11 +61,27 @@ export class StuckSchedules {
         this.#sound.add(row);
         continue;
       }
-      groups.set(keyOf(row), group);
-      queues.add(queueKeyOf(row.topicId, group));
+      stuck.push({ row, group });
     }
-    this.#groups = groups;
-    this.#queues = queues;
+    this.#groups = new Map(stuck.map(({ row, group }) => [keyOf(row), group]));
+    this.#watchProgress(stuck);
+  }
+
+  #watchProgress(stuck: readonly Stuck[]): void {
+    const { observations, state } = this.#context;
+    const { attempts } = observations;
+    const [byJob, byQueue] = [new Map<string, number>(), new Map<string, number>()];
+    for (const { row, group } of stuck) {
+      const topic = state.topics.withId(row.topicId);
+      if (topic === undefined) continue;
+      const [job, queue] = [jobKeyOf(group, occurrenceId(topic.name, row.name, row.lastDueMs)), queueKeyOf(topic.id, group)];
+      // Before a job was watched, any report in its queue may have been its own.
+      const progressMs = attempts.awaited.get(job) ?? attempts.of(state.groups.named(group), topic).progressMs;
+      byJob.set(job, progressMs);
+      byQueue.set(queue, Math.min(progressMs, byQueue.get(queue) ?? progressMs));
+    }
+    attempts.awaited = byJob;
+    this.#progressMs = byQueue;
   }
 
   /** The group for which a schedule waits, if many occurrences have passed since the last one that it stored. */

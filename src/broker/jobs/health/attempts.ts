@@ -67,10 +67,14 @@ export class Attempts {
   }
 }
 
+export const jobKeyOf = (group: string, msgId: string): string => `${group} ${msgId}`;
+
 /** The attempts of all job queues and streams. Those of a deleted group or topic are collected with it. */
 export class AttemptTable {
   /** Checkpoints of jobs that wait for other jobs without sleeping. A new leader learns of each at its next look, within 30 s. */
   readonly dependent: WeakSet<Checkpoint> = new WeakSet();
+  /** When each job that holds up a schedule has last reported progress (monotonic), by jobKeyOf(). */
+  awaited: Map<string, number> = new Map();
   readonly #byGroup = new WeakMap<GroupState, WeakMap<TopicState, Attempts>>();
 
   find(group: GroupState, topic: TopicState): Attempts | undefined {

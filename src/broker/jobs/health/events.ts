@@ -5,7 +5,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { Checkpoint } from '../../pop/checkpoints.ts';
 import type { KnownConsumer } from '../../pop/consumer-registry.ts';
 import type { DeliveryReference } from '../../references/delivery.ts';
-import type { Attempts } from './attempts.ts';
+import { type Attempts, jobKeyOf } from './attempts.ts';
 
 const attemptsOf = ({ observations, state }: BrokerContext, group: string, topicId: number): Attempts =>
   observations.attempts.of(state.groups.named(group), state.topics.withId(topicId));
@@ -60,8 +60,11 @@ export function noteExpired(context: BrokerContext, group: string, topicId: numb
   attempts.expiredMs = context.clock.monotonicMs();
 }
 
-export function noteProgress(context: BrokerContext, group: string, topicId: number): void {
-  attemptsOf(context, group, topicId).progressMs = context.clock.monotonicMs();
+export function noteProgress(context: BrokerContext, group: string, topicId: number, msgId: string): void {
+  const { awaited } = context.observations.attempts;
+  const [key, nowMs] = [jobKeyOf(group, msgId), context.clock.monotonicMs()];
+  attemptsOf(context, group, topicId).progressMs = nowMs;
+  if (awaited.has(key)) awaited.set(key, nowMs);
 }
 
 /** @param id of the checkpoint that the returned jobs have now */

@@ -15,14 +15,15 @@ import type { StuckSchedules } from '../../schedules/stuck.ts';
 import type { TopicState } from '../../topics/state.ts';
 import { stateOfCheckpoint } from '../job-state.ts';
 import type { Attempts } from './attempts.ts';
+import { countSealed } from './sealed.ts';
 
 /** The figures that are compared over time. Those from `arrived` on are counters. */
 export interface Sample {
   /** Monotonic. */
   readonly atMs: number;
-  /** Jobs that could run: they are due, and no pause or limit holds them back. */
+  /** Jobs that could run: they are due, and no pause, limit or seal holds them back. */
   readonly ready: number;
-  /** Jobs that are due, but a pause or limit holds them back. */
+  /** Jobs that are due, but a pause, limit or seal holds them back. */
   readonly held: number;
   readonly retrying: number;
   readonly arrived: number;
@@ -57,8 +58,8 @@ export interface Reading {
   readonly hasLimit: boolean;
   /** New jobs can pass a backlog, by fairness between keys or by priority. */
   readonly hasLanes: boolean;
-  /** A schedule keeps skipping, because its last job here is unfinished. */
-  readonly holdsUpSchedule: boolean;
+  /** Set if a schedule keeps skipping, because its last job here is unfinished: when that job has last reported progress. */
+  readonly awaitedProgressMs: number | undefined;
   readonly pause: Pause | null;
 }
 
@@ -85,29 +86,35 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
   const { arrived, retrying, heldByKeys, ...jobs } = yield* countJobs(context, group, topic);
   const attempts = observations.attempts.of(group, topic);
   const ofStream = isStream(context, group);
+  const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
+  const workers = pops.registry.of(group.name).filter(readsTopic);
+  const consumers = ofStream ? group.members.size : workers.length;
+
+  const seal = state.seals.of(topic.id).find((each) => each.waiting.has(group.name) && (ofStream || pops.gate.stopsAt(each, group.name)));
+  // A seal does not excuse missing consumers.
+  const sealed = seal === undefined || consumers === 0 ? 0 : yield* countSealed(context, group, topic, seal);
+
   const { finished, failed, failedFirst, died, expired, returned } = attempts;
   const { pause = null, limits } = state.controls.of(group.name) ?? {};
   const share = limits?.get(topic.name);
   const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - heldByKeys);
   const isLimited = due > 0 && share !== undefined && pops.gate.useOf(group.name, share).reached !== undefined;
-  const ready = pause !== null || isLimited ? 0 : due;
+  const ready = pause !== null || isLimited ? 0 : Math.max(0, due - sealed);
   const held = due - ready + heldByKeys;
   // A stream commits a failed message, and its retry is no part of the lag.
   const moved = arrived - jobs.unfinished + (ofStream ? 0 : failed + returned);
   const counts = { ready, held, retrying: ofStream ? (retryCounts.of(group.name, topic.name) ?? 0) : retrying };
-  const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
-  const workers = pops.registry.of(group.name).filter(readsTopic);
   return {
     ...jobs,
     isStream: ofStream,
     sample: { atMs: clock.monotonicMs(), ...counts, arrived, finished, failed, failedFirst, died, expired, moved },
     attempts,
     workers,
-    consumers: ofStream ? group.members.size : workers.length,
+    consumers,
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
     hasLimit: [share?.limit, share?.limit.perKey].some((limit) => limit !== undefined && limit.messages + limit.concurrency > 0),
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
-    holdsUpSchedule: stuckSchedules.waitsFor(topic.id, group.name),
+    awaitedProgressMs: stuckSchedules.progressMsIn(topic.id, group.name),
     pause,
   };
 }

@@ -2,12 +2,12 @@
  * # The health of a job queue or a stream
  *
  * A queue is in trouble when jobs that could run do not, or when it finishes fewer jobs than arrive. The age of its oldest job says
- * nothing: a job may wait by intent for its retry, for other jobs, for a limit, or for the end of a pause.
+ * nothing: a job may wait by intent for its retry, for other jobs, for a limit, at a seal, or for the end of a pause.
  *
  * A stream is judged like a queue whose jobs are its messages. Its leader sees only commits, so it cannot tell which messages are running.
  *
- * A *fault* is a trouble at once. A *hold* is a pause or limit that lets a queue fall behind. That is their purpose for a while, so a hold
- * is a trouble only after HELD_MS.
+ * A *fault* is a trouble at once. A *hold* is a pause, limit or seal that lets a queue fall behind. That is their purpose for a while, so
+ * a hold is a trouble only after HELD_MS.
  *
  * Only this file decides that. The leader applies it to each queue (watch.ts), and reports the trouble and how long it has lasted
  * (verdict.ts). The alerts, the dashboard and the commands repeat that report.
@@ -65,7 +65,7 @@ export function faultOf(now: Reading, { earlier, rises, fault }: Past): Trouble 
   const backlog = backlogTrouble(now, earlier, rises);
   if (backlog !== null && 2 * now.blocked > sample.ready) return 'blocked';
   if (backlog !== 'stalled' && isPartlyFailing(now, first, leastFor('partlyFailing'))) return 'partlyFailing';
-  return backlog ?? (now.holdsUpSchedule && !isProgressing(now) ? 'skipping' : null);
+  return backlog ?? (isSkipping(now) ? 'skipping' : null);
 }
 
 /** Long jobs arrive too seldom for the samples to show a trend. So this count lasts as long as the backlog. */
@@ -75,6 +75,9 @@ export function risesOf({ sample: { ready } }: Reading, last: Sample | undefined
 
 export const isProgressing = ({ attempts, inProgress, sample }: Reading): boolean =>
   inProgress > 0 && sample.atMs - attempts.progressMs < CURRENT_MS;
+
+const isSkipping = ({ awaitedProgressMs, inProgress, sample }: Reading): boolean =>
+  awaitedProgressMs !== undefined && (inProgress === 0 || sample.atMs - awaitedProgressMs >= CURRENT_MS);
 
 /** A program may commit the offsets of a stream without being a member. */
 function isDeserted({ consumers, inProgress, isStream, sample }: Reading, earlier: readonly Sample[]): boolean {

@@ -84,9 +84,12 @@ export class NoteService {
     const { metrics, state } = this.#context;
     metrics.notesWritten(kind, notes.length - expired.length);
     const topic = state.topics.named(name);
-    if (kind === 'progress' && topic !== undefined && notes.length > expired.length) noteProgress(this.#context, group, topic.id);
-    if (kind !== 'result' || topic === undefined) return;
-    for (const [at, { id, json }] of notes.entries()) if (!expired.includes(at)) this.#parts.ends.finished(topic, group, id, json);
+    if (topic === undefined) return;
+    for (const [at, { id, json }] of notes.entries()) {
+      if (expired.includes(at)) continue;
+      if (kind === 'progress') noteProgress(this.#context, group, topic.id, id);
+      else if (kind === 'result') this.#parts.ends.finished(topic, group, id, json);
+    }
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, BAD_REQUEST, FEATURE_LEVEL, REPAIRING */

@@ -132,6 +132,13 @@ export class KeyIndex implements QueueWatcher {
     for (const key of this.#keys.values()) if (key.isBarred !== this.#isBarred(key)) this.#file(key);
   }
 
+  /** The messages that wait at a seal. It passes over all keys. */
+  countBarred(): number {
+    let count = 0;
+    for (const { isBarred, line } of this.#keys.values()) if (isBarred) count += line.length;
+    return count;
+  }
+
   #isBarred({ line, isKeyless }: Key): boolean {
     if (this.#barriers.length === 0 || line.length === 0 || isKeyless) return false;
     return this.#barriers.some(({ end, stragglers }) => line.head >= end && (stragglers === undefined || mayHave(stragglers, line.hash)));

@@ -1,0 +1,25 @@
+import type { Task } from '../../../base/task.ts';
+import type { BrokerContext } from '../../context.ts';
+import { lagCostOf, lagOf } from '../../groups/describe.ts';
+import type { GroupState } from '../../groups/state.ts';
+import { KeyIndex } from '../../pop/by-key/key-index.ts';
+import { endAt, type Seal } from '../../seals/state.ts';
+import type { TopicState } from '../../topics/state.ts';
+
+/** Counts the messages that wait behind a seal at which their group stops. */
+export function* countSealed({ scheduler, state }: BrokerContext, group: GroupState, topic: TopicState, seal: Seal): Task<number> {
+  let count = 0;
+  for (const queue of topic.queues) {
+    if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
+    const popped = state.pop.queue(group.name, topic.id, queue.queueId);
+    const index = seal.stragglers.has(group.name) ? KeyIndex.of(popped) : null;
+    if (popped === undefined || index === null) count += Math.min(lagOf(group, queue, state), queue.nextOffset - endAt(seal, queue));
+    else {
+      const barred = index.countBarred();
+      // The keys beyond the cursor are unknown. They count like most of those before it.
+      count += barred + (2 * barred > popped.waiting.size ? queue.nextOffset - popped.cursor : 0);
+    }
+    if (scheduler.shouldYield(lagCostOf(popped) + (popped?.waiting.size ?? 0))) yield;
+  }
+  return count;
+}
