@@ -83,7 +83,7 @@ export const jobOutcomes = operation(252, {
  * worker that it would stop. From feature level 11 on. Safe to repeat.
  */
 export const jobQueueMark = operation(253, {
-  needs: { topic: ['Pub', 'Sub'] },
+  needs: { topic: ['Pub', 'Sub', 'Update'] },
   answeredBy: 'currentLeader',
   isCreation: true,
   request: map({ topic: name, group: name }),

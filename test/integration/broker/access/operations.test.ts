@@ -40,7 +40,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   jobQueueHealth: 'login',
   jobNote: [['Sub Topic:t']],
   jobOutcomes: [['Sub Topic:t']],
-  jobQueueMark: [['Pub Topic:t'], ['Sub Topic:t']],
+  jobQueueMark: [['Pub Topic:t'], ['Sub Topic:t'], ['Update Topic:t']],
   jobList: [
     ['Sub Topic:t', 'Sub Group:g'],
     ['Sub Topic:t', 'Get Group:g'],
