@@ -543,5 +543,5 @@ spec:
           for: 2m
           labels: { severity: warning }
           annotations:
-            summary: 'A schedule of {{ $labels.node_id }} does not store its message'
+            summary: 'A schedule of {{ $labels.node_id }} does not store its message, or a move of jobs was interrupted'
             runbook_url: docs/operations/alerts.md#ledgermqscheduleoverdue

@@ -423,7 +423,7 @@ export const METRICS = {
   ledgermq_schedule_overdue_seconds: gauge(
     'seconds',
     [],
-    'Longest time for which an occurrence of a schedule has been due without being stored; 0 if there is none (leader).',
+    'Longest time for which an occurrence of a schedule has been due without being stored, or an interrupted move has held delayed jobs; 0 if there is none (leader).',
   ),
   ledgermq_consumer_group_paused: gauge('boolean', ['consumer_group'], '1 while the group is paused; only groups with controls (leader).'),
   ledgermq_consumer_group_limit_reached: gauge(

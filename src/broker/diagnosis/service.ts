@@ -18,6 +18,7 @@ import { partlyReadTopics } from '../groups/subscribers.ts';
 import { noteHandlerError } from '../jobs/health/events.ts';
 import type { ResultPacker } from '../jobs/kept-results/service.ts';
 import { resultsStatus } from '../jobs/kept-results/status.ts';
+import { strandedParcels } from '../moves/remains.ts';
 import { isOutOfRoom } from '../pop/by-key/keyed-pops.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { reported } from '../retention/backlog/old-backlogs.ts';
@@ -72,7 +73,7 @@ export class DiagnosisService {
   }
 
   *#diagnosis(session: Session): Task<Diagnosis> {
-    const { access, observations, scheduler, state } = this.#context;
+    const { access, observations, replica, scheduler, state } = this.#context;
     const transactions = yield* this.#openTransactions(session);
     const partlyRead = yield* this.#ofSelfAssigned(session, (group) => partlyReadTopics(group, scheduler));
     const unlikeFilters = yield* this.#ofSelfAssigned(session, (group) => observations.memberFilters.unlike(group, scheduler));
@@ -80,6 +81,7 @@ export class DiagnosisService {
     const unfair = this.#unfair(session);
     const sees = ({ topic }: { readonly topic: string }): boolean =>
       state.topics.named(topic) !== undefined && access.seesTopic(session, topic);
+    const stranded = strandedParcels(state, replica.logTimeMs()).filter(sees);
     const expiring = this.#sources.retention.expiring();
     const extended = state.topics.all().flatMap((topic) => {
       const retention = expiring === null ? undefined : state.retentions.of(topic);
@@ -99,6 +101,7 @@ export class DiagnosisService {
       unlikeFilters,
       ...(outOfRoom.length > 0 && { outOfRoom }),
       ...(unfair.length > 0 && { unfair }),
+      ...(stranded.length > 0 && { stranded }),
       unread: observations.unreadTopics
         .filter(sees)
         .map((each) => ({ ...each, isExpiring: each.isExpiring || each.ageMs >= (expiring?.ageMs ?? Number.POSITIVE_INFINITY) })),

@@ -1,11 +1,15 @@
 /** What a broker group still has of a job queue that has moved away. */
 import { LedgerError } from '../../protocol/errors.ts';
 import { formatMessageId, type MessageId } from '../../protocol/message-id.ts';
+import type { Diagnosis } from '../../protocol/operations/diagnosis.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { groupQueue } from '../groups/describe.ts';
 import type { GroupState } from '../groups/state.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import { queueKey, type TopicState } from '../topics/state.ts';
+
+/** A running command delivers a parcel within this time, also across an election. */
+const IN_TRANSIT_MS = 10_000;
 
 export const isClosedIn = ({ placement }: TopicState, brokerName: string): boolean =>
   placement.some((place) => place.brokerName === brokerName && place.perm === Perm.read);
@@ -23,6 +27,13 @@ export function countUnfinished(state: BrokerStateMachine, topic: TopicState): n
 export function isVacated(state: BrokerStateMachine, topic: TopicState, nowMs: number): boolean {
   const hasKeys = state.jobKeys.hasDelayed(topic.id) || (state.dedupKeys.use(topic.id, nowMs)?.keys ?? 0) > 0;
   return isClosedIn(topic, state.brokerName) && !hasKeys && !state.moves.parcels.has(topic.id) && countUnfinished(state, topic) === 0;
+}
+
+export function strandedParcels({ moves, topics }: BrokerStateMachine, logTimeMs: number): NonNullable<Diagnosis['stranded']> {
+  return [...moves.parcels].flatMap(([topicId, { to, jobs, packedMs }]) => {
+    const forMs = logTimeMs - packedMs;
+    return forMs < IN_TRANSIT_MS ? [] : [{ topic: (topics.withId(topicId) as TopicState).name, to, jobs: jobs.length, forMs }];
+  });
 }
 
 export const resumeText = (topic: string, to: string): string =>

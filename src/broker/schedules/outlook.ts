@@ -1,10 +1,12 @@
 import { BoundedMap } from '../../base/bounded-map.ts';
 import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import type { ScheduleTiming } from '../../protocol/operations/schedules.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { heldCause } from '../archive/hold.ts';
 import type { BrokerContext } from '../context.ts';
 import { logTimeAheadMs } from '../delay/clock-wait.ts';
+import { resumeText } from '../moves/remains.ts';
 import type { TopicState } from '../topics/state.ts';
 import { Calendar, type Recurrence, recurrenceOf } from './calendar.ts';
 import { isRunning, type ScheduleRow } from './state.ts';
@@ -52,12 +54,15 @@ export class Outlook {
   }
 
   /** @returns why the topic takes no message of a schedule now; null if it does */
-  obstacle({ name, perm, ownPerm }: TopicState): string | null {
-    const { archive, brokerName } = this.#context.state;
+  obstacle({ id, name, perm, ownPerm, placement }: TopicState): string | null {
+    const { archive, brokerName, seals } = this.#context.state;
     if (archive.isHeld) return heldCause(brokerName);
     if ((perm & Perm.write) === 0) return `topic ${name} is not writable; \`ledgermq topic update ${name} --perm rw\` allows writing`;
-    if ((ownPerm & Perm.write) === 0)
+    if ((ownPerm & Perm.write) === 0) {
+      const home = seals.closedBy(id) === 'move' ? openPlaces(placement)[0]?.brokerName : undefined;
+      if (home !== undefined) return `${name} has left broker group ${brokerName}; ${resumeText(name, home)}`;
       return `broker group ${brokerName} is drained; \`ledgermq cluster drain ${brokerName}\` moves its schedules`;
+    }
     return this.#isFull() ? `the disks of broker group ${brokerName} are full` : null;
   }
 }

@@ -10,6 +10,7 @@ import { Perm } from '../../protocol/perm.ts';
 import { type Answer, checkReady, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { StateLimits } from '../limits.ts';
+import { strandedParcels } from '../moves/remains.ts';
 import { change } from '../proposals/changes.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
@@ -222,7 +223,9 @@ export class ScheduleService {
 
   summary(): ScheduleSummary {
     const nowMs = this.#outlook.nowMs();
-    const summary = { active: 0, paused: 0, longestOverdueMs: 0 };
+    // An interrupted move stops delayed jobs as it stops schedules, so one alert serves both.
+    const stranded = strandedParcels(this.#context.state, this.#context.replica.logTimeMs());
+    const summary = { active: 0, paused: 0, longestOverdueMs: Math.max(0, ...stranded.map(({ forMs }) => forMs)) };
     for (const row of this.#context.state.schedules.rows()) {
       if (row.isPaused) summary.paused++;
       else if (row.nextDueMs !== NEVER) summary.active++;

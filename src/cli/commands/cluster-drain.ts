@@ -10,6 +10,7 @@ import { isDrained, isOnlyOpenIn } from '../../client/admin/topic-plan.ts';
 import type { TopicOutcome } from '../../client/admin/topic-records.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
+import { changeInterruptibly } from '../connection/interruptible-topics.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { confirm, YES, type YesFlags } from '../input/confirm.ts';
 import { KEEP_ORDER, type KeepOrderFlags } from '../input/keep-order.ts';
@@ -64,7 +65,9 @@ async function drain(context: Context, brokerName: string, flags: DrainFlags): P
   if (flags.keepOrder !== true) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo), flags);
 
   const carried = new CarryReport(context);
-  const outcomes = await session.topics()[isUndo ? 'open' : 'drain'](brokerName, flags.keepOrder, carried.listener);
+  const outcomes = await changeInterruptibly(context, session, (topics) =>
+    topics[isUndo ? 'open' : 'drain'](brokerName, flags.keepOrder, carried.listener),
+  );
   report(context, flags, brokerName, isUndo ? 'opened' : 'drained', outcomes, await moveSchedules(session, brokerName), carried);
   // After a drain, moveSchedules() has tried these again.
   if (isUndo) for (const { schedules } of carried.done) endWith(context, schedules.failed);
@@ -85,11 +88,12 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
   if (isForced) {
     await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false), flags);
-    await session.topics().drain(brokerName, false, carried.listener);
+    await changeInterruptibly(context, session, (topics) => topics.drain(brokerName, false, carried.listener));
   }
   const schedules = await moveSchedules(session, brokerName);
   if (!isForced && schedules.failed[0] !== undefined) throw schedules.failed[0].error;
-  report(context, flags, brokerName, 'removed', await session.topics().remove(brokerName, isForced, carried.listener), schedules, carried);
+  const outcomes = await changeInterruptibly(context, session, (topics) => topics.remove(brokerName, isForced, carried.listener));
+  report(context, flags, brokerName, 'removed', outcomes, schedules, carried);
 }
 
 /** No consumer takes dead letters out of a drained broker group, and a retry needs their own queue. @returns whether it has some */

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { AdminSession } from '../connection/admin-session.ts';
+import { changeInterruptibly } from '../connection/interruptible-topics.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { CarryReport } from '../output/carry-report.ts';
@@ -27,7 +28,7 @@ async function move(context: Context, topic: string, flags: MoveFlags): Promise<
   const { to } = flags;
   session.broker(to);
   const report = new CarryReport(context);
-  const groups = reportGroups(context, await session.topics().move(topic, to, report.listener));
+  const groups = reportGroups(context, await changeInterruptibly(context, session, (topics) => topics.move(topic, to, report.listener)));
   if (report.done.some(({ obstacle }) => obstacle !== null)) context.exit = Exit.failed;
 
   const moved = { schedules: report.schedules.length, delayedJobs: report.total('delayedJobs'), keys: report.total('keys') };

@@ -23,6 +23,7 @@ export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 
   readonly outOfRoom: readonly OutOfRoom[];
   readonly unfair: readonly Unfair[];
   readonly unread: readonly UnreadTopic[];
+  readonly stranded: NonNullable<Diagnosis['stranded']>;
   /** The longest first. */
   readonly deaths: NonNullable<Diagnosis['deaths']>;
   /** By broker group. */
@@ -90,6 +91,11 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
       parts.flatMap(({ unread = [] }) => unread),
       ({ topic }) => topic,
       bothUnread,
+    ),
+    stranded: merged(
+      parts.flatMap(({ stranded = [] }) => stranded),
+      ({ topic }) => topic,
+      (a, b) => ({ ...a, jobs: a.jobs + b.jobs }),
     ),
     deaths: parts.flatMap(({ deaths = [] }) => deaths).sort((a, b) => b.forMs - a.forMs),
     retention: new Map(answers.map(({ brokerName, body }) => [brokerName, body])),

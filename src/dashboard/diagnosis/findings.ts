@@ -27,7 +27,7 @@ const about = (page: 'topic' | 'group', name: string): Pick<Finding, 'object' | 
 export const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
 /** Why messages do not reach their topics. A topic has at most one finding of each kind. */
-export function topicFindings({ transactions, throttled }: ClusterDiagnosis): Finding[] {
+export function topicFindings({ transactions, throttled, stranded }: ClusterDiagnosis): Finding[] {
   const troubled = transactions.filter(({ unanswered, discarded }) => unanswered + discarded > 0);
   const unanswered = [...Map.groupBy(troubled, ({ topic }) => topic)].map(([topic, groups]): Finding => {
     const worst = groups.reduce((a, b) => (b.unanswered + b.discarded > a.unanswered + a.discarded ? b : a));
@@ -39,7 +39,11 @@ export function topicFindings({ transactions, throttled }: ClusterDiagnosis): Fi
     const remedy = `Producers of ${topic} had to wait ${counted(refused, 'time')}: ${cause}.`;
     return { ...about('topic', topic), kind: 'quotaThrottles', title: 'Throttled by a quota', remedy, forMs };
   });
-  return [...unanswered, ...slowed];
+  const interrupted = stranded.map(({ topic, to, jobs, forMs }): Finding => {
+    const remedy = `${counted(jobs, 'delayed job')} cannot run until you repeat the drain or \`ledgermq topic move ${topic} --to ${to}\`.`;
+    return { ...about('topic', topic), severity: 'bad', kind: 'moveInterrupted', title: 'Move interrupted', remedy, forMs };
+  });
+  return [...interrupted, ...unanswered, ...slowed];
 }
 
 function unansweredText({ topic, producerGroup, unanswered, discarded, hasProducer }: OpenTransactions): string {

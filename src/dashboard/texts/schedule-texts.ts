@@ -16,6 +16,7 @@ export function stateOf({ state, overdueMs }: Schedule): Schedule['state'] | 'ov
 
 /** Why the schedule does not run as it should; null if it does. */
 export function problemOf({ state, problem, brokerName }: Schedule): string | null {
-  if (state === 'moving') return `it is stopped for a move; \`ledgermq cluster drain ${brokerName}\` completes one that was interrupted`;
-  return problem;
+  if (state !== 'moving') return problem;
+  const remedy = problem ?? `\`ledgermq cluster drain ${brokerName}\` completes one that was interrupted`;
+  return `it is stopped for a move; ${remedy}`;
 }
