@@ -1,5 +1,5 @@
 import type { Clock } from '../../io/clock.ts';
-import type { LedgerError } from '../../protocol/errors.ts';
+import { LedgerError } from '../../protocol/errors.ts';
 import { SHIFT_STEP } from '../../protocol/offset-fields.ts';
 import type { PopRenewRequest } from '../../protocol/operations/pops.ts';
 import { needsUpgrade } from '../older-brokers.ts';
@@ -10,9 +10,15 @@ export interface RenewalPorts {
   /** The messages of the pop that run or wait now. */
   held(): readonly PoppedMessage[];
   worker(): NonNullable<PopRenewRequest['worker']>;
-  /** The renewal came too late: another consumer may have the message. */
+  /** The message was removed, or the renewal came too late and another consumer may have it. */
   onLost(popped: PoppedMessage, error: LedgerError): void;
   onError(error: unknown): void;
+}
+
+/** Brokers do not say why a receipt has ended. But this one was renewed in time, so a longer reservation would not have helped. */
+function removedError({ msgId, topic }: PoppedMessage): LedgerError {
+  const cause = `job ${msgId} of ${topic} was taken from this worker while it was reserved, most likely because it was removed`;
+  return new LedgerError('RECEIPT_EXPIRED', `${cause}; its handler counts towards concurrency until it returns or times out`);
 }
 
 /**
@@ -72,8 +78,7 @@ export class Renewal {
       lost = messages.map(({ receipt }) => receipt.offset);
     }
     // Older brokers do not say which messages another consumer has taken from a checkpoint whose time was over.
-    if (lost === undefined && this.#clock.monotonicMs() >= this.#sinceMs + this.#invisibleMs)
-      return this.#singly(this.#stillHeld(messages));
+    if (lost === undefined && this.#isOverdue) return this.#singly(this.#stillHeld(messages));
     // The broker group may have shifted its offsets since the delivery.
     const offsets = new Set(lost?.map((offset) => offset % SHIFT_STEP));
     // A message that has ended meanwhile, or got a receipt of its own, has also left the checkpoint.
@@ -92,11 +97,16 @@ export class Renewal {
 
   #lose(messages: readonly PoppedMessage[]): void {
     for (const popped of this.#stillHeld(messages)) {
-      const error = popped.delivery.expiredError();
+      // A handler may have shortened a reservation of its own.
+      const error = this.#isOverdue || popped.delivery.isChanged ? popped.delivery.expiredError() : removedError(popped);
       popped.lose();
       this.#ports.onLost(popped, error);
       this.#ports.onError(error);
     }
+  }
+
+  get #isOverdue(): boolean {
+    return this.#clock.monotonicMs() >= this.#sinceMs + this.#invisibleMs;
   }
 
   #held(): PoppedMessage[] {

@@ -31,6 +31,9 @@ const NOT_KNOWN: Cause = {
   kind: 'guess',
 };
 
+/** The brokers cannot tell such a worker from a paused one. */
+const KEPT_SLOT = 'The handler of a removed job may also hang, and keep its slot until consumeTimeoutMs: then restart that worker.';
+
 /** Why jobs may wait although handlers are free. */
 const KEY_HOLDS = {
   order: 'The queue keeps an order, so more handlers help only if the jobs have many ordering keys.',
@@ -86,7 +89,8 @@ function causeOfLag(symptoms: Symptoms): Cause | null {
   if (members.length > 0) return known(leftTopic(symptoms, members, STREAM_BEHIND_MS)) ?? stuckStream(symptoms) ?? slowStream(symptoms);
   if (pop === null) return known(withoutConsumers(idleMs));
   // A consumer that stays paused leaves the list.
-  if (pop.consumers.length === 0) return known(`${NO_WORKER}. Start one. If one is running, it is paused or cannot reach the brokers.`);
+  if (pop.consumers.length === 0)
+    return known(`${NO_WORKER}. Start one. If one is running, it is paused, hangs in removed jobs, or cannot reach the brokers.`);
   const listsAllTopics = pop.consumers.every(({ topics }) => topics.length < MAX_LISTED_TOPICS);
   const left = listsAllTopics ? leftTopic(symptoms, pop.consumers, WATCHED_MS) : null;
   return (
@@ -200,7 +204,7 @@ function pausedConsumers({ consumers, waiting, postponed = 0, retrying }: PopOve
   if (waiting === postponed || retrying > 0 || consumers.some(({ inProgress }) => inProgress > 0)) return null;
   const sinceMs = consumers.reduce((least, { idleMs }) => Math.min(least, idleMs), Number.POSITIVE_INFINITY);
   if (sinceMs < IDLE_MS) return null;
-  return `No worker has asked for jobs for ${duration(sinceMs)}. Look for a pause() without resume(), or a process that is stopped.`;
+  return `No worker has asked for jobs for ${duration(sinceMs)}. Look for a pause() without resume(), or a process that is stopped. ${KEPT_SLOT}`;
 }
 
 /** A worker that has never acknowledged a job. */
@@ -215,11 +219,13 @@ function forgottenAck({ consumers, messages }: PopOverview): string | null {
   return null;
 }
 
-function longJob({ pace }: Symptoms, { messages: [oldest] }: PopOverview): Cause | null {
+function longJob({ group, pace }: Symptoms, { messages: [oldest] }: PopOverview): Cause | null {
   if (oldest === undefined || (oldest.ageMs ?? 0) < Math.max(BLOCKED.oldestMs, UNUSUALLY_LONG * (pace?.handlingMs ?? 0))) return null;
   const held = `has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}, in attempt ${oldest.attempt}`;
+  const remove = `\`ledgermq message remove ID --topic ${oldest.topic} --group ${group} --force\``;
+  const end = `To give the job up, press End in the dashboard's tab Running, or run ${remove}.`;
   return {
-    text: `A job of ${oldest.topic} ${held}: the work on it hangs, or takes very long. Look at the log of that worker.`,
+    text: `A job of ${oldest.topic} ${held}: the work on it hangs, or takes very long. Look at the log of that worker. ${end}`,
     kind: 'guess',
   };
 }

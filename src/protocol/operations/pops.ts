@@ -413,5 +413,5 @@ export type PopDescription = Value<typeof popDescription>;
 /** The cause of RECEIPT_EXPIRED. Results of acknowledgements are numbers, so clients need it, too. */
 export function receiptExpiredText({ topic, queueId, offset }: { topic?: string; queueId?: number; offset?: number }): string {
   const message = offset === undefined ? 'the message' : `the message at offset ${offset} in queue ${queueId} of ${topic}`;
-  return `${message} is already acknowledged, was removed, or was delivered again after its invisible time; in that case raise invisibleMs, or call changeInvisibleTime() while it is handled`;
+  return `${message} is already acknowledged, was removed, or was delivered again after its invisible time; in the last case raise invisibleMs, or call changeInvisibleTime() while it is handled`;
 }

@@ -3,6 +3,7 @@ import { openCore } from '../../../src/client/open-core.ts';
 import { answerAction, answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { partsPage } from '../../../src/dashboard/answers/parts.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { groupNow } from '../../../src/dashboard/diagnosis/group-state.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { NonRetryableError } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -104,4 +105,28 @@ test('a retry puts a part before its job, although the part has died later', () 
     expect(result).toMatchObject({ replayed: letters.map(({ offset }) => ({ offset })), refused: [] });
     await sleep(5_000);
     expect(ran).toEqual(['part', 'part', 'part', 'whole']);
+  }));
+
+test('a handler that never settles is explained before and after its job is ended, and keeps its slot until its timeout', () =>
+  simulate(1, ['a'], async ({ client, options, sleep }) => {
+    const app = client();
+    await app.admin().createTopic('T', { queues: 1 });
+    const jobs = app.jobs('T');
+    const cause = async () => (await groupNow(dashboardOf(options), 'T')).cause?.text;
+    const { msgId } = await jobs.add('hangs');
+    const signals: AbortSignal[] = [];
+    const settings = { concurrency: 1, consumeTimeoutMs: 200_000, onError: () => {} };
+    await jobs.work((_, { signal }) => (signals.push(signal) === 1 ? new Promise(() => {}) : undefined), settings);
+    await jobs.add('waits');
+    await sleep(60_000);
+    expect.soft(await cause()).toContain('`ledgermq message remove ID --topic T --group T --force`');
+
+    await jobs.remove(msgId, { force: true });
+    await sleep(60_000);
+    expect.soft(signals[0]?.reason).toMatchObject({ code: 'RECEIPT_EXPIRED', message: expect.not.stringContaining('invisibleMs') });
+    expect.soft(await cause()).toMatch(/removed job.*consumeTimeoutMs.*restart/);
+    expect(signals).toHaveLength(1);
+
+    await sleep(90_000);
+    expect(signals).toHaveLength(2);
   }));

@@ -202,7 +202,7 @@ describe('a pop consumer', () => {
     await step();
     expect([await problems(), await cause()]).toEqual([
       only(/^noMembers g/),
-      'No worker is connected. Start one. If one is running, it is paused or cannot reach the brokers.',
+      'No worker is connected. Start one. If one is running, it is paused, hangs in removed jobs, or cannot reach the brokers.',
     ]);
   });
 

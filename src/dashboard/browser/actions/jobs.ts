@@ -181,6 +181,7 @@ function EndDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JS
     },
     h('p', null, 'The job is removed, without a retry or a dead letter. Jobs that wait for it count it as failed. There is no way back.'),
     h('p', null, 'Its worker aborts the handler’s signal, by default within 10 s. A handler that ignores the signal keeps running.'),
+    h('p', null, 'Such a handler keeps its slot until consumeTimeoutMs, by default 15 minutes. To free it sooner, restart the worker.'),
     factsOf(job),
     h(Failed, { error }),
   );
