@@ -88,7 +88,8 @@ export class RefusalTable {
     const ongoing = new Set(streaks.map(({ last }) => last));
     return this.#rows
       .current()
-      .map(({ last, count, lastMs }) => ({ ...last, count, agoMs: Math.floor(nowMs - lastMs), isOngoing: ongoing.has(keyOf(last)) }));
+      .map(({ last, count, lastMs }) => ({ ...last, count, agoMs: Math.floor(nowMs - lastMs), isOngoing: ongoing.has(keyOf(last)) }))
+      .filter((row) => !isNewEpoch(row));
   }
 
   /** A client asks for a topic alone when it wants to use it. Without the route, it fails the send itself. */
@@ -124,6 +125,9 @@ export class RefusalTable {
 }
 
 const keyOf = ({ code, topic, group, user, isTraffic }: Last): string => JSON.stringify([code, topic, group, user, isTraffic]);
+
+/** A seal or a reset renews epochs under waiting pulls. FENCED makes their owner fetch its assignment, and is a fault only if it lasts. */
+const isNewEpoch = ({ code, operation, isOngoing }: Refused): boolean => code === 'FENCED' && operation === 'pull' && !isOngoing;
 
 function itemErrorsOf({ op }: Asked, response: object): Partial<ItemErrors> {
   if (op !== Op.transactionOutcomes) return response;
