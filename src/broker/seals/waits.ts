@@ -255,7 +255,8 @@ export class SealWaits implements Deadline, Lifecycle {
       const topic = topics.withId(seal.topicId) as TopicState;
       if (!seal.waiting.has(group) || !stopsAt(seal) || topic.queues.every((queue) => endAt(seal, queue) === queue.nextOffset)) return [];
       const own = this.#isFinishedHere(topic, seal, group) ? [] : [brokerName];
-      return { topic: topic.name, kind: 'seal', brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)] };
+      const queueIds = unfinishedQueues(this.#context.state, topic, seal, group).map(({ queueId }) => queueId);
+      return { topic: topic.name, kind: 'seal', brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)], queueIds };
     });
   }
 }

@@ -23,7 +23,7 @@ import { blockedKeysCause, withKeys } from './blocked-keys.ts';
 import { busyKeyCause, keysOfFairTopics } from './busiest-keys.ts';
 import { blockingQueue, hotQueue, type KeyHold, known, likelyCause } from './cause.ts';
 import type { Cause } from './findings.ts';
-import { withHandover } from './handover-cause.ts';
+import { waitsAtSeal, withHandover } from './handover-cause.ts';
 import { sampleKeys } from './hot-key.ts';
 import { BLOCKED } from './limits.ts';
 import { directionOf, paceOf, popRetriesOf } from './pace.ts';
@@ -94,7 +94,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const retries = backlog.queues.filter(({ topic }) => topic === retryTopicOf(group)).reduce((sum, { lag }) => sum + lag, 0);
   const isBlocked = (queue: QueueLag): boolean =>
     queue.owner !== '' && (queue.ageMs ?? 0) >= BLOCKED.oldestMs && backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
-  const blocked = queuesOf(details, backlog.queues.filter(isBlocked));
+  const blocked = queuesOf(details, backlog.queues.filter(isBlocked)).filter((row) => !waitsAtSeal(row, details.parts));
   const lagOf = (topic: string): number => queues.reduce((sum, queue) => sum + (queue.topic === topic ? queue.lag : 0), 0);
   const blockedKeys = await withKeys(sources, pop?.blocked ?? null);
   const busiestKeys = await keysOfFairTopics(sources, controls, lagOf);

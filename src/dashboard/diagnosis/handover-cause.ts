@@ -1,3 +1,4 @@
+import type { MessageQueue } from '../../client/message-queue.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import type { Cause } from './findings.ts';
 
@@ -8,6 +9,12 @@ export function withHandover(cause: Cause | null, parts: readonly Part[]): Cause
   const text = sealText(parts) ?? loanText(parts);
   if (text === null) return cause;
   return cause === null || cause.kind === 'guess' ? { text, kind: 'measured' } : { ...cause, text: `${text} ${cause.text}` };
+}
+
+/** Such a queue does not move, but its next message is not to blame. */
+export function waitsAtSeal({ topic, brokerName, queueId }: MessageQueue, parts: readonly Part[]): boolean {
+  const waits = parts.find((part) => part.brokerName === brokerName)?.waits ?? [];
+  return waits.some((wait) => wait.topic === topic && wait.queueIds?.includes(queueId) === false);
 }
 
 function sealText(parts: readonly Part[]): string | null {

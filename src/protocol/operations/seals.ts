@@ -1,4 +1,4 @@
-import { list, map, oneOf, text, u53, type Value } from '../schema.ts';
+import { list, map, oneOf, optional, text, u16, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
 /** The first broker group of a sealed topic reopens the old placement if no other has come within this time. */
@@ -35,5 +35,7 @@ export const handoverWait = map({
   kind: oneOf('seal', 'loan'),
   /** The broker groups for which it waits. */
   brokerNames: list(name),
+  /** Of a seal: the queues here that still have older messages. */
+  queueIds: optional(list(u16)),
 });
 export type HandoverWait = Value<typeof handoverWait>;
