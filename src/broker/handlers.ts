@@ -104,7 +104,10 @@ function messageHandlers(services: Services, context: BrokerContext): Handlers<M
       metrics.event('delayed message cancel', { topic: body.topic, msgId: body.id, ...askedBy(asking) });
       return {};
     },
-    delayList: async (body) => ({ ...(await delays.list(body)), ...(body.countsWaiting && { waiting: await moves.countWaiting() }) }),
+    delayList: async (body, { session }) => ({
+      ...(await delays.list(body)),
+      ...(body.countsWaiting && (await moves.countWaiting(session))),
+    }),
     delayCount: ({ topic }) => delayedCounts.of(topic),
     producerHeartbeat: (body, { session }) => transactions.heartbeat(body, session),
     transactionGet: (body, { session }) => transactions.get(body, session),

@@ -30,7 +30,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     summary: 'manage the replicas of a broker group: status, transfer, add, remove, recover',
     load: () => import('./commands/raft.ts'),
   },
-  topic: { summary: 'create, update, list, describe, delete topics', load: () => import('./commands/topic.ts') },
+  topic: { summary: 'create, update, list, describe, delete topics; move job queues', load: () => import('./commands/topic.ts') },
   group: { summary: 'manage consumer groups: list, describe, lag, reset-offset, skip, delete', load: () => import('./commands/group.ts') },
   delay: { summary: 'show delayed messages that are not delivered yet', load: () => import('./commands/delay.ts') },
   schedule: {

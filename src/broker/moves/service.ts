@@ -18,6 +18,7 @@ import { proposeGuarded } from '../produce/guards.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
 import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
+import type { Session } from '../session.ts';
 import type { TopicState } from '../topics/state.ts';
 import { isMovedJob } from './moved-batch.ts';
 import { Packer } from './packer.ts';
@@ -25,6 +26,7 @@ import { countUnfinished, isClosedIn } from './remains.ts';
 
 /** A count of waiting messages that has found some ends after this time. */
 const MAX_COUNT_MS = 1_000;
+const MAX_NAMED_TOPICS = 16;
 
 interface Parts {
   readonly context: BrokerContext;
@@ -162,17 +164,27 @@ export class MoveService {
   }
 
   /** Counts the delayed messages and retries that would be lost with this broker group. A result above 0 may be too low. */
-  async countWaiting(): Promise<number> {
+  async countWaiting(session: Session): Promise<Pick<ResponseBody<'delayList'>, 'waiting' | 'waitingIn'>> {
     const { context } = this.#parts;
-    const { clock, state } = context;
+    const { access, clock, state } = context;
     const endMs = clock.monotonicMs() + MAX_COUNT_MS;
+    const named = new Map<string, { topic: string; origin: string }>();
     let waiting = 0;
     for await (const timers of pendingTimers(context, this.#waiting)) {
-      for (const { reference, messages } of timers) if (state.topics.withId(reference.topicId) !== undefined) waiting += messages;
+      for (const { reference, messages } of timers) {
+        const topic = state.topics.withId(reference.topicId)?.name;
+        if (topic === undefined || messages === 0) continue;
+        waiting += messages;
+        const origin = state.topics.withId(reference.originTopicId)?.name ?? topic;
+        if (named.size < MAX_NAMED_TOPICS) named.set(`${topic} ${origin}`, { topic, origin });
+      }
       if (waiting > 0 && clock.monotonicMs() > endMs) break;
     }
     for (const { jobs } of state.moves.parcels.values()) waiting += jobs.length;
-    return waiting;
+    const waitingIn = [...named.values()].filter(
+      ({ topic, origin }) => access.seesTopic(session, topic) && access.seesTopic(session, origin),
+    );
+    return { waiting, waitingIn };
   }
 
   #topicOf({ topic: name }: { readonly topic: string }): TopicState {

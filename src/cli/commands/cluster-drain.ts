@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { ADMIN_TIMEOUT_MS, askAll } from '../../client/admin/every-group.ts';
 import { keptResultsAt } from '../../client/admin/kept-results.ts';
 import { isApplied, removeLostGroup } from '../../client/admin/lost-group.ts';
@@ -92,7 +93,8 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   }
   const schedules = await moveSchedules(session, brokerName);
   if (!isForced && schedules.failed[0] !== undefined) throw schedules.failed[0].error;
-  const outcomes = await changeInterruptibly(context, session, (topics) => topics.remove(brokerName, isForced, carried.listener));
+  const onLoss = (what: string): void => note(context, `given up with ${brokerName}: ${what}`);
+  const outcomes = await changeInterruptibly(context, session, (topics) => topics.remove(brokerName, isForced, carried.listener, onLoss));
   report(context, flags, brokerName, 'removed', outcomes, schedules, carried);
 }
 
@@ -207,6 +209,6 @@ function report(
       ...(delayedJobs > 0 && { delayedJobs }),
     });
   else write(context, `${what} ${brokerName}: ${changes.filter(Boolean).join(', ') || 'nothing to change'}\n`);
-  if (delayedJobs > 0 && !flags.json) note(context, `${delayedJobs} delayed jobs have moved with their queues`);
+  if (delayedJobs > 0 && !flags.json) note(context, `moved ${counted(delayedJobs, 'delayed job')}`);
   endWith(context, schedules.failed);
 }

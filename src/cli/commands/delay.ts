@@ -1,10 +1,11 @@
 import type { Command } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { delayed } from '../../client/admin/delay-admin.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
-import { formatTable, write, writeJson } from '../output/output.ts';
+import { formatTable, note, write, writeJson } from '../output/output.ts';
 
 const TIMEOUT_MS = 10_000;
 
@@ -30,6 +31,11 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
   const { parts, failed } = await session.eachGroup((port) => delayed(port, flags.buckets, TIMEOUT_MS));
   const groups = parts.flat();
   endWith(context, failed);
+  for (const { brokerName, cancelledMessages } of groups) {
+    const gone = `${counted(cancelledMessages, 'message')} that it will not deliver: cancelled, run early or moved to another group`;
+    if (cancelledMessages > 0) note(context, `group ${brokerName}: its counts and due times include ${gone}`);
+  }
+
   if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
   for (const { brokerName, levels, timers, nextDueMs, buckets, bucketCount } of groups) {
     const rows = levels.map(({ level, delayMs, pending, nextDueMs: due }) => [level, `${delayMs / 1_000} s`, pending, time(due)]);

@@ -1,10 +1,11 @@
 import type { Command } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { changeInterruptibly } from '../connection/interruptible-topics.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { CarryReport } from '../output/carry-report.ts';
-import { grouped, note, write, writeJson } from '../output/output.ts';
+import { note, write, writeJson } from '../output/output.ts';
 import { reportGroups } from '../output/topic-report.ts';
 
 interface MoveFlags extends ClientFlags {
@@ -34,8 +35,8 @@ async function move(context: Context, topic: string, flags: MoveFlags): Promise<
   const moved = { schedules: report.schedules.length, delayedJobs: report.total('delayedJobs'), keys: report.total('keys') };
   const left = { unfinishedJobs: report.total('unfinished'), delayedJobs: report.total('delayedLeft') };
   if (flags.json) return writeJson(context, { topic, to, groups, moved, left });
-  const counts = `${moved.schedules} schedules, ${grouped(moved.delayedJobs)} delayed jobs and ${grouped(moved.keys)} keys with a window`;
-  write(context, `${topic} lives in ${to}: moved ${counts}\n`);
+  const counts = `${counted(moved.schedules, 'schedule')} and ${counted(moved.delayedJobs, 'delayed job')}`;
+  write(context, `${topic} lives in ${to}: moved ${counts}; deduplication keys stay taken\n`);
   for (const { from, unfinished } of report.done)
-    if (unfinished > 0) note(context, `workers still finish ${grouped(unfinished)} jobs in ${from}`);
+    if (unfinished > 0) note(context, `workers still finish ${counted(unfinished, 'job')} in ${from}`);
 }

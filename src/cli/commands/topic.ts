@@ -250,8 +250,10 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
   const { perm, replication, messages, ...type } = summary(parts);
   write(context, `${name}: ${typeText(type)}, perm ${perm}, replication ${replication}, ${messages} messages\n`);
   if (dedup !== null) write(context, `deduplication: ${dedup.keys} of ${dedup.maxKeys} keys, ${dedup.duplicates} duplicates dropped\n`);
-  const drained = newest.placement.filter((place) => place.perm !== undefined);
-  if (drained.length > 0) write(context, `drained: ${drained.map(({ brokerName }) => brokerName).join(', ')}\n`);
+  const closed = newest.placement.filter((place) => place.perm !== undefined).map(({ brokerName }) => brokerName);
+  const left = parts.filter(({ movedAway }) => movedAway === 'move').map(({ brokerName }) => brokerName);
+  for (const [how, groups] of Map.groupBy(closed, (group) => (left.includes(group) ? 'moved from' : 'drained')))
+    write(context, `${how}: ${groups.join(', ')}\n`);
   write(
     context,
     formatTable(

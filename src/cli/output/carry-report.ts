@@ -1,6 +1,7 @@
+import { counted } from '../../base/counted.ts';
 import type { Carried, CarryListener } from '../../client/admin/queue-carrier.ts';
 import type { Context } from '../context.ts';
-import { grouped, note, Progress } from './output.ts';
+import { note, Progress } from './output.ts';
 
 /** Shows what follows job queues to their new broker groups, and what stays behind. */
 export class CarryReport {
@@ -18,8 +19,8 @@ export class CarryReport {
   readonly listener: CarryListener = (carried) => {
     const { topic, from, to, delayedJobs, keys, delayedLeft, obstacle, isDone } = carried;
     if (!isDone) {
-      if (delayedJobs + keys > 0)
-        this.#progress.tick(() => `${topic}: ${grouped(delayedJobs)} delayed jobs and ${grouped(keys)} keys have moved to ${to}`);
+      const further = keys > 0 ? ` and ${counted(keys, 'further key')}` : '';
+      if (delayedJobs + keys > 0) this.#progress.tick(() => `${topic}: moved ${counted(delayedJobs, 'delayed job')}${further} to ${to}`);
       return;
     }
 
@@ -36,7 +37,7 @@ export class CarryReport {
     const again = `\`ledgermq topic move ${topic} --to ${to}\``;
     if (obstacle !== null)
       note(this.#context, `warning: delayed jobs and keys of ${topic} stay in ${from} until you run ${again}: ${obstacle.detail}`);
-    else if (delayedLeft > 0) note(this.#context, `${grouped(delayedLeft)} delayed jobs of ${topic} stay in ${from}, and will run there`);
+    else if (delayedLeft > 0) note(this.#context, `${counted(delayedLeft, 'delayed job')} of ${topic} will stay in ${from}, and run there`);
   };
 
   total(field: 'delayedJobs' | 'keys' | 'delayedLeft' | 'unfinished'): number {

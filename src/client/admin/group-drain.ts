@@ -58,10 +58,11 @@ export class GroupDrain {
     const isTarget = (name: string): boolean => name !== brokerName && !failed.some((each) => each.brokerName === name);
     const targets = (await this.#topics.openGroups(closed)).filter(isTarget);
     const byTopic = Map.groupBy(described, ({ topic }) => topic);
-    const confined = [...byTopic].filter(
-      ([topic, ofTopic]) => targets.length > 0 && isOnlyOpenIn(newestRecord(topic, ofTopic), brokerName),
-    );
-    const moves = await this.#mover.planAll(brokerName, new Map(confined), (topic) => homeOf(topic, targets));
+    const confined = [...byTopic].filter(([topic, ofTopic]) => isOnlyOpenIn(newestRecord(topic, ofTopic), brokerName));
+    if (confined.length > 0 && failed.length === 0 && targets.length === 0)
+      throw new LedgerError('BAD_REQUEST', `${brokerName} is the last open broker group: add another one first, or undo the drain of one`);
+
+    const moves = await this.#mover.planAll(brokerName, new Map(targets.length > 0 ? confined : []), (topic) => homeOf(topic, targets));
     for (const { record } of moves) byTopic.delete(record.topic);
     for (const [topic, ofTopic] of byTopic) planDrain(topic, ofTopic, brokerName);
     if (keepsOrder) for (const { record } of moves) await assertSealable(this.#port, record);
@@ -105,17 +106,23 @@ export class GroupDrain {
   /**
    * Removes the drained group from all topics, with the messages that its queues still have.
    * @param force also if some consumer group has not consumed all messages, or if no group has read them
+   * @param onLoss is told what `force` gives up
    * @throws LedgerError BAD_REQUEST if the group is not drained, or has such messages
    */
-  async remove(force: boolean): Promise<TopicOutcome[]> {
-    if (force) await this.drain(false, true);
-    else {
+  async remove(force: boolean, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
+    let left: string[];
+    if (force) {
+      await this.drain(false, true);
+      left = await leftOn(this.#port, this.#brokerName).catch(({ message }: Error) => [`messages that could not be counted (${message})`]);
+    } else {
       await this.#carry('out', true);
-      const left = await leftOn(this.#port, this.#brokerName);
-      if (left.length > 0) throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${left.join('; ')}`);
+      left = await leftOn(this.#port, this.#brokerName);
+      const reasons = `${left.join('; ')}. Repeat the command when consumers have finished its messages, or give them up with --force`;
+      if (left.length > 0) throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${reasons}`);
     }
 
     await this.#mark('removed', force);
+    for (const what of left) onLoss?.(what);
     const outcomes = await this.#changeAll(planRemove, false);
     if (outcomes.every(isApplied)) await redivideLimits(this.#port, await this.#topics.describe([]));
     return outcomes;

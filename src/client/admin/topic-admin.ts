@@ -168,8 +168,8 @@ export class TopicAdmin extends TopicRecords {
     return new GroupDrain(this.port, this, brokerName, listener).undo(keepsOrder);
   }
 
-  remove(brokerName: string, force: boolean, listener?: CarryListener): Promise<TopicOutcome[]> {
-    return new GroupDrain(this.port, this, brokerName, listener).remove(force);
+  remove(brokerName: string, force: boolean, listener?: CarryListener, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
+    return new GroupDrain(this.port, this, brokerName, listener).remove(force, onLoss);
   }
 }
 

@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { ClientCore } from '../../../../src/client/client-core.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
@@ -30,7 +31,27 @@ test.each(['topic move q --to b', 'cluster drain a', 'cluster remove a --force']
     const ran = await cluster.cli(...line.split(' ')).finally(() => spy.mockRestore());
 
     expect(ran).toMatchObject({ exit: 1, stdout: '', stderr: expect.stringContaining('repeat the command') });
+    using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
+    expect((await session.leader(Op.moveStatus, { topic: 'q' }, 'a')).body.hasParcel).toBe(false);
     expect(await cluster.json('delay', 'list')).toMatchObject({ groups: [{}, { timers: inHand }] });
     expect(await cluster.json('topic', 'move', 'q', '--to', 'b')).toMatchObject({ moved: { delayedJobs: 1_100 - inHand } });
   },
 );
+
+test('commands say what has moved, what waits, and what is given up', async () => {
+  const { cluster, client } = await withDelayedJobs(1);
+  const run = (line: string) => cluster.cli(...line.split(' '));
+  expect
+    .soft((await run('topic move q --to b')).stdout)
+    .toBe('q lives in b: moved 0 schedules and 1 delayed job; deduplication keys stay taken\n');
+  expect.soft((await run('topic describe q')).stdout).toMatch(/messages\n(deduplication.*\n)?moved from: a\nGROUP/);
+  expect.soft((await run('delay list')).stderr).toMatch(/^group a: .* include 1 message .*moved.*\n$/);
+
+  await cluster.json('topic', 'create', 'events', '--group', 'a');
+  await client.producer().send({ topic: 'events', body: 'x', delayMs: 3_600_000 });
+  await cluster.json('topic', 'update', 'events', '--group', 'b', '--queues', '1');
+  await run('cluster drain a');
+  expect.soft((await run('cluster drain b')).stderr).toContain('b is the last open broker group');
+  expect.soft((await run('cluster remove a')).stderr).toMatch(/1 message .*delayed in events.*--force/);
+  expect.soft((await run('cluster remove a --force')).stderr).toMatch(/given up.*1 message .*delayed in events/);
+});

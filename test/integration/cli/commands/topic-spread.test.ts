@@ -70,9 +70,7 @@ test('a job queue gets one broker group, and another one in a drain, which first
   await using _worker = await mails.work((job) => void ran.push(job.text()));
   await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
 
-  expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe(
-    '1 delayed jobs have moved with their queues\n',
-  );
+  expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe('moved 1 delayed job\n');
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
   expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({ moved: { schedules: 1, delayedJobs: 1 } });
   for (const home of ['a', 'b']) {

@@ -31,7 +31,7 @@ test('a delayed job with a result leaves only with the removal, and a cancelled 
 
     await topics.drain('a');
     expect(await delayed()).toEqual([2, 0, 0]);
-    await expect(topics.remove('a', false)).rejects.toThrow('1 messages wait there');
+    await expect(topics.remove('a', false)).rejects.toThrow('1 message for later (delayed in spread)');
     await spread.remove(staying);
     await topics.remove('a', false);
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
@@ -49,4 +49,16 @@ test('a spread queue moves into one of its groups, and a delayed job joins the l
     expect([await homes('spread'), await delayed()]).toEqual([['b'], [0, 14, 0]]);
     for (const [i, job] of earlier.entries())
       if (job.brokerName === 'a') expect((await queue.get(job))?.message.queueId).toBe(later[i]?.queueId);
+  }));
+
+test('a removal names the consumer group and the topic whose retries wait', () =>
+  inLab(async ({ app, topics, delayed, until }) => {
+    await app.admin().createTopic('orders', { queues: 1 }, ['a', 'b']);
+    await app.producer().send({ topic: 'orders', body: 'x', queue: { topic: 'orders', brokerName: 'b', queueId: 0 } });
+    const handler = () => Promise.reject(new Error('later'));
+    await app.consumer({ group: 'billing', topic: 'orders', consumeFromWhere: 'first', handler }).start();
+    await topics.drain('b');
+    await until(async () => (await delayed())[1] === 1);
+
+    await expect(topics.remove('b', false)).rejects.toThrow('1 message for later (retries of group billing in orders)');
   }));

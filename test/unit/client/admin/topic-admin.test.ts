@@ -17,9 +17,9 @@ function leader(waiting: { readonly timers?: number; readonly pending?: number; 
 
 describe('a broker group that is removed', () => {
   test.each([
-    [{ timers: 2 }, '2 messages wait there for their time'],
-    [{ pending: 3 }, '3 messages wait there for their time'],
-    [{ halves: 1 }, '1 messages wait there for the outcome of their transaction'],
+    [{ timers: 2 }, '2 messages for later'],
+    [{ pending: 3 }, '3 messages for later'],
+    [{ halves: 1 }, '1 message in open transactions'],
   ])('is not empty while messages wait there: %o', async (waiting, reason) => {
     await expect(leader(waiting).remove('a', false)).rejects.toMatchObject({
       code: 'BAD_REQUEST',
