@@ -9,6 +9,7 @@ import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
 
 const idOf = (low: number): string => `0102030405060708${String(low).padStart(16, '0')}`;
+const RECORD = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
 const PACK = { to: 'broker-b', above: 0, cursor: { list: 0, unit: 0 }, withResults: true };
 
 class Group extends SmallDisks {
@@ -18,18 +19,27 @@ class Group extends SmallDisks {
 
   /** Stores a batch of three jobs for 30 days in the topic `q`, and closes that. */
   async leave(): Promise<this> {
-    const record = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
     const own = { brokerName: 'broker-a', queues: 1 };
-    await this.ask(Op.topicPut, { ...record, version: 1, placement: [own] });
+    await this.ask(Op.topicPut, { ...RECORD, version: 1, placement: [own] });
     this.broker.sent(this.session, 'q', 0, makeBatch({ count: 3, idLow: 0, deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } }));
     await this.ask(Op.topicPut, {
-      ...record,
+      ...RECORD,
       version: 2,
       placement: [
         { ...own, perm: Perm.read },
         { ...own, brokerName: 'broker-b' },
       ],
     });
+    return this;
+  }
+
+  /** Makes it the new home of a queue that comes from broker-z. */
+  async arrive(): Promise<this> {
+    const placement = [
+      { brokerName: 'broker-a', queues: 1 },
+      { brokerName: 'broker-z', queues: 1, perm: Perm.read },
+    ];
+    await this.ask(Op.topicPut, { ...RECORD, version: 1, placement });
     return this;
   }
 
@@ -41,7 +51,7 @@ class Group extends SmallDisks {
   }
 
   receive({ raw, ...parcel }: Awaited<ReturnType<Group['pack']>>): number {
-    return this.broker.request(this.session, Op.moveJobsIn, { topic: 'jobs', from: 'broker-z', ...parcel }, raw);
+    return this.broker.request(this.session, Op.moveJobsIn, { topic: 'q', from: 'broker-z', ...parcel }, raw);
   }
 
   async waiting() {
@@ -96,7 +106,7 @@ test.each([
 
 test('each job is stored once, after a partial attempt, a restore, and two repetitions at a time', async () => {
   const parcel = await (await new Group().leave()).pack();
-  const home = new Group();
+  const home = await new Group().arrive();
   const { replica } = home.broker;
   const propose = replica.propose.bind(replica);
   let batches = 0;
@@ -112,9 +122,9 @@ test('each job is stored once, after a partial attempt, a restore, and two repet
 });
 
 test('a group that has forgotten its parcels numbers the next one above those that have arrived', async () => {
-  const home = new Group();
+  const home = await new Group().arrive();
   for (const jobs of [3, 6]) {
-    const { lastParcel } = await home.ask(Op.moveStatus, { topic: 'jobs' });
+    const { lastParcel } = await home.ask(Op.moveStatus, { topic: 'q' });
     home.receive(await (await new Group().leave()).pack(lastParcel));
     expect(await home.waiting()).toBe(jobs);
   }
