@@ -3,7 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../src/broker/limits.ts';
 import type { RequestHandler } from '../../src/broker/session.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../src/broker/state/commands.ts';
 import { SETTINGS } from '../../src/config.ts';
 import { NativeGateway } from '../../src/gateway/native.ts';

@@ -2,10 +2,10 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { readU32 } from '../../src/base/bytes.ts';
-import { BUCKET_MS, bucketOf } from '../../src/broker/delay/timer-wheel.ts';
-import { Phase } from '../../src/broker/pop/checkpoints.ts';
+import { BUCKET_MS, bucketOf } from '../../src/broker/delay/state/timer-wheel.ts';
+import { Phase } from '../../src/broker/pop/state/checkpoints.ts';
 import { encodeCommand } from '../../src/broker/state/commands.ts';
-import type { QueueState } from '../../src/broker/topics/state.ts';
+import type { QueueState } from '../../src/broker/topics/state/topics.ts';
 import type { UnitBatch } from '../../src/log/indexes/consume-queue-types.ts';
 import { Op, type RequestOp, type Requests, type Responses } from '../../src/protocol/operations.ts';
 import { EntryType } from '../../src/replica/types.ts';

@@ -42,7 +42,7 @@ import { createServices, lifecycleOrder, type ServiceOptions, type Services } fr
 import type { BrokerHello, Request, RequestHandler, Session } from './session.ts';
 import type { BrokerStateMachine } from './state/state-machine.ts';
 import type { StoredResult } from './state/stored-result.ts';
-import { queueKey, topicIdOf } from './topics/state.ts';
+import { queueKey, topicIdOf } from './topics/state/topics.ts';
 
 const NO_KEY = new Uint8Array(0);
 

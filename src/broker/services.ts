@@ -63,7 +63,7 @@ import { MessageQuery } from './search/message-query.ts';
 import { StoredEntries } from './search/stored-entries.ts';
 import { ConfiguredSettings } from './settings/configured-settings.ts';
 import { type FeatureLevelPorts, FeatureLevelRaiser } from './settings/feature-level-raiser.ts';
-import type { SettingName } from './settings/state.ts';
+import type { SettingName } from './settings/state/settings.ts';
 import { type ClusterMemory, ForeignTopicRecorder } from './topics/foreign-topic-recorder.ts';
 import { RoutePushes } from './topics/route-pushes.ts';
 import { TopicService } from './topics/service.ts';

@@ -18,7 +18,7 @@ export interface PeerHello {
   readonly incarnation: string;
   /** Replica id → incarnation when the group was formed; null while this replica does not know of a formation. */
   readonly formedWith: Readonly<Record<string, string>> | null;
-  /** Newest feature level that its release can read; missing: the first (src/broker/settings/feature-level.ts). */
+  /** Newest feature level that its release can read; missing: the first (src/broker/settings/state/feature-level.ts). */
   readonly maxFeatureLevel?: number;
   /** Feature level of its group, as far as it has applied the log. */
   readonly featureLevel?: number;

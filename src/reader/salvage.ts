@@ -1,8 +1,8 @@
-import { dueOf, RELOCATED_FIELDS } from '../broker/delay/state.ts';
-import { DeliveryEntry } from '../broker/references/delivery.ts';
+import { dueOf, RELOCATED_FIELDS } from '../broker/delay/state/timers.ts';
+import { DeliveryEntry } from '../broker/references/state/delivery.ts';
 import { decodeCommand } from '../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { TopicState } from '../broker/topics/state.ts';
+import type { TopicState } from '../broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { forEachEntry, newEntryView } from '../log/group-codec.ts';
 import { isResultsTopic, isRetryTopic } from '../protocol/names.ts';

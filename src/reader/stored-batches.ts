@@ -1,7 +1,7 @@
 import { readU16, readU32 } from '../base/bytes.ts';
 import { isIntactBatchEntry } from '../broker/pull/intact-entries.ts';
-import { type DeliveryReference, decodeReference, REFERENCE_BYTES, WHOLE_BATCH } from '../broker/references/delivery.ts';
-import type { Gaps } from '../broker/retention/gaps/gaps.ts';
+import { type DeliveryReference, decodeReference, REFERENCE_BYTES, WHOLE_BATCH } from '../broker/references/state/delivery.ts';
+import type { Gaps } from '../broker/retention/gaps/state/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../log/layout.ts';

@@ -1,10 +1,10 @@
 import { isIntactEntry } from '../broker/pull/intact-entries.ts';
-import { decodeReference, REFERENCE_BYTES } from '../broker/references/delivery.ts';
-import type { RetainedUnit } from '../broker/retention/extended/retained-unit.ts';
-import { batchesIn, batchesOf } from '../broker/retention/extended/runs.ts';
-import type { Gaps } from '../broker/retention/gaps/gaps.ts';
+import { decodeReference, REFERENCE_BYTES } from '../broker/references/state/delivery.ts';
+import type { RetainedUnit } from '../broker/retention/extended/state/retained-unit.ts';
+import { batchesIn, batchesOf } from '../broker/retention/extended/state/runs.ts';
+import type { Gaps } from '../broker/retention/gaps/state/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { QueueState, TopicState } from '../broker/topics/state.ts';
+import type { QueueState, TopicState } from '../broker/topics/state/topics.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import { LogReplay, lastState, newestSnapshot, type ReplayHooks } from './log-replay.ts';
 import { savedState } from './offline-state.ts';

@@ -39,7 +39,7 @@ export interface MemberRow {
   stale: boolean;
 }
 
-/** Releases of this feature level and above read encrypted datagrams: LevelOf.encryptedGossip (src/broker/settings/feature-level.ts). */
+/** Releases of this feature level and above read encrypted datagrams: LevelOf.encryptedGossip (src/broker/settings/state/feature-level.ts). */
 export const ENCRYPTION_LEVEL = 7;
 
 /** @param heardVersion record version in the member's newest datagram */

@@ -1,6 +1,6 @@
 import { atOnce, NO_LIMIT } from '../../src/base/task.ts';
 import { topicDescription } from '../../src/broker/groups/describe.ts';
-import { FIRST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 import { LARGEST_GROUP_BYTES } from '../../src/log/group-codec.ts';
 import { LedgerError } from '../../src/protocol/errors.ts';
 import { Server, type ServerOptions } from '../../src/server.ts';

@@ -1,5 +1,5 @@
 import { NO_METRICS } from '../../src/broker/ports.ts';
-import { FIRST_FEATURE_LEVEL } from '../../src/broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 import type { StartBroker } from './broker-hook.ts';
 import { startWith } from './broker-process.ts';
 

@@ -1,5 +1,5 @@
 import type { ArchivePort } from '../../broker/archive/service.ts';
-import { LevelOf } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { Io } from '../../io/io.ts';

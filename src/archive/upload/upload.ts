@@ -1,4 +1,4 @@
-import { LevelOf } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import { BLOCK_BYTES } from '../../log/layout.ts';
 import { snapshotName } from '../../log/metadata/snapshot-format.ts';
 import type { SnapshotStore } from '../../log/metadata/snapshot-store.ts';

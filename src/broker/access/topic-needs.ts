@@ -1,7 +1,7 @@
 import { type Need, onTopic } from '../../protocol/access/actions.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import type { TopicRecord } from '../../routing/records.ts';
-import type { PutVerdict } from '../topics/state.ts';
+import type { PutVerdict } from '../topics/state/topics.ts';
 
 /** A topic as this broker group has it, or as gossip describes it. */
 type Known = Pick<TopicRecord, 'incarnation' | 'version' | 'placement'>;

@@ -4,7 +4,7 @@ import type { ClusterGossip } from '../../routing/gossip-port.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { FirstCatchUp } from './first-catch-up.ts';
 
 export type ClusterUsers = Pick<ClusterGossip, 'shareUsers' | 'mayLackUsers'>;

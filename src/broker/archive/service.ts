@@ -7,7 +7,7 @@ import { countOverdue } from '../delay/overdue.ts';
 import type { AdminHooks } from '../ports.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { CommandIn } from '../state/command.ts';
 import type { ARCHIVE_COMMANDS } from './commands.ts';
 

@@ -1,6 +1,6 @@
 import type { AppliedEntry } from '../../replica/types.ts';
-import type { Groups } from '../groups/state.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import type { Groups } from '../groups/state/groups.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { OffsetShift } from '../shift/state.ts';
 import type { CommandIn, CommandsIn } from '../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../state/state-table.ts';

@@ -5,7 +5,7 @@ import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
-import { UNTIL_RESUMED } from './state.ts';
+import { UNTIL_RESUMED } from './state/group-controls.ts';
 
 /** Delay before the end of a pause is proposed again, after the log had no room for it. */
 const RETRY_MS = 1_000;

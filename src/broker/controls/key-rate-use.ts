@@ -1,6 +1,6 @@
 import type { BrokerContext } from '../context.ts';
-import type { TopicState } from '../topics/state.ts';
-import { LimitShare } from './limit-share.ts';
+import type { TopicState } from '../topics/state/topics.ts';
+import { LimitShare } from './state/limit-share.ts';
 
 /** How long past deliveries may still count towards the rates of their keys. In another queue, a key would get a second allowance. */
 export function keyRatesUsedForMs({ replica, state }: BrokerContext, group: string, topic: TopicState): number {

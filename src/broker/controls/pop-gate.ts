@@ -6,14 +6,14 @@ import { Lender } from '../loans/lender.ts';
 import { ALL_IN_USE, type LoanParts } from '../loans/parts.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
 import { inOrder, type ServedRequest, sealFor } from '../pop/by-key/pop-order.ts';
-import type { Checkpoint } from '../pop/checkpoints.ts';
-import type { PopReceipt } from '../pop/commands.ts';
 import type { Reservation } from '../pop/reservations.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
+import type { PopReceipt } from '../pop/state/commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { Seal } from '../seals/state.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { Seal } from '../seals/state/seals.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { keyRatesUsedForMs } from './key-rate-use.ts';
-import type { LimitShare } from './limit-share.ts';
+import type { LimitShare } from './state/limit-share.ts';
 
 /** A limit counts as reached for this long after it has held a pop back. */
 const REACHED_MS = 5_000;

@@ -8,9 +8,9 @@ import { StateLimits } from '../limits.ts';
 import { change, type Logged } from '../proposals/changes.ts';
 import type { Session } from '../session.ts';
 import type { CommandsIn } from '../state/command.ts';
-import { type CONTROL_COMMANDS, UNCHANGED } from './commands.ts';
 import type { PopGate } from './pop-gate.ts';
-import { packSettings, UNTIL_RESUMED } from './state.ts';
+import { type CONTROL_COMMANDS, UNCHANGED } from './state/commands.ts';
+import { packSettings, UNTIL_RESUMED } from './state/group-controls.ts';
 
 /** A part of the list ends when it has this many groups and limits. */
 const PART_ROWS = 500;

@@ -8,8 +8,8 @@ import { batchCount } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { StoredEntries } from '../search/stored-entries.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import { holderOf, msgIdOf, type ScopedKey, scopedKeyHash, scopedKeyOf } from './indexed-keys.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import { holderOf, msgIdOf, type ScopedKey, scopedKeyHash, scopedKeyOf } from './state/indexed-keys.ts';
 
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_READING = 256;
@@ -18,7 +18,7 @@ const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as c
 
 type Answer = ResponseBody<'dedupKeyNewest'>;
 
-/** Finds the last job that has taken a key, also if the key is free again (indexed-keys.ts). */
+/** Finds the last job that has taken a key, also if the key is free again (state/indexed-keys.ts). */
 export class NewestJobs {
   readonly #context: BrokerContext;
   readonly #entries: StoredEntries;

@@ -21,7 +21,7 @@ import { StateLimits } from '../limits.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { sendCause } from '../refusals/send-cause.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 
 /** The sends whose batches are guarded. They are operations of their own so that a broker refuses those that it does not know. */

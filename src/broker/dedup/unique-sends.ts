@@ -11,11 +11,11 @@ import type { ProduceService, RefusedParts } from '../produce/service.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ANY_REQUEST } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
-import type { TopicState } from '../topics/state.ts';
-import type { HeldKey } from './commands.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import type { GuardedOp } from './service.ts';
+import type { HeldKey } from './state/commands.ts';
 
 /** Memory for the sends that wait, of all connections; and what one costs besides its batches. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;

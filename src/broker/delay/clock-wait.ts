@@ -1,7 +1,7 @@
 import { halfDelayOf } from '../../protocol/half-delay.ts';
 import { BatchFlag, batchDelay, batchFlags } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 
 /*
  * Timers run on log time, which never goes back. After the replicas' clocks were set back, log time is ahead of them, perhaps by hours.

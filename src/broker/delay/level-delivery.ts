@@ -2,7 +2,7 @@ import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposals/proposal-loop.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
 import { releasedBy, type WaitingReferences, type WaitingUnit, withoutCancelled } from './waiting-references.ts';
 
 /** Maximum number of references in one entry: 64 KiB. */

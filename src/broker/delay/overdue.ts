@@ -1,7 +1,7 @@
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../context.ts';
-import type { QueueState } from '../topics/state.ts';
-import { bucketOf } from './timer-wheel.ts';
+import type { QueueState } from '../topics/state/topics.ts';
+import { bucketOf } from './state/timer-wheel.ts';
 
 const UNITS_PER_READ = 4_096;
 

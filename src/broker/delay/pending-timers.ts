@@ -1,7 +1,7 @@
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { TimerCursor } from '../../protocol/operations/moves.ts';
 import type { BrokerContext } from '../context.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
 import type { WaitingPlace } from './service.ts';
 import type { WaitingReferences, WaitingUnit } from './waiting-references.ts';
 

@@ -24,15 +24,15 @@ import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../limits.ts';
 import { checkNotInParcel } from '../moves/remains.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { baseOffsetOf, type StoredEntries, unitAt } from '../search/stored-entries.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { CommandOf, PlainCommand } from '../state/commands.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
-import { DELAY_FLAGS, dueOf } from './state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import { BUCKET_MS, bucketOf } from './state/timer-wheel.ts';
+import { DELAY_FLAGS, dueOf } from './state/timers.ts';
 import type { TimerDelivery } from './timer-delivery.ts';
-import { BUCKET_MS, bucketOf } from './timer-wheel.ts';
 
 const WHEN_DUE = 'each until its delivery time: try again when some are due, which `ledgermq delay list` shows';
 

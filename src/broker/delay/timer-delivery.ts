@@ -3,7 +3,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
 import { LevelDelivery } from './level-delivery.ts';
-import type { TimersListener } from './state.ts';
+import type { TimersListener } from './state/timers.ts';
 import { WaitingReferences } from './waiting-references.ts';
 import { WheelDelivery } from './wheel-delivery.ts';
 

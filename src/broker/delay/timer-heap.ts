@@ -1,5 +1,5 @@
-import { REFERENCE_BYTES } from '../references/delivery.ts';
-import type { TimerKey } from './timer-wheel.ts';
+import { REFERENCE_BYTES } from '../references/state/delivery.ts';
+import type { TimerKey } from './state/timer-wheel.ts';
 
 /** Timers in one chunk of memory. The heap grows by adding chunks, so none is ever copied. */
 const CHUNK = 4_096;

@@ -1,8 +1,8 @@
 import type { Scheduler } from '../../io/scheduler.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
+import { isAfter, type TimerKey } from './state/timer-wheel.ts';
 import { kthKey } from './timer-heap.ts';
-import { isAfter, type TimerKey } from './timer-wheel.ts';
 import type { WaitingUnit } from './waiting-references.ts';
 
 const UNITS_PER_READ = 4_096;

@@ -1,6 +1,6 @@
 import type { Scheduler } from '../../io/scheduler.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import type { WaitingUnit } from './waiting-references.ts';
 
 export interface TimerUnit extends WaitingUnit {

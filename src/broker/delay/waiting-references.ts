@@ -14,9 +14,9 @@ import {
 import type { BrokerContext } from '../context.ts';
 import { LogRanges, type Range } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
-import { type DeliveryReference, decodeReference, MAX_REFERENCES, REFERENCE_BYTES, WHOLE_BATCH } from '../references/delivery.ts';
-import type { Cancellations } from './cancellations.ts';
+import { type DeliveryReference, decodeReference, MAX_REFERENCES, REFERENCE_BYTES, WHOLE_BATCH } from '../references/state/delivery.ts';
 import { deliverAtOf, timeOfDayOf } from './clock-wait.ts';
+import type { Cancellations } from './state/cancellations.ts';
 
 /** An index unit of a delayed message: it points at a stored batch, or at a reference. */
 export interface WaitingUnit {

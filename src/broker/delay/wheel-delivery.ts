@@ -4,13 +4,13 @@ import type { Task } from '../../base/task.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposals/proposal-loop.ts';
-import { type DeliveryReference, decodeReference, encodeReference, REFERENCE_BYTES } from '../references/delivery.ts';
+import { type DeliveryReference, decodeReference, encodeReference, REFERENCE_BYTES } from '../references/state/delivery.ts';
 import type { PlainCommand } from '../state/commands.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import { canPostpone, logTimeAheadMs, MAX_SHARED_WAIT_MS, postponementMs } from './clock-wait.ts';
+import { BUCKET_MS, bucketOf, isAfter, type TimerKey } from './state/timer-wheel.ts';
 import { TimerHeap } from './timer-heap.ts';
 import { scanTimers, type TimerColumns } from './timer-scan.ts';
-import { BUCKET_MS, bucketOf, isAfter, type TimerKey } from './timer-wheel.ts';
 import { releasedBy, type WaitingReferences, type WaitingUnit, withoutCancelled } from './waiting-references.ts';
 
 /** Maximum number of references in one entry: 128 KiB. */

@@ -1,7 +1,7 @@
 /* How long popped messages wait and take. Each delivery or range of acknowledgements costs one observation, whatever its size. */
 
 import type { BrokerContext } from '../context.ts';
-import type { Checkpoint } from '../pop/checkpoints.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 import type { ReadResult } from '../pull/pull-result.ts';
 
 type Context = Pick<BrokerContext, 'metrics' | 'replica'>;

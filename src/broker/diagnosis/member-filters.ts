@@ -1,6 +1,6 @@
 import type { Budget, Task } from '../../base/task.ts';
 import type { UnlikeFilters } from '../../protocol/operations/diagnosis.ts';
-import { type GroupState, isSelfAssigned, type MemberState } from '../groups/state.ts';
+import { type GroupState, isSelfAssigned, type MemberState } from '../groups/state/groups.ts';
 import type { Subscription } from './filter-watch.ts';
 
 type Filter = Pick<Subscription, 'tagHashes' | 'filter'>;

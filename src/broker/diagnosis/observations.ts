@@ -1,7 +1,7 @@
 import type { Clock } from '../../io/clock.ts';
 import type { OldBacklog } from '../../protocol/operations/backlogs.ts';
 import type { HandlerError, UnreadTopic } from '../../protocol/operations/diagnosis.ts';
-import type { GroupState } from '../groups/state.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import { AttemptTable } from '../jobs/health/attempts.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { SkippedStarts } from '../offsets/skipped-starts.ts';

@@ -13,7 +13,7 @@ import { acksManually } from '../../protocol/operations/pops.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import { type Answer, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
-import { type GroupState, isSelfAssigned } from '../groups/state.ts';
+import { type GroupState, isSelfAssigned } from '../groups/state/groups.ts';
 import { partlyReadTopics } from '../groups/subscribers.ts';
 import { noteHandlerError } from '../jobs/health/events.ts';
 import type { ResultPacker } from '../jobs/kept-results/service.ts';
@@ -26,7 +26,7 @@ import { dropsSeenBy } from '../retention/backlog/service.ts';
 import { NEAR_LIMIT, type RetentionService } from '../retention/service.ts';
 import { waitText } from '../retention/wait-texts.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { TransactionService } from '../transactions/service.ts';
 
 /** A local transaction may outlast its first check. It counts as unanswered this long after that check. */

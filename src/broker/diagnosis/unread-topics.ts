@@ -3,7 +3,7 @@ import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import { MAX_DIAGNOSED, type UnreadTopic } from '../../protocol/operations/diagnosis.ts';
 import type { BrokerContext } from '../context.ts';
 import { oldestTimeMs } from '../offsets/backlog.ts';
-import { type TopicState, topicIdOf } from '../topics/state.ts';
+import { type TopicState, topicIdOf } from '../topics/state/topics.ts';
 
 /** Replies are read without a group. */
 const REPLIES = /-replies$/;

@@ -9,11 +9,11 @@ import { groupLagOf } from '../offsets/backlog.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
 import { change } from '../proposals/changes.ts';
 import { refusalError } from '../refusals/causes.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { RetryCounts } from '../retries/retry-counts.ts';
 import type { Session } from '../session.ts';
+import { nameRefusal } from '../state/name-refusal.ts';
 import { groupDescription, groupLag } from './describe.ts';
-import type { GroupState } from './state.ts';
+import type { GroupState } from './state/groups.ts';
 
 /** Cost limit of one part of a list, in queues whose lag is added up. Encoding a consumer group costs as much as GROUP_COST queues. */
 const PART_LAGS = 8_000;

@@ -2,11 +2,11 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { checkTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import type { GroupJoinRequest } from '../../protocol/operations/groups.ts';
 import { MAX_MEMBER_NAME_CHARACTERS, StateLimits } from '../limits.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { ConfiguredQueue } from './assignment/types.ts';
-import { type Join, NO_FILTER_HASH } from './state.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import { nameRefusal } from '../state/name-refusal.ts';
+import type { ConfiguredQueue } from './state/assignment/types.ts';
+import { type Join, NO_FILTER_HASH } from './state/groups.ts';
 
 /** Maximum length of all queue and zone names in one join: every replica stores them for each member. */
 const MAX_SAID_CHARACTERS = 128 * 1024;

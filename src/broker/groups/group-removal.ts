@@ -9,7 +9,7 @@ import type { PresentWorkers } from '../jobs/present-workers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 
 /** Maximum number of groups that one entry expires. Removing one from the sorted list of 50,000 takes up to 0.4 ms. */
 const MAX_EXPIRED = 16;

@@ -2,9 +2,9 @@ import type { Budget, Task } from '../../base/task.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { queueKey } from '../topics/state.ts';
-import type { OwnedQueue } from './group-rebalance.ts';
-import type { GroupState } from './state.ts';
+import { queueKey } from '../topics/state/topics.ts';
+import type { OwnedQueue } from './state/group-rebalance.ts';
+import type { GroupState } from './state/groups.ts';
 
 /** Delay before a rejected expiry or revocation is proposed again. */
 export const RETRY_MS = 1_000;

@@ -16,7 +16,7 @@ const CHECK_MS = 1_000;
 const NO_TOPIC = 0;
 
 /**
- * Proposes the changes of queue locks (queue-locks.ts). The leader notes when it had applied which entry, by its monotonic clock, and
+ * Proposes the changes of queue locks (state/queue-locks.ts). The leader notes when it had applied which entry, by its monotonic clock, and
  * expires the locks whose entries are older than LOCK_MS. A new leader has no notes, so it grants every lock the full time.
  */
 export class LockService implements Deadline, Lifecycle {

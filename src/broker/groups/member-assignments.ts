@@ -1,9 +1,9 @@
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../base/task.ts';
 import type { AssignedQueue, Assignment } from '../../protocol/operations/groups.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import { queueIdOf, queueKey, topicIdOf } from '../topics/state.ts';
-import type { OwnedQueue } from './group-rebalance.ts';
-import type { GroupState } from './state.ts';
+import { queueIdOf, queueKey, topicIdOf } from '../topics/state/topics.ts';
+import type { OwnedQueue } from './state/group-rebalance.ts';
+import type { GroupState } from './state/groups.ts';
 
 /** The queues of a group with at least this many are grouped by owner once for each epoch. */
 const MIN_REMEMBERED_QUEUES = 256;

@@ -14,13 +14,13 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeFor, refusalError } from '../refusals/causes.ts';
 import { joinCause } from '../refusals/join-cause.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { QueueOffset } from './commands.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
 import { GroupRevocations, RETRY_MS } from './group-revocations.ts';
 import { MemberAssignments } from './member-assignments.ts';
 import { MemberOrder } from './member-order.ts';
-import type { GroupState, Join } from './state.ts';
+import type { QueueOffset } from './state/commands.ts';
+import type { GroupState, Join } from './state/groups.ts';
 
 /** Offset in a release by a member that does not know yet where to start in the queue: the release commits no offset. */
 const NO_OFFSET = -1;

@@ -2,7 +2,7 @@
 
 import type { Budget, Task } from '../../base/task.ts';
 import type { PartlyRead } from '../../protocol/operations/diagnosis.ts';
-import type { GroupState, MemberState } from './state.ts';
+import type { GroupState, MemberState } from './state/groups.ts';
 
 /** By topic: the names of the members that subscribe to it. */
 export function* subscribersOf(members: readonly MemberState[], budget: Budget): Task<Map<string, string[]>> {

@@ -2,13 +2,13 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import type { BrokerContext } from '../context.ts';
-import { type Checkpoint, Phase, type PhaseNumber } from '../pop/checkpoints.ts';
-import type { PopReceipt } from '../pop/commands.ts';
 import type { PopReceipts } from '../pop/pop-receipts.ts';
 import { isPostponed } from '../pop/postponed.ts';
+import { type Checkpoint, Phase, type PhaseNumber } from '../pop/state/checkpoints.ts';
+import type { PopReceipt } from '../pop/state/commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 import { stateOfCheckpoint } from './job-state.ts';
 
 /** Commands in flight for one request. */

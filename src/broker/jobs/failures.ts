@@ -9,10 +9,10 @@ import type { BrokerContext } from '../context.ts';
 import { isIntactEntry } from '../pull/intact-entries.ts';
 import { LogRanges } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { Reason } from '../references/stored-reason.ts';
+import type { Reason } from '../references/state/stored-reason.ts';
 import { LetterReasons } from '../retries/letter-reasons.ts';
 import { decodeCommand } from '../state/commands.ts';
-import { failureHash } from './failure-hash.ts';
+import { failureHash } from './state/failure-hash.ts';
 import type { TracerParts } from './trace.ts';
 
 /** More than any `popFail` entry has, so one read of the files is enough. */

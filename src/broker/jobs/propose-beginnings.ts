@@ -1,8 +1,8 @@
 import type { BrokerContext } from '../context.ts';
-import type { QueueOffset } from '../groups/commands.ts';
+import type { QueueOffset } from '../groups/state/commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { Beginning } from './commands.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { Beginning } from './state/commands.ts';
 
 /** Call it directly after proposing the start offsets of a group, so that no commit of a consumer comes between the two entries. */
 export function proposeBeginnings(

@@ -3,10 +3,10 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
 import type { Viewer } from '../access/access.ts';
 import type { BrokerContext } from '../context.ts';
-import type { GroupState } from '../groups/state.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
-import { BROADCAST_PREFIX } from '../retention/backlog/backlogs.ts';
-import { queueKey, type TopicState, topicIdOf } from '../topics/state.ts';
+import { BROADCAST_PREFIX } from '../retention/backlog/state/backlogs.ts';
+import { queueKey, type TopicState, topicIdOf } from '../topics/state/topics.ts';
 
 /** Tells which consumer groups have jobs in a topic, and which of them are groups of workers. */
 export class Readership {

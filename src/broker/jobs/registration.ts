@@ -5,13 +5,13 @@ import type { PopRequest } from '../../protocol/operations/pops.ts';
 import { PushKind, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
 import { type Answer, inSteps } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
-import { isClaimed } from '../groups/state.ts';
+import { isClaimed } from '../groups/state/groups.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import { type TopicState, topicIdOf } from '../topics/state.ts';
-import { readsTopic } from './worker-groups.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import { type TopicState, topicIdOf } from '../topics/state/topics.ts';
+import { readsTopic } from './state/worker-groups.ts';
 
 const MAX_NAMED = 3;
 /** A part of the list ends with the group that reaches this number of rows. */

@@ -2,9 +2,9 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
 import { NO_KEY } from '../pop/by-key/key.ts';
 import { keyHashesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
-import { Phase } from '../pop/checkpoints.ts';
+import { Phase } from '../pop/state/checkpoints.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 
 const PER_READ = 1_024;
 

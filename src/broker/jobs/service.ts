@@ -6,13 +6,13 @@ import { isUnfinished, type JobState, MAX_JOB_GROUPS, type NotedState } from '..
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
 import type { JobHintPort } from '../../routing/job-hints.ts';
-import { placeOf } from '../pop/pop-queue.ts';
 import type { PopService } from '../pop/service.ts';
+import { placeOf } from '../pop/state/pop-queue.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 import { EarlyRetries } from './early-retries.ts';
 import { EndService } from './ends/service.ts';
 import { failureAt, failuresOf, LetterFailures } from './failures.ts';
@@ -53,7 +53,7 @@ export interface JobParts extends TracerParts {
  * and `job-state.ts` compares them with what the group has done. So only the jobs that are asked for cost anything.
  *
  * Such a state is outdated at once. The changes that follow from it are therefore checked again at apply: a removal (`popRemove`,
- * `removed-jobs.ts`), an early start (`early-retries.ts`, `delayRun`), and the release of a deduplication key (`../dedup/unique-sends.ts`).
+ * `state/removed-jobs.ts`), an early start (`early-retries.ts`, `delayRun`), and the release of a deduplication key (`../dedup/unique-sends.ts`).
  */
 export class JobService {
   readonly #parts: JobParts;

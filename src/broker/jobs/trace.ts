@@ -11,14 +11,14 @@ import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { timeOfDayOf } from '../delay/clock-wait.ts';
 import type { DelayedMessage, DelayService } from '../delay/service.ts';
-import { DELAY_FLAGS } from '../delay/state.ts';
-import { LEFT_TOPIC_ID } from '../moves/moved-batch.ts';
+import { DELAY_FLAGS } from '../delay/state/timers.ts';
 import { checkNotInParcel } from '../moves/remains.ts';
+import { LEFT_TOPIC_ID } from '../moves/state/moved-batch.ts';
 import type { MessageIdIndex } from '../ports.ts';
-import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
+import { type DeliveryReference, WHOLE_BATCH } from '../references/state/delivery.ts';
 import { messageIndex } from '../search/message-get.ts';
 import { type StoredEntries, unitAt } from '../search/stored-entries.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 
 /** References that are read for one batch, newest first. A retry that was sent back has two. */
 const MAX_REFERENCES = 16_384;

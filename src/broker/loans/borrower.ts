@@ -2,8 +2,8 @@ import type { LeaderNote } from '../../routing/leader-notes.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { ServedRequest } from '../pop/by-key/pop-order.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { TopicState } from '../topics/state.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts } from './parts.ts';
 import { borrows, compareTickets, lenderOf, loanKey, type Ticket } from './state.ts';
 

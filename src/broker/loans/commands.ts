@@ -1,4 +1,4 @@
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import { command, flag, number, text } from '../state/command.ts';
 
 export const LOAN_COMMANDS = {

@@ -2,7 +2,7 @@ import type { LeaderNotePort } from '../../routing/leader-notes.ts';
 import type { BrokerContext } from '../context.ts';
 import type { ServedRequest } from '../pop/by-key/pop-order.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 
 /** In place of a number of running jobs: the other side must deliver nothing. */
 export const ALL_IN_USE = 2 ** 32;

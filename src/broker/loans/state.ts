@@ -9,13 +9,13 @@
  * leader does. So a later ticket proves that a loan is over, and a late grant has no effect.
  */
 import { openPlaces } from '../../protocol/open-places.ts';
-import type { GroupLimit } from '../controls/limit-share.ts';
-import { type GroupControls, isUnbounded } from '../controls/state.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { type GroupControls, isUnbounded } from '../controls/state/group-controls.ts';
+import type { GroupLimit } from '../controls/state/limit-share.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../state/state-table.ts';
-import type { TopicState, Topics } from '../topics/state.ts';
-import { placeOf } from '../topics/topic-records.ts';
+import { placeOf } from '../topics/state/topic-records.ts';
+import type { TopicState, Topics } from '../topics/state/topics.ts';
 import type { LOAN_COMMANDS } from './commands.ts';
 
 export interface Ticket {

@@ -4,11 +4,11 @@ import { isGroupName } from '../../protocol/names.ts';
 import { openPlaces } from '../../protocol/open-places.ts';
 import { batchCount } from '../../protocol/record-batch.ts';
 import type { Deadline } from '../deadlines.ts';
-import { digestOf } from '../dedup/digest.ts';
-import { msgIdOf } from '../dedup/indexed-keys.ts';
+import { digestOf } from '../dedup/state/digest.ts';
+import { msgIdOf } from '../dedup/state/indexed-keys.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { TopicState } from '../topics/state.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { digestText, HolderQuestions, type Question, type QuestionParts } from './holder-questions.ts';
 import { isClosedIn, resumeText } from './remains.ts';
 

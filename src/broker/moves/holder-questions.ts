@@ -5,7 +5,7 @@ import type { LeaderNote, LeaderNotePort } from '../../routing/leader-notes.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { HasEnded } from '../schedules/overlaps.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { isClosedIn, isVacated } from './remains.ts';
 
 /** What the ids of a question are: jobs, or the digests of keys of a kind. A datagram has the position in this list. */

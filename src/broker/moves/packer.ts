@@ -9,9 +9,9 @@ import { timeOfDayOf } from '../delay/clock-wait.ts';
 import { type PendingTimer, pendingTimers } from '../delay/pending-timers.ts';
 import type { WaitingReferences } from '../delay/waiting-references.ts';
 import { MAX_CANCELLABLE_MESSAGES } from '../limits.ts';
-import { type DeliveryReference, WHOLE_BATCH } from '../references/delivery.ts';
-import type { LeavingJob } from './commands.ts';
-import { LEFT_TOPIC_ID, markAsMoved } from './moved-batch.ts';
+import { type DeliveryReference, WHOLE_BATCH } from '../references/state/delivery.ts';
+import type { LeavingJob } from './state/commands.ts';
+import { LEFT_TOPIC_ID, markAsMoved } from './state/moved-batch.ts';
 
 /** A larger job gets a parcel of its own. */
 const PARCEL_BYTES = 512 * 1024;

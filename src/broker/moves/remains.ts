@@ -4,9 +4,9 @@ import { formatMessageId, type MessageId } from '../../protocol/message-id.ts';
 import type { Diagnosis } from '../../protocol/operations/diagnosis.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { groupQueue } from '../groups/describe.ts';
-import type { GroupState } from '../groups/state.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import { queueKey, type TopicState } from '../topics/state.ts';
+import { queueKey, type TopicState } from '../topics/state/topics.ts';
 
 /** A running command delivers a parcel within this time, also across an election. */
 const IN_TRANSIT_MS = 10_000;

@@ -8,21 +8,21 @@ import { Property } from '../../protocol/properties.ts';
 import { checkBatch, DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
 import { checkReady, type ReadyAnswer, withBytes } from '../answers.ts';
 import { type BrokerContext, refusalCode } from '../context.ts';
-import { DIGEST_WORDS } from '../dedup/digest.ts';
-import { msgIdOf } from '../dedup/indexed-keys.ts';
+import { DIGEST_WORDS } from '../dedup/state/digest.ts';
+import { msgIdOf } from '../dedup/state/indexed-keys.ts';
 import { needsHold } from '../delay/clock-wait.ts';
 import { pendingTimers } from '../delay/pending-timers.ts';
 import { WaitingReferences } from '../delay/waiting-references.ts';
 import { propertyOf } from '../jobs/trace.ts';
-import { proposeGuarded } from '../produce/guards.ts';
+import { proposeGuarded } from '../produce/state/guards.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
 import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
-import type { TopicState } from '../topics/state.ts';
-import { isMovedJob } from './moved-batch.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { Packer } from './packer.ts';
 import { countUnfinished, isClosedIn } from './remains.ts';
+import { isMovedJob } from './state/moved-batch.ts';
 
 /** A count of waiting messages that has found some ends after this time. */
 const MAX_COUNT_MS = 1_000;

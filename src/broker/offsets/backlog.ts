@@ -2,10 +2,10 @@ import type { Scheduler } from '../../io/scheduler.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { GroupLagResponse } from '../../protocol/operations/groups.ts';
 import { groupQueue, lagCostOf, queueKeysOf } from '../groups/describe.ts';
-import type { GroupState } from '../groups/state.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import { postponedIn } from '../pop/postponed.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 
 /** Maximum number of queues for which one answer reads the time of the oldest message; for further queues it is missing. */
 const MAX_AGE_LOOKUPS = 4_096;

@@ -5,14 +5,14 @@ import { isRetryTopic } from '../../protocol/names.ts';
 import type { GroupBegin } from '../../protocol/operations/groups.ts';
 import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import type { BrokerContext } from '../context.ts';
-import type { GatheredCommit, QueueOffset } from '../groups/commands.ts';
-import type { OwnedQueue } from '../groups/group-rebalance.ts';
-import type { GroupState } from '../groups/state.ts';
+import type { GatheredCommit, QueueOffset } from '../groups/state/commands.ts';
+import type { OwnedQueue } from '../groups/state/group-rebalance.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import { proposeBeginnings } from '../jobs/propose-beginnings.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
-import type { QueueState } from '../topics/state.ts';
-import { queueIdOf, queueKey, topicIdOf } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
+import { queueIdOf, queueKey, topicIdOf } from '../topics/state/topics.ts';
 
 /**
  * A queue is young while its first message is within this distance of the end of the log. RocketMQ uses 40 % of the machine's memory;

@@ -8,15 +8,15 @@ import type { RequestKey } from '../../protocol/request-key.ts';
 import { type Answer, refuse } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
-import type { GatheredCommit, QueueOffset } from '../groups/commands.ts';
+import type { GatheredCommit, QueueOffset } from '../groups/state/commands.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { MAX_MEMBER_NAME_CHARACTERS } from '../limits.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import { ANY_REQUEST, causeFor } from '../refusals/causes.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import { queueKey } from '../topics/state.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import { nameRefusal } from '../state/name-refusal.ts';
+import { queueKey } from '../topics/state/topics.ts';
 
 interface WaitingCommit {
   readonly session: Session;

@@ -2,7 +2,7 @@ import { skipText } from '../../protocol/backlog-texts.ts';
 import { PushKind } from '../../protocol/operations.ts';
 import type { BrokerMetrics } from '../ports.ts';
 import type { Session } from '../session.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 
 /** Starts that fail are never reported, so their notes need a limit. */
 const MAX_GROUPS = 1_000;

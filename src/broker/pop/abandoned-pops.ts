@@ -3,8 +3,8 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PresentWorkers } from '../jobs/present-workers.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { Place, PopQueue } from './pop-queue.ts';
 import type { Reservations } from './reservations.ts';
+import type { Place, PopQueue } from './state/pop-queue.ts';
 
 /** Queues whose entries are proposed together. Before each round, no delivery of the group may be invisible. */
 const QUEUES_PER_ROUND = 512;

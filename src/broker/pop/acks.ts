@@ -9,15 +9,15 @@ import { noteFinished } from '../jobs/health/events.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import { KeyIndex } from './by-key/key-index.ts';
-import type { Checkpoint } from './checkpoints.ts';
-import type { PopRange } from './commands.ts';
 import type { ConsumerRegistry } from './consumer-registry.ts';
 import type { ParkedPops } from './parked-pops.ts';
-import type { PopQueue } from './pop-queue.ts';
 import { popRefusal } from './pop-receipts.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import type { PopRange } from './state/commands.ts';
+import type { PopQueue } from './state/pop-queue.ts';
 
 interface Parts {
   readonly context: BrokerContext;

@@ -3,13 +3,13 @@ import type { PopDelivery } from '../../protocol/operations/pops.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { BrokerContext } from '../context.ts';
 import type { ReadResult } from '../pull/pull-result.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import { inOrder } from './by-key/pop-order.ts';
-import type { Checkpoint } from './checkpoints.ts';
 import type { OpenPop } from './open-pop.ts';
 import type { Part } from './outcome.ts';
 import { bytesOf } from './pop-reads.ts';
 import { isIsolated } from './redelivery.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
 
 const NOTHING = { queueId: 0, checkpoint: 0, baseOffset: 0, count: 0, acked: [], attempts: 0, batches: [] } as const;
 

@@ -1,4 +1,4 @@
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 import type { Room, Take } from './plans.ts';
 
 /** Any read covers this many batches, and each message may be one. */

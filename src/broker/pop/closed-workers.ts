@@ -4,11 +4,11 @@ import type { BrokerContext } from '../context.ts';
 import type { PopGate } from '../controls/pop-gate.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { Checkpoint } from './checkpoints.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
 import type { ParkedPops } from './parked-pops.ts';
-import type { PopQueue } from './pop-queue.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import type { PopQueue } from './state/pop-queue.ts';
 
 interface Parts {
   readonly context: BrokerContext;

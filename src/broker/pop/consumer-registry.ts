@@ -8,10 +8,10 @@ import {
 } from '../../protocol/operations/pops.ts';
 import { Streak } from '../jobs/health/attempts.ts';
 import type { Session } from '../session.ts';
-import type { Checkpoint, DeliveryState } from './checkpoints.ts';
 import { levelForNotes } from './older-workers.ts';
-import type { PopQueue } from './pop-queue.ts';
 import { isSuspect } from './redelivery.ts';
+import type { Checkpoint, DeliveryState } from './state/checkpoints.ts';
+import type { PopQueue } from './state/pop-queue.ts';
 
 /** Further consumers are served, but not listed. A pass over all of them takes about 1 ms. */
 const MAX_CONSUMERS = 20_000;

@@ -6,16 +6,16 @@ import { countFiltered } from '../pull/batch-filter.ts';
 import type { ReadResult } from '../pull/pull-result.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import { inOrder } from './by-key/pop-order.ts';
-import type { Checkpoint } from './checkpoints.ts';
 import type { OpenPop } from './open-pop.ts';
 import { type Done, type Part, RETRY, type Refusal, refusal } from './outcome.ts';
 import { commandOf, type Take } from './plans.ts';
-import { placeOf } from './pop-queue.ts';
 import { bytesOf, maxBytesOf, type PopReads, rangeIn } from './pop-reads.ts';
 import type { PopReceipts } from './pop-receipts.ts';
 import { type Runnable, runnableIn } from './runnable.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import { placeOf } from './state/pop-queue.ts';
 
 interface Parts {
   readonly context: BrokerContext;

@@ -1,12 +1,12 @@
 import type { Budget, Task } from '../../base/task.ts';
 import { MAX_LISTED_IN_PROGRESS, type MessageInProgress, type PopDescription } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import { BlockedKeySummary } from './by-key/blocked-keys.ts';
-import type { Checkpoint } from './checkpoints.ts';
 import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
-import type { PopQueue } from './pop-queue.ts';
 import { isPostponed } from './postponed.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import type { PopQueue } from './state/pop-queue.ts';
 
 /** The part of a lag that no consumer can get now. */
 export interface Invisible {

@@ -2,7 +2,7 @@ import { hasFairCapacity } from '../../base/fair-share.ts';
 import { oneStep } from '../../base/task.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import type { OpenPop } from './open-pop.ts';
 import { type Refusal, refusal } from './outcome.ts';
 

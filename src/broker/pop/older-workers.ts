@@ -1,7 +1,7 @@
 /** Workers that know no notes would finish a job with `keepResult` without its result, and start one with `after` early. */
 
 import type { PopRequest } from '../../protocol/operations/pops.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 
 /** The feature level from which the sender of a pop can work on a marked job queue. */
 export function levelForNotes({ knowsNotes, relaysNotes }: PopRequest): number {

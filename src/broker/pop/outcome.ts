@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { PopResponse } from '../../protocol/operations/pops.ts';
 import type { ReadResult } from '../pull/pull-result.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 
 /** How a search or an attempt ends. Only the service acts on it. */
 export type Outcome = Deliver | Retry | Park | Refusal;

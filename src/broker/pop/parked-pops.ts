@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts';
 import type { Task } from '../../base/task.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { isKeyed } from './by-key/pop-order.ts';
 import type { OpenPop } from './open-pop.ts';
 

@@ -1,10 +1,10 @@
 import { MAX_POP_MESSAGES, type PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
-import type { QueueState } from '../topics/state.ts';
-import type { PopPick, PopTake } from './commands.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import { maxBytesOf } from './pop-reads.ts';
+import type { PopPick, PopTake } from './state/commands.ts';
 
 /** Messages of one queue that a pop is about to get for the first time: from the cursor on, or among those that wait for their key. */
 export type Plan = Take | KeyedTake;

@@ -4,14 +4,14 @@ import type { BrokerContext } from '../context.ts';
 import { noteDead } from '../jobs/health/events.ts';
 import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
 import { MessageReferences } from '../references/message-references.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
 import { refusalError } from '../refusals/causes.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
-import type { QueueState } from '../topics/state.ts';
-import type { Checkpoint } from './checkpoints.ts';
-import type { PopReceipt } from './commands.ts';
+import type { QueueState } from '../topics/state/topics.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import type { PopReceipt } from './state/commands.ts';
 
 /** A checkpoint with more messages waits for a turn of its own. Thousands can be spent at the same time. */
 const MESSAGES_WITHOUT_TURN = 5;

@@ -6,10 +6,10 @@ import type { BrokerContext } from '../context.ts';
 import type { BatchFilter, SqlFilters } from '../pull/batch-filter.ts';
 import type { ReadRange, ReadResult } from '../pull/pull-result.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { QueueState } from '../topics/state.ts';
-import type { Checkpoint } from './checkpoints.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import type { OpenPop } from './open-pop.ts';
 import { type Refusal, refusal, TAKEN } from './outcome.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
 
 const NOT_READING = refusal('BUSY', 'the client is not reading its answers fast enough (setting maxConnectionBufferBytes); try again');
 /** The reader opens no segment for such a session. */

@@ -10,20 +10,20 @@ import { noteAttemptEnd } from '../diagnosis/job-times.ts';
 import { noteFailed, noteReturned } from '../jobs/health/events.ts';
 import type { CommandDone, PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
-import { nameRefusal } from '../refusals/name-refusal.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
-import type { QueueState } from '../topics/state.ts';
+import { nameRefusal } from '../state/name-refusal.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import type { EndState } from './by-key/key.ts';
 import { KeyIndex } from './by-key/key-index.ts';
-import { type Checkpoint, Phase } from './checkpoints.ts';
-import type { PopReceipt } from './commands.ts';
 import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
 import type { Delivered, GatewayConsumers } from './gateway-consumers.ts';
 import type { ParkedPops } from './parked-pops.ts';
 import type { PopDeadLetters } from './pop-dead-letters.ts';
 import type { Reservation, Reservations } from './reservations.ts';
+import { type Checkpoint, Phase } from './state/checkpoints.ts';
+import type { PopReceipt } from './state/commands.ts';
 
 /** A longer invisible time would hide a message for too long after a crash of its consumer. */
 export const MAX_INVISIBLE_MS = 12 * 3_600_000;

@@ -2,14 +2,14 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../context.ts';
-import type { QueueOffset } from '../groups/commands.ts';
-import type { GroupState } from '../groups/state.ts';
+import type { QueueOffset } from '../groups/state/commands.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import { proposeBeginnings } from '../jobs/propose-beginnings.ts';
 import { beginOffset, KEEP_PRESET } from '../offsets/group-starts.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
-import { queueKey } from '../topics/state.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import { queueKey } from '../topics/state/topics.ts';
 
 /** Start offsets in one entry. The leader applies an entry and builds the next one in the same turn of the event loop. */
 const OFFSETS_PER_ENTRY = 2_000;

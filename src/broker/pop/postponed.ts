@@ -1,6 +1,6 @@
-import type { QueueState } from '../topics/state.ts';
-import { type Checkpoint, Phase } from './checkpoints.ts';
-import type { PopQueue } from './pop-queue.ts';
+import type { QueueState } from '../topics/state/topics.ts';
+import { type Checkpoint, Phase } from './state/checkpoints.ts';
+import type { PopQueue } from './state/pop-queue.ts';
 
 /** The messages of a queue that consumers have returned for a time. They are unfinished, but more consumers would not help. */
 export interface Postponed {

@@ -1,5 +1,5 @@
 import type { KnownConsumer } from './consumer-registry.ts';
-import type { PopTable } from './state.ts';
+import type { PopTable } from './state/pop-table.ts';
 
 /**
  * A push consumer of a fair group gets more messages of a topic only while it has fewer than these. That is three times the handlers that

@@ -10,7 +10,7 @@
  *  3. Only a death in isolation makes a dead letter. After any other, the last attempt is repeated.
  */
 import { CONSUMER_DIED } from '../../protocol/operations/retries.ts';
-import { type Checkpoint, Phase } from './checkpoints.ts';
+import { type Checkpoint, Phase } from './state/checkpoints.ts';
 
 const DEATHS_OF_SUSPECT = 2;
 const MAX_SPREAD_MS = 60_000;

@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts';
-import { type QueueState, queueKey } from '../topics/state.ts';
-import type { Checkpoint } from './checkpoints.ts';
-import { NO_IDS, type Skipped } from './pop-queue.ts';
+import { type QueueState, queueKey } from '../topics/state/topics.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import { NO_IDS, type Skipped } from './state/pop-queue.ts';
 
 /** Cursor of a queue that is reserved as a whole: no message lies behind it, so no take can begin. */
 export const WHOLE_QUEUE = Number.POSITIVE_INFINITY;

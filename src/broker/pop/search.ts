@@ -1,16 +1,16 @@
 import type { Clock } from '../../io/clock.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
-import { queueKey } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import { queueKey } from '../topics/state/topics.ts';
 import { type Bid, byBid } from './by-key/fair-choice.ts';
 import { KeyIndex } from './by-key/key-index.ts';
 import { countHeldByKeys, hasTrimmed, type KeyedStep, needsPreparing } from './by-key/keyed-pops.ts';
 import { barriersFor, endForPop, isKeyed, isLimitedByKey, type ServedRequest } from './by-key/pop-order.ts';
-import type { Checkpoint } from './checkpoints.ts';
 import type { Take } from './plans.ts';
-import type { PopQueue, Skipped } from './pop-queue.ts';
 import { mayBeSuspect } from './redelivery.ts';
 import { type Reservations, WHOLE_QUEUE } from './reservations.ts';
+import type { Checkpoint } from './state/checkpoints.ts';
+import type { PopQueue, Skipped } from './state/pop-queue.ts';
 
 /** The queue that serves a pop, and the step to take there (attempts.ts). */
 export type PopSource = { readonly group: string; readonly queue: QueueState; readonly from: number } & (

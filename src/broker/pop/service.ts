@@ -11,7 +11,7 @@ import { refuseWith } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { PopGate } from '../controls/pop-gate.ts';
 import { noteDelivery } from '../diagnosis/job-times.ts';
-import { isClaimed } from '../groups/state.ts';
+import { isClaimed } from '../groups/state/groups.ts';
 import { presentWorkers } from '../jobs/present-workers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
@@ -22,7 +22,7 @@ import { causeOf } from '../refusals/causes.ts';
 import type { RetryCounts } from '../retries/retry-counts.ts';
 import { takeoverRefusal } from '../retries/unfinished-retries.ts';
 import type { Session } from '../session.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 import { AbandonedPops } from './abandoned-pops.ts';
 import { PopAcks } from './acks.ts';
 import { sendMessages, sendNothing } from './answer.ts';
@@ -44,13 +44,13 @@ import { type Deliver, type Done, type Outcome, type Park, type Part, RETRY, typ
 import { ParkedPops } from './parked-pops.ts';
 import { Room, type Take } from './plans.ts';
 import { PopDeadLetters } from './pop-dead-letters.ts';
-import { placeOf } from './pop-queue.ts';
 import { PopReads } from './pop-reads.ts';
 import { MAX_INVISIBLE_MS, PopReceipts, popRefusal } from './pop-receipts.ts';
 import { PopStarts } from './pop-starts.ts';
 import { PushCaches } from './push-caches.ts';
 import { type Reservation, Reservations } from './reservations.ts';
 import { PopSearch, type PopSource, REST_MS } from './search.ts';
+import { placeOf } from './state/pop-queue.ts';
 
 /** A shorter invisible time would usually deliver a message to a second consumer while the first still handles it. */
 const MIN_INVISIBLE_MS = 10;
@@ -75,7 +75,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
 /**
  * # Pop: the consumers of a group share a topic message by message
  *
- * The replicated state (`state.ts`) has a cursor for each group and queue, and a checkpoint for each delivery: its unacknowledged messages,
+ * The replicated state (`state/pop-table.ts`) has a cursor for each group and queue, and a checkpoint for each delivery: its unacknowledged messages,
  * and the log time until which they are invisible. No timer changes that state. When the time is over, the next pop finds the checkpoint
  * and delivers it again. `acks.ts` and `pop-receipts.ts` serve the requests that follow a delivery. All else is the leader's memory.
  *
@@ -110,7 +110,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  * ## The life of a delivery
  *
- * A delivered message stays in a checkpoint until it ends. `commands.ts` has the entries that move it.
+ * A delivered message stays in a checkpoint until it ends. `state/commands.ts` has the entries that move it.
  *
  *     cursor ──take──▶ held ──ack──▶ finished
  *                      │  ▲

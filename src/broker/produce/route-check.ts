@@ -4,8 +4,8 @@ import { ANY_QUEUE, type SendPart } from '../../protocol/operations/send.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { batchCount, batchFirstSequence, batchHasSequence, batchProducerEpoch, batchProducerId } from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { TopicState } from '../topics/state.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 
 type RouteRefusal = 'QUEUES_CLOSED' | 'ROUTE_CHANGED';
 

@@ -1,4 +1,4 @@
-import { type QueueState, queueKey } from '../topics/state.ts';
+import { type QueueState, queueKey } from '../topics/state/topics.ts';
 
 interface Tail {
   readonly producerId: number;

@@ -1,6 +1,6 @@
 import type { BrokerContext } from '../context.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { Asked, CommandDone, PendingCommands, Proposed } from './pending-commands.ts';
 

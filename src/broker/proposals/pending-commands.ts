@@ -7,10 +7,10 @@ import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import { refusalCode } from '../context.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import { type DeliveryReference, encodeDelivery } from '../references/delivery.ts';
+import { type DeliveryReference, encodeDelivery } from '../references/state/delivery.ts';
 import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
-import { isTrim, preparesTrim } from '../retention/commands.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { isTrim, preparesTrim } from '../retention/state/commands.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import { type Command, encodeCommand, levelOf, type Once, type PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 

@@ -2,7 +2,7 @@ import { AssertionError } from '../../base/assert.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { PendingCommands } from './pending-commands.ts';
 

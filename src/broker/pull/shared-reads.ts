@@ -1,6 +1,6 @@
 import { alignUp, readU32 } from '../../base/bytes.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, GROUP_HEADER_BYTES, GROUP_MAGIC } from '../../log/layout.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { CACHE_BYTES, EntryCache } from './entry-cache.ts';
 import { isIntactBatchEntry } from './intact-entries.ts';
 import type { Chosen } from './pull-result.ts';

@@ -1,5 +1,5 @@
 import type { Quota } from '../../protocol/operations/quotas.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import { command, field, flag, number, text } from '../state/command.ts';
 
 export const QUOTA_COMMANDS = {

@@ -3,7 +3,7 @@ import type { Clock } from '../../io/clock.ts';
 import type { Quota, QuotaUse } from '../../protocol/operations/quotas.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { Session } from '../session.ts';
-import type { Topics } from '../topics/state.ts';
+import type { Topics } from '../topics/state/topics.ts';
 import { NO_LIMIT, namespaceOf, type Quotas } from './state.ts';
 
 /** Burst that is allowed after a pause, in seconds of the rate: short, so that it does not disturb other clients. */

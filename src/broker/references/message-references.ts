@@ -1,9 +1,9 @@
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { QueueState } from '../topics/state.ts';
-import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from './delivery.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 import { ReferenceRuns } from './reference-runs.ts';
-import { partOfSeries } from './reference-series.ts';
+import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from './state/delivery.ts';
+import { partOfSeries } from './state/reference-series.ts';
 
 /** Units that are read at a time. */
 const UNITS = 64;

@@ -1,4 +1,4 @@
-import { type DeliveryReference, REFERENCE_BYTES } from './delivery.ts';
+import { type DeliveryReference, REFERENCE_BYTES } from './state/delivery.ts';
 
 /** Reads adjacent references of one entry. */
 export interface ReferenceSource {

@@ -23,9 +23,9 @@ import { DISK_THRESHOLDS } from '../retention/disk-thresholds.ts';
 import { waitText } from '../retention/wait-texts.ts';
 import type { Session } from '../session.ts';
 import { LOST_OFFSET } from '../shift/state.ts';
-import { queueKey, type TopicState } from '../topics/state.ts';
+import { nameRefusal } from '../state/name-refusal.ts';
+import { queueKey, type TopicState } from '../topics/state/topics.ts';
 import { groupLimitCause } from './group-limits.ts';
-import { nameRefusal } from './name-refusal.ts';
 
 /** What a refused request is about. Most requests have these fields themselves. */
 export interface Subject {

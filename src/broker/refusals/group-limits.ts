@@ -1,6 +1,6 @@
 import { dlqTopicOf, retryTopicOf } from '../../protocol/names.ts';
 import { StateLimits } from '../limits.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 
 const UNUSED_GROUPS = 'delete unused consumer groups (`ledgermq group delete NAME`), or lower groupIdleHours';

@@ -1,9 +1,9 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { noTopicText } from '../../protocol/names.ts';
 import type { BrokerContext } from '../context.ts';
-import { samePlan } from '../groups/assignment/assign.ts';
-import type { AssignmentPlan } from '../groups/assignment/types.ts';
-import { type GroupState, type Join, type MemberState, NO_FILTER_HASH, planOf } from '../groups/state.ts';
+import { samePlan } from '../groups/state/assignment/assign.ts';
+import type { AssignmentPlan } from '../groups/state/assignment/types.ts';
+import { type GroupState, type Join, type MemberState, NO_FILTER_HASH, planOf } from '../groups/state/groups.ts';
 import { StateLimits } from '../limits.ts';
 import type { Session } from '../session.ts';
 import { causeOf, listed, lockedText } from './causes.ts';

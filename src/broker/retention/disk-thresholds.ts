@@ -2,9 +2,9 @@ import type { Budget, Task } from '../../base/task.ts';
 import type { DiskSpace } from '../../io/disk.ts';
 import { isResultsTopic } from '../../protocol/names.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import { queueIdOf, topicIdOf } from '../topics/state.ts';
+import { queueIdOf, topicIdOf } from '../topics/state/topics.ts';
 import { NeededOffsets } from './needed-offsets.ts';
-import { offsetsOf } from './state.ts';
+import { offsetsOf } from './state/segments.ts';
 
 /**
  * What happens as the disks fill, in this order. All figures are percentages of one scale: the used part of a volume without its reserve,

@@ -1,8 +1,8 @@
 import type { Budget, Task } from '../../base/task.ts';
-import { broadcastPrefixOf } from '../groups/group-commands.ts';
-import type { GroupState } from '../groups/state.ts';
+import { broadcastPrefixOf } from '../groups/state/group-commands.ts';
+import type { GroupState } from '../groups/state/groups.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import { queueIdOf, topicIdOf } from '../topics/state.ts';
+import { queueIdOf, topicIdOf } from '../topics/state/topics.ts';
 
 /** The groups that consume one topic. */
 interface Consumers {

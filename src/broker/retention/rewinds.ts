@@ -1,6 +1,6 @@
-import type { Groups } from '../groups/state.ts';
+import type { Groups } from '../groups/state/groups.ts';
 import { type PlainCommand, traitsOf } from '../state/commands.ts';
-import { queueKey } from '../topics/state.ts';
+import { queueKey } from '../topics/state/topics.ts';
 
 /**
  * Whether applying the command may make a group need messages that count as consumed now: Groups.rewinds counts these once they are

@@ -3,17 +3,17 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { DLQ_TOPIC_PREFIX, dlqTopicOf, isDlqTopic } from '../../protocol/names.ts';
 import type { BrokerContext } from '../context.ts';
 import type { LogRanges, Range } from '../pull/log-ranges.ts';
-import { type DeliveryReference, decodeReference, REFERENCE_BYTES } from '../references/delivery.ts';
-import { decodeReason, type Reason } from '../references/stored-reason.ts';
-import { LevelOf } from '../settings/feature-level.ts';
-import type { QueueState } from '../topics/state.ts';
+import { type DeliveryReference, decodeReference, REFERENCE_BYTES } from '../references/state/delivery.ts';
+import { decodeReason, type Reason } from '../references/state/stored-reason.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 
 /** Letters whose reasons are read in one turn. */
 const UNITS_PER_READ = 256;
 
 /**
  * Reads why messages became dead letters. From feature level 11 on, a reason lies in the entry that has the letter's reference, and is
- * copied with it. So it lasts as long as the letter, and costs the state nothing. Older letters have theirs in `dead-letter-reasons.ts`.
+ * copied with it. So it lasts as long as the letter, and costs the state nothing. Older letters have theirs in `state/dead-letter-reasons.ts`.
  */
 export class LetterReasons {
   readonly #context: BrokerContext;

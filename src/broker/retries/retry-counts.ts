@@ -1,14 +1,14 @@
 import { within } from '../../io/waits.ts';
 import { retryTopicOf } from '../../protocol/names.ts';
 import type { BrokerContext } from '../context.ts';
-import { type ByOrigin, NO_RETRIES } from '../delay/retry-tally.ts';
+import { type ByOrigin, NO_RETRIES } from '../delay/state/retry-tally.ts';
+import { isAfter } from '../delay/state/timer-wheel.ts';
 import { timersIn } from '../delay/timer-walk.ts';
-import { isAfter } from '../delay/timer-wheel.ts';
 import { WaitingReferences } from '../delay/waiting-references.ts';
 import type { Reader } from '../pull/reader.ts';
-import { REFERENCE_BYTES } from '../references/delivery.ts';
+import { REFERENCE_BYTES } from '../references/state/delivery.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import type { QueueState } from '../topics/state.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 
 const UNITS_PER_READ = 1_024;
 /** A request waits this long for a recount. The recount goes on without it. */

@@ -3,7 +3,7 @@ import { retryTopicOf } from '../../protocol/names.ts';
 import type { PopRequest } from '../../protocol/operations/pops.ts';
 import { reachedIn } from '../jobs/job-state.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import { type QueueState, queueKey } from '../topics/state.ts';
+import { type QueueState, queueKey } from '../topics/state/topics.ts';
 import type { RetryCounts } from './retry-counts.ts';
 
 /** The retries of a stream that are due, and neither committed nor sent back again. */

@@ -6,7 +6,7 @@ import type { MessageTemplate } from '../../protocol/operations/schedules.ts';
 import { Property, resultProperties } from '../../protocol/properties.ts';
 import { encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 
 /** An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it. */
 function idOf(topic: string, name: string, dueMs: number, extraRun: number): MessageId {

@@ -7,9 +7,9 @@ import { heldCause } from '../archive/hold.ts';
 import type { BrokerContext } from '../context.ts';
 import { logTimeAheadMs } from '../delay/clock-wait.ts';
 import { resumeText } from '../moves/remains.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { Calendar, type Recurrence, recurrenceOf } from './calendar.ts';
-import { isRunning, type ScheduleRow } from './state.ts';
+import { isRunning, type ScheduleRow } from './state/schedules.ts';
 
 /** A cron pattern in a time zone takes a few KiB. One that was forgotten is made again in about a millisecond. */
 const CACHED_PATTERNS = 2_000;

@@ -1,6 +1,6 @@
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { occurrenceId } from './occurrence-batch.ts';
-import type { ScheduleRow } from './state.ts';
+import type { ScheduleRow } from './state/schedules.ts';
 
 /** Whether the group will certainly not get the message again by itself. */
 export type HasEnded = (topic: TopicState, id: string, group: string) => Promise<boolean>;

@@ -5,14 +5,14 @@ import type { MessageTemplate, ScheduleTiming } from '../../protocol/operations/
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import { proposeGuarded } from '../produce/guards.ts';
+import { proposeGuarded } from '../produce/state/guards.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { NEVER } from './calendar.ts';
 import { occurrenceBatch, queueOf } from './occurrence-batch.ts';
 import type { Outlook } from './outlook.ts';
 import { type HasEnded, Overlaps } from './overlaps.ts';
-import { hasRunToStore, isRunning, type ScheduleRow } from './state.ts';
+import { hasRunToStore, isRunning, type ScheduleRow } from './state/schedules.ts';
 
 /** A round ends when it has proposed this much, so that a long catch-up leaves room in the log for producers. */
 const ROUND_ENTRIES = 2_000;

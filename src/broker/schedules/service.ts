@@ -14,13 +14,13 @@ import { strandedParcels } from '../moves/remains.ts';
 import { change } from '../proposals/changes.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { CommandsIn } from '../state/command.ts';
-import type { TopicState } from '../topics/state.ts';
+import type { TopicState } from '../topics/state/topics.ts';
 import { type Calendar, NEVER } from './calendar.ts';
-import type { SCHEDULE_COMMANDS } from './commands.ts';
 import type { Outlook } from './outlook.ts';
-import type { ScheduleRow } from './state.ts';
+import type { SCHEDULE_COMMANDS } from './state/commands.ts';
+import type { ScheduleRow } from './state/schedules.ts';
 import type { StuckSchedules } from './stuck.ts';
 
 /** A part of the list ends when it has this many schedules, or their definitions have this size. */

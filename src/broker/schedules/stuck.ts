@@ -6,7 +6,7 @@ import { queueKeyOf } from '../jobs/health/state.ts';
 import { occurrenceId } from './occurrence-batch.ts';
 import type { Outlook } from './outlook.ts';
 import type { HasEnded } from './overlaps.ts';
-import { isRunning, type ScheduleRow } from './state.ts';
+import { isRunning, type ScheduleRow } from './state/schedules.ts';
 
 /** Fewer skipped occurrences in a row are what `skipIfUnfinished` is for. */
 const MANY_SKIPS = 3;

@@ -9,8 +9,8 @@ import type { Lifecycle } from '../lifecycle.ts';
 import { StateLimits } from '../limits.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { recordOf } from '../topics/state.ts';
-import { changeOfRecord, versionAfter } from '../topics/topic-records.ts';
+import { changeOfRecord, versionAfter } from '../topics/state/topic-records.ts';
+import { recordOf } from '../topics/state/topics.ts';
 
 const CHECK_MS = 500;
 /** The decider waits first, and then the other broker groups, all within SEAL_MS. */

@@ -1,8 +1,8 @@
 import type { BrokerContext } from '../context.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
-import { type QueueState, queueKey, type TopicState } from '../topics/state.ts';
-import { filterOf, type KeyFilter, MAX_FILTER_KEYS } from './key-filter.ts';
-import { consumes, type Seal } from './state.ts';
+import { type QueueState, queueKey, type TopicState } from '../topics/state/topics.ts';
+import { filterOf, type KeyFilter, MAX_FILTER_KEYS } from './state/key-filter.ts';
+import { consumes, type Seal } from './state/seals.ts';
 
 type State = BrokerContext['state'];
 

@@ -13,11 +13,11 @@ import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { CommandOf } from '../state/commands.ts';
 import { tokenAt } from '../state/tokens.ts';
-import type { TopicState } from '../topics/state.ts';
-import { placeOf } from '../topics/topic-records.ts';
-import { KEEP_TOKENS } from './commands.ts';
-import { filterOfIds, idsOfFilter, type KeyFilter } from './key-filter.ts';
-import { endAt, type Seal } from './state.ts';
+import { placeOf } from '../topics/state/topic-records.ts';
+import type { TopicState } from '../topics/state/topics.ts';
+import { KEEP_TOKENS } from './state/commands.ts';
+import { filterOfIds, idsOfFilter, type KeyFilter } from './state/key-filter.ts';
+import { endAt, type Seal } from './state/seals.ts';
 import { stragglersIn, unfinishedQueues } from './stragglers.ts';
 
 const CHECK_MS = 200;

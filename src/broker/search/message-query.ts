@@ -14,7 +14,7 @@ import type { DelayService } from '../delay/service.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { Session } from '../session.ts';
-import type { QueueState, TopicState } from '../topics/state.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
 import { topicsWithKey } from './key-topics.ts';
 import { pendingUntilMsOf } from './message-get.ts';
 import type { StoredEntries } from './stored-entries.ts';

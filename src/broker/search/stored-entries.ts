@@ -8,8 +8,8 @@ import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Reader } from '../pull/reader.ts';
-import { type DeliveryReference, decodeReference, REFERENCE_BYTES } from '../references/delivery.ts';
-import type { QueueState } from '../topics/state.ts';
+import { type DeliveryReference, decodeReference, REFERENCE_BYTES } from '../references/state/delivery.ts';
+import type { QueueState } from '../topics/state/topics.ts';
 
 /** The place of a stored batch's messages in a queue. */
 export interface StoredPlace {

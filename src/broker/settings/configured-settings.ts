@@ -3,8 +3,8 @@ import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Command } from '../state/commands.ts';
-import { LevelOf } from './feature-level.ts';
-import { type SettingName, settingLevel } from './state.ts';
+import { LevelOf } from './state/feature-level.ts';
+import { type SettingName, settingLevel } from './state/settings.ts';
 
 type SettingCommand = Extract<Command, { type: 'setSetting' | 'delayLevelsSet' }>;
 

@@ -8,7 +8,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ANY_REQUEST } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
-import { FIRST_FEATURE_LEVEL } from './feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from './state/feature-level.ts';
 
 /**
  * Wait between two checks. A replica announces its level when it connects, but nothing announces that the last replica of an older

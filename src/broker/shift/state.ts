@@ -12,10 +12,10 @@ import { SHIFT_STEP } from '../../protocol/offset-fields.ts';
 import type { OffsetKind } from '../../protocol/schema.ts';
 import { keepsOffsets } from '../../replica/noop.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { StateTable } from '../state/state-table.ts';
 import { TERM_GAP } from '../state/tokens.ts';
-import type { TopicState, Topics } from '../topics/state.ts';
+import type { TopicState, Topics } from '../topics/state/topics.ts';
 
 /** The shift rises by one step in this time. Replicas must agree on these numbers, so they never change. */
 const STEP_MS = 2_000;

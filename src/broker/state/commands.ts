@@ -3,19 +3,19 @@ import { assert } from '../../base/assert.ts';
 import { writeU32 } from '../../base/bytes.ts';
 import { crc32 } from '../../base/crc.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
-import { USER_COMMANDS } from '../access/commands.ts';
+import { USER_COMMANDS } from '../access/state/commands.ts';
 import { ARCHIVE_COMMANDS } from '../archive/commands.ts';
-import { CONTROL_COMMANDS } from '../controls/commands.ts';
-import { DEDUP_COMMANDS, JOB_KEY_COMMANDS } from '../dedup/commands.ts';
-import { DELAY_COMMANDS } from '../delay/commands.ts';
-import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/commands.ts';
-import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/commands.ts';
+import { CONTROL_COMMANDS } from '../controls/state/commands.ts';
+import { DEDUP_COMMANDS, JOB_KEY_COMMANDS } from '../dedup/state/commands.ts';
+import { DELAY_COMMANDS } from '../delay/state/commands.ts';
+import { GROUP_COMMANDS, LOCK_COMMANDS, OFFSET_COMMANDS } from '../groups/state/commands.ts';
 import { TROUBLE_COMMANDS } from '../jobs/health/commands.ts';
 import { KEPT_RESULT_COMMANDS } from '../jobs/kept-results/commands.ts';
 import { NOTE_COMMANDS } from '../jobs/notes/commands.ts';
+import { BEGINNING_COMMANDS, REMOVAL_COMMANDS, WORKER_COMMANDS } from '../jobs/state/commands.ts';
 import { LOAN_COMMANDS } from '../loans/commands.ts';
-import { MOVE_COMMANDS } from '../moves/commands.ts';
-import { POP_COMMANDS } from '../pop/commands.ts';
+import { MOVE_COMMANDS } from '../moves/state/commands.ts';
+import { POP_COMMANDS } from '../pop/state/commands.ts';
 import { QUOTA_COMMANDS } from '../quotas/commands.ts';
 import {
   DROP_COMMANDS,
@@ -26,14 +26,14 @@ import {
   RETAIN_COMMANDS,
   RETENTION_COMMANDS,
   TRIM_COMMANDS,
-} from '../retention/commands.ts';
-import { RETRY_COMMANDS } from '../retries/commands.ts';
-import { SCHEDULE_COMMANDS } from '../schedules/commands.ts';
-import { SEAL_COMMANDS } from '../seals/commands.ts';
-import { SETTING_COMMANDS } from '../settings/commands.ts';
-import { assertLevelKnown, LevelOf, NEWEST_FEATURE_LEVEL } from '../settings/feature-level.ts';
-import { FOREIGN_TOPIC_COMMANDS, TOPIC_COMMANDS } from '../topics/commands.ts';
-import { TRANSACTION_COMMANDS } from '../transactions/commands.ts';
+} from '../retention/state/commands.ts';
+import { RETRY_COMMANDS } from '../retries/state/commands.ts';
+import { SCHEDULE_COMMANDS } from '../schedules/state/commands.ts';
+import { SEAL_COMMANDS } from '../seals/state/commands.ts';
+import { SETTING_COMMANDS } from '../settings/state/commands.ts';
+import { assertLevelKnown, LevelOf, NEWEST_FEATURE_LEVEL } from '../settings/state/feature-level.ts';
+import { FOREIGN_TOPIC_COMMANDS, TOPIC_COMMANDS } from '../topics/state/commands.ts';
+import { TRANSACTION_COMMANDS } from '../transactions/state/commands.ts';
 import type { CommandDefinition, CommandIn, CommandTraits } from './command.ts';
 
 /**

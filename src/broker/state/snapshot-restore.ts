@@ -1,12 +1,12 @@
 import { assert } from '../../base/assert.ts';
 import { prioritiesField } from '../../protocol/priorities.ts';
-import { type PackedGroup, unpackGroup } from '../groups/group-snapshot.ts';
+import { type PackedGroup, unpackGroup } from '../groups/state/group-snapshot.ts';
 import type { QueueStore } from '../ports.ts';
-import { ProducerState } from '../produce/state.ts';
-import { assertLevelKnown } from '../settings/feature-level.ts';
-import type { PackedRecord } from '../topics/commands.ts';
-import type { QueueState, Topics } from '../topics/state.ts';
-import { placesFrom, unpackRecord } from '../topics/topic-records.ts';
+import { ProducerState } from '../produce/state/producers.ts';
+import { assertLevelKnown } from '../settings/state/feature-level.ts';
+import type { PackedRecord } from '../topics/state/commands.ts';
+import { placesFrom, unpackRecord } from '../topics/state/topic-records.ts';
+import type { QueueState, Topics } from '../topics/state/topics.ts';
 import { plainPackr } from './commands.ts';
 import { PackedReader } from './packed-reader.ts';
 import { type PackedMembership, type PackedTopic, PRODUCER_COLUMNS, RESULT_COLUMNS, type StateHead, type StateTables } from './snapshot.ts';

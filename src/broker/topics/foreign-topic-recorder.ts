@@ -6,8 +6,8 @@ import type { Lifecycle } from '../lifecycle.ts';
 import { StateLimits } from '../limits.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { CommandOf } from '../state/commands.ts';
-import type { PackedRecord } from './commands.ts';
-import { packRecord } from './topic-records.ts';
+import type { PackedRecord } from './state/commands.ts';
+import { packRecord } from './state/topic-records.ts';
 
 /** The part of gossip that knows about broker groups which are away. */
 export type ClusterMemory = Pick<ClusterGossip, 'onTopic' | 'memory' | 'isSettled' | 'isGivenUp'>;

@@ -23,11 +23,19 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeFor } from '../refusals/causes.ts';
 import { recordCause, type TopicChange, topicCause } from '../refusals/topic-cause.ts';
 import type { Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { StoredResult } from '../state/stored-result.ts';
 import type { ClusterMemory } from './foreign-topic-recorder.ts';
+import {
+  changeOfRecord,
+  mergeOfRecord,
+  putFault,
+  putOfRecord,
+  recordFault,
+  recordOfRequest,
+  routeOfRecord,
+} from './state/topic-records.ts';
 import type { ClusterTopics } from './topic-reconciler.ts';
-import { changeOfRecord, mergeOfRecord, putFault, putOfRecord, recordFault, recordOfRequest, routeOfRecord } from './topic-records.ts';
 import { TopicWarnings } from './topic-warnings.ts';
 
 export interface TopicServiceOptions {

@@ -2,8 +2,8 @@ import type { TopicRecord } from '../../routing/records.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { OwnRoutes } from '../ports.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
-import { recordOf } from './state.ts';
-import { versionAfter } from './topic-records.ts';
+import { versionAfter } from './state/topic-records.ts';
+import { recordOf } from './state/topics.ts';
 
 /** Publishes the topics of this broker group in the routes, as this replica has applied them. */
 export class TopicPublisher implements Lifecycle {

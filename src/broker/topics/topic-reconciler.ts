@@ -5,7 +5,7 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
-import { placeOf, putFault, putOfRecord, sameRecord } from './topic-records.ts';
+import { placeOf, putFault, putOfRecord, sameRecord } from './state/topic-records.ts';
 
 /** The part of gossip that tells the reconciler what other groups have applied. */
 export type ClusterTopics = Pick<ClusterGossip, 'onTopic' | 'appliedTopics' | 'allAppliedTopics' | 'forgetsDeleted'>;

@@ -1,7 +1,7 @@
 import { topicNotFound } from '../../protocol/names.ts';
 import { type Answer, checkReady } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
-import type { TopicState } from './state.ts';
+import type { TopicState } from './state/topics.ts';
 
 const SHOWN_MS = 24 * 3_600_000;
 

@@ -10,16 +10,16 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { GatheredCommands } from '../proposals/gathered-commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Reader } from '../pull/reader.ts';
-import type { DeliveryReference } from '../references/delivery.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { requester, type Session } from '../session.ts';
-import { LevelOf } from '../settings/feature-level.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
 import type { CommandOf } from '../state/commands.ts';
-import { Outcome } from './commands.ts';
-import { Ended } from './ended-transactions.ts';
-import type { HalfMessage } from './half-messages.ts';
 import { ProducerSessions } from './producer-sessions.ts';
-import { referenceOfHalf, type TransactionsListener } from './state.ts';
+import { Outcome } from './state/commands.ts';
+import { Ended } from './state/ended-transactions.ts';
+import type { HalfMessage } from './state/half-messages.ts';
+import { referenceOfHalf, type TransactionsListener } from './state/transactions.ts';
 import { TransactionChecks } from './transaction-checks.ts';
 
 /** Handles requests of clients and operators about transactions. Outcomes are decided at apply, in transactions.ts. */

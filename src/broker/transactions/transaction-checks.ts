@@ -7,9 +7,9 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Session } from '../session.ts';
-import type { HalfMessage } from './half-messages.ts';
 import type { ProducerSessions } from './producer-sessions.ts';
-import { referenceOfHalf } from './state.ts';
+import type { HalfMessage } from './state/half-messages.ts';
+import { referenceOfHalf } from './state/transactions.ts';
 
 /** Maximum number of transactions in one entry. */
 const MAX_GATHERED = 1_000;

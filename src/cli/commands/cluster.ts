@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { FIRST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import { type ReplicaView, unverifiedLeader } from '../../client/admin/replicas.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';

@@ -1,5 +1,5 @@
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
-import type { TopicState } from '../../broker/topics/state.ts';
+import type { TopicState } from '../../broker/topics/state/topics.ts';
 import { setBacklogPolicy } from '../../client/admin/backlog-policies.ts';
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
 import { GroupControlAdmin } from '../../client/admin/group-controls.ts';

@@ -1,4 +1,4 @@
-import { queueKey, type TopicState } from '../../broker/topics/state.ts';
+import { queueKey, type TopicState } from '../../broker/topics/state/topics.ts';
 import { assertApplied } from '../../client/admin/topic-admin.ts';
 import { planCreate } from '../../client/admin/topic-plan.ts';
 import { LedgerError } from '../../protocol/errors.ts';

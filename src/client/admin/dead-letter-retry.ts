@@ -26,7 +26,7 @@ interface Retry extends Copy {
 
 /**
  * Retries dead letters of a group. Each goes back to its own queue, whose broker group has its mark and its key
- * (src/broker/retries/retry-guard.ts), and keeps its order among those of that queue.
+ * (src/broker/retries/state/retry-guard.ts), and keeps its order among those of that queue.
  * @throws LedgerError that would refuse the other letters, too. Some may have been retried by then
  */
 export async function retryLetters(

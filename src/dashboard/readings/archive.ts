@@ -1,4 +1,4 @@
-import { LevelOf } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { BrokerGroupSummary } from '../api/overview.ts';

@@ -1,5 +1,5 @@
 import { hostPort } from '../../base/host-port.ts';
-import { FIRST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import { peerSecretsOf } from '../../config/peer-secrets.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { Io } from '../../io/io.ts';

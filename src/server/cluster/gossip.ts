@@ -1,6 +1,6 @@
 import { hostPort } from '../../base/host-port.ts';
 import type { OwnRoutes } from '../../broker/ports.ts';
-import { FIRST_FEATURE_LEVEL } from '../../broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import { peerSecretsOf } from '../../config/peer-secrets.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { Timer } from '../../io/clock.ts';

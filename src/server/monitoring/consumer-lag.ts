@@ -5,7 +5,7 @@ import { countHeldByKeys } from '../../broker/pop/by-key/keyed-pops.ts';
 import { countInvisible, type Invisible } from '../../broker/pop/describe-pops.ts';
 import { postponedIn } from '../../broker/pop/postponed.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
-import { queueIdOf, topicIdOf } from '../../broker/topics/state.ts';
+import { queueIdOf, topicIdOf } from '../../broker/topics/state/topics.ts';
 import type { Scheduler } from '../../io/scheduler.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import { Progress } from './flows.ts';

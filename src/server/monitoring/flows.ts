@@ -4,8 +4,8 @@
  */
 
 import type { Budget, Task } from '../../base/task.ts';
-import type { GroupState } from '../../broker/groups/state.ts';
-import { type QueueState, queueKey } from '../../broker/topics/state.ts';
+import type { GroupState } from '../../broker/groups/state/groups.ts';
+import { type QueueState, queueKey } from '../../broker/topics/state/topics.ts';
 
 export interface Flow {
   readonly arrived: number;

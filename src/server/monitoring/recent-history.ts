@@ -1,6 +1,6 @@
 import type { Task } from '../../base/task.ts';
 import { groupLag } from '../../broker/groups/describe.ts';
-import type { GroupState } from '../../broker/groups/state.ts';
+import type { GroupState } from '../../broker/groups/state/groups.ts';
 import type { HistorySource } from '../../broker/ports.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { Clock, Timer } from '../../io/clock.ts';

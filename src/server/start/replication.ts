@@ -1,5 +1,5 @@
 /** The third phase of a server's start: the replica, and the background work on its log. */
-import { LevelOf } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import { isOutOfSpace } from '../../io/disk.ts';
 import { sleep } from '../../io/waits.ts';
 import type { Raft } from '../../raft/raft.ts';

@@ -1,5 +1,5 @@
 /** The parts of a server with `standbyOf`: the standby replica that takes the place of all others, or the watch of a member. */
-import { LevelOf } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import { ConfigError } from '../../config.ts';
 import type { ObjectStore } from '../../io/object-store.ts';
 import { removeRecoverNote } from '../../replica/membership/forced-recovery.ts';

@@ -1,5 +1,5 @@
 import { DISK_THRESHOLDS } from '../../broker/retention/disk-thresholds.ts';
-import { LevelOf } from '../../broker/settings/feature-level.ts';
+import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { SegmentReuse } from '../../log/segments/spare-segments.ts';
 

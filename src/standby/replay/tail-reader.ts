@@ -1,9 +1,9 @@
 import { reachedIn } from '../../broker/jobs/job-state.ts';
-import { readsTopic } from '../../broker/jobs/worker-groups.ts';
-import { placeOf } from '../../broker/pop/pop-queue.ts';
-import { BROADCAST_PREFIX } from '../../broker/retention/backlog/backlogs.ts';
+import { readsTopic } from '../../broker/jobs/state/worker-groups.ts';
+import { placeOf } from '../../broker/pop/state/pop-queue.ts';
+import { BROADCAST_PREFIX } from '../../broker/retention/backlog/state/backlogs.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
-import { type QueueState, queueKey, type TopicState } from '../../broker/topics/state.ts';
+import { type QueueState, queueKey, type TopicState } from '../../broker/topics/state/topics.ts';
 import { dlqTopicOf, isDlqTopic } from '../../protocol/names.ts';
 import type { Unit } from '../../reader/offline-state.ts';
 import type { SourceGroup } from '../../reader/source.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import type { SimDisk } from '../../sim/disk.ts';
 import { Group } from '../../unit/replica/loaded-group.ts';
 

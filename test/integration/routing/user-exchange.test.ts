@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { packUser, type UserRecord } from '../../../src/protocol/access/user.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { ByteWriter } from '../../../src/routing/byte-cursor.ts';

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { LocalReplica, ReplicaExit } from '../../../src/cli/local/local-replica.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import type { Meta } from '../../../src/log/metadata/meta.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { LedgerClient, type PoppedMessage } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import {

@@ -3,7 +3,7 @@ import { Archiver } from '../../../src/archive/upload/archiver.ts';
 import { ChunkReader } from '../../../src/archive/upload/chunk-reader.ts';
 import { type Goal, Upload } from '../../../src/archive/upload/upload.ts';
 import { ArchiveState } from '../../../src/broker/archive/state.ts';
-import { Groups } from '../../../src/broker/groups/state.ts';
+import { Groups } from '../../../src/broker/groups/state/groups.ts';
 import { longOutage, pruning, recoveredCopy, restoreUnderClients } from '../archive-scenarios.ts';
 import { FROZEN_URL } from '../store.ts';
 import { type Canary, patch } from './canary.ts';

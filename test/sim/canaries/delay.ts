@@ -1,5 +1,5 @@
-import { Timers } from '../../../src/broker/delay/state.ts';
-import { TimerWheel } from '../../../src/broker/delay/timer-wheel.ts';
+import { TimerWheel } from '../../../src/broker/delay/state/timer-wheel.ts';
+import { Timers } from '../../../src/broker/delay/state/timers.ts';
 import { PendingCommands } from '../../../src/broker/proposals/pending-commands.ts';
 import type { Command } from '../../../src/broker/state/commands.ts';
 import { CommitLog } from '../../../src/log/commit-log.ts';

@@ -2,7 +2,7 @@ import { Outcomes } from '../../../src/broker/jobs/ends/outcomes.ts';
 import { Sleepers } from '../../../src/broker/jobs/flows/sleepers.ts';
 import { NoteTable } from '../../../src/broker/jobs/notes/state.ts';
 import { PopService } from '../../../src/broker/pop/service.ts';
-import { PopTable } from '../../../src/broker/pop/state.ts';
+import { PopTable } from '../../../src/broker/pop/state/pop-table.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import type { PopRequest } from '../../../src/protocol/operations/pops.ts';

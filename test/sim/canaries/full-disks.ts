@@ -1,10 +1,10 @@
-import { OffsetRuns } from '../../../src/broker/pop/by-key/offset-runs.ts';
-import type { Backlog } from '../../../src/broker/retention/backlog/backlogs.ts';
+import { OffsetRuns } from '../../../src/broker/pop/state/offset-runs.ts';
 import { CopyCosts, type Survey } from '../../../src/broker/retention/backlog/copy-costs.ts';
 import { BacklogExpiry } from '../../../src/broker/retention/backlog/expiry.ts';
+import type { Backlog } from '../../../src/broker/retention/backlog/state/backlogs.ts';
 import { DiskGuard } from '../../../src/broker/retention/disk-guard.ts';
 import { GapPlanner, NO_PLANNED_GAPS } from '../../../src/broker/retention/gaps/planner.ts';
-import { GapTable } from '../../../src/broker/retention/gaps/state.ts';
+import { GapTable } from '../../../src/broker/retention/gaps/state/gap-table.ts';
 import type { Cost } from '../../../src/broker/retention/plan.ts';
 import { TrimCosts } from '../../../src/broker/retention/trim-costs.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';

@@ -1,7 +1,7 @@
-import { JobKeys } from '../../../src/broker/dedup/job-keys.ts';
-import { PopQueue } from '../../../src/broker/pop/pop-queue.ts';
-import { RetryGuard } from '../../../src/broker/retries/retry-guard.ts';
-import { Retries } from '../../../src/broker/retries/state.ts';
+import { JobKeys } from '../../../src/broker/dedup/state/job-keys.ts';
+import { PopQueue } from '../../../src/broker/pop/state/pop-queue.ts';
+import { Retries } from '../../../src/broker/retries/state/retries.ts';
+import { RetryGuard } from '../../../src/broker/retries/state/retry-guard.ts';
 import { RetryDrop } from '../../../src/protocol/letter-retry.ts';
 import type { AppliedEntry } from '../../../src/replica/types.ts';
 import { type Canary, patch } from './canary.ts';

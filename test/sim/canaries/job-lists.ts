@@ -1,4 +1,4 @@
-import { Cancellations } from '../../../src/broker/delay/cancellations.ts';
+import { Cancellations } from '../../../src/broker/delay/state/cancellations.ts';
 import { JobListService } from '../../../src/broker/jobs/lists/service.ts';
 import type { RequestBody } from '../../../src/protocol/operations.ts';
 import { type Canary, patch } from './canary.ts';

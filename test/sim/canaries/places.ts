@@ -1,4 +1,4 @@
-import { Segments } from '../../../src/broker/retention/state.ts';
+import { Segments } from '../../../src/broker/retention/state/segments.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { SnapshotStore } from '../../../src/log/metadata/snapshot-store.ts';
 import { interruptedTrim, longLog } from '../place-scenarios.ts';

@@ -1,5 +1,5 @@
-import { Groups } from '../../../src/broker/groups/state.ts';
-import { queueKey } from '../../../src/broker/topics/state.ts';
+import { Groups } from '../../../src/broker/groups/state/groups.ts';
+import { queueKey } from '../../../src/broker/topics/state/topics.ts';
 import { type Canary, patch } from './canary.ts';
 
 type Reset = [group: string, topicId: number, queueId: number, offset: number, index: number];

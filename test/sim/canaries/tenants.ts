@@ -1,4 +1,4 @@
-import { LimitShare } from '../../../src/broker/controls/limit-share.ts';
+import { LimitShare } from '../../../src/broker/controls/state/limit-share.ts';
 import { Key, NO_KEY } from '../../../src/broker/pop/by-key/key.ts';
 import { KeyIndex } from '../../../src/broker/pop/by-key/key-index.ts';
 import { PoppedDelivery } from '../../../src/client/pop/popped-delivery.ts';

@@ -1,5 +1,5 @@
-import { Timers } from '../../../src/broker/delay/state.ts';
-import { HalfMessages } from '../../../src/broker/transactions/half-messages.ts';
+import { Timers } from '../../../src/broker/delay/state/timers.ts';
+import { HalfMessages } from '../../../src/broker/transactions/state/half-messages.ts';
 import { TransactionChecks } from '../../../src/broker/transactions/transaction-checks.ts';
 import { type Canary, patch } from './canary.ts';
 

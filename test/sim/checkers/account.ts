@@ -7,11 +7,11 @@
  * finished stays owed, and the workloads require that a consumer has had it.
  */
 
-import type { GroupState } from '../../../src/broker/groups/state.ts';
-import { TRIM_COMMANDS } from '../../../src/broker/retention/commands.ts';
+import type { GroupState } from '../../../src/broker/groups/state/groups.ts';
+import { TRIM_COMMANDS } from '../../../src/broker/retention/state/commands.ts';
 import { type Command, decodeCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import { type QueueState, queueKey, type TopicState, topicIdOf } from '../../../src/broker/topics/state.ts';
+import { type QueueState, queueKey, type TopicState, topicIdOf } from '../../../src/broker/topics/state/topics.ts';
 import type { BrokerConfig } from '../../../src/config.ts';
 import { dlqTopicOf, isDlqTopic, retryTopicOf } from '../../../src/protocol/names.ts';
 import { type AppliedEntry, EntryType } from '../../../src/replica/types.ts';

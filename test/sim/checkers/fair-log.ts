@@ -1,8 +1,8 @@
 /** Reads the deliveries of fair groups from the log of one broker group. It shares no code with the leader's index of keys. */
-import type { Checkpoint } from '../../../src/broker/pop/checkpoints.ts';
+import type { Checkpoint } from '../../../src/broker/pop/state/checkpoints.ts';
 import { type Command, type CommandOf, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import type { TopicState } from '../../../src/broker/topics/state.ts';
+import type { TopicState } from '../../../src/broker/topics/state/topics.ts';
 import { findMessageProperty } from '../../../src/protocol/batch-keys.ts';
 import type { KeyLimit } from '../../../src/protocol/operations/group-controls.ts';
 import { Property } from '../../../src/protocol/properties.ts';

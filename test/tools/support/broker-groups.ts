@@ -1,5 +1,5 @@
 import type { AccessOptions } from '../../../src/broker/access/logins.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { UserPort } from '../../../src/client/admin/users.ts';
 import type { Reply } from '../../../src/client/client-core.ts';

@@ -4,7 +4,7 @@ import { DEFAULT_BROKER_LIMITS } from '../../../src/broker/limits.ts';
 import type { BrokerMetrics } from '../../../src/broker/ports.ts';
 import { NO_METRICS } from '../../../src/broker/ports.ts';
 import type { Request } from '../../../src/broker/session.ts';
-import type { SettingName } from '../../../src/broker/settings/state.ts';
+import type { SettingName } from '../../../src/broker/settings/state/settings.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { TurnScheduler } from '../../../src/io/turn-scheduler.ts';
 import type { EventFields } from '../../../src/metrics/events.ts';

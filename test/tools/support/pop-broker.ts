@@ -1,5 +1,5 @@
 import type { BrokerLimits } from '../../../src/broker/limits.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { PopChangeRequest, PopDelivery, PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
 import { Op, type ResponseBody } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../src/broker/state/commands.ts';
-import { putOfRecord, versionAfter } from '../../../src/broker/topics/topic-records.ts';
+import { putOfRecord, versionAfter } from '../../../src/broker/topics/state/topic-records.ts';
 import type { MessageGetResponse } from '../../../src/protocol/operations/messages.ts';
 import type { RouteResponse } from '../../../src/protocol/operations/routes.ts';
 import type { TopicDescription } from '../../../src/protocol/operations/topics.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../src/broker/state/commands.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { EntryType } from '../../../src/replica/types.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import { FEATURE_LEVELS } from '../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';
 import type { PullResponse } from '../../../src/protocol/operations/pull.ts';

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { times } from '../../../bench/turns/states.ts';
-import { recordOf, type TopicState } from '../../../src/broker/topics/state.ts';
+import { recordOf, type TopicState } from '../../../src/broker/topics/state/topics.ts';
 import { ProducerSessions } from '../../../src/broker/transactions/producer-sessions.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';

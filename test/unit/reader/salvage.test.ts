@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
-import { encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/delivery.ts';
+import { encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
 import { encodeCommand } from '../../../src/broker/state/commands.ts';
 import { readGroupHeader } from '../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES } from '../../../src/log/layout.ts';

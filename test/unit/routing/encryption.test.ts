@@ -1,6 +1,6 @@
 import { createDecipheriv, hkdfSync } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { LevelOf } from '../../../src/broker/settings/feature-level.ts';
+import { LevelOf } from '../../../src/broker/settings/state/feature-level.ts';
 import type { PeerSecrets } from '../../../src/config/peer-secrets.ts';
 import { MAX_DATAGRAM_BYTES } from '../../../src/io/net.ts';
 import type { Item } from '../../../src/routing/anti-entropy.ts';

@@ -3,7 +3,7 @@ import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { EndOfJob } from '../../../protocol/operations/notes.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Reader } from '../../pull/reader.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import { LetterFailures } from '../failures.ts';
 import type { JobStates, State } from '../job-state.ts';
 import { earlyLossReason } from '../kept-results/status.ts';

@@ -2,7 +2,7 @@ import { unlessAssertion } from '../../../base/assert.ts';
 import type { Task } from '../../../base/task.ts';
 import type { Scheduler } from '../../../io/scheduler.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import type { EndReader, Finding } from './end-reader.ts';
 import type { Place, Places } from './places.ts';
 import { Rounds } from './rounds.ts';

@@ -1,7 +1,7 @@
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { DelayService } from '../../delay/service.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import { type JobStates, sightingsFor } from '../job-state.ts';
 import type { Readership } from '../readership.ts';
 import type { Sighting, Trace } from '../trace.ts';

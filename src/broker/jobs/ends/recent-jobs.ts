@@ -2,7 +2,7 @@ import { formatMessageId } from '../../../protocol/message-id.ts';
 import { Property } from '../../../protocol/properties.ts';
 import { batchCount, batchIdHigh, batchIdLow } from '../../../protocol/record-batch.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import type { QueueState, TopicState } from '../../topics/state.ts';
+import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import { propertiesOf, propertyOf } from '../trace.ts';
 import type { Place } from './places.ts';
 

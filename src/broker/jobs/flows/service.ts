@@ -2,7 +2,7 @@ import { isAfterFor } from '../../../protocol/after-list.ts';
 import type { JobHintPort } from '../../../routing/job-hints.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
-import { placeOf } from '../../pop/pop-queue.ts';
+import { placeOf } from '../../pop/state/pop-queue.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { EndWatches } from '../ends/end-watches.ts';
 import type { NoteReader } from '../notes/note-reader.ts';

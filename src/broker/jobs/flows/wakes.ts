@@ -2,9 +2,9 @@ import { BoundedMap } from '../../../base/bounded-map.ts';
 import { take } from '../../../base/take.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Deadline } from '../../deadlines.ts';
-import type { Checkpoint } from '../../pop/checkpoints.ts';
-import type { Place } from '../../pop/pop-queue.ts';
 import type { PopService } from '../../pop/service.ts';
+import type { Checkpoint } from '../../pop/state/checkpoints.ts';
+import type { Place } from '../../pop/state/pop-queue.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 
 /** Jobs whose commands are in flight together, and the offsets that one checkpoint of woken jobs may span. */

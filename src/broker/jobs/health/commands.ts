@@ -1,5 +1,5 @@
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import { command, field } from '../../state/command.ts';
 
 /** Since when a job queue is in trouble, and since when a pause or a limit lets it fall behind. These are log times; 0: it is not. */

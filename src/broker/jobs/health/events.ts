@@ -2,9 +2,9 @@
 
 import type { PopChangeRequest } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Checkpoint } from '../../pop/checkpoints.ts';
 import type { KnownConsumer } from '../../pop/consumer-registry.ts';
-import type { DeliveryReference } from '../../references/delivery.ts';
+import type { Checkpoint } from '../../pop/state/checkpoints.ts';
+import type { DeliveryReference } from '../../references/state/delivery.ts';
 import { type Attempts, jobKeyOf } from './attempts.ts';
 
 const attemptsOf = ({ observations, state }: BrokerContext, group: string, topicId: number): Attempts =>

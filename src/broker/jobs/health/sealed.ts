@@ -1,10 +1,10 @@
 import type { Task } from '../../../base/task.ts';
 import type { BrokerContext } from '../../context.ts';
 import { lagCostOf, lagOf } from '../../groups/describe.ts';
-import type { GroupState } from '../../groups/state.ts';
+import type { GroupState } from '../../groups/state/groups.ts';
 import { KeyIndex } from '../../pop/by-key/key-index.ts';
-import { endAt, type Seal } from '../../seals/state.ts';
-import type { TopicState } from '../../topics/state.ts';
+import { endAt, type Seal } from '../../seals/state/seals.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 
 /** Counts the messages that wait behind a seal at which their group stops. */
 export function* countSealed({ scheduler, state }: BrokerContext, group: GroupState, topic: TopicState, seal: Seal): Task<number> {

@@ -3,10 +3,10 @@ import { basicKindOf, type QueueHealth } from '../../../protocol/operations/job-
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import { type Answer, inSteps, type ReadyAnswer } from '../../answers.ts';
 import type { DelayedCount, DelayedCounts } from '../../diagnosis/delayed-counts.ts';
-import type { GroupState } from '../../groups/state.ts';
+import type { GroupState } from '../../groups/state/groups.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import { type HealthSources, isStream, judgedTopicsOf, readQueue, type Sample } from './reading.ts';
 import { isProgressing, possibleHoldOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';

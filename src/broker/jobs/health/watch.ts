@@ -8,11 +8,11 @@ import {
   TROUBLES_WITHOUT_LAG,
 } from '../../../protocol/operations/job-health.ts';
 import type { Deadline } from '../../deadlines.ts';
-import type { GroupState } from '../../groups/state.ts';
+import type { GroupState } from '../../groups/state/groups.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
-import type { TopicState } from '../../topics/state.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import type { Attempts } from './attempts.ts';
 import type { TroubleRow } from './commands.ts';
 import { type HealthSources, isStream, judgedTopicsOf, type Reading, readQueue, type Sample, settleStream } from './reading.ts';

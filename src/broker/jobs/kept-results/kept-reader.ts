@@ -5,7 +5,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { MessageIdIndex } from '../../ports.ts';
 import { positionsWithKey } from '../../search/key-positions.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import { type KeptResult, ResultBatch, resultKey, sharedKeyOf } from './result-batch.ts';
 
 /** The parts of a flow have their results in few batches. Each has up to 128 KiB. */

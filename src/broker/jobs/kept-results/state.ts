@@ -3,12 +3,12 @@ import type { LostResults } from '../../../protocol/operations/retentions.ts';
 import { keyHash } from '../../../protocol/record-batch-encoder.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import type { MessageIdIndex } from '../../ports.ts';
-import type { ExtendedRetentions } from '../../retention/extended/state.ts';
-import type { Segments } from '../../retention/state.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
+import type { ExtendedRetentions } from '../../retention/extended/state/retentions.ts';
+import type { Segments } from '../../retention/state/segments.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, refused, resultOf, type StateTable } from '../../state/state-table.ts';
-import type { Topics } from '../../topics/state.ts';
+import type { Topics } from '../../topics/state/topics.ts';
 import type { StoredNote } from '../notes/commands.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 

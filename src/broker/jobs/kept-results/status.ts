@@ -5,7 +5,7 @@ import { RESULTS_TOPIC } from '../../../protocol/names.ts';
 import type { ResultsStatus } from '../../../protocol/operations/retentions.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import type { Topics } from '../../topics/state.ts';
+import type { Topics } from '../../topics/state/topics.ts';
 
 /** @param sinceMs an earlier loss is left out. So is one after which an operator has changed the retention */
 export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMachine, sinceMs: number): ResultsStatus {

@@ -1,9 +1,9 @@
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Reader } from '../../pull/reader.ts';
-import type { DeliveryReference } from '../../references/delivery.ts';
 import { MessageReferences } from '../../references/message-references.ts';
-import type { QueueState, TopicState } from '../../topics/state.ts';
+import type { DeliveryReference } from '../../references/state/delivery.ts';
+import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 
 /** The jobs that one request is about. */
 export interface Scope {

@@ -9,10 +9,10 @@
  * by position. A move only raises positions, so it can repeat such jobs, but never hide one.
  */
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
+import { BUCKET_MS, bucketOf } from '../../delay/state/timer-wheel.ts';
 import { type TimerUnit, timersIn } from '../../delay/timer-walk.ts';
-import { BUCKET_MS, bucketOf } from '../../delay/timer-wheel.ts';
 import { WaitingReferences } from '../../delay/waiting-references.ts';
-import { type DeliveryReference, WHOLE_BATCH } from '../../references/delivery.ts';
+import { type DeliveryReference, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import { type Candidate, Earliest, type Scope } from './candidates.ts';
 
 const Order = { byId: 0, byPosition: 1, passed: 2 } as const;

@@ -11,7 +11,7 @@ import { BatchReader } from '../../../protocol/record-batch-reader.ts';
 import { SqlFilter } from '../../../protocol/sql-filter/sql-filter.ts';
 import { timeOfDayOf } from '../../delay/clock-wait.ts';
 import { type BatchFilter, firstWanted } from '../../pull/batch-filter.ts';
-import type { DeliveryReference } from '../../references/delivery.ts';
+import type { DeliveryReference } from '../../references/state/delivery.ts';
 import { type Failure, failureAt, LetterFailures } from '../failures.ts';
 import type { JobStates, State } from '../job-state.ts';
 import type { Candidate, Located, Scope } from './candidates.ts';

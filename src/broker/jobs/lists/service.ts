@@ -20,7 +20,7 @@ import { refusalError } from '../../refusals/causes.ts';
 import type { RetryCounts } from '../../retries/retry-counts.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { Sleepers } from '../flows/sleepers.ts';
 import { JobStates } from '../job-state.ts';
 import type { NoteService } from '../notes/service.ts';

@@ -3,7 +3,7 @@ import { noteHash } from '../../../protocol/note-hash.ts';
 import type { NoteKind } from '../../../protocol/operations/notes.ts';
 import { EntryType } from '../../../replica/types.ts';
 import { type CommandOf, decodeCommand } from '../../state/commands.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import { KeptReader, type ReaderParts } from '../kept-results/kept-reader.ts';
 
 /** Neighbouring jobs have their notes in a few entries. */

@@ -1,14 +1,14 @@
 import { noteHash } from '../../../protocol/note-hash.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { StateLimits } from '../../limits.ts';
-import type { PopRange } from '../../pop/commands.ts';
-import type { PopTable } from '../../pop/state.ts';
+import type { PopRange } from '../../pop/state/commands.ts';
+import type { PopTable } from '../../pop/state/pop-table.ts';
 import type { MessageIdIndex } from '../../ports.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { type CommandHandler, type CommandResult, type PlacedReferences, resultOf, type StateTable } from '../../state/state-table.ts';
-import type { TopicState, Topics } from '../../topics/state.ts';
+import type { TopicState, Topics } from '../../topics/state/topics.ts';
 import type { KeptResultTable } from '../kept-results/state.ts';
 import type { NOTE_COMMANDS } from './commands.ts';
 

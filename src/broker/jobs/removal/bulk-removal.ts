@@ -15,7 +15,7 @@ import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { StoredEntries } from '../../search/stored-entries.ts';
 import type { Session } from '../../session.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { JobStates } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows, type Wanted } from '../lists/rows.ts';

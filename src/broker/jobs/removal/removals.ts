@@ -1,13 +1,13 @@
 import { type ErrorCode, errorCodeOf, LedgerError } from '../../../protocol/errors.ts';
 import type { RemovableState } from '../../../protocol/operations/job-lists.ts';
 import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../../limits.ts';
-import { placeOf } from '../../pop/pop-queue.ts';
+import { placeOf } from '../../pop/state/pop-queue.ts';
 import type { PendingCommands, Proposed } from '../../proposals/pending-commands.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import type { Run } from '../commands.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
+import type { Run } from '../state/commands.ts';
 
 /** Jobs in one entry, which is applied in one turn. */
 const PER_ENTRY = 1_024;

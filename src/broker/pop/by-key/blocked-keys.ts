@@ -1,10 +1,10 @@
 import { type BlockedKey, type BlockedKeys, MAX_LISTED_BLOCKED_KEYS } from '../../../protocol/operations/pops.ts';
-import type { QueueState } from '../../topics/state.ts';
-import { type Checkpoint, Phase } from '../checkpoints.ts';
-import type { PopQueue } from '../pop-queue.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
+import { type Checkpoint, Phase } from '../state/checkpoints.ts';
+import type { PopQueue } from '../state/pop-queue.ts';
+import type { WaitingRoom } from '../state/waiting-room.ts';
 import { KeyIndex } from './key-index.ts';
 import { needsPreparing } from './keyed-pops.ts';
-import type { WaitingRoom } from './waiting-room.ts';
 
 /** A message that has not failed blocks its key when a consumer has had it for this long. */
 const SLOW_MS = 30_000;

@@ -7,7 +7,7 @@ import { lagCostOf, lagOf } from '../../groups/describe.ts';
 import type { Reader } from '../../pull/reader.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { Session } from '../../session.ts';
-import type { QueueState, TopicState } from '../../topics/state.ts';
+import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import { messagesOf, textOf } from '../read-messages.ts';
 import type { Key } from './key.ts';
 import { readForKeys } from './key-hashes.ts';

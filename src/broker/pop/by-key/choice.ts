@@ -1,6 +1,6 @@
-import type { QueueState } from '../../topics/state.ts';
-import type { Checkpoint } from '../checkpoints.ts';
-import type { PopQueue } from '../pop-queue.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
+import type { Checkpoint } from '../state/checkpoints.ts';
+import type { PopQueue } from '../state/pop-queue.ts';
 import type { Job, Rule } from './key.ts';
 import { KeyIndex, type Offer } from './key-index.ts';
 

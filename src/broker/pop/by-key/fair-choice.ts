@@ -1,5 +1,5 @@
 import { SortedList } from '../../../base/sorted-list.ts';
-import type { QueueState } from '../../topics/state.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
 import type { KeyChoice } from './choice.ts';
 import type { Job, Key } from './key.ts';
 import { byOffer, type JobFilter, type KeyIndex, type Offer } from './key-index.ts';

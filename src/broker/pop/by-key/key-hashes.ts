@@ -2,7 +2,7 @@ import { shortCrc32 } from '../../../base/short-crc.ts';
 import { Property } from '../../../protocol/properties.ts';
 import type { ReadResult } from '../../pull/pull-result.ts';
 import type { Reader } from '../../pull/reader.ts';
-import type { QueueState } from '../../topics/state.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
 import { messagesOf, propertyRange } from '../read-messages.ts';
 import { NO_KEY } from './key.ts';
 

@@ -1,13 +1,13 @@
 import { SortedList } from '../../../base/sorted-list.ts';
-import type { LimitShare } from '../../controls/limit-share.ts';
-import { mayHave } from '../../seals/key-filter.ts';
-import { type Checkpoint, Phase } from '../checkpoints.ts';
-import type { PopQueue, QueueWatcher, Skipped } from '../pop-queue.ts';
+import type { LimitShare } from '../../controls/state/limit-share.ts';
+import { mayHave } from '../../seals/state/key-filter.ts';
+import { type Checkpoint, Phase } from '../state/checkpoints.ts';
+import { OffsetRuns } from '../state/offset-runs.ts';
+import type { PopQueue, QueueWatcher, Skipped } from '../state/pop-queue.ts';
 import { type EndState, type Hold, type Job, type JobState, Key, NO_KEY, type Rule } from './key.ts';
 import { KeyLines } from './key-lines.ts';
 import { KeyRates } from './key-rates.ts';
 import { KeylessTenant } from './keyless-tenant.ts';
-import { OffsetRuns } from './offset-runs.ts';
 import type { Barrier, ServedRequest } from './pop-order.ts';
 
 /** A fair group keeps the order of keys for this time after a pop has asked for it. Mixed consumers would change the rule at each pop. */

@@ -1,5 +1,5 @@
 import type { KeyLimit } from '../../../protocol/operations/group-controls.ts';
-import { LimitShare } from '../../controls/limit-share.ts';
+import { LimitShare } from '../../controls/state/limit-share.ts';
 import type { Key } from './key.ts';
 
 /**

@@ -1,8 +1,8 @@
 import type { SortedList } from '../../../base/sorted-list.ts';
 import type { KeyLimit, ListedKey } from '../../../protocol/operations/group-controls.ts';
-import type { LimitShare } from '../../controls/limit-share.ts';
+import type { LimitShare } from '../../controls/state/limit-share.ts';
 import { StateLimits } from '../../limits.ts';
-import type { Checkpoint } from '../checkpoints.ts';
+import type { Checkpoint } from '../state/checkpoints.ts';
 import { KeyLine } from './key-lines.ts';
 import { SortedOffsets } from './sorted-offsets.ts';
 

@@ -34,17 +34,17 @@ import { MAX_POP_MESSAGES } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Reader } from '../../pull/reader.ts';
-import type { QueueState } from '../../topics/state.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
 import type { Done } from '../outcome.ts';
 import type { Take } from '../plans.ts';
-import { NO_IDS, type PopQueue, placeOf } from '../pop-queue.ts';
+import { NO_IDS, type PopQueue, placeOf } from '../state/pop-queue.ts';
+import type { WaitingRoom } from '../state/waiting-room.ts';
 import { type Choice, KeyChoice, plainChoice } from './choice.ts';
 import { type Bid, chooseFairly } from './fair-choice.ts';
 import { NO_KEY } from './key.ts';
 import { keyHashesOf, readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
 import { endForPop, isKeyed, type ServedRequest } from './pop-order.ts';
-import type { WaitingRoom } from './waiting-room.ts';
 
 /** Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room for few keys. */
 const READ_MESSAGES = { min: 64, max: 4_096 } as const;

@@ -1,5 +1,5 @@
 import type { KeyLimit } from '../../../protocol/operations/group-controls.ts';
-import type { PopQueue, QueueWatcher } from '../pop-queue.ts';
+import type { PopQueue, QueueWatcher } from '../state/pop-queue.ts';
 import type { Job, Key } from './key.ts';
 
 /** A limit belongs to one group and topic, and is another object after each change. */

@@ -1,7 +1,7 @@
 import { AssertionError } from '../../../base/assert.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { TopicState } from '../../topics/state.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
 import type { ParkedPops } from '../parked-pops.ts';
 import { type PopSearch, type PopSource, REST_MS } from '../search.ts';
 import type { KeyedPops } from './keyed-pops.ts';

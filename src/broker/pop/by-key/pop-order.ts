@@ -1,9 +1,9 @@
 import type { GroupOrder, KeyLimit } from '../../../protocol/operations/group-controls.ts';
 import type { PopRequest } from '../../../protocol/operations/pops.ts';
-import type { KeyFilter } from '../../seals/key-filter.ts';
-import type { Seal, Seals } from '../../seals/state.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
-import type { QueueState } from '../../topics/state.ts';
+import type { KeyFilter } from '../../seals/state/key-filter.ts';
+import type { Seal, Seals } from '../../seals/state/seals.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
 
 /** A pop as the leader serves it. With `perKey`, its group is fair on the topic. */
 export interface ServedRequest extends PopRequest {

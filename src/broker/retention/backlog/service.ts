@@ -10,7 +10,7 @@ import { StateLimits } from '../../limits.ts';
 import { change } from '../../proposals/changes.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
-import type { DropRecord } from './drops.ts';
+import type { DropRecord } from './state/drops.ts';
 
 /** One trim can hit thousands of groups. The table has them all. */
 const MAX_LOGGED_DROPS = 20;

@@ -8,12 +8,12 @@ import type { Deadline } from '../../deadlines.ts';
 import { findUnreadTopics } from '../../diagnosis/unread-topics.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import { oldestTimeMs } from '../../offsets/backlog.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
-import type { QueueState } from '../../topics/state.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
 import type { DiskGuard } from '../disk-guard.ts';
 import { DISK_THRESHOLDS } from '../disk-thresholds.ts';
-import type { Backlog, KeptOffsets } from './backlogs.ts';
 import type { CopyCosts } from './copy-costs.ts';
+import type { Backlog, KeptOffsets } from './state/backlogs.ts';
 
 /** A topic pins the log if its backlog has at least this share of the size of the largest one. */
 const PINNING_SHARE = 0.25;

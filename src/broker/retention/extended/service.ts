@@ -6,7 +6,7 @@ import type { Answer } from '../../answers.ts';
 import type { BrokerContext } from '../../context.ts';
 import { StateLimits } from '../../limits.ts';
 import { change } from '../../proposals/changes.ts';
-import { retentionFault } from './state.ts';
+import { retentionFault } from './state/retentions.ts';
 
 const TOO_MANY_RETENTIONS = `the cluster has ${StateLimits.maxExtendedRetentions} longer retentions, the maximum: remove some (\`ledgermq retention remove NAME\`), or raise retentionHours for all topics`;
 

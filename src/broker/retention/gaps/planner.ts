@@ -1,10 +1,10 @@
 import type { BrokerContext } from '../../context.ts';
 import { StateLimits } from '../../limits.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
-import type { QueueState } from '../../topics/state.ts';
-import type { KeptOffsets } from '../backlog/backlogs.ts';
-import type { Gaps } from './gaps.ts';
-import { thinned } from './thinned.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
+import type { KeptOffsets } from '../backlog/state/backlogs.ts';
+import type { Gaps } from './state/gaps.ts';
+import { thinned } from './state/thinned.ts';
 
 /** The backlogs that are worth thinning: up to which offset each may be, and the gaps that its queue then has. */
 export type PlannedGaps = ReadonlyMap<QueueState, { readonly to: number; readonly gaps: Gaps }>;

@@ -5,7 +5,7 @@ import { EntryType } from '../../../replica/types.ts';
 import { type BrokerContext, refusalCode } from '../../context.ts';
 import type { StoredBatch, WaitingReferences } from '../../delay/waiting-references.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import { type DeliveryReference, REFERENCE_BYTES } from '../../references/delivery.ts';
+import { type DeliveryReference, REFERENCE_BYTES } from '../../references/state/delivery.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 
 /** Maximum size and number of copies in flight: they must not fill the log's pipeline and delay what clients send. */

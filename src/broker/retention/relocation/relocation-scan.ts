@@ -1,12 +1,12 @@
 import { UnitBatch } from '../../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../../context.ts';
-import { BUCKET_MS } from '../../delay/timer-wheel.ts';
+import { BUCKET_MS } from '../../delay/state/timer-wheel.ts';
 import type { WaitingReferences, WaitingUnit } from '../../delay/waiting-references.ts';
-import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/delivery.ts';
+import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import { firstOffsetFrom } from '../../search/stored-entries.ts';
-import { LevelOf } from '../../settings/feature-level.ts';
-import type { QueueState } from '../../topics/state.ts';
-import type { HalfMessage } from '../../transactions/half-messages.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
+import type { HalfMessage } from '../../transactions/state/half-messages.ts';
 import type { Cost } from '../plan.ts';
 import { NeededBatches } from './needed-batches.ts';
 

@@ -1,4 +1,4 @@
-import { ALL_DEAD_LETTERS, retentionFault } from '../../../broker/retention/extended/state.ts';
+import { ALL_DEAD_LETTERS, retentionFault } from '../../../broker/retention/extended/state/retentions.ts';
 import { ADMIN_TIMEOUT_MS } from '../../../client/admin/every-group.ts';
 import { keptResultsAt } from '../../../client/admin/kept-results.ts';
 import { removeRetention, retentions, setRetention } from '../../../client/admin/retentions.ts';

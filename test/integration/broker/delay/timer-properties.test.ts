@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { decodeReference } from '../../../../src/broker/references/delivery.ts';
+import { decodeReference } from '../../../../src/broker/references/state/delivery.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { type Delay, TimerHarness } from '../../../unit/broker/delay/timer-harness.ts';
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { POP_CONSUMER_SILENCE_MS, type PopRequest, type PopResponse } from '../../../../src/protocol/operations/pops.ts';

@@ -4,12 +4,12 @@ import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { apply, entryOf, NOW_MS, prepare, queuesOf, stateWith, times } from '../../../../bench/turns/states.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { RetainedQueue } from '../../../../src/broker/retention/extended/retained-queue.ts';
-import type { RetainedUnit } from '../../../../src/broker/retention/extended/retained-unit.ts';
-import { RunReader } from '../../../../src/broker/retention/extended/runs.ts';
+import { RetainedQueue } from '../../../../src/broker/retention/extended/state/retained-queue.ts';
+import type { RetainedUnit } from '../../../../src/broker/retention/extended/state/retained-unit.ts';
+import { RunReader } from '../../../../src/broker/retention/extended/state/runs.ts';
 import { plainPackr } from '../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { type QueueState, queueKey } from '../../../../src/broker/topics/state.ts';
+import { type QueueState, queueKey } from '../../../../src/broker/topics/state/topics.ts';
 
 const SEGMENT = 2 ** 30;
 const { maxRetainedUnits } = StateLimits;

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';

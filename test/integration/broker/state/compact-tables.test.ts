@@ -4,7 +4,7 @@ import { SortedRows } from '../../../../src/base/sorted-rows.ts';
 import { atOnce } from '../../../../src/base/task.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import type { QueueState } from '../../../../src/broker/topics/state.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { type AppliedEntry, EntryType } from '../../../../src/replica/types.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
 import { yieldEvery } from '../../../tools/support/pacing.ts';

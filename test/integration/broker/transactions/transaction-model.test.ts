@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
-import { Ended } from '../../../../src/broker/transactions/ended-transactions.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { Ended } from '../../../../src/broker/transactions/state/ended-transactions.ts';
 import type { TransactionOutcome } from '../../../../src/protocol/operations/transactions.ts';
 import { type Half, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { AnnouncedLevels } from '../../../../src/server/cluster/announced-levels.ts';
 import { metricValue, TestGroup } from '../../../unit/server/group.ts';
 

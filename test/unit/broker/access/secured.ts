@@ -1,5 +1,5 @@
 import type { AccessMode } from '../../../../src/broker/access/access.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { actionsOf, type Permission, resourceOf } from '../../../../src/protocol/access/permissions.ts';
 import { packUser, type UserRecord } from '../../../../src/protocol/access/user.ts';
 import { BrokerHarness } from '../../../tools/support/fake-broker.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { DEFAULT_ITERATIONS } from '../../../../src/protocol/access/scram.ts';
 import type { UserRecord } from '../../../../src/protocol/access/user.ts';
 import { hashOfUser } from '../../../../src/protocol/access/user-versions.ts';

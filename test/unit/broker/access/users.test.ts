@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
-import { Users } from '../../../../src/broker/access/state.ts';
+import { Users } from '../../../../src/broker/access/state/users.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, decodeCommand, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { packUser, type UserRecord } from '../../../../src/protocol/access/user.ts';

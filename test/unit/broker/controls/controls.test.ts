@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { LimitShare } from '../../../../src/broker/controls/limit-share.ts';
+import { LimitShare } from '../../../../src/broker/controls/state/limit-share.ts';
 import type { GroupSettings, TopicLimit } from '../../../../src/protocol/operations/group-controls.ts';
 import type { PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { batchIdLow } from '../../../../src/protocol/record-batch.ts';

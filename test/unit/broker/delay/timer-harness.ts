@@ -1,7 +1,7 @@
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { BrokerLimits } from '../../../../src/broker/limits.ts';
-import { type DeliveryReference, encodeDelivery } from '../../../../src/broker/references/delivery.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { type DeliveryReference, encodeDelivery } from '../../../../src/broker/references/state/delivery.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import type { PulledBatch } from '../../../../src/protocol/pulled-batch.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { retentionFindings } from '../../../../src/dashboard/diagnosis/findings.ts';
 import type { Diagnosis } from '../../../../src/protocol/operations/diagnosis.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
-import type { GroupState } from '../../../../src/broker/groups/state.ts';
+import type { GroupState } from '../../../../src/broker/groups/state/groups.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { LOCK_MS } from '../../../../src/broker/groups/lock-service.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

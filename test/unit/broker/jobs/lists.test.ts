@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { Phase } from '../../../../src/broker/pop/checkpoints.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { Phase } from '../../../../src/broker/pop/state/checkpoints.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { formatMessageId, parseMessageId } from '../../../../src/protocol/message-id.ts';
 import type { ListedState } from '../../../../src/protocol/operations/job-lists.ts';
 import { REASON_NOT_RETAINED } from '../../../../src/protocol/operations/jobs.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { noteHash } from '../../../../src/protocol/note-hash.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { keyHash } from '../../../../src/protocol/record-batch-encoder.ts';

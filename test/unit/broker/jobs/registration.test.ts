@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
-import type { QueueState } from '../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import type { QueueBegin } from '../../../../src/protocol/operations/jobs.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { SmallDisks } from '../retention/backlog/small-disks.ts';

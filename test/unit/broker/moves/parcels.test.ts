@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Perm } from '../../../../src/protocol/perm.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';

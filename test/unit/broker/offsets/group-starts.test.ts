@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { YOUNG_QUEUE_BYTES } from '../../../../src/broker/offsets/group-starts.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { Assignment, GroupJoinRequest } from '../../../../src/protocol/operations/groups.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';

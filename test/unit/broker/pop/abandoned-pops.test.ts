@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
-import { queueKey } from '../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
 import type { GroupJoinRequest } from '../../../../src/protocol/operations/groups.ts';
 import type { PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { MAX_POP_RECEIPTS, type PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { BY_KEY, INVISIBLE_MS, PopBroker, placesOf } from '../../../tools/support/pop-broker.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
-import { ROOM_BELOW_V10, WaitingRoom } from '../../../../src/broker/pop/by-key/waiting-room.ts';
-import { PopQueue } from '../../../../src/broker/pop/pop-queue.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { PopQueue } from '../../../../src/broker/pop/state/pop-queue.ts';
+import { ROOM_BELOW_V10, WaitingRoom } from '../../../../src/broker/pop/state/waiting-room.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';
 import type { PopDescription, PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';

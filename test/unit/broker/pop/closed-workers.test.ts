@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { LevelOf } from '../../../../src/broker/settings/feature-level.ts';
+import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../tools/support/pop-broker.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../tools/support/pop-broker.ts';

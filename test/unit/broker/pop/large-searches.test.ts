@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import type { Checkpoint } from '../../../../src/broker/pop/checkpoints.ts';
-import { PopQueue } from '../../../../src/broker/pop/pop-queue.ts';
 import { Reservations } from '../../../../src/broker/pop/reservations.ts';
 import { PopSearch, REST_MS } from '../../../../src/broker/pop/search.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import type { Checkpoint } from '../../../../src/broker/pop/state/checkpoints.ts';
+import { PopQueue } from '../../../../src/broker/pop/state/pop-queue.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand, type PlainCommand } from '../../../../src/broker/state/commands.ts';
-import type { QueueState, TopicState } from '../../../../src/broker/topics/state.ts';
+import type { QueueState, TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';

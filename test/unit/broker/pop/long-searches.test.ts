@@ -1,11 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, expect, test, vi } from 'vitest';
 import type { BrokerLimits } from '../../../../src/broker/limits.ts';
-import { Checkpoint } from '../../../../src/broker/pop/checkpoints.ts';
 import { ParkedPops } from '../../../../src/broker/pop/parked-pops.ts';
-import { PopQueue } from '../../../../src/broker/pop/pop-queue.ts';
 import { PopSearch } from '../../../../src/broker/pop/search.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { Checkpoint } from '../../../../src/broker/pop/state/checkpoints.ts';
+import { PopQueue } from '../../../../src/broker/pop/state/pop-queue.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { Phase } from '../../../../src/broker/pop/checkpoints.ts';
-import type { QueueState } from '../../../../src/broker/topics/state.ts';
+import { Phase } from '../../../../src/broker/pop/state/checkpoints.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
 
 const HOUR_MS = 3_600_000;

@@ -4,7 +4,7 @@ import { Deadlines } from '../../../../src/broker/deadlines.ts';
 import { DEFAULT_BROKER_LIMITS } from '../../../../src/broker/limits.ts';
 import { OpenPop } from '../../../../src/broker/pop/open-pop.ts';
 import { ParkedPops } from '../../../../src/broker/pop/parked-pops.ts';
-import type { TopicState } from '../../../../src/broker/topics/state.ts';
+import type { TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { FakeClock } from '../../../tools/support/fake-clock.ts';

@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import type { TopicState } from '../../../../src/broker/topics/state.ts';
+import type { TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../../../../src/replica/types.ts';
 import { TimerHarness } from '../delay/timer-harness.ts';

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { decodeCommand, encodeCommand } from '../../../../src/broker/state/commands.ts';
-import { queueKey } from '../../../../src/broker/topics/state.ts';
+import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
-import { recordOf, type TopicState } from '../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { recordOf, type TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { decodeTopic, encodeTopic } from '../../../../src/routing/record-codec.ts';

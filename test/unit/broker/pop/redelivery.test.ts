@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { PopConsumerKind, PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 

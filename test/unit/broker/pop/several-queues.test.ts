@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import type { PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

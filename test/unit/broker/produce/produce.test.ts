@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { UncommittedSequences } from '../../../../src/broker/produce/uncommitted-sequences.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
-import type { QueueState } from '../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { compressor } from '../../../../src/protocol/body-codecs.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { ReplicationMode } from '../../../../src/protocol/operations/send.ts';

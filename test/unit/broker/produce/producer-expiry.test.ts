@@ -3,7 +3,7 @@ import { apply as applyCommand, NOW_MS, queuesOf, stateWith } from '../../../../
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import type { QueueState } from '../../../../src/broker/topics/state.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { type AppliedEntry, EntryType } from '../../../../src/replica/types.ts';
 import { create } from '../../../tools/support/commands.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { UnversionedSenders } from '../../../../src/broker/produce/unversioned-senders.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { errorCodeOf } from '../../../../src/protocol/errors.ts';
 import { ANY_QUEUE } from '../../../../src/protocol/operations/send.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

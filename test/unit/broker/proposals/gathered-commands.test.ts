@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { MAX_REFERENCES } from '../../../../src/broker/references/delivery.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { MAX_REFERENCES } from '../../../../src/broker/references/state/delivery.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { MAX_OUTCOMES } from '../../../../src/protocol/operations/transactions.ts';

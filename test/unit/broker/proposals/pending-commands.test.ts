@@ -1,9 +1,9 @@
 import { expect, test, vi } from 'vitest';
 import type { BrokerContext } from '../../../../src/broker/context.ts';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
-import type { DeliveryReference } from '../../../../src/broker/references/delivery.ts';
-import { TRIM_COMMANDS } from '../../../../src/broker/retention/commands.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import type { DeliveryReference } from '../../../../src/broker/references/state/delivery.ts';
+import { TRIM_COMMANDS } from '../../../../src/broker/retention/state/commands.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { PlainCommand } from '../../../../src/broker/state/commands.ts';
 import { SEGMENT, SmallDisks } from '../retention/backlog/small-disks.ts';
 

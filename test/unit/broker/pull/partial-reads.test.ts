@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
 import { queryMessages } from '../../../../src/client/admin/message-search.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import type { BrokerContext } from '../../../../src/broker/context.ts';
 import { Reader } from '../../../../src/broker/pull/reader.ts';
 import { Slicer } from '../../../../src/broker/pull/slices.ts';
-import type { QueueState } from '../../../../src/broker/topics/state.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { PopBroker } from '../../../tools/support/pop-broker.ts';
 
 test('a full pop of single messages is one read, which examines no batch', async () => {

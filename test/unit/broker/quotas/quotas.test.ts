@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { TokenBucket } from '../../../../src/base/token-bucket.ts';
 import { namespaceOf, Quotas, quotaFault } from '../../../../src/broker/quotas/state.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { Quota } from '../../../../src/protocol/operations/quotas.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';

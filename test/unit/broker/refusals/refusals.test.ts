@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { NO_LIMIT } from '../../../../src/broker/quotas/state.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';

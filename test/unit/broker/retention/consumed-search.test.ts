@@ -1,7 +1,7 @@
 /** The search for consumed segments takes several turns, and entries are applied between them. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';

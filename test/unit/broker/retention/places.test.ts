@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { apply, entryOf, NOW_MS, prepare, queuesOf, SEGMENT_BYTES, stateWith, times } from '../../../../bench/turns/states.ts';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { Segments } from '../../../../src/broker/retention/state.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { Segments } from '../../../../src/broker/retention/state/segments.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { Command } from '../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 

@@ -7,8 +7,8 @@ import type { WaitingReferences, WaitingUnit } from '../../../../src/broker/dela
 import { RetentionPlanner } from '../../../../src/broker/retention/extended/retention-planner.ts';
 import { RelocationScan } from '../../../../src/broker/retention/relocation/relocation-scan.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { queueKey } from '../../../../src/broker/topics/state.ts';
-import type { HalfMessage } from '../../../../src/broker/transactions/half-messages.ts';
+import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
+import type { HalfMessage } from '../../../../src/broker/transactions/state/half-messages.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 
 const SEGMENT = 2 ** 30;

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { DiskWatermark } from '../../../../src/broker/retention/disk-guard.ts';
 import { placeBeyond } from '../../../../src/broker/retention/plan.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';

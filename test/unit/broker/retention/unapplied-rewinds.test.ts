@@ -1,7 +1,7 @@
 /** A trim of consumed segments follows every entry that was proposed before it, also those that its search has not seen. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { queueKey } from '../../../../src/broker/topics/state.ts';
+import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { CrowdedDisk, SEGMENT } from './crowded-disk.ts';

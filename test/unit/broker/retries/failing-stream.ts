@@ -1,5 +1,5 @@
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
-import { queueKey } from '../../../../src/broker/topics/state.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
 import type { SendBackRequest, SentBackMessage } from '../../../../src/protocol/operations/retries.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';

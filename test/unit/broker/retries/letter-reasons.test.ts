@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { Assignment } from '../../../../src/protocol/operations/groups.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';

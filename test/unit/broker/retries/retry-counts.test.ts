@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { delayed } from '../delay/timer-harness.ts';

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { entryOf, prepare, stateWith, times } from '../../../../bench/turns/states.ts';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
-import { OffsetRanges } from '../../../../src/broker/retries/offset-ranges.ts';
-import { queueKey, type TopicState } from '../../../../src/broker/topics/state.ts';
-import { copyWithoutTopic } from '../../../../src/broker/topics/topic-keys.ts';
+import { OffsetRanges } from '../../../../src/broker/retries/state/offset-ranges.ts';
+import { copyWithoutTopic } from '../../../../src/broker/topics/state/topic-keys.ts';
+import { queueKey, type TopicState } from '../../../../src/broker/topics/state/topics.ts';
 
 const QUEUES = 8_000;
 const DELETE = { type: 'topicDelete', name: 't0' } as const;

@@ -1,7 +1,7 @@
 import { Cron } from 'croner';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { encodeOccurrence, OCCURRENCE_PROPERTY } from '../../../../src/protocol/occurrence.ts';
 import type { ScheduleTiming } from '../../../../src/protocol/operations/schedules.ts';

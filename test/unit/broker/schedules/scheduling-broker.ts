@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
 import type { ListedSchedule, MessageTemplate, ScheduleTiming } from '../../../../src/protocol/operations/schedules.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

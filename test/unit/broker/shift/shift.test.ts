@@ -1,7 +1,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { LevelOf } from '../../../../src/broker/settings/feature-level.ts';
+import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { withShiftedOffsets } from '../../../../src/broker/shift/bodies.ts';
 import { LOST_OFFSET, MAX_FORKS } from '../../../../src/broker/shift/state.ts';
 import { SHIFT_STEP } from '../../../../src/protocol/offset-fields.ts';

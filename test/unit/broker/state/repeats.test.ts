@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { UserRecord } from '../../../../src/protocol/access/user.ts';
 import { OPERATIONS, Op, type RequestOp, type Requests, type Responses } from '../../../../src/protocol/operations.ts';
 import type { RequestKey } from '../../../../src/protocol/request-key.ts';

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import type { Once } from '../../../../src/broker/state/commands.ts';
 import { FORGOTTEN, ResultTable } from '../../../../src/broker/state/result-table.ts';
-import type { Topics } from '../../../../src/broker/topics/state.ts';
+import type { Topics } from '../../../../src/broker/topics/state/topics.ts';
 import { packedForm } from '../../../tools/support/packed-form.ts';
 
 const NO_TOPICS = {} as Topics;

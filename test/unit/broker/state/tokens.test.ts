@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { TERM_GAP } from '../../../../src/broker/state/tokens.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { PastTopics } from '../../../../src/broker/topics/past-topics.ts';
-import { putOfRecord } from '../../../../src/broker/topics/topic-records.ts';
+import { PastTopics } from '../../../../src/broker/topics/state/past-topics.ts';
+import { putOfRecord } from '../../../../src/broker/topics/state/topic-records.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import type { TopicRecord } from '../../../../src/routing/records.ts';
 import { FakeReplica } from '../../../tools/support/fake-replica.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { Leadership } from '../../../../src/broker/context.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { heardOf } from '../../../../src/broker/topics/topic-reconciler.ts';
 import { removeLostGroup } from '../../../../src/client/admin/lost-group.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';

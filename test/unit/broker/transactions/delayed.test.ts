@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { MAX_DELAY_MS } from '../../../../src/base/delay-table.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { Deferral } from '../../../../src/protocol/half-delay.ts';
 import { Op } from '../../../../src/protocol/operations.ts';

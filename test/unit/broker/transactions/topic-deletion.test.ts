@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { Deadlines } from '../../../../src/broker/deadlines.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
-import { HalfMessages } from '../../../../src/broker/transactions/half-messages.ts';
+import { HalfMessages } from '../../../../src/broker/transactions/state/half-messages.ts';
 import { type AppliedEntry, EntryType } from '../../../../src/replica/types.ts';
 import { GROUP, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { ClusterMessages, queueParts } from '../../../../src/cli/messages/cluster-messages.ts';
 import { LineMaker } from '../../../../src/cli/messages/message-line.ts';

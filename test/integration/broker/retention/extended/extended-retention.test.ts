@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { RetainedQueue } from '../../../../../src/broker/retention/extended/retained-queue.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import type { RetainedQueue } from '../../../../../src/broker/retention/extended/state/retained-queue.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';

@@ -1,12 +1,12 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../../src/base/bytes.ts';
-import { encodeDelivery, WHOLE_BATCH } from '../../../../../src/broker/references/delivery.ts';
-import { RelocatedBatches, type RelocatedBatchesPorts } from '../../../../../src/broker/retention/relocation/state.ts';
+import { encodeDelivery, WHOLE_BATCH } from '../../../../../src/broker/references/state/delivery.ts';
+import { RelocatedBatches, type RelocatedBatchesPorts } from '../../../../../src/broker/retention/relocation/state/relocated-batches.ts';
 import { StoredEntries } from '../../../../../src/broker/search/stored-entries.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { decodeCommand, encodeCommand } from '../../../../../src/broker/state/commands.ts';
-import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { resultAdvice, resultFindings } from '../../../../../src/dashboard/diagnosis/result-findings.ts';
 import { LedgerError } from '../../../../../src/protocol/errors.ts';
 import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';

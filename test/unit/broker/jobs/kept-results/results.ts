@@ -1,4 +1,4 @@
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { formatMessageId } from '../../../../../src/protocol/message-id.ts';
 import { RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
-import { queueKey } from '../../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
+import { queueKey } from '../../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { Property } from '../../../../../src/protocol/properties.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import type { PopReceipt } from '../../../../../src/broker/pop/commands.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
 

@@ -5,8 +5,8 @@ import { WaitingReferences } from '../../../../../src/broker/delay/waiting-refer
 import { Reader } from '../../../../../src/broker/pull/reader.ts';
 import { MessageReferences } from '../../../../../src/broker/references/message-references.ts';
 import { CopyCosts } from '../../../../../src/broker/retention/backlog/copy-costs.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
-import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { UnitBatch } from '../../../../../src/log/indexes/consume-queue-types.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { withStateLimits } from '../../../../sim/state-limits.ts';

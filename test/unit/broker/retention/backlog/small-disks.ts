@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
 import type { DiskSpace } from '../../../../../src/io/disk.ts';

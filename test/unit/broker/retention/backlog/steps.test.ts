@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
 

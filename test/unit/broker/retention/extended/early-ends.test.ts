@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
-import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { withStateLimits } from '../../../../sim/state-limits.ts';
 import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
 

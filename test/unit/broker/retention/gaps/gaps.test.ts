@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from 'vitest';
 import { SkippedStarts } from '../../../../../src/broker/offsets/skipped-starts.ts';
-import type { PopReceipt } from '../../../../../src/broker/pop/commands.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
-import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../../../../../src/client/message.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { messagesIn } from '../../../../../src/protocol/operations/topics.ts';

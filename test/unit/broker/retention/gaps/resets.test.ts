@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import type { PopReceipt } from '../../../../../src/broker/pop/commands.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
-import type { QueueState } from '../../../../../src/broker/topics/state.ts';
+import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Prng } from '../../../../sim/prng.ts';
 import { seedsFrom, seedsOr } from '../../../../tools/seeds/chosen.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';

@@ -1,0 +1,64 @@
+/**
+ * The tables forget a key when it is free, so apply also writes it to the key index, where newest-jobs.ts finds it.
+ *
+ * An index entry says: at this position of the log, no newer job had taken the key. Retention deletes the log from its start, so the last
+ * entry that is left is never that of an outdated job.
+ */
+import { shortCrc32 } from '../../../base/short-crc.ts';
+import { dedupGroupOf, dedupKeyOf, dedupUntilOf, MAX_DEDUP_BATCH_MESSAGES } from '../../../protocol/dedup.ts';
+import { formatMessageId } from '../../../protocol/message-id.ts';
+import { batchCount, batchIdHigh, batchIdLow } from '../../../protocol/record-batch.ts';
+import { keyHash } from '../../../protocol/record-batch-encoder.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
+import type { BatchGuard } from '../../produce/state/guards.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { DedupKeys, KeyHolder } from './dedup-keys.ts';
+import type { JobKeys } from './job-keys.ts';
+
+interface Sources {
+  readonly featureLevel: number;
+  readonly dedupKeys: DedupKeys;
+  readonly jobKeys: JobKeys;
+}
+
+export interface ScopedKey {
+  readonly key: Uint8Array;
+  /** The group in which the key follows its job; null: it has a window, and holds for the whole topic. */
+  readonly group: string | null;
+}
+
+/** The keys of messages have no spaces, so these seeds differ from their hashes. */
+const seedOf = (group: string): number => keyHash(`dedup ${group}`);
+const WINDOW_SEED = seedOf('');
+
+export const scopedKeyHash = ({ key, group }: ScopedKey): number =>
+  (shortCrc32(key, 0, key.length) ^ (group === null ? WINDOW_SEED : seedOf(group))) >>> 0;
+
+export function scopedKeyOf(batch: Uint8Array, i: number): ScopedKey | null {
+  const key = dedupKeyOf(batch, i);
+  return key === null ? null : { key, group: dedupUntilOf(batch, i) === null ? null : dedupGroupOf(batch, i) };
+}
+
+export const msgIdOf = (batch: Uint8Array, i: number): string =>
+  formatMessageId({ high: batchIdHigh(batch, 0), low: batchIdLow(batch, 0) + i });
+
+export const holderOf = (state: Sources, topicId: number, { key, group }: ScopedKey, nowMs: number): KeyHolder | null =>
+  group === null ? state.dedupKeys.find(topicId, key, nowMs) : state.jobKeys.find(topicId, key, group, nowMs);
+
+/**
+ * The hashes to index for a batch. A retry, or a copy that retention has made, counts only if its job has the key now.
+ * @param guard which has admitted the batch; null for such a copy
+ */
+export function dedupHashesOf(state: Sources, { body, topicId, logTimeMs }: AppliedEntry, guard: BatchGuard | null): number[] {
+  const count = batchCount(body, 0);
+  if (state.featureLevel < LevelOf.indexedDedupKeys || count > MAX_DEDUP_BATCH_MESSAGES) return [];
+
+  const isNew = guard === state.dedupKeys || guard === state.jobKeys;
+  const hashes: number[] = [];
+  for (let i = 0; i < count; i++) {
+    const scoped = scopedKeyOf(body, i);
+    if (scoped === null) continue;
+    if (isNew || holderOf(state, topicId, scoped, logTimeMs)?.msgId === msgIdOf(body, i)) hashes.push(scopedKeyHash(scoped));
+  }
+  return hashes;
+}

@@ -1,0 +1,135 @@
+import { hasFairCapacity } from '../../../base/fair-share.ts';
+import type { Budget, Task } from '../../../base/task.ts';
+import { StateLimits } from '../../limits.ts';
+import type { ReadonlyRuns } from '../../pop/state/offset-runs.ts';
+import type { Place } from '../../pop/state/pop-queue.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import { CapturedTable } from '../../state/packed-writer.ts';
+import type { LargeStateTable } from '../../state/state-table.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
+import { CountedRuns } from './counted-runs.ts';
+
+interface Row extends Place {
+  readonly offsets: CountedRuns;
+}
+/** From feature level 11 on, the offsets are the bytes of OffsetRuns.copy(). */
+type PackedRow = readonly [group: string, topicId: number, queueId: number, offsets: number[] | Uint8Array];
+
+const ALL = Number.MAX_SAFE_INTEGER;
+const keyOf = ({ group, topicId, queueId }: Place): string => `${topicId} ${queueId} ${group}`;
+
+/**
+ * The messages that were removed for a pop group. The group's cursor passes them as if they were acknowledged. After that, an offset only
+ * tells a removed job from a finished one, and stays until the table needs room.
+ */
+export class RemovedJobs implements LargeStateTable {
+  readonly name = 'removedJobs';
+  readonly level = LevelOf.jobRemoval;
+  readonly #rows = new Map<string, Row>();
+  readonly #cursorOf: (place: Place) => number;
+  readonly #featureLevel: () => number;
+  /** The sums over all rows. */
+  #total = { size: 0, runCount: 0 };
+
+  constructor(cursorOf: (place: Place) => number, featureLevel: () => number) {
+    this.#cursorOf = cursorOf;
+    this.#featureLevel = featureLevel;
+  }
+
+  /** Whether the limit and the saved form are in runs instead of offsets. */
+  get countsRuns(): boolean {
+    return this.#featureLevel() >= LevelOf.bulkRemoval;
+  }
+
+  of(place: Place): ReadonlyRuns | undefined {
+    return this.#rows.size === 0 ? undefined : this.#rows.get(keyOf(place))?.offsets;
+  }
+
+  /** Those of [from, to), ascending. A long range can have millions. */
+  between(place: Place, from: number, to: number): readonly number[] {
+    const offsets: number[] = [];
+    for (const [start, end] of this.of(place)?.runs(from) ?? []) {
+      if (start >= to) break;
+      for (let offset = Math.max(start, from); offset < Math.min(end, to); offset++) offsets.push(offset);
+    }
+    return offsets;
+  }
+
+  /** Number of consecutive ones that begin at `from`, up to `max`. */
+  countInRow(place: Place, from: number, max: number): number {
+    return Math.min(max, (this.of(place)?.firstMissing(from) ?? from) - from);
+  }
+
+  /** @param offset not in the table yet @returns false if there is no room */
+  add(place: Place, offset: number): boolean {
+    if (!this.#makeRoom(place.topicId)) return false;
+    this.#add(place, offset, offset + 1);
+    return true;
+  }
+
+  #add({ group, topicId, queueId }: Place, from: number, to: number): void {
+    const key = keyOf({ group, topicId, queueId });
+    const row = this.#rows.get(key) ?? { group, topicId, queueId, offsets: new CountedRuns() };
+    this.#rows.set(key, row);
+    this.#count(row, -1);
+    row.offsets.add(from, to);
+    this.#count(row, 1);
+  }
+
+  #count({ offsets }: Row, sign: 1 | -1): void {
+    this.#total.size += sign * offsets.size;
+    this.#total.runCount += sign * offsets.runCount;
+  }
+
+  #makeRoom(topicId: number): boolean {
+    const unit = this.countsRuns ? 'runCount' : 'size';
+    const max = this.countsRuns ? StateLimits.maxRemovedRuns : StateLimits.maxRemovedJobs;
+    if (hasFairCapacity(this.#total[unit], this.#total[unit], max)) return true;
+    this.#forgetBelow(this.#cursorOf);
+    let own = 0;
+    for (const row of this.#rows.values()) if (row.topicId === topicId) own += row.offsets[unit];
+    return hasFairCapacity(this.#total[unit], own, max);
+  }
+
+  #forgetBelow(offsetOf: (place: Place) => number): void {
+    for (const [key, row] of this.#rows) {
+      this.#count(row, -1);
+      row.offsets.deleteBelow(offsetOf(row));
+      this.#count(row, 1);
+      if (row.offsets.size === 0) this.#rows.delete(key);
+    }
+  }
+
+  /** @param id of the only topic to drop; default: all */
+  dropGroup(name: string, id?: number): void {
+    this.#forgetBelow(({ group, topicId }) => (group === name && topicId === (id ?? topicId) ? ALL : 0));
+  }
+
+  topicDropped({ id }: TopicState): void {
+    this.#forgetBelow(({ topicId }) => (topicId === id ? ALL : 0));
+  }
+
+  clear(): void {
+    this.#rows.clear();
+    this.#total = { size: 0, runCount: 0 };
+  }
+
+  *capture(budget: Budget): Task<CapturedTable> {
+    const rows: CapturedTable[] = [];
+    for (const { group, topicId, queueId, offsets } of this.#rows.values()) {
+      const packed = this.countsRuns ? CapturedTable.ofBytes(offsets.copy()) : CapturedTable.of([...offsets.all]);
+      rows.push(CapturedTable.ofList([...[group, topicId, queueId].map((value) => CapturedTable.of(value)), packed]));
+      if (budget.shouldYield()) yield;
+    }
+    return CapturedTable.ofList(rows);
+  }
+
+  unpack(packed: unknown): void {
+    for (const [group, topicId, queueId, offsets] of packed as PackedRow[]) {
+      const runs = Array.isArray(offsets)
+        ? offsets.flatMap((offset) => [offset + 1, offset])
+        : new Float64Array(Uint8Array.from(offsets).buffer);
+      for (let at = 0; at < runs.length; at += 2) this.#add({ group, topicId, queueId }, runs[at + 1] as number, runs[at] as number);
+    }
+  }
+}

@@ -1,0 +1,178 @@
+import { type Budget, mapInSteps, type Task } from '../../../base/task.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
+import type { Occurrence } from '../../../protocol/occurrence.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
+import { StateLimits } from '../../limits.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { CommandsIn } from '../../state/command.ts';
+import type { CommandOf } from '../../state/commands.ts';
+import { CapturedTable } from '../../state/packed-writer.ts';
+import { type CommandHandler, type CommandResult, type LargeStateTable, resultOf } from '../../state/state-table.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
+import type { SCHEDULE_COMMANDS } from './commands.ts';
+
+/** One schedule. A change replaces the row, so a task may keep one while it pauses. A time of 0 stands for none. */
+export interface ScheduleRow {
+  readonly topicId: number;
+  readonly name: string;
+  /** JSON of a ScheduleTiming and of a MessageTemplate. Apply only compares them: it must not depend on a calendar. */
+  readonly timing: string;
+  readonly message: string;
+  /** Index of the entry that last changed the definition, or paused, resumed or stopped the schedule. */
+  readonly revision: number;
+  readonly isPaused: boolean;
+  /** Stopped for a move to another broker group. */
+  readonly isMoving: boolean;
+  /** Due time of the last stored occurrence. */
+  readonly lastDueMs: number;
+  /** The oldest due time that was neither stored nor passed over. */
+  readonly nextDueMs: number;
+  /** Extra runs that were asked for, and how many of them are stored. */
+  readonly runsAsked: number;
+  readonly runsStored: number;
+}
+
+type PackedRow = readonly [number, string, string, string, number, boolean, boolean, number, number, number, number];
+type ScheduleCommand = CommandsIn<typeof SCHEDULE_COMMANDS>;
+
+const UNUSED = { isPaused: false, isMoving: false, lastDueMs: 0, runsAsked: 0, runsStored: 0 } as const;
+
+const keyOf = (topicId: number, name: string): string => `${topicId} ${name}`;
+const sizeOf = (row: ScheduleRow | undefined): number => (row === undefined ? 0 : row.timing.length + row.message.length);
+
+/** Whether the row waits for a time of its calendar. */
+export const isRunning = (row: ScheduleRow): boolean => !row.isPaused && !row.isMoving && row.nextDueMs !== 0;
+
+/** The extra runs of a stopped schedule move with it, so they must not be stored here as well. */
+export const hasRunToStore = (row: ScheduleRow): boolean => !row.isMoving && row.runsAsked > row.runsStored;
+
+/** The schedules of a broker group, in the order of their creation. */
+export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDULE_COMMANDS> {
+  readonly name = 'schedules';
+  readonly level = LevelOf.schedules;
+  /** Counts the applied commands, so that the leader notices them. Not part of the state. */
+  changes = 0;
+  readonly #hasTopic: (topicId: number) => boolean;
+  readonly #rows = new Map<string, ScheduleRow>();
+  #sizeBytes = 0;
+
+  constructor(hasTopic: (topicId: number) => boolean) {
+    this.#hasTopic = hasTopic;
+  }
+
+  get size(): number {
+    return this.#rows.size;
+  }
+
+  rows(): Iterable<ScheduleRow> {
+    return this.#rows.values();
+  }
+
+  get(topicId: number, name: string): ScheduleRow | undefined {
+    return this.#rows.get(keyOf(topicId, name));
+  }
+
+  /** Whether the message of an occurrence is to be placed in its queue. */
+  awaits(topicId: number, { name, revision, dueMs, extraRun }: Occurrence, logTimeMs: number): boolean {
+    const row = this.get(topicId, name);
+    if (row === undefined || row.revision !== revision) return false;
+    if (extraRun > 0) return hasRunToStore(row) && extraRun === row.runsStored + 1;
+    return isRunning(row) && dueMs >= row.nextDueMs && dueMs > row.lastDueMs && dueMs <= logTimeMs;
+  }
+
+  /** The message of an occurrence that the schedule awaits was placed. */
+  record(topicId: number, { name, dueMs, nextDueMs, extraRun }: Occurrence): void {
+    const row = this.get(topicId, name) as ScheduleRow;
+    this.#put(extraRun > 0 ? { ...row, runsStored: extraRun } : { ...row, lastDueMs: dueMs, nextDueMs });
+  }
+
+  handle(command: ScheduleCommand, { index }: AppliedEntry): CommandResult {
+    this.changes++;
+    const error = this.#hasTopic(command.topicId) ? this.#apply(command, index) : 'TOPIC_NOT_FOUND';
+    return resultOf(error);
+  }
+
+  #apply(command: ScheduleCommand, revision: number): ErrorCode | null {
+    const row = this.get(command.topicId, command.name);
+    if (command.type === 'scheduleSet') return this.#set(command, row, revision);
+    if (command.type === 'scheduleAdopt') {
+      const { type: _, waitingRuns: runsAsked, ...adopted } = command;
+      return row === undefined || row.isMoving ? this.#put({ ...UNUSED, ...adopted, runsAsked, revision }) : null;
+    }
+    if (row === undefined) return 'SCHEDULE_NOT_FOUND';
+    if (command.type === 'scheduleStop') return this.#put({ ...row, isMoving: true, revision });
+    if (command.type === 'scheduleRemove' && command.isMoved) return row.isMoving ? this.#delete(row) : null;
+    // The copy that is on its way to the other broker group would undo the change.
+    if (row.isMoving) return 'SCHEDULE_MOVING';
+    switch (command.type) {
+      case 'scheduleRemove':
+        return this.#delete(row);
+      case 'schedulePause':
+        return row.isPaused ? null : this.#put({ ...row, isPaused: true, revision });
+      case 'scheduleResume':
+        if (!row.isPaused) return null;
+        return row.revision === command.revision
+          ? this.#put({ ...row, isPaused: false, nextDueMs: command.nextDueMs, revision })
+          : 'NOT_READY';
+      case 'scheduleRun':
+        return row.runsAsked - row.runsStored < StateLimits.maxWaitingRuns
+          ? this.#put({ ...row, runsAsked: row.runsAsked + 1 })
+          : 'TOO_MANY';
+      case 'scheduleSkip':
+        return row.revision === command.revision ? this.#put({ ...row, nextDueMs: command.nextDueMs }) : null;
+    }
+  }
+
+  #set({ type: _, ...wanted }: CommandOf<'scheduleSet'>, row: ScheduleRow | undefined, revision: number): ErrorCode | null {
+    if (row === undefined) return this.#put({ ...UNUSED, ...wanted, revision });
+    const hasSameTiming = row.timing === wanted.timing;
+    if (hasSameTiming && row.message === wanted.message) return null;
+    if (row.isMoving) return 'SCHEDULE_MOVING';
+    // A change of the message alone must not lose an occurrence that is due.
+    return this.#put({ ...row, ...wanted, nextDueMs: hasSameTiming ? row.nextDueMs : wanted.nextDueMs, revision });
+  }
+
+  #put(row: ScheduleRow): ErrorCode | null {
+    const key = keyOf(row.topicId, row.name);
+    const old = this.#rows.get(key);
+    const sizeBytes = this.#sizeBytes + sizeOf(row) - sizeOf(old);
+    if (sizeBytes > StateLimits.maxScheduleBytes || (old === undefined && this.#rows.size >= StateLimits.maxSchedules)) return 'TOO_MANY';
+    this.#rows.set(key, row);
+    this.#sizeBytes = sizeBytes;
+    return null;
+  }
+
+  #delete(row: ScheduleRow): null {
+    this.#rows.delete(keyOf(row.topicId, row.name));
+    this.#sizeBytes -= sizeOf(row);
+    return null;
+  }
+
+  topicDropped({ id }: TopicState): void {
+    for (const row of this.#rows.values()) if (row.topicId === id) this.#delete(row);
+  }
+
+  clear(): void {
+    this.#rows.clear();
+    this.#sizeBytes = 0;
+  }
+
+  *capture(budget: Budget): Task<CapturedTable> {
+    const rows = yield* mapInSteps(budget, this.#rows.values(), packRow);
+    return CapturedTable.ofRows(rows, ([, , timing, message]) => 16 + (timing.length + message.length) / 32);
+  }
+
+  unpack(packed: unknown): void {
+    for (const row of packed as PackedRow[]) this.#put(unpackRow(row));
+  }
+}
+
+function packRow(row: ScheduleRow): PackedRow {
+  const { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored } = row;
+  return [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored];
+}
+
+function unpackRow(packed: PackedRow): ScheduleRow {
+  const [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored] = packed;
+  return { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored };
+}

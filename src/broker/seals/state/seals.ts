@@ -1,0 +1,189 @@
+import type { ErrorCode } from '../../../protocol/errors.ts';
+import { keyLayoutOf, openPlaces } from '../../../protocol/open-places.ts';
+import type { SealPurpose } from '../../../protocol/operations/seals.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
+import type { GroupState, Groups } from '../../groups/state/groups.ts';
+import { StateLimits } from '../../limits.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { CommandIn, CommandsIn } from '../../state/command.ts';
+import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
+import type { Tokens } from '../../state/tokens.ts';
+import { type QueueState, queueKey, type TopicState, type Topics } from '../../topics/state/topics.ts';
+import { KEEP_TOKENS, type SEAL_COMMANDS } from './commands.ts';
+import type { KeyFilter } from './key-filter.ts';
+
+/** A topic that waits for its next record. `version` and `layout` are those of the present one. */
+type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number];
+/** The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group. */
+type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null];
+
+/** Where the messages of a former placement end. It exists until all consumer groups of that time have passed it. */
+export interface Seal {
+  readonly topicId: number;
+  /** Of the last record with that placement. */
+  readonly version: number;
+  readonly purpose: SealPurpose;
+  /** By queue id. */
+  readonly ends: readonly number[];
+  /** The other broker groups that have sealed. */
+  readonly peers: readonly string[];
+  readonly waiting: Set<string>;
+  /** By consumer group, in all broker groups (stragglers.ts). Other keys need not wait. Only a leader knows them: no part of the state. */
+  readonly stragglers: Map<string, KeyFilter>;
+}
+
+/** Where a queue ends for a reader that stops at the seal. */
+export const endAt = (seal: Seal | undefined, { queueId, nextOffset }: QueueState): number =>
+  seal === undefined ? nextOffset : (seal.ends[queueId] ?? 0);
+
+type PackedSeal = readonly [number, number, SealPurpose, ends: readonly number[], peers: readonly string[], waiting: readonly string[]];
+type Packed = readonly [readonly [number, Sealing][], readonly [number, Change][], readonly PackedSeal[]];
+
+interface SealPorts {
+  readonly brokerName: string;
+  readonly topics: Topics;
+  readonly groups: Groups;
+  readonly tokens: Tokens;
+}
+
+/** Broadcasting members have no common offsets, which could tell when they have finished. */
+export const consumes = ({ offsets, plan }: GroupState, { id, queues }: TopicState): boolean =>
+  plan.strategy !== 'broadcasting' && offsets.size > 0 && queues.some(({ queueId }) => offsets.has(queueKey(id, queueId)));
+
+/** Keeps the order of keys while a topic's queues change. docs/decisions/0044-seals.md has the steps. All maps are by topic id. */
+export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
+  readonly name = 'seals';
+  readonly level = LevelOf.seals;
+  readonly #ports: SealPorts;
+  readonly #groupChanged: (group: string) => void;
+  readonly #sealing = new Map<number, Sealing>();
+  readonly #changes = new Map<number, Change>();
+  /** Oldest first. */
+  readonly #seals = new Map<number, readonly Seal[]>();
+
+  constructor(ports: SealPorts, groupChanged: (group: string) => void) {
+    this.#ports = ports;
+    this.#groupChanged = groupChanged;
+  }
+
+  get isIdle(): boolean {
+    return this.#sealing.size + this.#seals.size === 0;
+  }
+
+  get sealing(): ReadonlyMap<number, Sealing> {
+    return this.#sealing;
+  }
+
+  all(): Seal[] {
+    return [...this.#seals.values()].flat();
+  }
+
+  of(topicId: number): readonly Seal[] {
+    return this.#seals.get(topicId) ?? [];
+  }
+
+  closedBy(topicId: number): SealPurpose | null {
+    return this.#changes.get(topicId)?.[1] ?? null;
+  }
+
+  /** For a batch whose queue was chosen by a key, in the route of this version. ROUTE_CHANGED is final. */
+  refusal({ id }: TopicState, routeVersion: number): 'QUEUES_CLOSED' | 'ROUTE_CHANGED' | null {
+    if (routeVersion <= (this.#changes.get(id)?.[0] ?? 0)) return 'ROUTE_CHANGED';
+    return this.#sealing.has(id) ? 'QUEUES_CLOSED' : null;
+  }
+
+  /** The first seal that the consumer group has not passed. */
+  before(group: string, topicId: number): Seal | undefined {
+    return this.#seals.size === 0 ? undefined : this.#seals.get(topicId)?.find(({ waiting }) => waiting.has(group));
+  }
+
+  /** Where the queue ends for a consumer group that needs order. */
+  endFor(group: string, queue: QueueState): number {
+    return endAt(this.before(group, queue.topic.id), queue);
+  }
+
+  handle(command: CommandsIn<typeof SEAL_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
+    if (command.type === 'topicSeal') return resultOf(this.#seal(command, logTimeMs));
+    this.#pass(command, index);
+    return resultOf(null);
+  }
+
+  #seal({ name, incarnation, version, purpose }: CommandIn<typeof SEAL_COMMANDS, 'topicSeal'>, logTimeMs: number): ErrorCode | null {
+    const topic = this.#ports.topics.named(name);
+    if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
+    if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
+    if (this.of(topic.id).length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
+    this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs]);
+    return null;
+  }
+
+  #pass({ group, seals, token }: CommandIn<typeof SEAL_COMMANDS, 'sealsPass'>, index: number): void {
+    if (seals.length === 0) {
+      this.#ports.tokens.lift(index, token);
+      this.#groupChanged(group);
+    }
+    for (const [topicId, version] of seals) {
+      const seal = this.of(topicId).find((each) => each.version === version);
+      if (seal?.waiting.delete(group) !== true) continue;
+      this.#set(topicId, this.of(topicId));
+      this.#ports.tokens.lift(index, token);
+      // Under a new epoch, a member drops the queues that it is handing over, and their running messages are repeated.
+      if (token !== KEEP_TOKENS) this.#ports.groups.renewEpochsIn(group, topicId, index);
+      this.#groupChanged(group);
+    }
+  }
+
+  #set(topicId: number, seals: readonly Seal[]): void {
+    const needed = seals.filter(({ waiting }) => waiting.size > 0);
+    if (needed.length > 0) this.#seals.set(topicId, needed);
+    else this.#seals.delete(topicId);
+  }
+
+  /** Any later record ends the sealing: it has the new placement, or reopens the old one. @returns whether it has moved keys under a seal */
+  topicChanged(topic: TopicState): boolean {
+    const { brokerName, groups } = this.#ports;
+    const { id: topicId, placement, queues } = topic;
+    const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
+    const change = this.#changes.get(topicId);
+    if (change !== undefined && isOpenIn(brokerName)) this.#changes.set(topicId, [change[0], null]);
+
+    const sealing = this.#sealing.get(topicId);
+    if (sealing === undefined || sealing[0] === topic.version) return false;
+    const [version, layout, purpose] = sealing;
+    this.#sealing.delete(topicId);
+    if (layout === keyLayoutOf(placement)) return false;
+
+    // The end of a drain must not bring back a queue that an operator has moved since.
+    const closedBy = purpose === 'move' ? purpose : (change?.[1] ?? purpose);
+    this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : closedBy]);
+    const ends = queues.map(({ nextOffset }) => nextOffset);
+    const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
+    const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (consumes(group, topic) ? group.name : [])));
+    this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, ends, peers, waiting, stragglers: new Map() }]);
+    return true;
+  }
+
+  topicDropped({ id }: TopicState): void {
+    for (const rows of [this.#sealing, this.#changes, this.#seals]) rows.delete(id);
+  }
+
+  clear(): void {
+    for (const rows of [this.#sealing, this.#changes, this.#seals]) rows.clear();
+  }
+
+  pack(): Packed {
+    const packSeal = (seal: Seal): PackedSeal => [seal.topicId, seal.version, seal.purpose, seal.ends, seal.peers, [...seal.waiting]];
+    return [[...this.#sealing], [...this.#changes], this.all().map(packSeal)];
+  }
+
+  unpack(packed: unknown): void {
+    const [sealing, changes, seals] = packed as Packed;
+    for (const row of sealing) this.#sealing.set(...row);
+    for (const row of changes) this.#changes.set(...row);
+    for (const [topicId, version, purpose, ends, peers, waiting] of seals)
+      this.#set(topicId, [
+        ...this.of(topicId),
+        { topicId, version, purpose, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
+      ]);
+  }
+}

@@ -1,0 +1,148 @@
+import { assert } from '../../../base/assert.ts';
+
+/**
+ * The feature level of a broker group says which formats all its replicas can read. It is replicated state. A release writes a
+ * newer entry, command, field or state only after the group was raised to the level that introduced it. So replicas of two releases
+ * can run in one group, and a downgrade is possible until the level is raised. The numbers are stored on disk and never reused.
+ *
+ * The first release, commit 33f687c, supports level 6; the second, commit af1efb57, level 7; the third, commit 8dec11c3, level 8; the
+ * fourth, commit 9034037a, level 9; the fifth, commit 0bc96e5c, level 10; the sixth, commit b752791e, level 11.
+ *
+ * Every log begins at level 1, and the first leader raises it. With `featureLevelAutoRaise=off`, a new cluster stays at level 1 until an
+ * operator raises it. So a release must read the entries and snapshots of level 1, and serve such a group. It must also read levels 2 to
+ * 5, to which an operator can raise a group by number. But no release had one of them as its newest, so features need no fallbacks for
+ * them: they answer FEATURE_LEVEL.
+ */
+export const FEATURE_LEVELS = { v1: 1, v2: 2, v3: 3, v4: 4, v5: 5, v6: 6, v7: 7, v8: 8, v9: 9, v10: 10, v11: 11, v12: 12 } as const;
+const { v1, v2, v3, v4, v5, v6, v7, v8, v9, v10, v11, v12 } = FEATURE_LEVELS;
+
+/** The level that introduced each capability. Other code asks for one by its name: `featureLevel >= LevelOf.ackRanges`. */
+export const LevelOf = {
+  base: v1, // topics and consumer groups in one broker group with fixed replicas
+
+  membershipChanges: v2,
+  topicRecords: v2, // cluster-wide records of topics
+
+  references: v3, // entries that deliver by reference, internal topics, and the added tables of a snapshot
+  delays: v3,
+  transactions: v3,
+  retries: v3, // also dead letters
+  pops: v3,
+  assignmentStrategies: v3,
+  topicChanges: v3,
+  compressedBatches: v3,
+  quotas: v3,
+
+  relocation: v4, // batches that are still needed are appended again before a trim removes the originals
+
+  extendedRetention: v5,
+  pastTopics: v5, // deleted and moved topics are remembered
+
+  popReturns: v6, // popped messages can be returned without counting an attempt
+  popForgetting: v6, // the pop state of a group can be removed without setting an offset
+
+  rememberedAnswers: v7, // a repeated request gets its first answer
+  groupRemoval: v7, // consumer groups can be deleted, and expire
+  manyGroups: v7,
+  deadLetterReasons: v7,
+  hangCounts: v7, // members that hang are distinguished from members that died
+  presetOffsets: v7, // offsets that an operator sets before a group begins are distinguished from those that it committed
+  users: v7,
+  encryptedGossip: v7,
+  sharedEntries: v7, // commands of several requests share an entry
+  outcomeLists: v7, // outcomes of transactions share a command
+  segmentReuse: v7, // the files of deleted segments are written again
+  retrySeries: v7, // one reference retries a series of messages
+  lastingDelays: v7, // waiting messages keep their delay when the delay levels change
+  diskThresholds: v7,
+
+  lastingTokens: v8, // fencing tokens continue above the lost ones after a recovery
+  postponedTimers: v8, // timers for a time of day wait until the clocks have reached it
+  popRenewal: v8, // a renewal keeps the receipt of a pop
+  popPhases: v8, // popped messages that are with a consumer are distinguished from those that wait for a retry
+  popsByKey: v8, // popped messages can wait for their ordering key
+  deathCounts: v8, // deaths of consumers are counted, and a message that causes them is isolated
+  topicTypeChanges: v8,
+  archive: v8, // also the suspension of a restored group
+  delayedHalfMessages: v8,
+  priorities: v8,
+  groupControls: v8, // settings, pauses and limits of consumer groups
+  dedupKeys: v8, // also guarded batches
+  schedules: v8,
+  selfAssignedMembers: v8,
+  queueLocks: v8,
+
+  compressedSegments: v9,
+  keptBacklogs: v9, // backlogs and dead letters can be kept, and drops are counted
+  offsetRewinds: v9, // a commit can move an offset back
+  separateRetryLimit: v9, // popped messages that wait for a retry have a limit of their own
+  rateChangeWithoutBurst: v9,
+  jobRemoval: v9,
+  dedupUntilFinishedBy: v9, // a deduplication key is released when its job has finished
+  immutableArchive: v9, // the archive overwrites no object, records its gaps, and is checked for lost objects
+
+  multiQueuePops: v10,
+  ackRanges: v10,
+  keyHandover: v10, // a key's next message can be delivered in the write group of its predecessor's acknowledgement
+  workerGroups: v10, // groups of workers are registered
+  groupBeginnings: v10,
+  jobKeys: v10, // a deduplication key follows its job, and a dead letter is retried once
+  deadLetterRemoval: v10,
+  cancellationShares: v10, // each topic has a share of the cancellations
+  lateSendBacks: v10, // a message can be sent back after its commit
+  boundedPlaces: v10, // the log has a bounded number of places for trims
+  movedTimers: v10, // timers are relocated without rows
+  backlogExpiry: v10, // expired messages leave a backlog before a trim
+  ring: v10, // small writes go into the ring
+  fairKeys: v10, // ordering keys are served in rotation, and have limits
+  popBackOff: v10,
+  failureReasons: v10, // a failed job has its reason
+  earlyRuns: v10, // a delayed job can run early
+
+  jobNotes: v11, // results and progress
+  bulkRemoval: v11, // jobs are removed in runs
+  forcedRemoval: v11, // a job in progress can be removed
+  failureHistory: v11, // the key index finds the failures of a job
+  reasonsInReferences: v11, // the reason of a dead letter lies with it
+  queueTroubles: v11,
+  fairSwitch: v11, // fairness is switched apart from the limits of a group
+  skippedOccurrences: v11, // a schedule skips an occurrence while the last one is unfinished
+  backlogRuns: v11, // a kept backlog is copied in runs
+  lostStart: v11, // a trim passes a lost start of the log, and drops its timers
+  standby: v11, // a group can stop for another site
+
+  // All levels above are released. Further formats go into level 12.
+  isolationEnds: v12, // a member can withdraw its report that a message runs alone
+  shiftedOffsets: v12, // offsets are shifted when a log may have lost its end, and a take-back raises the tokens
+  popExpiry: v12, // the leader can end a reservation early
+  sleepingJobs: v12, // a job that waits for others stays invisible until its leader wakes it
+  checkpointFloor: v12, // a queue with few checkpoints delivers beyond the limits on checkpoints
+  lastingMarks: v12, // the mark of a dead letter outlasts its deletion
+  scheduledStates: v12, // the jobs of a schedule can store their ends without values
+  indexedDedupKeys: v12, // the key index finds the newest job with a deduplication key
+  spreadRetries: v12, // the retry queues of different broker groups go to different members
+  streamTakeover: v12, // members remove the cursors of their group's former workers
+  gatewayNotes: v12, // RocketMQ's gRPC clients work on jobs with results, and on jobs that wait
+  keptResults: v12, // results of jobs are packed into topics that outlast the log
+  foreignTopics: v12, // the topics of other broker groups are remembered
+  queueMoves: v12, // delayed jobs and deduplication keys follow a job queue to another broker group
+  topicMerges: v12, // two topics of one name can become one
+  seals: v12, // a topic changes its queues without breaking the order of keys
+  loans: v12, // a closed broker group borrows its share of a limit
+  exactTroubles: v12, // a stored trouble can be expiring, skipping or partlyFailing
+  gaps: v12, // finished jobs behind an unfinished one are deleted
+  retentionDrops: v12, // an extended retention that ends early counts as a drop
+} as const;
+
+/** The highest level that this release supports. The first leader of a new group raises the group to it. */
+export const NEWEST_FEATURE_LEVEL: number = v12;
+/** Level of a group before its first log entry, and of peers that announce none. */
+export const FIRST_FEATURE_LEVEL: number = v1;
+
+/** @throws AssertionError if a newer release wrote it: applying only a part would make the replicas diverge */
+export function assertLevelKnown(level: number, newest: number, what: string): void {
+  assert(
+    Number.isSafeInteger(level) && level >= FIRST_FEATURE_LEVEL && level <= newest,
+    `${what} needs feature level ${level}, but this release supports only ${newest}: the broker group was upgraded, start the newer release`,
+  );
+}
