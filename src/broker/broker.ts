@@ -29,7 +29,7 @@ import { Dispatcher } from './handlers.ts';
 import type { WatchedQueue } from './jobs/health/watch.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import type { BrokerLimits } from './limits.ts';
-import type { ConsumerRegistry } from './pop/consumer-registry.ts';
+import type { ConsumerRegistry } from './pop/consumers/consumer-registry.ts';
 import type { ApplyListener, BrokerMetrics } from './ports.ts';
 import { maxCodec } from './produce/service.ts';
 import { QuotaMeters } from './quotas/quota-meters.ts';

@@ -6,7 +6,7 @@ import { Lender } from '../loans/lender.ts';
 import { ALL_IN_USE, type LoanParts } from '../loans/parts.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
 import { inOrder, type ServedRequest, sealFor } from '../pop/by-key/pop-order.ts';
-import type { Reservation } from '../pop/reservations.ts';
+import type { Reservation } from '../pop/serving/reservations.ts';
 import type { Checkpoint } from '../pop/state/checkpoints.ts';
 import type { PopReceipt } from '../pop/state/commands.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';

@@ -20,7 +20,7 @@ import type { ResultPacker } from '../jobs/kept-results/service.ts';
 import { resultsStatus } from '../jobs/kept-results/status.ts';
 import { strandedParcels } from '../moves/remains.ts';
 import { isOutOfRoom } from '../pop/by-key/keyed-pops.ts';
-import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
+import type { ConsumerRegistry } from '../pop/consumers/consumer-registry.ts';
 import { reported } from '../retention/backlog/old-backlogs.ts';
 import { dropsSeenBy } from '../retention/backlog/service.ts';
 import { NEAR_LIMIT, type RetentionService } from '../retention/service.ts';

@@ -6,7 +6,7 @@ import type { BrokerContext } from '../context.ts';
 import { noteExpired } from '../jobs/health/events.ts';
 import type { ListQueue } from '../list-queue.ts';
 import { groupLagOf } from '../offsets/backlog.ts';
-import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
+import type { ConsumerRegistry } from '../pop/consumers/consumer-registry.ts';
 import { change } from '../proposals/changes.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { RetryCounts } from '../retries/retry-counts.ts';

@@ -8,7 +8,7 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { GroupStarts } from '../offsets/group-starts.ts';
-import type { AbandonedPops } from '../pop/abandoned-pops.ts';
+import type { AbandonedPops } from '../pop/settling/abandoned-pops.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeFor, refusalError } from '../refusals/causes.ts';

@@ -4,7 +4,7 @@ import { checkUserGroupName } from '../../protocol/names.ts';
 import type { Viewer } from '../access/access.ts';
 import type { BrokerContext } from '../context.ts';
 import type { GroupState } from '../groups/state/groups.ts';
-import type { ConsumerRegistry } from '../pop/consumer-registry.ts';
+import type { ConsumerRegistry } from '../pop/consumers/consumer-registry.ts';
 import { BROADCAST_PREFIX } from '../retention/backlog/state/backlogs.ts';
 import { queueKey, type TopicState, topicIdOf } from '../topics/state/topics.ts';
 

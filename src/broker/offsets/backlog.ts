@@ -3,7 +3,7 @@ import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { GroupLagResponse } from '../../protocol/operations/groups.ts';
 import { groupQueue, lagCostOf, queueKeysOf } from '../groups/describe.ts';
 import type { GroupState } from '../groups/state/groups.ts';
-import { postponedIn } from '../pop/postponed.ts';
+import { postponedIn } from '../pop/settling/postponed.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { QueueState } from '../topics/state/topics.ts';
 

@@ -3,8 +3,8 @@ import { MAX_LISTED_IN_PROGRESS, type MessageInProgress, type PopDescription } f
 import type { BrokerContext } from '../context.ts';
 import type { QueueState } from '../topics/state/topics.ts';
 import { BlockedKeySummary } from './by-key/blocked-keys.ts';
-import type { ConsumerRegistry, KnownConsumer } from './consumer-registry.ts';
-import { isPostponed } from './postponed.ts';
+import type { ConsumerRegistry, KnownConsumer } from './consumers/consumer-registry.ts';
+import { isPostponed } from './settling/postponed.ts';
 import type { Checkpoint } from './state/checkpoints.ts';
 import type { PopQueue } from './state/pop-queue.ts';
 

@@ -23,34 +23,34 @@ import type { RetryCounts } from '../retries/retry-counts.ts';
 import { takeoverRefusal } from '../retries/unfinished-retries.ts';
 import type { Session } from '../session.ts';
 import type { QueueState, TopicState } from '../topics/state/topics.ts';
-import { AbandonedPops } from './abandoned-pops.ts';
-import { PopAcks } from './acks.ts';
-import { sendMessages, sendNothing } from './answer.ts';
-import { Arrivals } from './arrivals.ts';
-import { PopAttempts } from './attempts.ts';
 import { BusiestKeys } from './by-key/busiest-keys.ts';
 import { KeyedPops } from './by-key/keyed-pops.ts';
 import { LookAhead } from './by-key/look-ahead.ts';
 import { isKeyed } from './by-key/pop-order.ts';
-import { ClosedWorkers } from './closed-workers.ts';
-import { ConsumerRegistry, type KnownConsumer } from './consumer-registry.ts';
-import { PopDeliveries } from './deliveries.ts';
-import { FilterClaims } from './filter-claims.ts';
-import { GatewayConsumers } from './gateway-consumers.ts';
-import { isLongSearch, LongSearches } from './long-searches.ts';
-import { levelForNotes, remedyForNotes } from './older-workers.ts';
-import { OpenPop, OpenPops } from './open-pop.ts';
-import { type Deliver, type Done, type Outcome, type Park, type Part, RETRY, type Refusal, refusal } from './outcome.ts';
-import { ParkedPops } from './parked-pops.ts';
-import { Room, type Take } from './plans.ts';
-import { PopDeadLetters } from './pop-dead-letters.ts';
-import { PopReads } from './pop-reads.ts';
-import { MAX_INVISIBLE_MS, PopReceipts, popRefusal } from './pop-receipts.ts';
-import { PopStarts } from './pop-starts.ts';
-import { PushCaches } from './push-caches.ts';
-import { type Reservation, Reservations } from './reservations.ts';
-import { PopSearch, type PopSource, REST_MS } from './search.ts';
+import { ClosedWorkers } from './consumers/closed-workers.ts';
+import { ConsumerRegistry, type KnownConsumer } from './consumers/consumer-registry.ts';
+import { FilterClaims } from './consumers/filter-claims.ts';
+import { GatewayConsumers } from './consumers/gateway-consumers.ts';
+import { levelForNotes, remedyForNotes } from './consumers/older-workers.ts';
+import { PushCaches } from './consumers/push-caches.ts';
+import { sendMessages, sendNothing } from './serving/answer.ts';
+import { PopAttempts } from './serving/attempts.ts';
+import { PopDeliveries } from './serving/deliveries.ts';
+import { type Deliver, type Done, type Outcome, type Park, type Part, RETRY, type Refusal, refusal } from './serving/outcome.ts';
+import { Room, type Take } from './serving/plans.ts';
+import { PopReads } from './serving/pop-reads.ts';
+import { PopStarts } from './serving/pop-starts.ts';
+import { type Reservation, Reservations } from './serving/reservations.ts';
+import { PopSearch, type PopSource, REST_MS } from './serving/search.ts';
+import { AbandonedPops } from './settling/abandoned-pops.ts';
+import { PopAcks } from './settling/acks.ts';
+import { PopDeadLetters } from './settling/pop-dead-letters.ts';
+import { MAX_INVISIBLE_MS, PopReceipts, popRefusal } from './settling/pop-receipts.ts';
 import { placeOf } from './state/pop-queue.ts';
+import { Arrivals } from './waiting/arrivals.ts';
+import { isLongSearch, LongSearches } from './waiting/long-searches.ts';
+import { OpenPop, OpenPops } from './waiting/open-pop.ts';
+import { ParkedPops } from './waiting/parked-pops.ts';
 
 /** A shorter invisible time would usually deliver a message to a second consumer while the first still handles it. */
 const MIN_INVISIBLE_MS = 10;
@@ -77,7 +77,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  * The replicated state (`state/pop-table.ts`) has a cursor for each group and queue, and a checkpoint for each delivery: its unacknowledged messages,
  * and the log time until which they are invisible. No timer changes that state. When the time is over, the next pop finds the checkpoint
- * and delivers it again. `acks.ts` and `pop-receipts.ts` serve the requests that follow a delivery. All else is the leader's memory.
+ * and delivers it again. `settling/acks.ts` and `settling/pop-receipts.ts` serve the requests that follow a delivery. All else is the leader's memory.
  *
  * ## The life of a pop
  *
@@ -87,26 +87,26 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *                 └── woken, or time over ◀── park
  *
  *  1. Check. Leadership, topic and permissions may have changed whenever the pop has waited.
- *  2. Search. The group's pause and limits say how many messages it may get (`controls/pop-gate.ts`), and `search.ts` finds their source.
- *     In a fair group, a push consumer first finishes most of those that it has (`push-caches.ts`).
- *  3. Attempt. It reserves the messages (`reservations.ts`) and reads them (`attempts.ts`). New messages of further queues fill the answer,
- *     and one entry takes them all (`deliveries.ts`). Some attempts only clear the way: they commit a new group's start, make dead letters,
+ *  2. Search. The group's pause and limits say how many messages it may get (`controls/pop-gate.ts`), and `serving/search.ts` finds their source.
+ *     In a fair group, a push consumer first finishes most of those that it has (`consumers/push-caches.ts`).
+ *  3. Attempt. It reserves the messages (`serving/reservations.ts`) and reads them (`serving/attempts.ts`). New messages of further queues fill the answer,
+ *     and one entry takes them all (`serving/deliveries.ts`). Some attempts only clear the way: they commit a new group's start, make dead letters,
  *     pass removed jobs, or read ordering keys. `by-key/keyed-pops.ts` explains order by key and fairness.
  *  4. Act. Each of these steps can end with an `Outcome`, and `#act()` carries it out. A pop that may not be parked any more gets an empty
  *     answer.
  *
  * A client that has lost its connection repeats its pop with the same request key. If the first pop is still open, the second is its
- * *heir*. A *suspect* is a message that may have killed its consumers (`redelivery.ts`); a consumer gets one at a time.
+ * *heir*. A *suspect* is a message that may have killed its consumers (`serving/redelivery.ts`); a consumer gets one at a time.
  *
  * ## One round of consensus for a job
  *
  * Send, take and acknowledgement are three entries, but usually only the send causes a write.
  *
- *  - Before a write group closes, parked pops take the messages that are on their way to the queues (`#takeAhead()`, `arrivals.ts`). Apply
+ *  - Before a write group closes, parked pops take the messages that are on their way to the queues (`#takeAhead()`, `waiting/arrivals.ts`). Apply
  *    checks that take like any other. If a send has stored nothing, the take is fenced and the pop searches again. A pop with a filter,
  *    an order or a rate must see the messages first, so it takes them later. So must a fair group, unless it has nothing to choose.
  *  - A worker keeps several pops open, so one is parked while the others are being served (`client/pop/pop-fetcher.ts`).
- *  - An acknowledgement waits for the next write group. If it frees a key or a place, the next take joins its group instead (`acks.ts`).
+ *  - An acknowledgement waits for the next write group. If it frees a key or a place, the next take joins its group instead (`settling/acks.ts`).
  *
  * ## The life of a delivery
  *
@@ -123,12 +123,12 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  * ## Invariants
  *
- *  - A pop waits for one thing at a time, and is closed once. `open-pop.ts` names the states and asserts their order.
+ *  - A pop waits for one thing at a time, and is closed once. `waiting/open-pop.ts` names the states and asserts their order.
  *  - Messages are sent only after their entry is applied. If the consumer is gone by then, they are returned and no attempt is counted.
  *  - A reservation lasts as long as its attempt. Its release wakes the group's parked pops, whose searches have left out what it held.
  *  - No pop stays parked while it could get a message. Each event that frees one wakes it, and its search tells when time alone will.
  *  - Of the pops with one request key, one is served at a time, and the latest gets the answer.
- *  - A group pops a topic with one filter at a time (`filter-claims.ts`).
+ *  - A group pops a topic with one filter at a time (`consumers/filter-claims.ts`).
  */
 export class PopService implements Lifecycle {
   readonly #context: BrokerContext;

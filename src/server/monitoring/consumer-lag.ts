@@ -3,7 +3,7 @@ import { oldestTimeMs } from '../../broker/offsets/backlog.ts';
 import { BlockedKeySummary } from '../../broker/pop/by-key/blocked-keys.ts';
 import { countHeldByKeys } from '../../broker/pop/by-key/keyed-pops.ts';
 import { countInvisible, type Invisible } from '../../broker/pop/describe-pops.ts';
-import { postponedIn } from '../../broker/pop/postponed.ts';
+import { postponedIn } from '../../broker/pop/settling/postponed.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import { queueIdOf, topicIdOf } from '../../broker/topics/state/topics.ts';
 import type { Scheduler } from '../../io/scheduler.ts';

@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import { groupDescription, groupLag } from '../../../src/broker/groups/describe.ts';
 import type { GroupState } from '../../../src/broker/groups/state/groups.ts';
-import { ConsumerRegistry } from '../../../src/broker/pop/consumer-registry.ts';
+import { ConsumerRegistry } from '../../../src/broker/pop/consumers/consumer-registry.ts';
 import { type QueueState, queueKey } from '../../../src/broker/topics/state/topics.ts';
 import type { Assignment, GroupLagResponse } from '../../../src/protocol/operations/groups.ts';
 import { Op } from '../../../src/protocol/operations.ts';

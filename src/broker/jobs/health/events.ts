@@ -2,7 +2,7 @@
 
 import type { PopChangeRequest } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { KnownConsumer } from '../../pop/consumer-registry.ts';
+import type { KnownConsumer } from '../../pop/consumers/consumer-registry.ts';
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { DeliveryReference } from '../../references/state/delivery.ts';
 import { type Attempts, jobKeyOf } from './attempts.ts';

@@ -8,7 +8,7 @@ import { lagCostOf, lagOf } from '../../groups/describe.ts';
 import { type GroupState, isClaimed } from '../../groups/state/groups.ts';
 import { BlockedKeySummary } from '../../pop/by-key/blocked-keys.ts';
 import { countHeldByKeys } from '../../pop/by-key/keyed-pops.ts';
-import type { KnownConsumer } from '../../pop/consumer-registry.ts';
+import type { KnownConsumer } from '../../pop/consumers/consumer-registry.ts';
 import type { PopService } from '../../pop/service.ts';
 import type { RetryCounts } from '../../retries/retry-counts.ts';
 import type { StuckSchedules } from '../../schedules/stuck.ts';

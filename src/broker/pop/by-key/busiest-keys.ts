@@ -8,7 +8,7 @@ import type { Reader } from '../../pull/reader.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { Session } from '../../session.ts';
 import type { QueueState, TopicState } from '../../topics/state/topics.ts';
-import { messagesOf, textOf } from '../read-messages.ts';
+import { messagesOf, textOf } from '../serving/read-messages.ts';
 import type { Key } from './key.ts';
 import { readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';

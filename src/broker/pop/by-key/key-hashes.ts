@@ -3,7 +3,7 @@ import { Property } from '../../../protocol/properties.ts';
 import type { ReadResult } from '../../pull/pull-result.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { QueueState } from '../../topics/state/topics.ts';
-import { messagesOf, propertyRange } from '../read-messages.ts';
+import { messagesOf, propertyRange } from '../serving/read-messages.ts';
 import { NO_KEY } from './key.ts';
 
 /** Bytes of one read for keys. */

@@ -2,8 +2,8 @@ import { AssertionError } from '../../../base/assert.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
-import type { ParkedPops } from '../parked-pops.ts';
-import { type PopSearch, type PopSource, REST_MS } from '../search.ts';
+import { type PopSearch, type PopSource, REST_MS } from '../serving/search.ts';
+import type { ParkedPops } from '../waiting/parked-pops.ts';
 import type { KeyedPops } from './keyed-pops.ts';
 import type { ServedRequest } from './pop-order.ts';
 

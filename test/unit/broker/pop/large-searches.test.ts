@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { Reservations } from '../../../../src/broker/pop/reservations.ts';
-import { PopSearch, REST_MS } from '../../../../src/broker/pop/search.ts';
+import { Reservations } from '../../../../src/broker/pop/serving/reservations.ts';
+import { PopSearch, REST_MS } from '../../../../src/broker/pop/serving/search.ts';
 import type { Checkpoint } from '../../../../src/broker/pop/state/checkpoints.ts';
 import { PopQueue } from '../../../../src/broker/pop/state/pop-queue.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';

@@ -1,0 +1,67 @@
+import { popHeadroomBytes } from '../../../protocol/frame.ts';
+import type { PopDelivery } from '../../../protocol/operations/pops.ts';
+import { Op } from '../../../protocol/operations.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { ReadResult } from '../../pull/pull-result.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
+import { inOrder } from '../by-key/pop-order.ts';
+import type { Checkpoint } from '../state/checkpoints.ts';
+import type { OpenPop } from '../waiting/open-pop.ts';
+import type { Part } from './outcome.ts';
+import { bytesOf } from './pop-reads.ts';
+import { isIsolated } from './redelivery.ts';
+
+const NOTHING = { queueId: 0, checkpoint: 0, baseOffset: 0, count: 0, acked: [], attempts: 0, batches: [] } as const;
+
+export function sendNothing({ session, requestId }: OpenPop): void {
+  session.respond(Op.pop, requestId, NOTHING);
+}
+
+/** @param given the checkpoint of the first part; undefined if it has ended while they were read */
+export function sendMessages(
+  { clock, metrics, state }: BrokerContext,
+  pop: OpenPop,
+  parts: readonly Part[],
+  given: Checkpoint | undefined,
+): void {
+  const { session, requestId, asked } = pop;
+  const [first, ...more] = parts.map(
+    ({ queue, messages, read }): PopDelivery => ({ queueId: queue.queueId, ...messages, batches: read.batches }),
+  );
+  const notice = state.controls.noticeOf(asked.group);
+  const maxAttempts = notice?.controls.maxAttempts ?? asked.maxAttempts;
+  const isolate =
+    asked.consumer?.kind === 'handler' && given !== undefined && isIsolated(given.attempts, given.delivery.deaths, maxAttempts);
+  const byKey = inOrder(asked, notice?.controls.order, state.featureLevel).byKey !== undefined;
+  const hasRanges = asked.maxQueues !== undefined && state.featureLevel >= LevelOf.ackRanges;
+  const body = {
+    ...(first as PopDelivery),
+    ...(more.length > 0 && { more }),
+    ...(hasRanges && { hasRanges }),
+    ...(isolate && { isolate }),
+    ...(byKey && { byKey }),
+    ...(asked.knowsFlat === true && { isFlat: true }),
+    ...(asked.isTimed === true && { servedInMs: Math.ceil(clock.monotonicMs() - pop.arrivedMs) }),
+    ...notice,
+  };
+  const { raw, headroomBytes, messages } = joined(parts.map(({ read }) => read));
+  if (raw === null) session.respond(Op.pop, requestId, body);
+  else {
+    metrics.messagesOut(asked.topic, asked.group, messages, raw.length - headroomBytes);
+    session.respond(Op.pop, requestId, body, raw, headroomBytes);
+  }
+}
+
+/** The batches of several reads, back to back. */
+function joined(reads: readonly ReadResult[]): Pick<ReadResult, 'raw' | 'headroomBytes' | 'messages'> {
+  if (reads.length === 1) return reads[0] as ReadResult;
+  const sum = (of: (read: ReadResult) => number): number => reads.reduce((all, read) => all + of(read), 0);
+  const headroomBytes = sum(({ batches }) => popHeadroomBytes(batches.length));
+  const raw = new Uint8Array(headroomBytes + sum(bytesOf));
+  let at = headroomBytes;
+  for (const read of reads) {
+    if (read.raw !== null) raw.set(read.raw.subarray(read.headroomBytes), at);
+    at += bytesOf(read);
+  }
+  return { raw, headroomBytes, messages: sum(({ messages }) => messages) };
+}

@@ -1,0 +1,64 @@
+/**
+ * Decides what becomes of messages that are visible again.
+ *
+ * A message that kills its process takes with it all others that the consumer holds, and they come back together. Three rules find it:
+ *
+ *  1. A message with which two consumers have died is a suspect. A consumer gets one suspect at a time, so suspects don't kill each other.
+ *     Other messages continue beside it, and a single crash costs nothing.
+ *  2. The last attempt of a suspect is isolated. A handler consumer lets its other handlers end, and reports when it begins. For the other
+ *     kinds, the delivery is the beginning.
+ *  3. Only a death in isolation makes a dead letter. After any other, the last attempt is repeated.
+ */
+import { CONSUMER_DIED } from '../../../protocol/operations/retries.ts';
+import { type Checkpoint, Phase } from '../state/checkpoints.ts';
+
+const DEATHS_OF_SUSPECT = 2;
+const MAX_SPREAD_MS = 60_000;
+
+export const isSuspect = (deaths: number): boolean => deaths >= DEATHS_OF_SUSPECT;
+
+/** @param attempts before the delivery */
+export const isIsolated = (attempts: number, deaths: number, maxAttempts: number): boolean =>
+  isSuspect(deaths) && attempts + 1 >= maxAttempts;
+
+/** Whether the next delivery of a checkpoint is that of a suspect, provided that its consumer has died. */
+export const mayBeSuspect = ({ delivery, isHeld }: Checkpoint): boolean => isSuspect(delivery.deaths + Number(isHeld));
+
+export interface Redelivery {
+  readonly isSpent: false;
+  /** Of the next delivery, as in a Checkpoint. */
+  readonly attempts: number;
+  readonly deaths: number;
+  readonly isIsolated: boolean;
+}
+
+/** The messages become dead letters. */
+export interface Spent {
+  readonly isSpent: true;
+  /** undefined: not known. */
+  readonly reason: string | undefined;
+}
+
+/** @param hasDied whether the consumer has died, if one held the checkpoint */
+export function nextStep({ attempts, delivery, isHeld }: Checkpoint, maxAttempts: number, hasDied: boolean): Redelivery | Spent {
+  // Below feature level 8, a message that waited for its retry looks like one whose consumer has died.
+  const isKnown = delivery.sinceMs !== 0;
+  const isDeath = isKnown && isHeld && hasDied;
+  const wasLast = attempts + 1 >= maxAttempts;
+  if (wasLast && (!isDeath || delivery.phase === Phase.isolated)) {
+    const reason = isDeath ? CONSUMER_DIED : isHeld ? 'it was not acknowledged within its invisible time' : 'its last attempt failed';
+    return { isSpent: true, reason: isKnown ? reason : undefined };
+  }
+  const deaths = isDeath ? delivery.deaths + 1 : isHeld ? 0 : delivery.deaths;
+  const next = wasLast ? attempts : attempts + 1;
+  return { isSpent: false, attempts: next, deaths, isIsolated: isIsolated(next, deaths, maxAttempts) };
+}
+
+/**
+ * Additional invisible time for a suspect of a gateway's consumer. Each broker group gives such a consumer one suspect, and without this
+ * the suspects that died together would always come back together.
+ */
+export function spreadMs({ id }: Checkpoint, invisibleMs: number): number {
+  const fraction = (Math.imul(id, 0x9e37_79b1) >>> 0) / 2 ** 32;
+  return Math.floor(fraction * Math.min(invisibleMs, MAX_SPREAD_MS));
+}
