@@ -88,7 +88,7 @@ export interface BrokerGauges {
  *
  * One `Broker` belongs to one replica. It has two parts, which meet only in the log and in `ApplyListener`:
  *
- *  - The state (`BrokerStateMachine`, and each feature's `state.ts`) is the same on all replicas. Only applied entries change it.
+ *  - The state (`BrokerStateMachine`, and each `state.ts` and `state/`) is the same on all replicas. Only applied entries change it.
  *  - The services (each feature's `service.ts` and its helpers) read the state, propose entries and answer clients. Their own data,
  *    such as sessions, parked pulls and pending sends, is in memory only. A new leader rebuilds what it needs from the state.
  *

@@ -151,17 +151,20 @@ describe('tidy', () => {
     expect(files.filter(({ text }) => /^export let /m.test(text)).map(({ path }) => path)).toEqual([]);
   });
 
-  test('replicated state imports no service and no clock', () => {
+  test('a path shows whether a file is replicated', () => {
     const graph = new Map(files.map((file) => [file.path, file.imports]));
+    const isReplicated = (path: string): boolean => /^src\/broker(\/.*)?\/(state\/.*|state\.ts|commands\.ts)$/.test(path);
+    // The limits of the state stand beside those of the leader, and the ports are only types.
+    const shared = ['src/broker/limits.ts', 'src/broker/ports.ts'];
+    const isForbidden = (path: string): boolean => /^src\/(io|broker)\//.test(path) && !isReplicated(path) && !shared.includes(path);
+    const replicated = [...graph.keys()].filter(isReplicated);
+    const forbiddenIn = (path: string): string[] => (graph.get(path) ?? []).filter(isForbidden).map((next) => `${path} imports ${next}`);
+    expect([...replicated, ...shared].flatMap(forbiddenIn)).toEqual([]);
+
     const reached = new Set(['src/broker/state/state-machine.ts']);
     // The loop also visits the files that it adds.
-    for (const path of reached) for (const next of graph.get(path) ?? []) if (roomOf(next) === 'broker') reached.add(next);
-    const isForbidden = (path: string): boolean => /^src\/(io\/|broker\/(.*\/service|context|session|deadlines)\.ts$)/.test(path);
-    const forbidden = [...reached].flatMap((path) => (graph.get(path) ?? []).filter(isForbidden).map((next) => `${path} imports ${next}`));
-    expect(forbidden).toEqual([]);
-    const tables = files.map(({ path }) => path).filter((path) => /^src\/broker\/.*\/state\.ts$/.test(path));
-    expect(tables.length).toBeGreaterThan(10);
-    expect(tables.filter((path) => !reached.has(path))).toEqual([]);
+    for (const path of reached) for (const next of graph.get(path) ?? []) if (isReplicated(next)) reached.add(next);
+    expect([...reached].sort()).toEqual(replicated.sort());
   });
 
   test('code asks for a capability by its name, not for a feature level by its number', () => {
