@@ -53,7 +53,8 @@ export interface JobParts extends TracerParts {
  * and `job-state.ts` compares them with what the group has done. So only the jobs that are asked for cost anything.
  *
  * Such a state is outdated at once. The changes that follow from it are therefore checked again at apply: a removal (`popRemove`,
- * `state/removed-jobs.ts`), an early start (`early-retries.ts`, `delayRun`), and the release of a deduplication key (`../dedup/unique-sends.ts`).
+ * `state/removed-jobs.ts`), an early start (`early-retries.ts`, `delayRun`), and the release of a deduplication key
+ * (`../dedup/unique-sends.ts`).
  */
 export class JobService {
   readonly #parts: JobParts;

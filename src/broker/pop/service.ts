@@ -75,9 +75,10 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
 /**
  * # Pop: the consumers of a group share a topic message by message
  *
- * The replicated state (`state/pop-table.ts`) has a cursor for each group and queue, and a checkpoint for each delivery: its unacknowledged messages,
- * and the log time until which they are invisible. No timer changes that state. When the time is over, the next pop finds the checkpoint
- * and delivers it again. `settling/acks.ts` and `settling/pop-receipts.ts` serve the requests that follow a delivery. All else is the leader's memory.
+ * The replicated state (`state/pop-table.ts`) has a cursor for each group and queue, and a checkpoint for each delivery: its unacknowledged
+ * messages, and the log time until which they are invisible. No timer changes that state. When the time is over, the next pop finds the
+ * checkpoint and delivers it again. `settling/acks.ts` and `settling/pop-receipts.ts` serve the requests that follow a delivery. All else
+ * is the leader's memory.
  *
  * ## The life of a pop
  *
@@ -87,11 +88,11 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *                 └── woken, or time over ◀── park
  *
  *  1. Check. Leadership, topic and permissions may have changed whenever the pop has waited.
- *  2. Search. The group's pause and limits say how many messages it may get (`controls/pop-gate.ts`), and `serving/search.ts` finds their source.
- *     In a fair group, a push consumer first finishes most of those that it has (`consumers/push-caches.ts`).
- *  3. Attempt. It reserves the messages (`serving/reservations.ts`) and reads them (`serving/attempts.ts`). New messages of further queues fill the answer,
- *     and one entry takes them all (`serving/deliveries.ts`). Some attempts only clear the way: they commit a new group's start, make dead letters,
- *     pass removed jobs, or read ordering keys. `by-key/keyed-pops.ts` explains order by key and fairness.
+ *  2. Search. The group's pause and limits say how many messages it may get (`controls/pop-gate.ts`), and `serving/search.ts` finds their
+ *     source. In a fair group, a push consumer first finishes most of those that it has (`consumers/push-caches.ts`).
+ *  3. Attempt. It reserves the messages (`serving/reservations.ts`) and reads them (`serving/attempts.ts`). New messages of further queues
+ *     fill the answer, and one entry takes them all (`serving/deliveries.ts`). Some attempts only clear the way: they commit a new group's
+ *     start, make dead letters, pass removed jobs, or read ordering keys. `by-key/keyed-pops.ts` explains order by key and fairness.
  *  4. Act. Each of these steps can end with an `Outcome`, and `#act()` carries it out. A pop that may not be parked any more gets an empty
  *     answer.
  *
@@ -102,11 +103,13 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *
  * Send, take and acknowledgement are three entries, but usually only the send causes a write.
  *
- *  - Before a write group closes, parked pops take the messages that are on their way to the queues (`#takeAhead()`, `waiting/arrivals.ts`). Apply
- *    checks that take like any other. If a send has stored nothing, the take is fenced and the pop searches again. A pop with a filter,
- *    an order or a rate must see the messages first, so it takes them later. So must a fair group, unless it has nothing to choose.
+ *  - Before a write group closes, parked pops take the messages that are on their way to the queues (`#takeAhead()`,
+ *    `waiting/arrivals.ts`). Apply checks that take like any other. If a send has stored nothing, the take is fenced and the pop searches
+ *    again. A pop with a filter, an order or a rate must see the messages first, so it takes them later. So must a fair group, unless it
+ *    has nothing to choose.
  *  - A worker keeps several pops open, so one is parked while the others are being served (`client/pop/pop-fetcher.ts`).
- *  - An acknowledgement waits for the next write group. If it frees a key or a place, the next take joins its group instead (`settling/acks.ts`).
+ *  - An acknowledgement waits for the next write group. If it frees a key or a place, the next take joins its group instead
+ *    (`settling/acks.ts`).
  *
  * ## The life of a delivery
  *

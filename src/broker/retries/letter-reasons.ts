@@ -13,7 +13,8 @@ const UNITS_PER_READ = 256;
 
 /**
  * Reads why messages became dead letters. From feature level 11 on, a reason lies in the entry that has the letter's reference, and is
- * copied with it. So it lasts as long as the letter, and costs the state nothing. Older letters have theirs in `state/dead-letter-reasons.ts`.
+ * copied with it. So it lasts as long as the letter, and costs the state nothing. Older letters have theirs in
+ * `state/dead-letter-reasons.ts`.
  */
 export class LetterReasons {
   readonly #context: BrokerContext;

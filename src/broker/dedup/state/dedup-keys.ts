@@ -40,8 +40,9 @@ export interface KeysElsewhere {
 const holderOf = (table: KeyTable, row: number): string => idText(table.messageId(row));
 
 /**
- * The deduplication keys with a window, of all topics, and the guard of the batches that have one (produce/state/guards.ts). The first stored message takes its
- * key until the end of its window, by log time. Until then, further messages of the topic with that key are dropped.
+ * The deduplication keys with a window, of all topics, and the guard of the batches that have one (produce/state/guards.ts). The first
+ * stored message takes its key until the end of its window, by log time. Until then, further messages of the topic with that key are
+ * dropped.
  *
  * A batch takes all its keys or none. If some are taken, the answer names those messages, and the client sends the others again.
  *
