@@ -1,10 +1,9 @@
+import { counted } from '../base/counted.ts';
 import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, RESULTS_TOPIC } from './names.ts';
 import { type DropCause, type DroppedMessages, EXTENDED_RETENTION, type OldBacklog } from './operations/backlogs.ts';
 import type { LostResults } from './operations/retentions.ts';
 
 /* Errors, warnings of clients and findings describe a backlog in the same words. */
-
-const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
 /** Names a backlog, and the ways to end it. */
 export function backlogText({ group, topic, messages, pinsDisk, oldJob, stopsWorkers }: OldBacklog, shift = 0): string {

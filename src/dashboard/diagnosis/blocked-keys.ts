@@ -1,9 +1,9 @@
+import { counted } from '../../base/counted.ts';
 import type { PopOverview } from '../../client/admin/group-merge.ts';
 import type { BlockedKeyRow, GroupBlockedKeys } from '../api/groups.ts';
 import type { Cluster } from '../cluster.ts';
 import { soon } from '../readings/cached.ts';
 import type { Sources } from '../sources.ts';
-import { counted } from './findings.ts';
 
 const TIMEOUT_MS = 500;
 /** Ordering keys can have 32 KB. */

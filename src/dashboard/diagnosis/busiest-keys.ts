@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { busiestKeys } from '../../client/admin/busiest-keys.ts';
 import type { BusyKey, GroupControls } from '../../client/admin/group-controls-types.ts';
 import { LedgerError } from '../../protocol/errors.ts';
@@ -5,7 +6,6 @@ import type { TopicKeys } from '../api/groups.ts';
 import { ANSWER_MS } from '../cluster.ts';
 import type { Sources } from '../sources.ts';
 import { holdOf, keyText } from '../texts/key-texts.ts';
-import { counted } from './findings.ts';
 import { MIN_MESSAGES } from './hot-key.ts';
 import { WATCHED_MS } from './limits.ts';
 import type { Workload } from './pace.ts';

@@ -1,5 +1,6 @@
 /* Why a consumer group is behind. Ages and rates decide, not counts: ten slow jobs can be a backlog, and ten thousand quick ones none. */
 
+import { counted } from '../../base/counted.ts';
 import type { PopOverview } from '../../client/admin/group-merge.ts';
 import { isReservedTopic } from '../../protocol/names.ts';
 import { acksManually, MAX_LISTED_TOPICS } from '../../protocol/operations/pops.ts';
@@ -7,7 +8,7 @@ import type { Trend } from '../api/common.ts';
 import type { GroupMember, GroupPace, GroupQueueRow } from '../api/groups.ts';
 import { formatCount, formatDuration } from '../texts/format.ts';
 import { rateTexts } from '../texts/pace-texts.ts';
-import { ACK_REMEDY, type Cause, counted, NO_CONSUMER, NO_WORKER } from './findings.ts';
+import { ACK_REMEDY, type Cause, NO_CONSUMER, NO_WORKER } from './findings.ts';
 import { type KeySample, MIN_MESSAGES } from './hot-key.ts';
 import { BLOCKED, LIMITS, STREAM_BEHIND_MS, WATCHED_MS } from './limits.ts';
 import { backlogOf, directionOf } from './pace.ts';

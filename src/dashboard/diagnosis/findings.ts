@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { QueueLag } from '../../client/admin/backlog.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../protocol/names.ts';
 import type { FilterUse, OpenTransactions } from '../../protocol/operations/diagnosis.ts';
@@ -24,7 +25,6 @@ const about = (page: 'topic' | 'group', name: string): Pick<Finding, 'object' | 
   link: { page, name },
   severity: 'warning',
 });
-export const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
 /** Why messages do not reach their topics. A topic has at most one finding of each kind. */
 export function topicFindings({ transactions, throttled, stranded }: ClusterDiagnosis): Finding[] {

@@ -1,5 +1,6 @@
 /* The causes that follow from the leaders' judgement of a job queue or a stream. */
 
+import { counted } from '../../base/counted.ts';
 import type { GroupControls } from '../../client/admin/group-controls-types.ts';
 import { JobLists } from '../../client/admin/job-lists.ts';
 import { TROUBLES_WITHOUT_LAG, type Trouble } from '../../protocol/operations/job-health.ts';
@@ -8,7 +9,7 @@ import { ANSWER_MS } from '../cluster.ts';
 import { soon } from '../readings/cached.ts';
 import type { Sources } from '../sources.ts';
 import { troubleCause } from '../texts/health-texts.ts';
-import { type Cause, counted } from './findings.ts';
+import type { Cause } from './findings.ts';
 import { STREAM_BEHIND_MS } from './limits.ts';
 
 const SAMPLE_JOBS = 100;

@@ -1,7 +1,8 @@
+import { counted } from '../../base/counted.ts';
 import { lostResultsText } from '../../protocol/backlog-texts.ts';
 import type { LostResults } from '../../protocol/operations/retentions.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
-import { counted, type Finding } from './findings.ts';
+import type { Finding } from './findings.ts';
 
 type Diagnosed = Pick<ClusterDiagnosis, 'retention'>;
 

@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { JobState, JobWait } from '../../client/results/job-state.ts';
 import type { JobProgress } from '../api/jobs.ts';
 
@@ -17,8 +18,6 @@ export const JOB_STATE_TEXTS: { readonly [State in JobState['state']]: string } 
 /** For an id that finds nothing. The broker's answer to a duplicate does not have the id of the stored message. */
 export const DUPLICATE_ID_HINT: string =
   'If send() reported a duplicate, its id was never stored: use `ledgermq message status --dedup-key KEY --topic TOPIC`';
-
-const counted = (count: number, noun: string): string => `${count.toLocaleString('en-US')} ${noun}${count === 1 ? '' : 's'}`;
 
 const MAX_NOTE_CHARACTERS = 200;
 
