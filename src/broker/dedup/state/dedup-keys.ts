@@ -46,7 +46,7 @@ const holderOf = (table: KeyTable, row: number): string => idText(table.messageI
  *
  * A batch takes all its keys or none. If some are taken, the answer names those messages, and the client sends the others again.
  *
- * Only apply takes keys, so a new leader has nothing to rebuild. Only a release frees a key early (unique-sends.ts): a full table refuses
+ * Only apply takes keys, so a new leader has nothing to rebuild. Only a release frees a key early (../unique-sends.ts): a full table refuses
  * new ones. An expired row counts as absent at once, and later entries remove it.
  */
 export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof DEDUP_COMMANDS> {

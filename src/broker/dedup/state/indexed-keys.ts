@@ -1,5 +1,5 @@
 /**
- * The tables forget a key when it is free, so apply also writes it to the key index, where newest-jobs.ts finds it.
+ * The tables forget a key when it is free, so apply also writes it to the key index, where ../newest-jobs.ts finds it.
  *
  * An index entry says: at this position of the log, no newer job had taken the key. Retention deletes the log from its start, so the last
  * entry that is left is never that of an outdated job.

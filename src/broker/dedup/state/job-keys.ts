@@ -7,7 +7,7 @@
  *
  * - A delayed job has no offset yet. Its row names its batch, and is told when that is placed, moved within the log, or cancelled.
  * - Nothing reports the end of a job. Apply sweeps instead: it examines a few rows, which the entry's index chooses, and goes on while it
- *   finds ended jobs. The larger their share is, the faster they go. It does so before new keys, and at a command (key-sweeper.ts).
+ *   finds ended jobs. The larger their share is, the faster they go. It does so before new keys, and at a command (../key-sweeper.ts).
  */
 
 import { isWithinShare, largestShare } from '../../../base/fair-share.ts';

@@ -93,7 +93,7 @@ export function delayIsAllowed(flag: number, delay: number, logTimeMs: number): 
  * points at the stored batch, or at a reference. The leader proposes entries with references that deliver the due messages. Each entry
  * names the range that it delivers, and is rejected unless the state is exactly at the begin of that range. So each message is delivered
  * exactly once, whichever leader proposes it and however often. A message is due when the log time of the entry has reached its due time,
- * so none is early. A message for a time of day also waits for the replicas' clocks (clock-wait.ts).
+ * so none is early. A message for a time of day also waits for the replicas' clocks (../clock-wait.ts).
  */
 export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMMANDS>, DeferredBatches {
   readonly name = 'timers';

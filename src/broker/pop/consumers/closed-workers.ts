@@ -30,7 +30,7 @@ interface Connection {
  * The setting releaseOnCloseMs: ends the reservations of a worker whose connection has closed, unless it connects again in time.
  *
  * A reservation ends as if its time were over. So the next pop counts an attempt and a death, and a job that crashes its workers becomes a
- * dead letter (`serving/redelivery.ts`). The leader tracks each job's worker in memory. An untracked job keeps its whole reservation.
+ * dead letter (`../serving/redelivery.ts`). The leader tracks each job's worker in memory. An untracked job keeps its whole reservation.
  */
 export class ClosedWorkers {
   readonly #parts: Parts;

@@ -43,7 +43,7 @@ export class KnownConsumer {
   expired = 0;
   /** First attempts that have failed since its last acknowledgement. */
   readonly failures: Streak = new Streak();
-  /** The last suspect that it got (serving/redelivery.ts). */
+  /** The last suspect that it got (../serving/redelivery.ts). */
   suspect: { readonly queue: PopQueue; readonly offset: number } | null = null;
   /** The delivery of a suspect is proposed. */
   isGettingSuspect = false;

@@ -239,7 +239,7 @@ export class PopAttempts {
     }
   }
 
-  /** Delivers waiting messages (by-key/keyed-pops.ts). Pops by key reserve single messages, the others the whole queue. */
+  /** Delivers waiting messages (../by-key/keyed-pops.ts). Pops by key reserve single messages, the others the whole queue. */
   #pick(attempt: Attempt, toRead = attempt.pop.request.maxMessages): void {
     const { pop, source, reservation, done } = attempt;
     const { maxMessages } = pop.request;
@@ -262,7 +262,7 @@ export class PopAttempts {
     });
   }
 
-  /** Delivers the jobs that fairness chooses (by-key/fair-choice.ts). */
+  /** Delivers the jobs that fairness chooses (../by-key/fair-choice.ts). */
   #chooseFairly(attempt: Attempt, bids: readonly Bid[]): void {
     const { pop, reservation } = attempt;
     const { group, maxMessages } = pop.request;

@@ -69,7 +69,7 @@ export class PopQueue {
     return this.lastDeliveryMs;
   }
 
-  /** Messages before the cursor that were not delivered yet (by-key/keyed-pops.ts). */
+  /** Messages before the cursor that were not delivered yet (../by-key/keyed-pops.ts). */
   get waiting(): ReadonlyRuns {
     return this.#waiting ?? NO_OFFSETS;
   }

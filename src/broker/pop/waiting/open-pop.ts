@@ -29,7 +29,7 @@ const NEXT_STATES: Readonly<Record<PopState, readonly PopState[]>> = {
 
 const NEVER = (): boolean => false;
 
-/** A pop, from its arrival to its answer. service.ts describes its life. */
+/** A pop, from its arrival to its answer. ../service.ts describes its life. */
 export class OpenPop implements GatedPop {
   readonly session: Session;
   readonly requestId: number;
@@ -47,7 +47,7 @@ export class OpenPop implements GatedPop {
   consumer: KnownConsumer | null = null;
   /** Its last search left out the suspects, because its consumer had one. */
   isWithoutSuspects = false;
-  /** Whether it must wait until its consumer has finished other messages (consumers/push-caches.ts). */
+  /** Whether it must wait until its consumer has finished other messages (../consumers/push-caches.ts). */
   isSated: () => boolean = NEVER;
   /** The consumer has closed and wants no more messages, or it may not have them any more. */
   isEnded = false;

@@ -40,7 +40,7 @@ export const TRIM_COMMANDS = {
     wanted: field<readonly number[]>(),
   }),
   /**
-   * The log before `position` is gone, and nothing was copied (`lost-start.ts`). A forced trim that also gives up the delayed messages and
+   * The log before `position` is gone, and nothing was copied (`../lost-start.ts`). A forced trim that also gives up the delayed messages and
    * transactions there. `timers`: pairs [bucket of the wheel, its lost units].
    */
   trimLost: command(142, LevelOf.lostStart, { position: number, timers: field<readonly number[]>() }),
@@ -77,7 +77,7 @@ export const RETAIN_COMMANDS = {
 };
 
 export const GAP_COMMANDS = {
-  /** Deletes the messages before `to` that every group has finished (`gaps/state/gap-table.ts`). Results: the queue's gaps and messages. */
+  /** Deletes the messages before `to` that every group has finished (`../gaps/state/gap-table.ts`). Results: the queue's gaps and messages. */
   thin: command(143, LevelOf.gaps, { topicId: number, queueId: number, to: number, ...wantedFields, cause: reasonFields.cause }),
 };
 

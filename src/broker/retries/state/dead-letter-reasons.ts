@@ -11,7 +11,7 @@ type PackedReason = readonly [group: string, offset: number, member: string, rea
 
 /**
  * The reasons of dead letters that were made below feature level 11, by the letter's offset in `%DLQ%group`, oldest first. At the maximum,
- * the oldest reason is dropped, but its letter stays. From that level on, the table only shrinks: see `letter-reasons.ts`.
+ * the oldest reason is dropped, but its letter stays. From that level on, the table only shrinks: see `../letter-reasons.ts`.
  */
 export class DeadLetterReasons implements LargeStateTable {
   readonly name = 'deadLetterReasons';

@@ -28,7 +28,7 @@ export interface Seal {
   /** The other broker groups that have sealed. */
   readonly peers: readonly string[];
   readonly waiting: Set<string>;
-  /** By consumer group, in all broker groups (stragglers.ts). Other keys need not wait. Only a leader knows them: no part of the state. */
+  /** By consumer group, in all broker groups (../stragglers.ts). Other keys need not wait. Only a leader knows them: no part of the state. */
   readonly stragglers: Map<string, KeyFilter>;
 }
 

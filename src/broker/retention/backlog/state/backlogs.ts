@@ -5,10 +5,10 @@
  *  - Nothing is stored for a backlog. This file derives it from offsets and popped messages.
  *  - Apply enforces the promise: it refuses a trim that would pass a kept backlog, and counts the messages that a trim drops
  *    (`../../state/log-trims.ts`, `drops.ts`). So the leader may plan from a state that has changed since.
- *  - The leader copies a backlog to the log's head before it trims, a large one in steps (`copy-costs.ts`, `../../plan.ts`,
- *    `../relocation`). The copies are retained units, as those of an extended retention are. Finished jobs among unfinished ones get none
- *    (`../gaps`).
- *  - A backlog that takes most of the log pins it. `watch.ts` names it, and `../../disk-guard.ts` refuses sends when the disks are full.
+ *  - The leader copies a backlog to the log's head before it trims, a large one in steps (`../copy-costs.ts`, `../../plan.ts`,
+ *    `../../relocation`). The copies are retained units, as those of an extended retention are. Finished jobs among unfinished ones get none
+ *    (`../../gaps`).
+ *  - A backlog that takes most of the log pins it. `../watch.ts` names it, and `../../disk-guard.ts` refuses sends when the disks are full.
  */
 
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../../base/task.ts';

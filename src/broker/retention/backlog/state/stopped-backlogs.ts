@@ -18,7 +18,7 @@ export interface StoppedBacklogsPorts {
   groupChanged(group: string): void;
 }
 
-/** The backlogs that no consumer works on. Consumers skip expired messages themselves; for these backlogs the leader does (`expiry.ts`). */
+/** The backlogs that no consumer works on. Consumers skip expired messages themselves; for these backlogs the leader does (`../expiry.ts`). */
 export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
   readonly #ports: StoppedBacklogsPorts;
 
