@@ -164,7 +164,7 @@ describe('tidy', () => {
     const reached = new Set(['src/broker/state/state-machine.ts']);
     // The loop also visits the files that it adds.
     for (const path of reached) for (const next of graph.get(path) ?? []) if (isReplicated(next)) reached.add(next);
-    expect([...reached].sort()).toEqual(replicated.sort());
+    expect(reached).toEqual(new Set(replicated));
   });
 
   test('code asks for a capability by its name, not for a feature level by its number', () => {
