@@ -12,7 +12,7 @@ const SETTING_REFUSED = 'setting another fails';
 
 /** Each limit in the words of a user, in the order of the table; null if users cannot notice it. The compiler demands a row for a new limit. */
 const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, beyond: string] | null>> = {
-  maxTopics: ['topics', 'creating another fails'],
+  maxTopics: ['topics', 'creating another fails; the topics for retries and dead letters count, too'],
   maxQueues: ['queues of all topics', QUEUES_REFUSED],
   maxQueuesPerTopic: ['queues of a topic', QUEUES_REFUSED],
   maxPlacedQueues: ['queues of a topic in the whole cluster', QUEUES_REFUSED],
@@ -21,11 +21,14 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'times that you move a topic or change it with `--keep-order`, while a message from before the first time is unfinished',
     'the next such change fails',
   ],
-  maxTombstones: ['topics that you delete while one of their broker groups is down', 'deleting another fails until that group is back'],
+  maxTombstones: [
+    'topics that you delete or move away while one of their broker groups is down',
+    'doing so with another fails until that group is back',
+  ],
   maxPastTopics: null,
   maxForeignTopics: [
     'topics that you create only in other broker groups',
-    'further ones can seem not to exist while their broker group is down; a warning is logged',
+    'after a restart, further ones can seem not to exist while their broker group is down; a warning is logged',
   ],
   maxGroupsSinceV7: ['consumer groups', 'a new group cannot start'],
   maxGroups: ['consumer groups below feature level 7', 'a new group cannot start'],
@@ -34,14 +37,17 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxConfiguredQueuesPerMember: ['queues that one consumer lists for `byConfig`', 'it cannot join'],
   maxOffsets: [
     'queues that consumer groups read, counted once for each group',
-    'no group can commit in a further queue; delete unused groups',
+    'no group can commit or take jobs in a further queue; delete unused groups',
   ],
   maxPopQueues: ['queues that workers read, counted once for each group', 'taking jobs from a further queue fails; delete unused groups'],
-  maxPopCheckpoints: ['deliveries to workers, each of one or more jobs, that are in progress or wait for a retry', DELIVERY_WAITS],
+  maxPopCheckpoints: [
+    'deliveries to workers, each of one or more jobs, that are in progress or wait for a retry or for other jobs',
+    DELIVERY_WAITS,
+  ],
   maxPopCheckpointsPerQueue: ['such deliveries that one group has in progress from one queue', DELIVERY_WAITS],
   maxPopRetries: ['jobs of one job queue that wait for a retry or for other jobs', 'new jobs do not start'],
   popCheckpointFloor: [
-    'deliveries that each queue may still have when other queues have used up those limits, up to a fifth more in all',
+    'deliveries that each queue may still have from feature level 12 on when others have used up those limits, up to a fifth more in all',
     DELIVERY_WAITS,
   ],
   maxPopWaiting: [
@@ -60,8 +66,11 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'a send with a new key fails',
   ],
   maxJobKeys: ['unfinished jobs with `dedupUntil`; one topic may have four fifths', 'adding another fails'],
-  maxParcels: ['job queues with delayed jobs that you move away at the same time', 'a further move is refused'],
-  maxJobKeyGroups: ['groups of one topic for which you add jobs with `dedupUntil`', 'adding one for a further group fails'],
+  maxParcels: [
+    'job queues with delayed jobs that you move away at the same time',
+    'a further move leaves its delayed jobs behind; repeat it',
+  ],
+  maxJobKeyGroups: ['groups of one topic that have unfinished jobs with `dedupUntil`', 'adding one for a further group fails'],
   maxCancelledMessages: [
     'delayed messages that you have cancelled, and that are not yet due, below feature level 10',
     'cancelling another fails',
@@ -75,7 +84,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     '`state()` shows further skipped jobs as `finished`',
   ],
   maxRemovedJobs: ['jobs that you remove before workers reach them, below feature level 11', REMOVAL_REFUSED],
-  maxRemovedRuns: ['the same from level 11 on, where consecutive jobs count as one', REMOVAL_REFUSED],
+  maxRemovedRuns: ['the same from level 11 on, where consecutive jobs count as one; one topic may have nine tenths', REMOVAL_REFUSED],
   maxMarkedGroups: ['groups of one topic for which you add jobs with `keepResult` or `after`', 'adding one for a further group fails'],
   maxProducerStates: [
     'queues to which producers send, counted once for each producer',
@@ -84,7 +93,10 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   producerExpiryMs: ['time for which a producer sends nothing to a queue', 'it is forgotten there, and starts afresh with its next send'],
   keptBatchResults: ['unconfirmed batches that a producer sends to one queue', 'further sends wait'],
   maxHalfMessages: ['open transactions; one producer group may have half', 'beginning another fails'],
-  maxCheckImmunityMs: ['`checkImmunityTimeInSeconds` of a transaction', 'the first check comes after this time'],
+  maxCheckImmunityMs: [
+    '`checkImmunityTimeInSeconds` of a transaction',
+    "the send fails; with RocketMQ's clients, the first check comes after this time",
+  ],
   maxEndedTransactions: ['transactions that you have ended recently', 'ending the oldest again fails with `TRANSACTION_NOT_FOUND`'],
   endedTransactionMs: ['time since you ended a transaction', 'ending it again fails with `TRANSACTION_NOT_FOUND`'],
   maxAnsweredClients: ['clients that have recently changed something, such as a topic', 'the longest idle cannot get a lost answer again'],
@@ -109,7 +121,10 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'finished jobs stay on disk until the older ones of their queue are finished',
   ],
   maxBacklogPolicies: ['topics for which you set a backlog policy', SETTING_REFUSED],
-  maxDropRecords: ['backlogs from which retention has dropped messages', '`retention drops` forgets the oldest'],
+  maxDropRecords: [
+    'backlogs from which retention has dropped messages, counted once for each group and topic',
+    '`retention drops` forgets the oldest',
+  ],
   maxControlledGroups: ['consumer groups that you configure, pause or limit', 'doing so with another fails'],
   maxQueueLocks: ["queues that RocketMQ's orderly consumers read", 'they cannot lock a further queue, so it waits'],
   maxGroupLimits: ['limits that you set for consumer groups, one for each topic', SETTING_REFUSED],
