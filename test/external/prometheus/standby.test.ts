@@ -60,7 +60,7 @@ const OF_THE_MACHINE = [
 /** Thresholds that the test cannot wait for. */
 const SOONER: Readonly<Record<string, string>> = {
   LedgerMQConsumerLag: '> 300',
-  LedgerMQTransactionsUnanswered: '> 600',
+  LedgerMQTransactionsUnanswered: '> 180',
 };
 
 async function holdingAt(site: SiteName): Promise<string[]> {
