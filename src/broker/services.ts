@@ -176,7 +176,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const outlook = new Outlook(context, () => disks.refusesSends);
   const produce = new ProduceService(
     context,
-    () => disks.refusesSends,
+    () => disks.sendRefusal,
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
   const jobParts = { context, commands, reader, entries, ids, delays, pops, hints, refusesSends: () => disks.refusesSends };

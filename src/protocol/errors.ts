@@ -54,7 +54,11 @@ export const ERRORS = {
   ),
   NOT_LEADER: define(20, 'redirect', 'This replica is not the leader of its broker group. Nothing was stored.'),
   NOT_READY: define(21, 'redirect', 'The broker is starting, is stopping or has not caught up yet. Nothing was stored.'),
-  BUSY: define(22, 'elsewhere', 'The broker has reached its limit for uncommitted or queued data. Nothing was stored.'),
+  BUSY: define(
+    22,
+    'elsewhere',
+    'The broker has reached its limit for uncommitted or queued data, or is freeing disk space. Nothing was stored.',
+  ),
   DISK_FULL: define(23, 'elsewhere', 'The free disk space is below the reserve. The broker rejects new messages, but still serves reads.'),
   STORE_POISONED: define(24, 'redirect', 'A write or sync to disk failed. The replica stops.'),
   DEADLINE_EXCEEDED: define(25, 'unknown', 'The operation did not finish in time.'),

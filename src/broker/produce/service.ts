@@ -65,7 +65,7 @@ export class ProduceService implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #limits: BatchLimits;
   #pending: PendingSends;
-  readonly #isFull: () => boolean;
+  readonly #diskRefusal: () => ErrorCode | null;
   readonly #onProposed: BatchListener;
   readonly #explain = (error: number, part: SendPart): string => sendCause(this.#context, errorCodeOf(error), part);
   readonly #uncommitted = new UncommittedSequences();
@@ -73,12 +73,12 @@ export class ProduceService implements Lifecycle {
   readonly #routes: RouteCheck;
 
   /**
-   * @param isFull whether sends are rejected because the disks are full
+   * @param diskRefusal the error of all sends while the disks are full
    * @param onProposed called after a batch was proposed that is meant to enter its queue at apply
    */
-  constructor(context: BrokerContext, isFull: () => boolean, onProposed: BatchListener) {
+  constructor(context: BrokerContext, diskRefusal: () => ErrorCode | null, onProposed: BatchListener) {
     const { limits } = context;
-    this.#isFull = isFull;
+    this.#diskRefusal = diskRefusal;
     this.#onProposed = onProposed;
     this.#context = context;
     this.#limits = { ...limits, maxCount: 65_535, maxCodec: NEWEST_CODEC, knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS };
@@ -131,13 +131,7 @@ export class ProduceService implements Lifecycle {
   ): void {
     const refusal = this.#requestRefusal(request, raw);
     if (refusal !== null) {
-      this.#refuse(
-        session,
-        requestId,
-        request,
-        refusal,
-        refusal === 'BAD_REQUEST' ? this.#malformed : causeOf(this.#context, refusal, ANY_REQUEST),
-      );
+      this.#refuse(session, requestId, request, refusal, this.#causeOf(refusal));
       return;
     }
     const denied = this.#context.access.refusalsToSend(session, request.parts);
@@ -198,10 +192,15 @@ export class ProduceService implements Lifecycle {
     return new SendGather(session, requestId, parts, explain, (error) => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error));
   }
 
+  #causeOf(refusal: ErrorCode): string {
+    if (refusal === 'BAD_REQUEST') return this.#malformed;
+    // Only full disks refuse a whole request with BUSY.
+    return causeOf(this.#context, refusal === 'BUSY' ? 'DISK_FULL' : refusal, ANY_REQUEST);
+  }
+
   #requestRefusal(request: SendRequest, raw: Uint8Array): ErrorCode | null {
-    const refusal = this.#context.leadership.refusal();
+    const refusal = this.#context.leadership.refusal() ?? this.#diskRefusal();
     if (refusal !== null) return refusal;
-    if (this.#isFull()) return 'DISK_FULL';
     const { parts, replication } = request;
     if (parts.length === 0 || parts.length > this.#context.limits.maxPartsPerSend) return 'BAD_REQUEST';
     if (!(replication >= ReplicationMode.topicMinimum && replication <= ReplicationMode.all)) return 'BAD_REQUEST';
