@@ -52,6 +52,9 @@ interface SkipFlags extends ClientFlags {
 interface DeleteFlags extends ClientFlags {
   readonly withDeadLetters?: boolean;
 }
+interface ListFlags extends ClientFlags {
+  readonly wide?: boolean;
+}
 interface ResetFlags extends SkipFlags {
   readonly offset?: number;
   readonly to?: From;
@@ -60,7 +63,9 @@ interface ResetFlags extends SkipFlags {
 export function register(program: Command, context: Context): void {
   const group = program.command('group').description('Manages consumer groups.');
   const sub = (name: string, text: string): Command => withClientFlags(group.command(name).description(text));
-  sub('list', 'Lists all consumer groups.').action((flags: ClientFlags) => list(context, flags));
+  sub('list', 'Lists all consumer groups.')
+    .option('--wide', 'add a column with the broker groups of each job queue')
+    .action((flags: ListFlags) => list(context, flags));
   sub('describe', 'Shows the consumers of a group, its pace, its queues and offsets, and the popped messages in progress.')
     .argument('<group>')
     .action((name: string, flags: ClientFlags) => describe(context, name, flags));
@@ -117,22 +122,23 @@ async function remove(context: Context, group: string, flags: DeleteFlags): Prom
   else write(context, `deleted ${group}; ${deadLetters} dead letters stay until their retention ends (--with-dead-letters deletes them)\n`);
 }
 
-async function list(context: Context, flags: ClientFlags): Promise<void> {
+async function list(context: Context, flags: ListFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const { answers, failed } = await session.leaders(Op.groupList, {});
   const answering = answers.map(({ brokerName }) => brokerName);
-  const places = await queuePlaces(session, answering);
-  const groups = mergeGroups(answers.map(({ body }) => body.groups)).map((each) => ({ ...each, brokerGroups: places.get(each.group) }));
+  const places = flags.wide || flags.json ? await queuePlaces(session, answering) : null;
+  const groups = mergeGroups(answers.map(({ body }) => body.groups)).map((each) => ({ ...each, brokerGroups: places?.get(each.group) }));
   endWith(context, failed);
   if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
 
-  write(
-    context,
-    formatTable(
-      ['group', 'members', 'epoch', 'lag', 'jobs in'],
-      groups.map((group) => [group.group, consumerCountOf(group), group.epoch, group.lag, placesText(group.brokerGroups ?? [])]),
-    ),
-  );
+  const rows = groups.map((group) => [
+    group.group,
+    consumerCountOf(group),
+    group.epoch,
+    group.lag,
+    ...(flags.wide ? [placesText(group.brokerGroups ?? [])] : []),
+  ]);
+  write(context, formatTable(['group', 'members', 'epoch', 'lag', ...(flags.wide ? ['jobs in'] : [])], rows));
   for (const { group, retrying } of groups) if (retrying !== undefined) note(context, `${group}: ${retryingText(retrying)}`);
 }
 

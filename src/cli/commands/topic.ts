@@ -38,6 +38,9 @@ interface CreateFlags extends ClientFlags {
   readonly from?: 'first' | 'last';
   readonly spread?: boolean;
 }
+interface ListFlags extends ClientFlags {
+  readonly wide?: boolean;
+}
 interface UpdateFlags extends ClientFlags, KeepOrderFlags, YesFlags {
   readonly group?: readonly string[];
   readonly queues?: number;
@@ -99,7 +102,9 @@ export function register(program: Command, context: Context): void {
     .option(...KEEP_ORDER)
     .option(...YES)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
-  sub('list', 'Lists all topics.').action((flags: ClientFlags) => list(context, flags));
+  sub('list', 'Lists all topics.')
+    .option('--wide', 'add a column with the broker groups of each topic')
+    .action((flags: ListFlags) => list(context, flags));
   sub('describe', 'Shows a topic and the offsets of its queues.')
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => describe(context, name, flags));
@@ -211,7 +216,7 @@ function changed(context: Context, flags: ClientFlags, what: string, outcome: To
   }
 }
 
-async function list(context: Context, flags: ClientFlags): Promise<void> {
+async function list(context: Context, flags: ListFlags): Promise<void> {
   const { parts, failed } = await fetchTopics(context, [], flags);
   const topics = byTopic(parts).map((own) => ({ ...summary(own), brokerGroups: brokerPlacesOf(own) }));
   endWith(context, failed);
@@ -223,9 +228,10 @@ async function list(context: Context, flags: ClientFlags): Promise<void> {
     topic.perm,
     topic.replication,
     topic.messages,
-    placesText(topic.brokerGroups),
+    ...(flags.wide ? [placesText(topic.brokerGroups)] : []),
   ]);
-  write(context, formatTable(['topic', 'queues', 'type', 'perm', 'replication', 'messages', 'broker groups'], rows));
+  const header = ['topic', 'queues', 'type', 'perm', 'replication', 'messages', ...(flags.wide ? ['broker groups'] : [])];
+  write(context, formatTable(header, rows));
 }
 
 async function describe(context: Context, name: string, flags: ClientFlags): Promise<void> {

@@ -69,7 +69,8 @@ async function look(name: string): Promise<void> {
 }
 
 test('lists and pages name the broker groups, and mark the closed one', PATIENT, async () => {
-  for (const command of ['topic list', 'group list']) expect(await run(command)).toMatch(/^mails .* a\nreports .* a, b \(closed\)$/m);
+  for (const command of ['topic list --wide', 'group list --wide'])
+    expect(await run(command)).toMatch(/^mails .* a\nreports .* a, b \(closed\)$/m);
   for (const list of ['jobs', 'topics']) {
     await page.goto(`${origin}/#/${list}`);
     await row('reports').getByText('b closed').waitFor();

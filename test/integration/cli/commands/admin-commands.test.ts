@@ -134,7 +134,9 @@ describe('administration', () => {
     });
     await brokers?.close();
     const table = await ask(list, ['topic', 'list']);
-    expect(table.stdout).toBe(
+    expect(table.stdout).toBe('TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES\norders       2  normal  rw    quorum             17\n');
+    await brokers?.close();
+    expect((await ask(list, ['topic', 'list', '--wide'])).stdout).toBe(
       'TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES  BROKER GROUPS\norders       2  normal  rw    quorum             17  a\n',
     );
     await brokers?.close();
@@ -152,6 +154,13 @@ describe('administration', () => {
       return request.op === Op.topicCreate ? TOPIC : undefined;
     };
     expect(json(await ask(older, ['topic', 'create', 'orders', '--queues', '2', '--json']))).toMatchObject({ queues: 2 });
+  });
+
+  test('the table of groups ends with the lag, unless it is wide', async () => {
+    const list = answering(Op.groupList, { groups: [{ group: 'billing', epoch: 2, members: 1, lag: 9 }] });
+    expect((await ask(list, ['group', 'list'])).stdout).toBe('GROUP    MEMBERS  EPOCH  LAG\nbilling        1      2    9\n');
+    await brokers?.close();
+    expect((await ask(list, ['group', 'list', '--wide'])).stdout).toMatch(/LAG {2}JOBS IN\nbilling .* 9 {2}-\n$/);
   });
 
   test('a refusal of the broker exits 1 with its code', async () => {
