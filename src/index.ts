@@ -102,7 +102,6 @@ export { type RedisCommands, RedisMarks, type RedisScripts } from './client/idem
 export { SqliteMarks, type SqliteMarksOptions } from './client/idempotent/sqlite-marks.ts';
 export type { RetriedJobs, RetryAllOptions } from './client/jobs/dead-jobs.ts';
 export type { FoundJob } from './client/jobs/found-job.ts';
-export type { JobListing } from './client/jobs/job-listing.ts';
 export type {
   AddOptions,
   BatchWorkOptions,

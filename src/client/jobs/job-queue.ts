@@ -3,7 +3,16 @@ import { checkTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { BusyKeyList } from '../admin/busiest-keys.ts';
 import type { Fairness, GroupLimit, PauseOptions } from '../admin/group-controls-types.ts';
-import type { JobCounts, JobFilter, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from '../admin/job-list-types.ts';
+import type {
+  JobCounts,
+  JobFilter,
+  JobPage,
+  JobQuery,
+  ListedJob,
+  RemoveAllOptions,
+  RemovedJobs,
+  StartedRetries,
+} from '../admin/job-list-types.ts';
 import type { RemoveOptions } from '../admin/jobs.ts';
 import type { Schedule } from '../admin/schedule-types.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -29,7 +38,7 @@ import { type FoundJob, findJob } from './found-job.ts';
 import { untilIdle } from './idle.ts';
 import { warnOfIgnored, warnOfTopic } from './ignored-options.ts';
 import { addWithKey, messageOf } from './job-keys.ts';
-import { type JobListing, listingOf } from './job-listing.ts';
+import { jobsOfAllPages } from './job-listing.ts';
 import {
   type AddOptions,
   type BatchWorkOptions,
@@ -217,11 +226,19 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Lists the jobs in a state: `await` gives one page, and `for await` the jobs of all pages. It takes no job, and counts no attempt.
+   * Returns one page of the jobs in a state. It takes no job, and counts no attempt.
    * @param query pass a page's `next` as its `cursor` to go on
    */
-  list(query: JobQuery): JobListing {
-    return listingOf(query, (page) => this.#ports.admin.listJobs(this.group, this.name, page));
+  list(query: JobQuery): Promise<JobPage> {
+    return this.#ports.admin.listJobs(this.group, this.name, query);
+  }
+
+  /**
+   * Gives a `for await` loop the jobs of all pages of list().
+   * @param query its `limit` is the size of a page @throws LedgerError if a broker group does not answer
+   */
+  listAll(query: JobQuery): AsyncIterable<ListedJob> {
+    return jobsOfAllPages(query, (page) => this.list(page));
   }
 
   /**

@@ -20,7 +20,7 @@ async function failJobs(stage: Stage<Call>): Promise<() => Promise<void>> {
 
     const listed = await stage.operate(async (queue) => {
       const all: ListedJob[] = [];
-      for await (const job of queue.list({ state: 'retrying', error, limit: 3 })) all.push(job);
+      for await (const job of queue.listAll({ state: 'retrying', error, limit: 3 })) all.push(job);
       return all;
     });
     assert.equal(listed.length, jobs.length);

@@ -128,6 +128,15 @@ client.consumer({ ...place, onError: (error, failed) => failed?.attempt.toFixed(
 client.consumer({ ...place, handler: () => new Promise((resolve) => resolve()) });
 client.consumer({ ...place, handler: async () => new Promise((resolve) => resolve()) });
 const listeners: mq.WithListeners<mq.ConsumerOptions> = { ...place, handler: (message) => 'CONSUME_SUCCESS' };
+
+declare const mails: mq.JobQueue, page: mq.JobPage, added: mq.AddedJob;
+const fake: Partial<mq.JobQueue> = {
+  list: async () => page,
+  add: async (body: mq.JobBody, options?: mq.AddOptions) => added,
+  state: async (job: mq.JobId) => null,
+  outcome: (job: mq.AddedJob | string) => mails.outcome(job),
+};
+const wrapper: Pick<mq.TaggedJobQueue<{ welcome: {} }>, 'list'> = { list: async (query) => mails.list({ ...query, limit: 10 }) };
 `;
 
 /** Only compiled. */

@@ -189,7 +189,7 @@ test(
   }),
 );
 
-describe('for await', () => {
+describe('listAll()', () => {
   test(
     'goes over all pages of each list',
     inThreeGroups(async (app, { sleep }) => {
@@ -205,9 +205,9 @@ describe('for await', () => {
 
       const idsOf = (some: readonly { msgId: string }[]) => some.map(({ msgId }) => msgId).sort();
       for (const state of Object.keys(all) as (keyof typeof all)[])
-        expect(idsOf(await collect(jobs.list({ state, limit: 2 }))), state).toEqual(idsOf(all[state]));
+        expect(idsOf(await collect(jobs.listAll({ state, limit: 2 }))), state).toEqual(idsOf(all[state]));
 
-      for await (const job of jobs.list({ state: 'deadLetter', limit: 2 })) await jobs.remove(job);
+      for await (const job of jobs.listAll({ state: 'deadLetter', limit: 2 })) await jobs.remove(job);
       expect((await jobs.counts()).deadLetter).toBe(0);
     }),
   );
@@ -217,8 +217,8 @@ describe('for await', () => {
     inThreeGroups(async (app, { kill }) => {
       const jobs = app.jobs('T');
       kill((await jobs.add('x')).brokerName);
-      const listing = jobs.list({ state: 'waiting' });
-      await expect(collect(listing)).rejects.toBe((await listing).failed[0]?.error);
+      const { failed } = await jobs.list({ state: 'waiting' });
+      await expect(collect(jobs.listAll({ state: 'waiting' }))).rejects.toMatchObject({ code: failed[0]?.error.code });
     }),
   );
 });

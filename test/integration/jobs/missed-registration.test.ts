@@ -20,7 +20,7 @@ async function queueOf({ client, kill, start, sleep }: Cluster): Promise<JobQueu
 
 async function listed(mails: JobQueue): Promise<string[]> {
   const ids: string[] = [];
-  for await (const { msgId } of mails.list({ state: 'waiting', limit: 1 })) ids.push(msgId);
+  for await (const { msgId } of mails.listAll({ state: 'waiting', limit: 1 })) ids.push(msgId);
   return ids;
 }
 

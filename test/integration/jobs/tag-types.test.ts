@@ -29,7 +29,7 @@ const RIGHT = [
   "await mails.setSchedule('cleanup', { everyMs: 1000, job: { keepResult: 'state' } })",
   "{ const job = await mails.add({}, { tag: 'cleanup', keepResult: 'state' }); await mails.get(job); await mails.remove(job) }",
   "(await client.jobs<Order, number>('orders').result({ dedupKey: '7' })).toFixed()",
-  "for await (const job of mails.list({ state: 'deadLetter' })) await mails.retry(job)",
+  "for await (const job of mails.listAll({ state: 'deadLetter' })) await mails.retry(job)",
   "mails.list({ state: 'waiting' }) satisfies Promise<JobPage>",
   "(id: JobId): string => (typeof id === 'string' ? id : id.dedupKey)",
   "(error: unknown) => error instanceof JobFailedError && error.state === 'skipped' && error.reason.length",
