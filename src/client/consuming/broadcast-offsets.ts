@@ -43,6 +43,16 @@ export class BroadcastOffsets implements OffsetKeeper {
     if (this.#options.store?.hasTopic !== undefined) this.#placeholders.push({ topic, topicId: 0, brokerName: '', queueId: 0, offset: 0 });
   }
 
+  /** Without hasTopic(), a topic that was created while the member was stopped looks like one that it reads for the first time. */
+  noteSkipped(topic: string): void {
+    const { store, owner } = this.#options;
+    if (store === null || store.hasTopic !== undefined) return;
+
+    const cause = `consumer ${owner.instanceName} of group ${owner.group} has no offset yet, and skips the stored messages of ${topic}`;
+    const remedy = "Set consumeFromWhere to 'first' to get such messages in future, or to 'last' to skip them without this warning";
+    this.#core.warnings.warn(cause, () => `${cause}, even if that topic was created while it was stopped. ${remedy}`);
+  }
+
   /** Whether an earlier run of this member has stored offsets of the queue's topic. A queue without one was then added since. */
   hasReadTopicOf(queue: ProcessQueue): Promise<boolean> {
     const { topic, topicId, brokerName } = this.#stored(queue);

@@ -56,6 +56,7 @@ export interface ConsumerSettings extends Pick<ConsumerOptions, 'onAssigned' | '
   readonly prefetchMessages: number;
   readonly prefetchBytes: number;
   readonly consumeFromWhere: StartPlace;
+  readonly isStartChosen: boolean;
   readonly share: GroupShare;
   readonly broadcasting: boolean;
   readonly offsetStore: OffsetStore | 'broker' | 'memory';
@@ -99,6 +100,7 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
     heartbeatIntervalMs,
     // As in RocketMQ, broadcasting members begin at the end: without an offset store, each start would read everything again.
     consumeFromWhere: (given.consumeFromWhere as StartPlace) ?? (settings.messageModel === 'broadcasting' ? 'last' : 'young'),
+    isStartChosen: given.consumeFromWhere !== undefined,
     filters,
     typedTopics: typedTopicsOf(given),
     share: { ...shareOf(given), ...(settings.messageModel === 'broadcasting' ? {} : { filterHash: filterHash(filters) }) },

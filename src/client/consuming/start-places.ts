@@ -64,7 +64,7 @@ export class StartPlaces {
   }
 
   async #find(queue: ProcessQueue, wasMade: boolean): Promise<void> {
-    const { sessionTimeoutMs, onError } = this.#settings;
+    const { sessionTimeoutMs, isStartChosen, onError } = this.#settings;
     const { topic, brokerName, queueId } = queue.queue;
     while (queue.state !== 'lost') {
       try {
@@ -74,6 +74,7 @@ export class StartPlaces {
         const request = { topic, queueId, timeMs: begin.timeMs, ...(begin.from === 'young' ? { young: true } : {}) };
         const { body } = await this.#core.askLeader(brokerName, Op.queueRange, request, sessionTimeoutMs);
         if (queue.nextOffset < 0) queue.nextOffset = stored >= 0 ? stored : placeIn(body, begin);
+        if (stored < 0 && queue.nextOffset > body.minOffset && !isStartChosen) this.#broadcast?.noteSkipped(topic);
         return;
       } catch (error) {
         onError(error);

@@ -60,7 +60,8 @@ describe.each(['broker', 'file', 'store without hasTopic()'])('a broadcasting co
 
       expect(await run(cluster, { topics: ['prices', 'stock'] })).toEqual(['added group', 'added queue', 'old queue']);
       expect(await run(cluster)).toEqual([]);
-      expect(cluster.warnings).toEqual([]);
+      const skipped = kind === 'file' ? [] : ['prices', 'stock'];
+      expect(cluster.warnings).toEqual(skipped.map((topic) => expect.stringContaining(`skips the stored messages of ${topic}`)));
     }));
 
   test('begins at its time in an added queue, too', () =>
@@ -125,3 +126,22 @@ test('a store without hasTopic() gets no offset for a topic that does not exist'
 
     expect(offsetStore.save).not.toHaveBeenCalled();
   }));
+
+describe.each(['broker', 'store without hasTopic()'])('a topic is created while a consumer with a %s is stopped', (kind) => {
+  test.each([
+    [{}, [], [expect.stringMatching(/web-1 of group web .* skips the stored messages of prices.*consumeFromWhere/)]],
+    [{ consumeFromWhere: 'first' }, ['0', '1'], []],
+    [{ consumeFromWhere: 'last' }, [], []],
+  ] as const)('with %o it gets %o, and only the default warns', (start, bodies, warnings) =>
+    simulate(1, ['a'], async (cluster) => {
+      const run = () => runWith(kind, cluster, { ...start, onError: () => {} });
+      await run();
+      await cluster.client().admin().createTopic('prices', { queues: 2 });
+      for (const queueId of [0, 1]) await send(cluster, String(queueId), 'a', queueId);
+
+      expect(await run()).toEqual(bodies);
+      expect(await run()).toEqual([]);
+      expect(cluster.warnings).toEqual(warnings);
+    }),
+  );
+});
