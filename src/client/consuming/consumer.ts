@@ -241,8 +241,15 @@ export class Consumer<Data = unknown, Reply = unknown> implements AsyncIterable<
       this.#runner.loops,
       () => (this.#begun ? null : this.#begin()),
       processing,
+      () => this.#warnOfReadAhead(),
     );
     return iterator as AsyncIterator<ReceivedMessage<Data, Reply>>;
+  }
+
+  #warnOfReadAhead(): void {
+    const cause = `a Node stream over consumer group ${this.#settings.group} has failed or was aborted`;
+    const remedy = "Replay them with 'ledgermq group reset-offset', and use a handler or `for await` on the consumer itself";
+    this.#core.warnings.warn(cause, () => `${cause}. Messages that it has read ahead count as finished, even if unhandled. ${remedy}`);
   }
 
   /** Concurrent calls wait for the same start. */

@@ -13,6 +13,7 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
   readonly #loops: Loops;
   readonly #begin: () => Promise<void> | null;
   readonly #processing: ((message: ReceivedMessage) => () => void) | null;
+  readonly #onThrown: () => void;
   readonly #loop: MessageLoop = { held: [] };
   /** One for each unacknowledged message. */
   readonly #steps: LoopStep[] = [];
@@ -29,10 +30,16 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
    * @param begin starts the consumer; returns null when it has started
    * @param processing called for each delivered message; null: no tracing
    */
-  constructor(loops: Loops, begin: () => Promise<void> | null, processing: ((message: ReceivedMessage) => () => void) | null) {
+  constructor(
+    loops: Loops,
+    begin: () => Promise<void> | null,
+    processing: ((message: ReceivedMessage) => () => void) | null,
+    onThrown: () => void,
+  ) {
     this.#loops = loops;
     this.#begin = begin;
     this.#processing = processing;
+    this.#onThrown = onThrown;
   }
 
   async next(): Promise<IteratorResult<ReceivedMessage>> {
@@ -67,6 +74,13 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
     for (const step of this.#steps.splice(0)) step.isOver = true;
     for (const end of this.#ends.splice(0)) end();
     return { done: true, value: undefined };
+  }
+
+  /** A loop never calls this. `Readable.from()` does when its stream fails, and then discards the messages that it has read ahead. */
+  async throw(error: unknown): Promise<never> {
+    this.#onThrown();
+    await this.return();
+    throw error;
   }
 
   #acknowledge(): void {
