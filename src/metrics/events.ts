@@ -138,6 +138,7 @@ export const EVENTS = {
 
   // Automatic actions of the broker.
   'fairness ignored': 'warn',
+  'worker breaks the order': 'warn',
   'feature level raised': 'info',
   'topic reconciled': 'info',
   'topic reopened': 'warn',

@@ -34,6 +34,8 @@ export class Observations implements Lifecycle {
   readonly deaths: Episodes<string>;
   /** Pops of fair groups that were served in order by queue. */
   readonly unfair: Episodes<{ readonly group: string; readonly topic: string }>;
+  /** Lasting faults that are logged once. */
+  readonly warned: Episodes<null>;
   readonly skipped = new SkippedStarts();
   /** The last results of BacklogWatch. */
   oldBacklogs: readonly OldBacklog[] = [];
@@ -58,6 +60,7 @@ export class Observations implements Lifecycle {
     this.handlerErrors = new Episodes(clock, FAILED_QUIET_MS);
     this.deaths = new Episodes(clock, FAILED_QUIET_MS);
     this.unfair = new Episodes(clock, UNFAIR_QUIET_MS);
+    this.warned = new Episodes(clock, FAILED_QUIET_MS);
     this.refusals = new RefusalTable(clock);
   }
 
@@ -68,6 +71,7 @@ export class Observations implements Lifecycle {
   leadershipLost(): void {
     for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.deaths, this.unfair, this.skipped])
       each.clear();
+    this.warned.clear();
     this.memberFilters = new MemberFilters();
     this.attempts = new AttemptTable();
     this.oldBacklogs = [];

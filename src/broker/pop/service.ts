@@ -31,6 +31,7 @@ import { ClosedWorkers } from './consumers/closed-workers.ts';
 import { ConsumerRegistry, type KnownConsumer } from './consumers/consumer-registry.ts';
 import { FilterClaims } from './consumers/filter-claims.ts';
 import { GatewayConsumers } from './consumers/gateway-consumers.ts';
+import { reportMixedOrder } from './consumers/mixed-order.ts';
 import { levelForNotes, remedyForNotes } from './consumers/older-workers.ts';
 import { PushCaches } from './consumers/push-caches.ts';
 import { sendMessages, sendNothing } from './serving/answer.ts';
@@ -184,7 +185,7 @@ export class PopService implements Lifecycle {
     this.#gatewayConsumers = new GatewayConsumers(context.clock);
     this.#pushCaches = new PushCaches(context.state.pop);
     this.#sqlFilters = new SqlFilters(context.limits.maxSqlFilters);
-    this.#filterClaims = new FilterClaims(context.clock);
+    this.#filterClaims = new FilterClaims(context.clock, (...mixed) => reportMixedOrder(context, ...mixed));
     this.registry = new ConsumerRegistry(context.clock);
     this.abandoned = new AbandonedPops(context, commands, reservations, presentWorkers(context, this.registry));
     this.gate = new PopGate({
