@@ -233,7 +233,7 @@ export const METRICS = {
   ledgermq_consumer_blocked_keys: gauge(
     'keys',
     LAG,
-    'Ordering keys whose messages wait behind one that has failed or is in progress for 30 s; only with order by key (leader).',
+    'Ordering keys whose messages wait behind one that has failed, or has run or awaited other jobs for 30 s; with order by key (leader).',
   ),
   ledgermq_consumer_blocked_messages: gauge('messages', LAG, 'Messages that wait behind the first message of a blocked key (leader).'),
   ledgermq_consumer_dead_letters: gauge(

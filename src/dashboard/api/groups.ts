@@ -90,6 +90,8 @@ export interface BlockedKeyRow extends MessagePlace {
   readonly attempts: number;
   /** Messages that wait for this one. */
   readonly behind: number;
+  /** It waits for other jobs. */
+  readonly isDependent?: boolean | undefined;
 }
 
 /** With order by key: the keys whose messages wait behind one that has failed or takes long. */

@@ -31,14 +31,17 @@ export function blockedKeysCause(blocked: GroupBlockedKeys | null, lag: number):
   if (blocked === null || worst === undefined) return null;
   const { keys, messages, fullQueues } = blocked;
   if (fullQueues === 0 && 2 * (keys + messages) < lag) return null;
-  const { key, topic, attempts, behind } = worst;
+  const { key, topic, attempts, behind, isDependent } = worst;
   const name = key === null ? 'An ordering key' : `The ordering key ${JSON.stringify(key)}`;
-  const first = `its first one in ${topic}, which is not done after ${counted(attempts, 'attempt')}`;
+  const state = isDependent ? 'waits for other jobs' : `is not done after ${counted(attempts, 'attempt')}`;
+  const first = `its first one in ${topic}, which ${state}`;
   const others = keys === 1 ? '' : ` In all, ${keys} keys are blocked, with ${messages} jobs.`;
   const reach =
     fullQueues === 0
       ? 'Other keys are not blocked.'
       : `No more jobs can wait in ${counted(fullQueues, 'queue')}, so all keys there are blocked.`;
-  const remedy = 'Fix the handler, or lower the attempts in the settings of the queue, so that the job becomes a dead letter.';
+  const remedy = isDependent
+    ? 'If its flow needs a job behind it, it never runs: remove it, and give each step its own key.'
+    : 'Fix the handler, or lower the attempts in the settings of the queue, so that the job becomes a dead letter.';
   return `${name} is blocked, with ${counted(behind, 'job')} behind ${first}.${others} ${reach} ${remedy}`;
 }

@@ -102,6 +102,8 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const ofControls = controls && controlsCause(controls, lagOf, pop !== null);
   const heldBack: Cause | null = (ofControls && { ...ofControls, kind: 'known' }) ?? known(pop?.consumers.length ? keyCause : null);
   const ofQueue = queue === undefined || ofControls?.remedy.act === 'resume' ? null : await queueCause(sources, queue, controls);
+  // That jobs wait for other jobs is no longer harmless when they block a key.
+  const isFlowBlocking = ofQueue?.kind === 'unrelated' && heldBack !== null && blockedKeys?.longest[0]?.isDependent === true;
   const blocking = heldBack === null ? blockingQueue({ queues, blocked }) : null;
   // Keys may contain personal data.
   const hot = sources.viewer.isReadOnly || members.length === 0 || blocking !== null ? null : hotQueue(backlog.lag, queues);
@@ -115,7 +117,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     ...(filtered > 0 && { filtered }),
     controls,
     cause: withHandover(
-      ofQueue ??
+      (isFlowBlocking ? null : ofQueue) ??
         streamCause(stream) ??
         (heldBack && heldCause(heldBack, queue)) ??
         known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??

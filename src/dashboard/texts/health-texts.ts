@@ -28,7 +28,7 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
     cause: 'No worker knows the tag of some jobs. They are postponed, and fail after an hour. Deploy a worker with a handler for it.',
   },
   failingWorker: { title: 'A worker fails', cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.' },
-  blocked: { title: 'Blocked key', cause: 'Jobs wait behind a failed or slow job of their ordering key.' },
+  blocked: { title: 'Blocked key', cause: 'Jobs wait behind a failed, slow or waiting job of their ordering key.' },
   partlyFailing: {
     title: 'Retries pile up',
     cause: 'Some jobs keep failing while others are finished. Look for a tag or key that they share.',

@@ -380,12 +380,14 @@ const blockedKey = map({
   attempts: u32,
   /** Messages that wait for it, as far as the leader has looked. */
   behind: u53,
+  /** It waits for other jobs. */
+  isDependent: optional(bool),
 });
 export type BlockedKey = Value<typeof blockedKey>;
 
 export const MAX_LISTED_BLOCKED_KEYS = 20;
 
-/** With order by key: the keys whose messages wait behind one that has failed, or that is in progress for 30 s. */
+/** With order by key: the keys whose messages wait behind one that has failed, or that is in progress or waits for other jobs for 30 s. */
 const blockedKeys = map({
   keys: u53,
   /** The messages behind them. They count as waiting, too. */

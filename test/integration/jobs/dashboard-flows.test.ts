@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { NO_METRICS } from '../../../src/broker/ports.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerAction, answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { partsPage } from '../../../src/dashboard/answers/parts.ts';
@@ -119,14 +120,43 @@ test('a handler that never settles is explained before and after its job is ende
     await jobs.work((_, { signal }) => (signals.push(signal) === 1 ? new Promise(() => {}) : undefined), settings);
     await jobs.add('waits');
     await sleep(60_000);
-    expect.soft(await cause()).toContain('`ledgermq message remove ID --topic T --group T --force`');
+    expect(await cause()).toContain('`ledgermq message remove ID --topic T --group T --force`');
 
     await jobs.remove(msgId, { force: true });
     await sleep(60_000);
-    expect.soft(signals[0]?.reason).toMatchObject({ code: 'RECEIPT_EXPIRED', message: expect.not.stringContaining('invisibleMs') });
-    expect.soft(await cause()).toMatch(/removed job.*consumeTimeoutMs.*restart/);
+    expect(signals[0]?.reason).toMatchObject({ code: 'RECEIPT_EXPIRED', message: expect.not.stringContaining('invisibleMs') });
+    expect(await cause()).toMatch(/removed job.*consumeTimeoutMs.*restart/);
     expect(signals).toHaveLength(1);
 
     await sleep(90_000);
     expect(signals).toHaveLength(2);
   }));
+
+test.each(['quiet', 'busy'])('a flow that blocks its own key in a %s queue is reported', (traffic) =>
+  simulate(1, ['a'], async ({ client, options, sleep }) => {
+    using event = vi.spyOn(NO_METRICS, 'event');
+    await client().admin().createTopic('steps', { queues: 2 });
+    const steps = client().jobs('steps', { keepResult: true });
+    await steps.work(() => {}, { ordered: 'key' });
+    const first = await steps.add('first', { orderingKey: 'k', delayMs: 5_000 });
+    const second = await steps.add('second', { orderingKey: 'other', after: [first] });
+    const { msgId } = await steps.add('third', { orderingKey: 'k', after: [second] });
+    await sleep(10_000);
+    expect((await groupNow(dashboardOf(options), 'steps')).blockedKeys).toBeUndefined();
+
+    for (let i = 0; i < 90; i++) {
+      if (traffic === 'busy') await steps.add('unrelated');
+      await sleep(8_000);
+    }
+
+    const { blockedKeys, cause, queue } = await groupNow(dashboardOf(options), 'steps');
+    expect.soft(queue?.trouble?.kind).toBe(traffic === 'quiet' ? 'blocked' : undefined);
+    expect.soft(blockedKeys?.longest).toMatchObject([{ key: 'k', behind: 1 }]);
+    expect.soft(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
+    const logged = event.mock.calls.flatMap(([name, fields]) => (name === 'waiting job blocks its key' ? fields : []));
+    expect(logged).toMatchObject([{ group: 'steps', topic: 'steps', msgId }]);
+
+    await steps.remove(msgId);
+    expect((await steps.outcome(second)).state).toBe('finished');
+  }),
+);

@@ -25,6 +25,8 @@ const READ_TOGETHER = 256;
  */
 const UNNOTED_MS = 30_000;
 const MAX_NOTE_READS = 64;
+/** A job that has slept this long in front of others of its key is logged. */
+const BLOCKING_MS = 600_000;
 
 class Sleeper implements SleepingJob {
   readonly key: string;
@@ -120,7 +122,16 @@ export class Sleepers {
       sleeper.unnotedSinceMs ??= nowMs;
       const isDue = nowMs - sleeper.unnotedSinceMs >= UNNOTED_MS && this.#noteReads < MAX_NOTE_READS;
       if (isDue) void this.#wakeUnlessNoted(sleeper, stored.topic, watch.ended);
-    }
+    } else if (watch !== null && nowMs - checkpoint.delivery.sinceMs >= BLOCKING_MS && KeyIndex.of(popped)?.behind(checkpoint.baseOffset))
+      this.#reportBlocking(sleeper, stored.topic.name);
+  }
+
+  /** Its parts may in turn wait for a job behind it. That chain can span broker groups, so a leader cannot tell it from a slow one. */
+  #reportBlocking({ queue: { group }, msgId }: Sleeper, topic: string): void {
+    const { metrics, observations } = this.#parts.context;
+    if (observations.warned.add(`flow ${group} ${topic}`, null) > 1) return;
+    const remedy = 'if its flow needs a later job with the same ordering key, it never runs: remove it, and give each step its own key';
+    metrics.event('waiting job blocks its key', { group, topic, msgId, remedy });
   }
 
   async #wakeUnlessNoted(sleeper: Sleeper, topic: TopicState, ended: number): Promise<void> {

@@ -51,7 +51,7 @@ export interface Reading {
   /** Jobs that handlers have postponed, and jobs that wait for other jobs. */
   readonly postponed: number;
   readonly dependent: number;
-  /** Jobs behind a failed or slow job of their ordering key. */
+  /** Jobs behind a failed, slow or waiting job of their ordering key. */
   readonly blocked: number;
   readonly heldBy: QueueHealth['heldBy'];
   /** The group or its keys have a rate or a concurrency. */

@@ -6,7 +6,7 @@ import type { WaitingRoom } from '../state/waiting-room.ts';
 import { KeyIndex } from './key-index.ts';
 import { needsPreparing } from './keyed-pops.ts';
 
-/** A message that has not failed blocks its key when a consumer has had it for this long. */
+/** A message that has not failed blocks its key when a consumer has had it, or it has waited for other jobs, for this long. */
 const SLOW_MS = 30_000;
 
 /** Collects the blocked keys of a group, queue by queue. Only the leader knows them, and only in queues that it has served by key. */
@@ -24,13 +24,14 @@ export class BlockedKeySummary {
     for (const checkpoint of popped.checkpoints.values()) {
       if (!isBlocking(checkpoint, logTimeMs)) continue;
       const attempts = Math.max(1, checkpoint.attempts + 1);
+      const dependence = checkpoint.isSleeping && { isDependent: true };
       for (const offset of checkpoint.offsetsLeft()) {
         const behind = index.behind(offset);
         if (behind === 0) continue;
         this.keys++;
         this.messages += behind;
         if (behind > (this.#longest[MAX_LISTED_BLOCKED_KEYS - 1]?.behind ?? 0))
-          this.#list({ topic: queue.topic.name, queueId: queue.queueId, offset, attempts, behind });
+          this.#list({ topic: queue.topic.name, queueId: queue.queueId, offset, attempts, behind, ...dependence });
       }
     }
     const { size } = popped.waiting;
@@ -50,6 +51,7 @@ export class BlockedKeySummary {
   }
 }
 
-function isBlocking({ attempts, delivery, isHeld }: Checkpoint, logTimeMs: number): boolean {
-  return attempts > 0 || delivery.phase === Phase.failed || (isHeld && delivery.sinceMs !== 0 && logTimeMs - delivery.sinceMs >= SLOW_MS);
+function isBlocking({ attempts, delivery, isHeld, isSleeping }: Checkpoint, logTimeMs: number): boolean {
+  if (attempts > 0 || delivery.phase === Phase.failed) return true;
+  return (isHeld || isSleeping) && delivery.sinceMs !== 0 && logTimeMs - delivery.sinceMs >= SLOW_MS;
 }
