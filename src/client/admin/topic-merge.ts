@@ -24,12 +24,26 @@ export async function mergeTopics(port: TopicPort, topic: string): Promise<Topic
   if (absent !== undefined) throw awayError(topic, [absent.brokerName]);
 
   const hidden = described.filter(({ topicId }) => topicId !== record.topicId);
-  if (hidden.length > 0) await placeReaders(port, topic, described);
+  if (hidden.length === 0) return topics.put(record, described);
+  for (const { describedBy } of hidden) await assertMerges(port, describedBy, topic);
+  await placeReaders(port, topic, described);
 
-  // These go first, so that a feature level that is too low leaves the visible topic as it is.
+  // The visible topic goes first: a later change through one of its groups that lacks this record would delete the merged queues.
+  for (const brokerName of new Set(places.map((place) => place.brokerName))) {
+    if (hidden.some(({ describedBy }) => describedBy === brokerName)) continue;
+    const known = described.some(({ describedBy }) => describedBy === brokerName);
+    await port.askLeader(brokerName, Op.topicPut, { ...record, known }, ADMIN_TIMEOUT_MS);
+  }
   for (const { describedBy, topicId } of hidden)
     await port.askLeader(describedBy, Op.topicPut, { ...record, replaces: topicId }, ADMIN_TIMEOUT_MS);
   return topics.put(record, described);
+}
+
+async function assertMerges(port: TopicPort, brokerName: string, topic: string): Promise<void> {
+  const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] }, ADMIN_TIMEOUT_MS);
+  // Seals have the same feature level.
+  if (body.seals !== true)
+    throw new LedgerError('FEATURE_LEVEL', `merging ${topic} needs feature level 12: finish the upgrade of ${brokerName}, then try again`);
 }
 
 /** A consumer group that has read only one of the topics could begin at the end of the other's queues, and skip their messages. */

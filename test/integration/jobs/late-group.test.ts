@@ -196,6 +196,21 @@ describe('a job queue that was created twice', () => {
     await restartOnly(cluster, ...GROUPS);
   }
 
+  /** It is in `b`, and the visible topic in `a` and `c`. */
+  async function hideOneJob(cluster: Cluster) {
+    await restartOnly(cluster, 'b');
+    await put(cluster, 'mails', ['b'], 7);
+    await cluster.client().jobs('mails').add('hidden');
+    await restartOnly(cluster, 'a', 'c');
+    await put(cluster, 'mails', ['a', 'c'], 3);
+  }
+
+  /** Twice, so that its version exceeds that of a merge. */
+  async function updateOnlyIn(cluster: Cluster, brokerName: string) {
+    await restartOnly(cluster, brokerName);
+    for (const queues of [20, 21]) await topicsOf(coreOf(cluster)).update('mails', { queues });
+  }
+
   test('runs the jobs of both once after a merge, on a worker that is running', () =>
     simulate(1, GROUPS, async (cluster) => {
       await createTwice(cluster);
@@ -251,13 +266,8 @@ describe('a job queue that was created twice', () => {
 
   test('is not merged while a late broker group may have a newer record, which would drop the merged queues', () =>
     simulate(1, GROUPS, async (cluster) => {
-      await restartOnly(cluster, 'b');
-      await put(cluster, 'mails', ['b'], 7);
-      await cluster.client().jobs('mails').add('hidden');
-      await restartOnly(cluster, 'a', 'c');
-      await put(cluster, 'mails', ['a', 'c'], 3);
-      await restartOnly(cluster, 'c');
-      for (const queues of [20, 21]) await topicsOf(coreOf(cluster)).update('mails', { queues });
+      await hideOneJob(cluster);
+      await updateOnlyIn(cluster, 'c');
       await restartOnly(cluster, 'a', 'b');
       const early = await mergeTopics(portOf(cluster), 'mails').catch((error: unknown) => error);
 
@@ -268,6 +278,56 @@ describe('a job queue that was created twice', () => {
       expect(messagesIn(parts.flatMap(({ queues }) => queues))).toBe(1);
       expect(early).toMatchObject({ code: 'NO_ROUTE' });
     }));
+
+  test('keeps the hidden jobs if a broker group misses the merge, and then changes the topic alone', () =>
+    simulate(1, GROUPS, async (cluster) => {
+      await hideOneJob(cluster);
+      await restartOnly(cluster, ...GROUPS);
+      const port = portOf(cluster);
+      const askLeader: typeof port.askLeader = (brokerName, op, ...rest) => {
+        if (op === Op.topicPut) cluster.kill('c');
+        return port.askLeader(brokerName, op, ...rest);
+      };
+      await expect(mergeTopics({ ...port, askLeader }, 'mails').then(assertApplied)).rejects.toThrow();
+      await updateOnlyIn(cluster, 'c');
+
+      await restartOnly(cluster, ...GROUPS);
+      await cluster.sleep(20_000);
+      assertApplied(await mergeTopics(portOf(cluster), 'mails'));
+      expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 1 });
+    }));
+
+  test('takes jobs while its merge is interrupted, and runs each once', () =>
+    simulate(1, GROUPS, async (cluster) => {
+      await hideOneJob(cluster);
+      await restartOnly(cluster, ...GROUPS);
+      const ran: string[] = [];
+      const queue = cluster.client().jobs('mails');
+      await queue.work((job) => void ran.push(job.text()));
+      const port = portOf(cluster);
+      const askLeader: typeof port.askLeader = (brokerName, op, ...rest) =>
+        op === Op.topicPut && brokerName === 'b' ? Promise.reject(new Error('interrupted')) : port.askLeader(brokerName, op, ...rest);
+      await expect(mergeTopics({ ...port, askLeader }, 'mails')).rejects.toThrow('interrupted');
+      await cluster.sleep(5_000);
+      for (let i = 0; i < 30; i++) await queue.add(`${i}`, { orderingKey: `${i}` });
+
+      assertApplied(await mergeTopics(port, 'mails'));
+      await cluster.sleep(40_000);
+      expect([ran.length, new Set(ran).size]).toEqual([31, 31]);
+    }));
+
+  test('stays as it is while the hidden topic is below feature level 12', () =>
+    simulate(
+      1,
+      GROUPS,
+      async (cluster) => {
+        for (const brokerName of GROUPS) await coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level: 11 });
+        await createTwice(cluster);
+        await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('FEATURE_LEVEL');
+        expect((await routeAt(cluster, 'a', ['mails'])).topics).toMatchObject([{ version: 1 }]);
+      },
+      { featureLevelAutoRaise: 'off' },
+    ));
 
   test('is merged after a lost broker group is given up', () =>
     simulate(1, GROUPS, async (cluster) => {
