@@ -15,10 +15,12 @@ export const firstOffset = (): number => current;
 /** A client's offset as the brokers' state has it. */
 export const plainOffset = (offset: number): number => Math.max(0, offset - current);
 
-/** The shift applies to all replicas in this process, from their first entry on. */
 export async function withShiftOf<T>(seed: number, work: () => Promise<T>): Promise<T> {
-  if (new Prng(seed ^ SALT).chance(0.5)) return await work();
+  return await (new Prng(seed ^ SALT).chance(0.5) ? work() : withShift(work));
+}
 
+/** The shift applies to all replicas in this process, from their first entry on. */
+export async function withShift<T>(work: () => Promise<T>): Promise<T> {
   const remove = patch(
     OffsetShift.prototype,
     'clear',

@@ -7,7 +7,7 @@ import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { ReplicationMode } from '../../protocol/operations/send.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
-import { isPerm } from '../../protocol/perm.ts';
+import { isPerm, Perm } from '../../protocol/perm.ts';
 import { prioritiesField } from '../../protocol/priorities.ts';
 import type { TopicRecord } from '../../routing/records.ts';
 import { needsOfRecord } from '../access/topic-needs.ts';
@@ -29,12 +29,14 @@ import type { ClusterMemory } from './foreign-topic-recorder.ts';
 import {
   changeOfRecord,
   mergeOfRecord,
+  placeOf,
   putFault,
   putOfRecord,
   recordFault,
   recordOfRequest,
   routeOfRecord,
 } from './state/topic-records.ts';
+import type { TopicState } from './state/topics.ts';
 import type { ClusterTopics } from './topic-reconciler.ts';
 import { TopicWarnings } from './topic-warnings.ts';
 
@@ -49,6 +51,13 @@ export interface TopicServiceOptions {
 
 const isReplication = (mode: number): boolean => Number.isInteger(mode) && mode >= ReplicationMode.leader && mode <= ReplicationMode.all;
 const isQueueCount = (queues: number): boolean => Number.isInteger(queues) && queues >= 1 && queues <= StateLimits.maxQueuesPerTopic;
+
+/**
+ * Whether the topic's queues here are closed and unused, as they are while it spreads to this group. They are then described without the
+ * shift, because clients up to 0.5.0 set start offsets only in queues that end at 0. That offset means the same place under every shift.
+ */
+const isArriving = ({ placement, queues }: TopicState, brokerName: string): boolean =>
+  placeOf(placement, brokerName)?.perm === Perm.read && queues.every(({ nextOffset }) => nextOffset === 0);
 
 const YOUNG = { from: 'young', timeMs: 0 } as const;
 
@@ -265,7 +274,7 @@ export class TopicService {
           ...(numbered && { number: topic.id }),
           ...(dedup && { dedup }),
           ...(movedAway !== null && movedAway !== 'order' && { movedAway }),
-          ...shifted,
+          ...(!(names.length === 1 && isArriving(topic, state.brokerName)) && shifted),
         };
         described.push(warnings.isUnordered(topic) ? { ...description, unordered: true } : description);
       }

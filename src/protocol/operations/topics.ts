@@ -1,6 +1,6 @@
 import { GROUP_MARKS } from '../group-mark.ts';
 import { boundaryOffset } from '../offset-fields.ts';
-import { bool, int, list, map, oneOf, optional, u16, u53, type Value } from '../schema.ts';
+import { bool, int, list, map, oneOf, optional, u16, u53, type Value, withOffsets } from '../schema.ts';
 import { empty } from './connection.ts';
 import { dedupUse } from './dedup.ts';
 import { name, operation } from './operation.ts';
@@ -71,12 +71,18 @@ const topicDescription = map({
   number: optional(u53),
   /** Missing: no message with a deduplication key was stored in this broker group. */
   dedup: optional(dedupUse),
-  /** The last shifts of the broker group's offsets, oldest first. Missing: it has none. */
+  /** The last shifts of the broker group's offsets, oldest first. Missing: the offsets in `queues` are not shifted. */
   shifts: optional(list(u53)),
   /** The job queue has left this broker group, by a move of its own or with a drain. */
   movedAway: optional(oneOf('move', 'drain')),
 });
 export type TopicDescription = Value<typeof topicDescription>;
+
+/** Its offsets are shifted only if it says so. */
+const listedTopic = withOffsets<TopicDescription>(
+  (value, field) => topicDescription(value, field),
+  (topic, change, scope) => (topic.shifts && topicDescription.mapOffsets?.(topic, change, scope)) ?? topic,
+);
 
 /** The offset at which the queues of a topic once began. */
 export const shiftOf = (topic: Pick<TopicDescription, 'shifts'> | undefined): number => topic?.shifts?.at(-1) ?? 0;
@@ -100,7 +106,7 @@ export const topicList = operation(33, {
     confinedTo: optional(name),
   }),
   response: map({
-    topics: list(topicDescription),
+    topics: list(listedTopic),
     /** Where the next part begins. Missing: this was the last one. */
     next: optional(u53),
     /** Mark of the broker group that responds. Missing: `open`. */
