@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { deafnessOf, surveyWithEcho } from '../../standby/operating/deafness.ts';
+import { deafnessOf, surveyWithEcho, unseenStandbyOf } from '../../standby/operating/deafness.ts';
 import { promote } from '../../standby/operating/promotion.ts';
 import { rejoin } from '../../standby/operating/rejoin.ts';
 import { doubtOf, type GroupSurvey, obstacleOf, problemsOf, Refusal, rivalOf, type Site } from '../../standby/operating/survey.ts';
@@ -35,7 +35,9 @@ export async function showStatus(context: Context, flags: SiteFlags): Promise<vo
   const problems = [...rivals.flatMap((text) => text ?? []), ...(flaw === IGNORES_CONDITION ? [flaw] : [])];
   const pending = survey.filter(({ record }) => record !== undefined && record.rejoin < record.generation);
   const lost = await lostTails(context, site, pending);
-  problems.push(...(await deafnessOf(site, survey)));
+  problems.push(...deafnessOf(site, survey));
+  const unseen = await unseenStandbyOf(site, survey);
+  if (unseen !== null) note(context, `warning: ${unseen}`);
   if (flags.json) writeJson(context, { clusterId: site.clusterId, standbyOf: site.standbyOf, groups, problems, lost });
   else {
     const rows = groups.map(({ brokerName, state, replicas, answering, lagMs }) => [

@@ -24,14 +24,19 @@ export async function surveyWithEcho(site: Site, onWait?: (text: string) => void
   }
 }
 
-/** Why the site that serves would not learn of a promotion, as far as this one can tell. Rejects with a StoreError. */
-export async function deafnessOf(site: Site, groups: readonly GroupSurvey[]): Promise<string[]> {
+/**
+ * A warning for the site that serves. It cannot tell a standby that has yet to start from one with a copied bucket; the standby can.
+ * Rejects with a StoreError.
+ */
+export async function unseenStandbyOf(site: Site, groups: readonly GroupSurvey[]): Promise<string | null> {
   const { store, standbyOf } = site;
-  if (groups.every(({ isOwn, record }) => isOwn && record === undefined) && !(await hasOtherSite(store, site)))
-    return [
-      `no replica of site ${standbyOf} has written to ${store.url}, so this site would not notice its promotion. Start that site. ${SAME_BUCKET}`,
-    ];
+  const wasNeverReplaced = groups.every(({ isOwn, record }) => isOwn && record === undefined);
+  if (!wasNeverReplaced || (await hasOtherSite(store, site))) return null;
+  return `no replica of site ${standbyOf} has written to ${store.url}. If that site runs already, this one would not notice its promotion. ${SAME_BUCKET}`;
+}
 
+/** Why the site that serves would not learn of this one's promotion. */
+export function deafnessOf({ standbyOf }: Site, groups: readonly GroupSurvey[]): string[] {
   return groups.filter(isUnheard).map(({ brokerName, reports }) => {
     const cause = reports.find(({ copy }) => copy?.callError)?.copy?.callError ?? `${SAME_BUCKET}. Their clocks must agree within an hour`;
     return `broker group ${brokerName} of site ${standbyOf} has not confirmed that it reads what this site writes, so it may not stop for a promotion. ${cause}`;

@@ -3,7 +3,7 @@ import { openCore } from '../../../src/client/open-core.ts';
 import { OTHER_SITE_MS } from '../../../src/client/sites/site-choice.ts';
 import { StoreError } from '../../../src/io/object-store.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { deafnessOf, surveyWithEcho } from '../../../src/standby/operating/deafness.ts';
+import { deafnessOf, surveyWithEcho, unseenStandbyOf } from '../../../src/standby/operating/deafness.ts';
 import { forced, planned, rejoined, resume } from '../../sim/standby/scenarios.ts';
 import { SITES, type SiteName, TwoSites, type TwoSitesOptions } from '../../sim/standby/two-sites.ts';
 import { WireClient } from '../../sim/wire-client.ts';
@@ -122,6 +122,7 @@ test('a client without a valid proof stops no site', async () => {
 
 describe('the echo', () => {
   const deafness = (world: TwoSites, site: SiteName) => world.run(site, async (at) => deafnessOf(at, await surveyWithEcho(at)));
+  const warning = (world: TwoSites) => world.run('east', async (at) => unseenStandbyOf(at, await surveyWithEcho(at)));
 
   test('is awaited after a start, stays while the sites share the store, and ends when the standby may not write', async () => {
     using world = new TwoSites(1, ALONE);
@@ -134,6 +135,7 @@ describe('the echo', () => {
     world.start('east-a1');
     await world.pass(320_000);
     expect([await deafness(world, 'east'), await deafness(world, 'west')]).toEqual([[], []]);
+    expect(await warning(world)).toBeNull();
 
     world.checks.length = 0;
     world.store.refuses = (name) => name.includes('/calls-west/');
@@ -159,6 +161,7 @@ describe('the echo', () => {
     contents.put = (name, bytes) => (name.includes('-west/') ? Promise.resolve() : put(name, bytes));
     await world.install();
     await world.pass(30_000);
-    for (const site of SITES) expect(await deafness(world, site)).toEqual([expect.stringContaining('not a copy')]);
+    expect(await deafness(world, 'west')).toEqual([expect.stringContaining('not a copy')]);
+    expect(await warning(world)).toContain('not a copy');
   });
 });

@@ -44,7 +44,7 @@ export class OneBroker {
     const logger = createLogger({ level: 'silent', fields: {}, clock: io.clock, destination: undefined });
     const server = await startServer({ ...config, ...unchecked }, io, { logger, onEvent: (name, fields) => events.push([name, fields]) });
     while (server.broker?.ready !== true) await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
-    return new OneBroker(directory, port, server, events);
+    return new OneBroker(directory, config.port, server, events);
   }
 
   get endpoint(): string {
