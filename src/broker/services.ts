@@ -218,7 +218,10 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     transactions,
     diagnosis: new DiagnosisService(context, { ...ofRetention, transactions, popConsumers: pops.registry }),
     publisher: new TopicPublisher(state, options.routes, brokerName),
-    routes: new RoutePushes(scheduler, options.routes, access, () => !catchUp.isDone && leadership.leader && !leadership.isEstablished),
+    routes: new RoutePushes(scheduler, options.routes, access, {
+      isStartingLeader: () => !catchUp.isDone && leadership.leader && !leadership.isEstablished,
+      isDrill: () => state.archive.isDrill,
+    }),
     lists,
     revocation: new Revocation(context, accounts, [pulls, pops]),
   };

@@ -38,6 +38,8 @@ export interface RestoreOptions {
   readonly isToEnd: boolean;
   /** New messages get the offsets that the original has used since. */
   readonly keepsOffsets?: boolean;
+  /** The group will not expect the other broker groups of the original. */
+  readonly isDrill?: boolean;
   onProgress?(doneBytes: number, totalBytes: number): void;
 }
 
@@ -90,6 +92,7 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
     await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify({ ...note, restoredIndex: log.lastIndex }));
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: RESTORED_LEVEL }));
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'restored' }));
+    if (options.isDrill) await writer.appendEntry(EntryType.command, encodeCommand({ type: 'drillBegin' }));
     if (options.keepsOffsets) await writer.appendEntry(EntryType.command, encodeCommand({ type: 'offsetsKept', term: nextTerm() }));
     await writer.appendEntry(EntryType.membership, encodeMembership(membershipOf(config, incarnation, source.epoch + 1)));
   } finally {

@@ -17,4 +17,6 @@ export const ARCHIVE_COMMANDS = {
   takenBack: command(216, LevelOf.shiftedOffsets, { generation: number, keepsOffsets: flag }),
   /** Never proposed: a promotion or a restore appends it, if the jump to this term must not shift the offsets. */
   offsetsKept: command(217, LevelOf.shiftedOffsets, { term: number }),
+  /** Never proposed: a restore for a drill appends it. */
+  drillBegin: command(218, LevelOf.foreignTopics, {}),
 };

@@ -4,11 +4,13 @@ import { LevelOf } from '../settings/state/feature-level.ts';
 import type { OffsetShift } from '../shift/state.ts';
 import type { CommandIn, CommandsIn } from '../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../state/state-table.ts';
+import type { ForeignTopics } from '../topics/state/foreign-topics.ts';
 import type { ARCHIVE_COMMANDS } from './commands.ts';
 
 interface ArchiveStatePorts {
   readonly groups: Groups;
   readonly shift: OffsetShift;
+  readonly foreignTopics: ForeignTopics;
   groupChanged(group: string): void;
   /** From this entry on, tokens exceed all that another log may have given out. */
   raiseTokens(entry: AppliedEntry): void;
@@ -30,6 +32,8 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   generation = 0;
   /** The handover for which the group has stopped; 0: it has not. */
   supersededBy = 0;
+  /** The group was restored for a drill, which may leave out other broker groups. It ends when the group gets an archive. */
+  isDrill = false;
 
   constructor(ports: ArchiveStatePorts) {
     this.#ports = ports;
@@ -39,6 +43,11 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
     switch (command.type) {
       case 'historyBegin':
         this.historyId = command.id;
+        this.isDrill = false;
+        break;
+      case 'drillBegin':
+        this.isDrill = true;
+        this.#ports.foreignTopics.clear();
         break;
       case 'restored':
         this.#continueAt(entry, true);
@@ -99,12 +108,13 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   }
 
   pack(): unknown {
-    const ofSites = this.generation + this.supersededBy === 0 ? [] : [this.generation, this.supersededBy];
-    return [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, ...ofSites];
+    const ofSites = this.generation + this.supersededBy === 0 && !this.isDrill ? [] : [this.generation, this.supersededBy];
+    return [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, ...ofSites, ...(this.isDrill ? [true] : [])];
   }
 
   unpack(packed: unknown): void {
-    const fields = packed as [number, boolean, number, number, number?, number?];
+    const fields = packed as [number, boolean, number, number, number?, number?, boolean?];
     [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] = fields;
+    this.isDrill = fields[6] ?? false;
   }
 }

@@ -28,6 +28,13 @@ interface Changed {
   readonly topics: Set<string>;
 }
 
+interface RoutePushPorts {
+  /** Whether this replica leads, but has not applied the log that it found at its start. */
+  isStartingLeader(): boolean;
+  /** A drill reports no broker group as absent, although its topics may name some that were not restored. */
+  isDrill(): boolean;
+}
+
 /**
  * Answers route requests, and pushes route changes to the sessions that asked for the topics. A pass over many sessions takes several
  * turns of the event loop. Changes that occur meanwhile share the next pass.
@@ -36,7 +43,7 @@ export class RoutePushes implements Lifecycle {
   readonly #scheduler: Scheduler;
   readonly #routes: OwnRoutes;
   readonly #access: Access;
-  readonly #isStartingLeader: () => boolean;
+  readonly #ports: RoutePushPorts;
   /** Topics that each session has asked for. */
   readonly #asked = new Map<Session, Set<string>>();
   readonly #waitingNames = new WeakMap<Session, number>();
@@ -45,9 +52,8 @@ export class RoutePushes implements Lifecycle {
   #changed: Changed | null = null;
   #isPushing = false;
 
-  /** @param isStartingLeader whether this replica leads, but has not applied the log that it found at its start */
-  constructor(scheduler: Scheduler, routes: OwnRoutes, access: Access, isStartingLeader = (): boolean => false) {
-    this.#isStartingLeader = isStartingLeader;
+  constructor(scheduler: Scheduler, routes: OwnRoutes, access: Access, ports: RoutePushPorts) {
+    this.#ports = ports;
     this.#scheduler = scheduler;
     this.#routes = routes;
     this.#access = access;
@@ -62,7 +68,7 @@ export class RoutePushes implements Lifecycle {
     const respond = (): void => {
       const routes = this.#routesFor(session, topics);
       // Clients believe the leaders that a topic does not exist.
-      const mayLackTopics = routes.topics.length < topics.length && this.#isStartingLeader();
+      const mayLackTopics = routes.topics.length < topics.length && this.#ports.isStartingLeader();
       if (mayLackTopics) session.refuse(requestId, 'NOT_READY', 'the leader is still reading its topics; try again');
       else session.respondInSteps(Op.route, requestId, routes);
     };
@@ -88,10 +94,10 @@ export class RoutePushes implements Lifecycle {
       if (reason !== null) refused.push({ topic, reason });
       return reason === null;
     };
-    const answer = this.#routes.route(this.#access.mode === 'open' ? named : named.slice(0, MAX_CHECKED).filter(isSeen));
+    const { absent, ...answer } = this.#routes.route(this.#access.mode === 'open' ? named : named.slice(0, MAX_CHECKED).filter(isSeen));
     for (const { topic } of answer.topics) wanted.add(topic);
     if (!session.closed) this.#asked.set(session, wanted);
-    return refused.length === 0 ? answer : { ...answer, refused };
+    return { ...answer, ...(absent && !this.#ports.isDrill() && { absent }), ...(refused.length > 0 && { refused }) };
   }
 
   closed(session: Session): void {

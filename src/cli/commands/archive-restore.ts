@@ -75,6 +75,7 @@ async function run(context: Context, { from, time, history, replace = false, kee
     plan,
     isToEnd: timeMs === null,
     keepsOffsets: keepOffsets || isDrill,
+    isDrill,
     onProgress,
   });
   const elapsedMs = Math.round(performance.now() - beganMs);
