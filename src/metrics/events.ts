@@ -142,6 +142,7 @@ export const EVENTS = {
   'waiting job blocks its key': 'warn',
   'feature level raised': 'info',
   'topic reconciled': 'info',
+  'restored topic deleted': 'warn',
   'topic reopened': 'warn',
   'topic seal': 'info',
   'user reconciled': 'info',

@@ -133,11 +133,19 @@ export class TopicReconciler implements Deadline, Lifecycle {
 
   #put(from: string, record: TopicRecord): void {
     if (putFault(record) !== null) return;
+    const { topics, archive } = this.#context.state;
     this.#once(record.name, (done) => {
+      const endsRestored = record.deleted && topics.named(record.name) !== undefined && archive.isHeld;
       this.#commands.propose(putOfRecord(record), (error) => {
         done();
         const { name: topic, incarnation, version } = record;
         this.#context.metrics.event('topic reconciled', { topic, incarnation, version, from, error: error ?? '' });
+        if (endsRestored && error === null)
+          this.#context.metrics.event('restored topic deleted', {
+            topic,
+            reason: `broker group ${from} has deleted it after the restored time`,
+            remedy: `to bring it back, run 'ledgermq archive replay ${topic} --from URL --create --groups --waiting'`,
+          });
       });
     });
   }

@@ -21,6 +21,8 @@ interface RestoreFlags extends Record<string, unknown> {
 
 const DRILL =
   'the replica has no archiveUrl, so this counts as a drill, and offsets are not shifted. If clients will move to this cluster, restore with the setting archiveUrl: otherwise readers that keep their own offsets skip messages';
+const DELETED_AGAIN =
+  'if other broker groups kept running, a topic that they have deleted since the restored time is deleted here, too. `ledgermq archive replay TOPIC --from URL --create --groups --waiting` brings it back';
 
 export function registerRestore(archive: Command, context: Context): void {
   const restore = archive
@@ -62,6 +64,7 @@ async function run(context: Context, { from, time, history, replace = false, kee
   note(context, `the restored group will have feature level ${RESTORED_LEVEL}, whatever it had then; older releases cannot run it`);
   const isDrill = !replace && archiveUrl === '';
   if (isDrill && !keepOffsets) note(context, DRILL);
+  if (replace) note(context, DELETED_AGAIN);
   using _directory = await holdDirectory(dataDir);
   const progress = new Progress(context, 2_000);
   const onProgress = (doneBytes: number, totalBytes: number): void =>

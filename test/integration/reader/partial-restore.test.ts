@@ -67,3 +67,9 @@ test('a real restore of one broker group does not create the topics of the other
   expect((await run(real, 'definitions apply -', DEFINITIONS)).exit).not.toBe(0);
   expect((await run(real, 'topic create mails')).stderr).toContain('cluster remove b --force');
 });
+
+test('a restore with --replace says that deleted topics stay deleted', LONG, async () => {
+  const laterMs = Date.now() + 3_600_000;
+  using _now = vi.spyOn(Date, 'now').mockReturnValue(laterMs);
+  expect((await restore('original', '--replace')).stderr).toMatch(/is deleted here, too.*archive replay/);
+});

@@ -429,6 +429,17 @@ describe('topics over several broker groups', () => {
     expect((await topics.create('later', wanted)).record.placement.map(({ brokerName }) => brokerName)).toContain('b');
   });
 
+  test('a restored group warns when it takes over the deletion of a topic', async () => {
+    const { topics, group, down, vine, pass } = cluster(FEATURE_LEVELS.v11);
+    await topics.create('T', wanted);
+    group('c').machine.archive.isHeld = true;
+    for (const set of [down, vine.cut]) set.add('b').add('c');
+    await topics.delete('T');
+    vine.cut.clear();
+    pass();
+    expect(['b', 'c'].map((name) => group(name).events.includes('restored topic deleted'))).toEqual([false, true]);
+  });
+
   test('what a record of another group asks for', () => {
     const base: TopicRecord = {
       name: 'T',
