@@ -107,7 +107,13 @@ export class HolderQuestions {
 
     // A group that has not heard of the move yet may still take the key.
     if (topic.version < question.version && !isClosedIn(topic, state.brokerName)) return;
-    if (question.isRetry === 1) await commands.commit({ type: 'formerHomesAdd', topicId: topic.id, brokerNames: [peer] });
+    if (question.isRetry === 1)
+      await commands.commit({
+        type: 'formerHomesAdd',
+        topicId: topic.id,
+        brokerNames: [peer],
+        isLenient: state.moves.lenient.has(topic.id),
+      });
 
     const nowMs = replica.logTimeMs();
     const holders: string[] = [];

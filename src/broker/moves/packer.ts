@@ -1,8 +1,6 @@
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
-import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { MAX_PARCEL_JOBS, type TimerCursor } from '../../protocol/operations/moves.ts';
-import { Property } from '../../protocol/properties.ts';
 import { BatchReader } from '../../protocol/record-batch-reader.ts';
 import type { BrokerContext } from '../context.ts';
 import { timeOfDayOf } from '../delay/clock-wait.ts';
@@ -27,15 +25,13 @@ export class Packer {
   readonly #context: BrokerContext;
   readonly #waiting: WaitingReferences;
   readonly #topicId: number;
-  readonly #withResults: boolean;
   readonly #ids = new Set<string>();
   #sizeBytes = 0;
 
-  constructor(context: BrokerContext, waiting: WaitingReferences, topicId: number, withResults: boolean) {
+  constructor(context: BrokerContext, waiting: WaitingReferences, topicId: number) {
     this.#context = context;
     this.#waiting = waiting;
     this.#topicId = topicId;
-    this.#withResults = withResults;
   }
 
   /** @returns where the next parcel begins; undefined at the end of the timers */
@@ -68,7 +64,7 @@ export class Packer {
     let left = 0;
     for (let i = first; i < first + reference.count; i++) {
       if (cancelled.has(reference.position, i)) continue;
-      if (reader === null || (!this.#withResults && findMessageProperty(stored, i, Property.keepResult) !== null)) {
+      if (reader === null) {
         left++;
         continue;
       }

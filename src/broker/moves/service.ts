@@ -67,7 +67,7 @@ export class MoveService {
     const { commands, context } = this.#parts;
     const { id: topicId, placement } = this.#topicOf(request);
     const brokerNames = placement.map(({ brokerName }) => brokerName).filter((name) => name !== context.state.brokerName);
-    await commands.commit({ type: 'formerHomesAdd', topicId, brokerNames });
+    await commands.commit({ type: 'formerHomesAdd', topicId, brokerNames, isLenient: request.isLenient });
   }
 
   async jobsOut(request: RequestBody<'moveJobsOut'>): Promise<ReadyAnswer<'moveJobsOut'>> {
@@ -87,10 +87,10 @@ export class MoveService {
     return withBytes<ResponseBody<'moveJobsOut'>>({ ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } }, batches);
   }
 
-  async #pack(topic: TopicState, { to, above, cursor, withResults }: Required<RequestBody<'moveJobsOut'>>['pack']): Promise<Walked> {
+  async #pack(topic: TopicState, { to, above, cursor }: Required<RequestBody<'moveJobsOut'>>['pack']): Promise<Walked> {
     const { commands, context } = this.#parts;
     this.#checkIs('closed', topic);
-    const packer = new Packer(context, this.#waiting, topic.id, withResults);
+    const packer = new Packer(context, this.#waiting, topic.id);
     const next = await packer.fill(cursor);
 
     const { jobs, references, left } = packer;

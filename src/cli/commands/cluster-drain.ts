@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
 import { counted } from '../../base/counted.ts';
-import { ADMIN_TIMEOUT_MS, askAll } from '../../client/admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
 import { keptResultsAt } from '../../client/admin/kept-results.ts';
 import { isApplied, removeLostGroup } from '../../client/admin/lost-group.ts';
 import { deadLettersAt } from '../../client/admin/partial-lists.ts';
 import { jobQueuesAt } from '../../client/admin/queue-moves.ts';
 import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts';
 import { topicPortOf } from '../../client/admin/topic-admin.ts';
-import { isDrained, isOnlyOpenIn } from '../../client/admin/topic-plan.ts';
+import { isDrained } from '../../client/admin/topic-plan.ts';
 import type { TopicOutcome } from '../../client/admin/topic-records.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
@@ -23,7 +23,6 @@ import { note, write, writeJson } from '../output/output.ts';
 import { reportGroups } from '../output/topic-report.ts';
 
 const MAX_NAMED = 20;
-const ADVICE_MS = 2_000;
 
 interface DrainFlags extends ClientFlags, KeepOrderFlags, YesFlags {
   readonly undo?: boolean;
@@ -38,7 +37,7 @@ export function registerDrain(cluster: Command, context: Context): void {
     cluster
       .command('drain')
       .description(
-        'Drains a broker group: its queues accept no new messages, and consumers read them until they are empty. Its schedules, new messages and new topics go to the other groups, and each of its job queues moves as with `topic move`.',
+        'Drains a broker group: its queues accept no new messages, and consumers read them until they are empty. Its schedules, new messages and new topics go to the other groups. With --keep-order, its job queues take their delayed jobs along, as with `topic move`.',
       )
       .argument('<brokerName>')
       .option('--undo', 'end the draining: the group accepts messages and topics again, and gets its job queues back')
@@ -133,24 +132,14 @@ async function queuesWithResults(session: AdminSession, brokerName: string): Pro
 const jobQueueNames = async (session: AdminSession, brokerName: string): Promise<Set<string>> =>
   new Set((await jobQueuesAt(session.groups(), brokerName, ADMIN_TIMEOUT_MS)).map(({ topic }) => topic));
 
-/** Whether all broker groups that answer can move a job queue with its order and keys. @param topic any */
-async function canSeal(session: AdminSession, topic: string): Promise<boolean> {
-  const port = session.groups();
-  const { answers } = await askAll(await port.brokerNames(), (name) => port.askLeader(name, Op.topicList, { topics: [topic] }, ADVICE_MS));
-  return answers.every(({ body }) => body.body.seals === true);
-}
-
 const listText = (names: readonly string[]): string =>
   names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '');
 
-/** The topics that a drain closes in the broker group, or that its end opens there, except job queues that move with their keys. */
+/** The topics that a drain closes in the broker group, or that its end opens there. */
 async function keyMovesOf(session: AdminSession, brokerName: string, isUndo: boolean): Promise<KeyMove[]> {
   const { topics } = (await session.leader(Op.topicList, { topics: [] }, brokerName)).body;
-  const isSealed = !isUndo && topics[0] !== undefined && (await canSeal(session, topics[0].topic));
-  const moving = isSealed ? await jobQueueNames(session, brokerName) : new Set();
   return topics
-    .filter((each) => each.movedAway === undefined && !(moving.has(each.topic) && isOnlyOpenIn(each, brokerName)))
-    .filter((each) => isDrained(each, brokerName) === isUndo)
+    .filter((each) => each.movedAway !== 'move' && isDrained(each, brokerName) === isUndo)
     .map(({ topic, placement }) => ({ topic, placement, changesGroups: true }));
 }
 

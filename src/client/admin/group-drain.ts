@@ -49,9 +49,9 @@ export class GroupDrain {
   /**
    * Stops writes to all topics in the group. Topics that are created later get no queues there; the existing queues are read until they
    * are empty. A job queue that lives there moves to another group.
-   * @param withResults as in QueueCarrier.carry()
+   * @param keepsOrder also moves job queues as `topic move` does: with their delayed jobs, and with strict keys
    */
-  async drain(keepsOrder: boolean, withResults = false): Promise<TopicOutcome[]> {
+  async drain(keepsOrder: boolean): Promise<TopicOutcome[]> {
     const brokerName = this.#brokerName;
     // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics avoid it.
     const { described, closed, failed } = await this.#topics.described([]);
@@ -68,12 +68,12 @@ export class GroupDrain {
     if (keepsOrder) for (const { record } of moves) await assertSealable(this.#port, record);
 
     await this.#mark('drained', false);
-    const outcomes = await this.#switchAll(moves, 'drain');
+    const outcomes = await this.#switchAll(moves, 'drain', keepsOrder);
     if (!outcomes.every(isApplied)) return outcomes;
     outcomes.push(...(await this.#changeAll(planDrain, keepsOrder)));
     const closedHere = (await this.#topics.describe([])).filter((topic) => topic.describedBy === brokerName);
     if (failed.length === 0) await redivideLimits(this.#port, closedHere);
-    await this.#carry('out', withResults);
+    await this.#carry('out', keepsOrder);
     return outcomes;
   }
 
@@ -90,7 +90,7 @@ export class GroupDrain {
     for (const [home, topics] of Map.groupBy(movable, (topic) => onlyHomeOf(newestRecord(...topic))))
       if (home !== undefined) moves.push(...(await this.#mover.planAll(home, new Map(topics), () => brokerName)));
 
-    const outcomes = await this.#switchAll(moves, 'move');
+    const outcomes = await this.#switchAll(moves, 'move', keepsOrder);
     if (!outcomes.every(isApplied)) return outcomes;
     const reopened = (await this.#planAll(planReopen)).map(({ record }) => ({ ...record, describedBy: brokerName }));
     await redivideLimits(this.#port, reopened);
@@ -99,7 +99,7 @@ export class GroupDrain {
       const warning = `${topic} is spread now: when all its broker groups answer, run \`ledgermq topic move ${topic} --to ${brokerName}\``;
       outcomes.push(spread.has(topic) ? { ...outcome, warning } : outcome);
     }
-    await this.#carry('in', false);
+    await this.#carry('in', keepsOrder);
     return outcomes;
   }
 
@@ -112,12 +112,14 @@ export class GroupDrain {
   async remove(force: boolean, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
     let left: string[];
     if (force) {
-      await this.drain(false, true);
+      await this.drain(false);
+      await this.#carry('out', true);
       left = await leftOn(this.#port, this.#brokerName).catch(({ message }: Error) => [`messages that could not be counted (${message})`]);
     } else {
-      await this.#carry('out', true);
+      await this.#carry('out', false);
       left = await leftOn(this.#port, this.#brokerName);
-      const reasons = `${left.join('; ')}. Repeat the command when consumers have finished its messages, or give them up with --force`;
+      const remedy = 'Repeat the command when consumers have finished its messages, or give them up with --force';
+      const reasons = `${left.join('; ')}. ${remedy}. \`ledgermq topic move\` takes the delayed jobs of a job queue out`;
       if (left.length > 0) throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${reasons}`);
     }
 
@@ -129,10 +131,10 @@ export class GroupDrain {
   }
 
   /** Ends at the first move that a broker group has missed. */
-  async #switchAll(moves: readonly QueueMove[], purpose: 'move' | 'drain'): Promise<TopicOutcome[]> {
+  async #switchAll(moves: readonly QueueMove[], purpose: 'move' | 'drain', isStrict: boolean): Promise<TopicOutcome[]> {
     const outcomes: TopicOutcome[] = [];
     for (const move of moves) {
-      const outcome = await this.#mover.switch(move, purpose);
+      const outcome = await this.#mover.switch(move, purpose, !isStrict);
       outcomes.push(outcome);
       if (!isApplied(outcome)) break;
     }
@@ -140,7 +142,7 @@ export class GroupDrain {
   }
 
   /** For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an interrupted command. */
-  async #carry(direction: 'out' | 'in', withResults: boolean): Promise<void> {
+  async #carry(direction: 'out' | 'in', withJobs: boolean): Promise<void> {
     for (const [topic, described] of Map.groupBy(await this.#topics.describe([]), (each) => each.topic)) {
       for (const { describedBy: from } of described.filter(({ movedAway }) => movedAway !== undefined)) {
         const record = newestRecord(topic, described);
@@ -148,7 +150,7 @@ export class GroupDrain {
         if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
         const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
         await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
-        await carrier.carry(from, withResults);
+        await carrier.carry(from, withJobs);
       }
     }
   }

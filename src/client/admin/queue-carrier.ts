@@ -57,15 +57,17 @@ export class QueueCarrier {
     }
   }
 
-  /** @param withResults also jobs with `keepResult`, whose outcomes clients up to 0.5.0 look for only where they were added */
-  async carry(from: string, withResults: boolean): Promise<Carried> {
+  /** @param withJobs false: only the schedules. Clients up to 0.5.0 can miss a job while it moves, and its outcome afterwards */
+  async carry(from: string, withJobs: boolean): Promise<Carried> {
     const topic = this.#topic;
     const schedules = await new ScheduleAdmin(this.#port, ADMIN_TIMEOUT_MS).moveFrom(from, topic);
     const counts = { delayedJobs: 0, keys: 0, delayedLeft: 0, unfinished: 0 };
     const carried: Carried = { topic, from, to: this.#home, schedules, ...counts, obstacle: null, isDone: false };
     try {
-      await this.#carryJobs(carried, withResults);
-      await this.#carryKeys(carried);
+      if (withJobs) {
+        await this.#carryJobs(carried);
+        await this.#carryKeys(carried);
+      }
     } catch (thrown) {
       const error = asLedgerError(thrown);
       if (!OBSTACLES.has(error.code) || (await this.status(from)).hasParcel) {
@@ -85,7 +87,7 @@ export class QueueCarrier {
     return (await this.#port.askLeader(brokerName, Op.moveStatus, { topic: this.#topic }, ADMIN_TIMEOUT_MS)).body;
   }
 
-  async #carryJobs(carried: Carried, withResults: boolean): Promise<void> {
+  async #carryJobs(carried: Carried): Promise<void> {
     const { topic, from, to } = carried;
     const { lastParcel: above } = await this.status(to);
 
@@ -93,7 +95,7 @@ export class QueueCarrier {
     while (cursor !== undefined) {
       // A group that cannot take jobs must show before they lose their timers.
       await this.#port.askLeader(to, Op.moveJobsIn, { topic, from, number: 0, jobs: [] }, ADMIN_TIMEOUT_MS);
-      const reply = await this.#takeOut(from, { stored: 0, pack: { to, above, cursor, withResults } });
+      const reply = await this.#takeOut(from, { stored: 0, pack: { to, above, cursor } });
       await this.#deliver(from, reply);
       cursor = reply.body.next;
       carried.delayedJobs += reply.body.parcel?.jobs.length ?? 0;

@@ -114,8 +114,11 @@ export class QueueMover {
     }
   }
 
-  /** The queue takes jobs throughout: in its old broker groups until the new one is prepared. */
-  async switch(move: QueueMove, purpose: 'move' | 'drain'): Promise<TopicOutcome> {
+  /**
+   * The queue takes jobs throughout: in its old broker groups until the new one is prepared.
+   * @param isLenient as in the request `moveExpect`
+   */
+  async switch(move: QueueMove, purpose: 'move' | 'drain', isLenient = false): Promise<TopicOutcome> {
     const { from, to, record, described } = move;
     const prepared = await this.#topics.put(record, described);
     if (prepared.groups.some(({ error }) => error !== null) || isOnlyOpenIn(record, to)) return prepared;
@@ -127,7 +130,7 @@ export class QueueMover {
     await carrier.finishParcels();
     for (const { group, isMarked } of (await carrier.status(from)).workers)
       if (isMarked) await this.#port.askLeader(to, Op.jobQueueMark, { topic, group }, ADMIN_TIMEOUT_MS);
-    await this.#port.askLeader(to, Op.moveExpect, { topic }, ADMIN_TIMEOUT_MS);
+    await this.#port.askLeader(to, Op.moveExpect, { topic, isLenient }, ADMIN_TIMEOUT_MS);
     return this.#topics.putSealed(onlyOpenIn(to, record), described, { purpose });
   }
 
@@ -141,7 +144,7 @@ export class QueueMover {
   async settle(record: TopicRecord, to: string, listener?: CarryListener): Promise<void> {
     for (const spread of await TopicSpread.read(this.#port, [record], [to])) await spread.copyTo([]);
     // A drain below feature level 12 has switched the queue without this.
-    await this.#port.askLeader(to, Op.moveExpect, { topic: record.topic }, ADMIN_TIMEOUT_MS);
+    await this.#port.askLeader(to, Op.moveExpect, { topic: record.topic, isLenient: false }, ADMIN_TIMEOUT_MS);
 
     const carrier = new QueueCarrier(this.#port, record, to, listener);
     await carrier.finishParcels();

@@ -26,7 +26,8 @@ export const moveStatus = operation(240, {
 export const moveExpect = operation(241, {
   needs: { topic: 'Update' },
   answeredBy: 'currentLeader',
-  request: map({ topic: name }),
+  /** `isLenient`: it does not wait for a silent group, and does not ask about the keys of jobs with `keepResult`. */
+  request: map({ topic: name, isLenient: bool }),
   response: empty,
 });
 
@@ -40,8 +41,8 @@ const parcelFields = { number: u53, jobs: list(map({ queueId: u16, sizeBytes: u3
 const jobsOutRequest = map({
   topic: name,
   stored: u53,
-  /** `above`: the `lastParcel` of `to`. `withResults`: also jobs with `keepResult`. */
-  pack: optional(map({ to: name, above: u53, cursor: timerCursor, withResults: bool })),
+  /** `above`: the `lastParcel` of `to`. */
+  pack: optional(map({ to: name, above: u53, cursor: timerCursor })),
 });
 
 /** Forgets the parcel with the number `stored`. Answers with the unconfirmed parcel; if there is none, `pack` makes the next. */

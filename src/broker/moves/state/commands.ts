@@ -1,5 +1,5 @@
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, number, text } from '../../state/command.ts';
+import { command, field, flag, number, text } from '../../state/command.ts';
 
 /** The timer of a job, as in a cancellation, and the job as a batch of its own. */
 export type LeavingJob = readonly [level: number, dueMs: number, timerPosition: number, batch: Uint8Array];
@@ -15,7 +15,11 @@ export const MOVE_COMMANDS = {
   parcelAnnounce: command(242, LevelOf.queueMoves, { topicId: number, from: text, number, ids: field<readonly string[]>() }),
   parcelConfirm: command(243, LevelOf.queueMoves, { topicId: number, number }),
   /** These broker groups may have keys and unfinished jobs of the topic. */
-  formerHomesAdd: command(244, LevelOf.queueMoves, { topicId: number, brokerNames: field<readonly string[]>() }),
+  formerHomesAdd: command(244, LevelOf.queueMoves, {
+    topicId: number,
+    brokerNames: field<readonly string[]>(),
+    isLenient: flag,
+  }),
   /** It has no effect if the group was added again after `sinceMs`. */
   formerHomeDrop: command(245, LevelOf.queueMoves, { topicId: number, brokerName: text, sinceMs: number }),
   /** Until the next such command, these messages are duplicates of messages in another broker group. */

@@ -44,6 +44,7 @@ type Packed = readonly [
   arrivals: (readonly [topicId: number, from: string, number: number, awaited: string[]])[],
   formerHomes: (readonly [topicId: number, homes: [brokerName: string, sinceMs: number][]])[],
   duplicates: [msgId: string, holder: string][],
+  lenient: number[],
 ];
 
 /** Both ends of the moves of job queues (docs/decisions/0045), and the guard of the jobs that arrive. Its tables go by topic id. */
@@ -55,6 +56,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   readonly parcels = new Map<number, Parcel>();
   /** The broker groups that may have keys and unfinished jobs, each with the log time at which it was last added. */
   readonly formerHomes = new Map<number, Map<string, number>>();
+  /** The topics whose last move was a drain or an undo without `--keep-order` (former-homes.ts). */
+  readonly lenient = new Set<number>();
   readonly #arrivals = new Map<number, Map<string, Arrival>>();
   readonly #tables: Tables;
   #duplicates = new Map<string, string>();
@@ -132,6 +135,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
         break;
       case 'formerHomesAdd':
         for (const brokerName of command.brokerNames) rowsOf(this.formerHomes, command.topicId).set(brokerName, entry.logTimeMs);
+        if (command.isLenient) this.lenient.add(command.topicId);
+        else this.lenient.delete(command.topicId);
         break;
       case 'formerHomeDrop':
         this.#dropHome(command);
@@ -179,11 +184,11 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   // ---- the table ---------------------------------------------------------------------------------------------------------
 
   topicDropped({ id }: TopicState): void {
-    for (const table of [this.parcels, this.#arrivals, this.formerHomes]) table.delete(id);
+    for (const table of [this.parcels, this.#arrivals, this.formerHomes, this.lenient]) table.delete(id);
   }
 
   clear(): void {
-    for (const table of [this.parcels, this.#arrivals, this.formerHomes, this.#duplicates]) table.clear();
+    for (const table of [this.parcels, this.#arrivals, this.formerHomes, this.lenient, this.#duplicates]) table.clear();
     this.#lastNumber = 0;
   }
 
@@ -196,11 +201,12 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
       ),
       Array.from(this.formerHomes, ([topicId, homes]) => [topicId, [...homes]]),
       [...this.#duplicates],
+      [...this.lenient],
     ];
   }
 
   unpack(packed: unknown): void {
-    const [lastNumber, parcels, arrivals, formerHomes, duplicates] = packed as Packed;
+    const [lastNumber, parcels, arrivals, formerHomes, duplicates, lenient] = packed as Packed;
     const copyOf = ([msgId, queueId, batch]: ParcelJob): ParcelJob => [msgId, queueId, new Uint8Array(batch)];
     this.#lastNumber = lastNumber;
     for (const [topicId, number, to, packedMs, jobs] of parcels)
@@ -208,6 +214,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     for (const [topicId, from, number, ids] of arrivals) this.#announce({ topicId, from, number, ids });
     for (const [topicId, homes] of formerHomes) this.formerHomes.set(topicId, new Map(homes));
     this.#duplicates = new Map(duplicates);
+    for (const topicId of lenient) this.lenient.add(topicId);
   }
 }
 

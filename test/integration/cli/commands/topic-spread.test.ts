@@ -58,7 +58,9 @@ test('a job queue gets one broker group, and another one in a drain, which first
 
   const refused = await atTerminal('\n', 'cluster', 'drain', 'a');
   expect(refused.exit).toBe(1);
-  expect(refused.stderr).toMatch(/moves the keys of unfinished jobs in unique\n.*may move .* in long;.*\n.*dedupKey can be stored again/);
+  expect(refused.stderr).toMatch(
+    /moves the keys of unfinished jobs in mails, unique\n.*may move .* in long;.*\n.*dedupKey can be stored again/,
+  );
   expect(await openGroups('mails')).toEqual(['a']);
   expect(await atTerminal('y\n', 'cluster', 'drain', 'a')).toMatchObject({
     exit: 0,
@@ -70,9 +72,10 @@ test('a job queue gets one broker group, and another one in a drain, which first
   await using _worker = await mails.work((job) => void ran.push(job.text()));
   await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
 
+  await mails.add('later', { delayMs: 3_600_000 });
   expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe('moved 1 delayed job\n');
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
-  expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({ moved: { schedules: 1, delayedJobs: 1 } });
+  expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({ moved: { schedules: 1, delayedJobs: 2 } });
   for (const home of ['a', 'b']) {
     const file = JSON.stringify({ topics: [{ name: 'mails', queues: { [home]: 10 } }] });
     const applied = await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, file);

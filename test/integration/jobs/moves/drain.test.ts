@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { DAY_MS, inLab } from './lab.ts';
+import { DAY_MS, inLab, unique } from './lab.ts';
 
 test('an undo brings back the queues that the drain has moved, and no others', () =>
   inLab(async ({ queue, create, move, topics, homes, delayed }) => {
@@ -9,12 +9,12 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     await queue.setSchedule('daily', { everyMs: DAY_MS });
     await move('b', 'before');
 
-    await topics.drain('a');
+    await topics.drain('a', true);
     expect((await delayed())[0]).toBe(0);
     const [drainedTo = ''] = await homes();
     const chosen = (await homes('after')).includes('b') ? 'c' : 'b';
     await move(chosen, 'after');
-    await topics.open('a');
+    await topics.open('a', true);
     await topics.open(drainedTo);
 
     expect(await Promise.all(['q', 'spread', 'before', 'after'].map(homes))).toEqual([['a'], ['a', 'b'], ['b'], [chosen]]);
@@ -22,8 +22,8 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     expect(await queue.schedules()).toMatchObject([{ brokerName: 'a' }]);
   }));
 
-test('a delayed job with a result leaves only with the removal, and a cancelled one does not block that', () =>
-  inLab(async ({ queue, create, topics, delayed }) => {
+test('a delayed job leaves a drained group with a move, and a cancelled one does not block the removal', () =>
+  inLab(async ({ queue, create, topics, delayed, move }) => {
     const spread = await create('spread');
     const staying = await spread.add('x', { delayMs: DAY_MS });
     await topics.update('spread', { queues: 8 }, ['b']);
@@ -31,11 +31,30 @@ test('a delayed job with a result leaves only with the removal, and a cancelled 
 
     await topics.drain('a');
     expect(await delayed()).toEqual([2, 0, 0]);
+    await expect(topics.remove('a', false)).rejects.toThrow(/2 messages for later.*topic move/);
+    await move('b');
     await expect(topics.remove('a', false)).rejects.toThrow('1 message for later (delayed in spread)');
     await spread.remove(staying);
     await topics.remove('a', false);
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
   }));
+
+test('a forced removal saves the delayed jobs of a job queue', () =>
+  inLab(async ({ queue, topics }) => {
+    const job = await queue.add('x', { delayMs: DAY_MS });
+    await topics.remove('a', true);
+    expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
+  }));
+
+test.each(['--keep-order', 'a later move'])('with %s, a drained job with a result keeps its key', (how) =>
+  inLab(async ({ queue, topics, move, homes }) => {
+    const add = () => queue.add('x', { keepResult: true, ...unique('k') });
+    const job = await add();
+    await topics.drain('a', how === '--keep-order');
+    if (how === 'a later move') await move((await homes()).join());
+    expect(await add()).toMatchObject({ duplicateOf: job.msgId });
+  }),
+);
 
 test('a spread queue moves into one of its groups, and a delayed job joins the later ones of its key', () =>
   inLab(async ({ create, move, homes, topics, delayed }) => {

@@ -10,7 +10,7 @@ import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
 
 const idOf = (low: number): string => `0102030405060708${String(low).padStart(16, '0')}`;
 const RECORD = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
-const PACK = { to: 'broker-b', above: 0, cursor: { list: 0, unit: 0 }, withResults: true };
+const PACK = { to: 'broker-b', above: 0, cursor: { list: 0, unit: 0 } };
 
 class Group extends SmallDisks {
   constructor() {

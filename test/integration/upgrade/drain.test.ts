@@ -1,0 +1,113 @@
+/** The client of 0.5.0 across a `cluster drain` without flags, against today's brokers in simulated time. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, test } from 'vitest';
+import { DAY_MS, inLab, type Lab, range, unique } from '../jobs/moves/lab.ts';
+import { clientOf, SIXTH_RELEASE, unpackBuild } from './builds.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'drain-'));
+afterAll(() => rmSync(dir, { recursive: true }));
+const OlderClient = clientOf(unpackBuild(SIXTH_RELEASE, dir));
+
+const LATER = { delayMs: DAY_MS };
+const PATIENT = { timeoutMs: 90_000 };
+const withOlder = (run: (lab: Lab) => Promise<void>) => inLab((lab) => run({ ...lab, queue: new OlderClient(lab.options).jobs('q') }));
+
+test('delayed jobs are found, removed and run, by id and by key', () =>
+  withOlder(async ({ queue, topics, sleep }) => {
+    const add = async (name: string) => (await queue.add(name, { delayMs: 20_000, ...unique(name) })).msgId;
+    const [paid, early, due] = [await add('paid'), await add('early'), await add('due'), await add('cancelled')];
+    const ran: string[] = [];
+    await queue.work((job) => void ran.push(job.text()));
+    await topics.drain('a');
+
+    expect([await queue.state(due), await queue.get(due)]).toMatchObject([{ state: 'delayed' }, { state: 'delayed' }]);
+    expect(await add('due')).toBe(due);
+    expect([await queue.remove(paid), await queue.remove({ dedupKey: 'cancelled' }), await queue.runNow(early)]).toEqual([
+      true,
+      true,
+      true,
+    ]);
+    await sleep(30_000);
+    expect(ran).toEqual(['early', 'due']);
+  }));
+
+test('reminders that are cancelled during the drain are gone', () =>
+  withOlder(async ({ queue, topics, sleep, setRoundTrip, delayed }) => {
+    const reminders = await queue.addMany(range(300).map((i) => ({ body: 'x', ...LATER, ...unique(`k${i}`) })));
+    setRoundTrip('a', 10);
+    const removals = reminders.map(({ msgId }, i) => sleep(3 * i).then(() => queue.remove(i % 2 === 0 ? msgId : { dedupKey: `k${i}` })));
+    await topics.drain('a');
+
+    expect((await Promise.all(removals)).filter((isRemoved) => !isRemoved)).toEqual([]);
+    expect(await delayed()).toEqual([0, 0, 0]);
+  }));
+
+test.each([
+  ['a window', { dedupKey: 'k' }],
+  ['dedupUntil', unique('k')],
+])('a job that is added again with %s has an outcome, and another can wait for it', (_, key) =>
+  withOlder(async ({ queue, topics }) => {
+    const first = await queue.add('part', { keepResult: true, ...key });
+    await topics.drain('a');
+    const again = await queue.add('part', { keepResult: true, ...key });
+    const last = await queue.add('last', { keepResult: true, after: [first, again] });
+    await queue.work((job) => job.text());
+
+    const outcomes = await Promise.all([first, again, last].map((job) => queue.outcome(job, PATIENT)));
+    expect(outcomes).toMatchObject([{ result: 'part' }, { result: 'part' }, { result: 'last' }]);
+  }),
+);
+
+test('a delayed part keeps its outcome when the removal is tried too early', () =>
+  withOlder(async ({ queue, topics }) => {
+    const part = await queue.add('part', { keepResult: true, delayMs: 10_000 });
+    const last = await queue.add('last', { keepResult: true, after: [part] });
+    await topics.drain('a');
+    await expect(topics.remove('a', false)).rejects.toThrow('is not empty');
+    await queue.work((job) => job.text());
+
+    expect([await queue.outcome(part, PATIENT), await queue.outcome(last, PATIENT)]).toMatchObject([
+      { result: 'part' },
+      { result: 'last' },
+    ]);
+  }));
+
+test('jobs with keys are stored while the drained group is down', () =>
+  withOlder(async ({ queue, topics, kill }) => {
+    await queue.add('old', unique('old'));
+    await topics.drain('a');
+    await queue.add('new');
+    kill('a');
+
+    const { msgId } = await queue.add('new', unique('k'));
+    expect(await queue.add('new', unique('k'))).toMatchObject({ duplicateOf: msgId });
+  }));
+
+test('adds, a schedule and workers with a limit go on through a drain and its undo', () =>
+  withOlder(async ({ queue, topics, sleep, until }) => {
+    await queue.limit({ concurrency: 2 });
+    const ran: string[] = [];
+    const running = { now: 0, most: 0 };
+    await queue.work(async (job) => {
+      running.most = Math.max(running.most, ++running.now);
+      await sleep(100);
+      running.now--;
+      ran.push(job.text());
+    });
+
+    for (const step of ['drain', 'open'] as const) {
+      await queue.setSchedule('tick', { everyMs: 2_000, skipIfUnfinished: true, job: { body: 'tick' } });
+      const names = range(90).map((i) => `${step} ${i}`);
+      const optionsOf = (i: number) => [{}, { orderingKey: `k${i}` }, { delayMs: 3_000, dedupKey: `${step} ${i}` }][i % 3];
+      await Promise.all([topics[step]('a'), ...names.map((name, i) => sleep(3 * i).then(() => queue.add(name, optionsOf(i))))]);
+      await queue.limit({ concurrency: 2 });
+
+      await until(() => names.every((name) => ran.includes(name)));
+      expect(ran.splice(0).filter((name) => name !== 'tick')).toHaveLength(names.length);
+      await until(() => ran.includes('tick'));
+      expect(await queue.schedules()).toHaveLength(1);
+    }
+    expect(running.most).toBe(2);
+  }));
