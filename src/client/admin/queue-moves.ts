@@ -90,13 +90,14 @@ export class QueueMover {
   ): Promise<QueueMove[]> {
     const rows = topics.size === 0 ? [] : await jobQueuesAt(this.#port, from, ADMIN_TIMEOUT_MS);
     const moves: Omit<QueueMove, 'spread'>[] = [];
-    for (const [topic, ofTopic] of Map.groupBy(rows, (row) => row.topic)) {
-      const described = topics.get(topic);
-      if (described === undefined) continue;
+    for (const [topic, described] of topics) {
+      const workers = rows.filter((row) => row.topic === topic).map(({ group }) => group);
+      // A topic that has moved before must be able to go back, even if its groups of workers were deleted since.
+      if (workers.length === 0 && described.every(({ movedAway }) => movedAway === undefined)) continue;
       const to = targetOf(topic);
       const record = withQueuesIn(to, topic, described);
       if (record.priorities !== undefined) await this.#topics.assertKnowPriorities(topic, [to]);
-      moves.push({ from, to, record, described, workers: ofTopic.map(({ group }) => group), isSealed: await this.#canSeal(record) });
+      moves.push({ from, to, record, described, workers, isSealed: await this.#canSeal(record) });
     }
 
     const records = moves.map(({ record, to }) => (openPlaces(record.placement).length > 0 ? record : onlyOpenIn(to, record)));

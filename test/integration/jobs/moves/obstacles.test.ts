@@ -88,6 +88,16 @@ test.each([
   }),
 );
 
+test('a lost broker group is removed although the queue that moved there has no workers any more', () =>
+  inLab(async ({ app, move, kill, port, homes }) => {
+    await move('b');
+    await app.admin().deleteGroup('q');
+    kill('b');
+    await removeLostGroup(port, 'b', ['a', 'c']);
+
+    expect(await homes()).toEqual(['a']);
+  }));
+
 test('a parcel must come from a broker group of its topic', () =>
   inLab(async ({ port }) => {
     const parcel = { topic: 'q', from: 'z', number: 1, jobs: [] };
