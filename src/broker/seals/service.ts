@@ -32,9 +32,9 @@ export class SealService implements Deadline, Lifecycle {
     this.#unversionedSenders = unversionedSenders;
   }
 
-  seal({ topic, topicId: incarnation, version, purpose }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
+  seal({ topic, topicId: incarnation, version, purpose, isLenient = false }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
     return change({
-      command: { type: 'topicSeal', name: topic, incarnation, version, purpose },
+      command: { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient },
       logged: ['topic seal', { topic, version, purpose }],
       subject: { topic },
       cause: (code) => this.#causeOf(code, topic),

@@ -117,7 +117,7 @@ export class QueueMover {
 
   /**
    * The queue takes jobs throughout: in its old broker groups until the new one is prepared.
-   * @param isLenient as in the request `moveExpect`
+   * @param isLenient as in the requests `moveExpect` and `topicSeal`
    */
   async switch(move: QueueMove, purpose: 'move' | 'drain', isLenient = false): Promise<TopicOutcome> {
     const { from, to, record, described } = move;
@@ -132,7 +132,7 @@ export class QueueMover {
     for (const { group, isMarked } of (await carrier.status(from)).workers)
       if (isMarked) await this.#port.askLeader(to, Op.jobQueueMark, { topic, group }, ADMIN_TIMEOUT_MS);
     await this.#port.askLeader(to, Op.moveExpect, { topic, isLenient }, ADMIN_TIMEOUT_MS);
-    return this.#topics.putSealed(onlyOpenIn(to, record), described, { purpose });
+    return this.#topics.putSealed(onlyOpenIn(to, record), described, { purpose, isLenient });
   }
 
   async #copySettings({ to, record: { topic }, workers, spread }: QueueMove): Promise<void> {

@@ -5,6 +5,7 @@ import { ADMIN_TIMEOUT_MS, askAll, type GroupPort } from './every-group.ts';
 
 export interface SealOptions {
   readonly purpose: SealPurpose;
+  readonly isLenient?: boolean;
 }
 
 type TopicRecord = RequestBody<'topicPut'>;
@@ -26,11 +27,11 @@ export async function assertSealable(port: GroupPort, { topic, placement }: Topi
  * Seals the record before this one in all broker groups, and then commits this one in the first (docs/decisions/0044-seals.md).
  * @returns the connected producers that a seal does not stop
  */
-export async function commitSealed(port: GroupPort, record: TopicRecord, { purpose }: SealOptions): Promise<string[]> {
+export async function commitSealed(port: GroupPort, record: TopicRecord, options: SealOptions): Promise<string[]> {
   const { topic, topicId, version, placement } = record;
   const [decider = '', ...others] = placement.map(({ brokerName }) => brokerName);
   const seal = async (brokerName: string): Promise<readonly string[]> =>
-    (await port.askLeader(brokerName, Op.topicSeal, { topic, topicId, version: version - 1, purpose }, SEAL_MS)).body.unversioned;
+    (await port.askLeader(brokerName, Op.topicSeal, { topic, topicId, version: version - 1, ...options }, SEAL_MS)).body.unversioned;
   await assertSealable(port, record);
 
   // The decider seals first, because only it can reopen the others.

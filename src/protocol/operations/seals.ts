@@ -1,4 +1,4 @@
-import { list, map, oneOf, optional, text, u16, u53, type Value } from '../schema.ts';
+import { bool, list, map, oneOf, optional, text, u16, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
 /** The first broker group of a sealed topic reopens the old placement if no other has come within this time. */
@@ -13,7 +13,8 @@ export const topicSeal = operation(216, {
   needs: { topic: 'Update' },
   answeredBy: 'leader',
   isCreation: true,
-  request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose }),
+  /** `isLenient`: only consumer groups with the setting `order: 'key'` wait for their older messages. */
+  request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose, isLenient: optional(bool) }),
   response: map({
     /** Producers that a seal does not stop: their batches name no route, or their transactions stay open. */
     unversioned: list(text),

@@ -111,3 +111,29 @@ test('adds, a schedule and workers with a limit go on through a drain and its un
     }
     expect(running.most).toBe(2);
   }));
+
+test.each([true, 'key'] as const)('with the order %s, a job still gets the delayed part that it waits for', (ordered) =>
+  withOlder(async ({ queue, topics }) => {
+    await queue.work((job) => job.text(), { ordered });
+    const part = await queue.add('part', { keepResult: true, delayMs: 10_000, orderingKey: 'a' });
+    const last = await queue.add('last', { keepResult: true, after: [part], orderingKey: 'b' });
+    expect(last.queueId).not.toBe(part.queueId);
+    await topics.drain('a');
+
+    expect(await queue.outcome(last, PATIENT)).toMatchObject({ result: 'last' });
+  }),
+);
+
+test('a group with the setting for order by key finishes its older jobs first', () =>
+  withOlder(async ({ app, queue, topics, sleep, until }) => {
+    await app.admin().setGroupSettings('q', { order: 'key' });
+    const add = (body: string) => queue.add(body, { orderingKey: 'k' });
+    await Promise.all(['1', '2', '3'].map(add));
+    await topics.drain('a');
+    await add('4');
+    const ran: string[] = [];
+    await queue.work((job) => sleep(100).then(() => void ran.push(job.text())), { ordered: 'key' });
+
+    await until(() => ran.length === 4);
+    expect(ran).toEqual(['1', '2', '3', '4']);
+  }));

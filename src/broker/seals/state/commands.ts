@@ -1,12 +1,18 @@
 import type { SealPurpose } from '../../../protocol/operations/seals.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, number, text } from '../../state/command.ts';
+import { command, field, flag, number, text } from '../../state/command.ts';
 
 /** In place of a token, for a consumer group that needs no order. */
 export const KEEP_TOKENS = 0;
 
 export const SEAL_COMMANDS = {
-  topicSeal: command(223, LevelOf.seals, { name: text, incarnation: number, version: number, purpose: field<SealPurpose>() }),
+  topicSeal: command(223, LevelOf.seals, {
+    name: text,
+    incarnation: number,
+    version: number,
+    purpose: field<SealPurpose>(),
+    isLenient: flag,
+  }),
   /** The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above `token`. */
   sealsPass: command(224, LevelOf.seals, {
     group: text,

@@ -2,6 +2,7 @@ import type { ErrorCode } from '../../../protocol/errors.ts';
 import { keyLayoutOf, openPlaces } from '../../../protocol/open-places.ts';
 import type { SealPurpose } from '../../../protocol/operations/seals.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
+import type { GroupControls } from '../../controls/state/group-controls.ts';
 import type { GroupState, Groups } from '../../groups/state/groups.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
@@ -13,7 +14,7 @@ import { KEEP_TOKENS, type SEAL_COMMANDS } from './commands.ts';
 import type { KeyFilter } from './key-filter.ts';
 
 /** A topic that waits for its next record. `version` and `layout` are those of the present one. */
-type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number];
+type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number, isLenient: boolean];
 /** The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group. */
 type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null];
 
@@ -43,6 +44,7 @@ interface SealPorts {
   readonly brokerName: string;
   readonly topics: Topics;
   readonly groups: Groups;
+  readonly controls: GroupControls;
   readonly tokens: Tokens;
 }
 
@@ -108,12 +110,15 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return resultOf(null);
   }
 
-  #seal({ name, incarnation, version, purpose }: CommandIn<typeof SEAL_COMMANDS, 'topicSeal'>, logTimeMs: number): ErrorCode | null {
+  #seal(
+    { name, incarnation, version, purpose, isLenient }: CommandIn<typeof SEAL_COMMANDS, 'topicSeal'>,
+    logTimeMs: number,
+  ): ErrorCode | null {
     const topic = this.#ports.topics.named(name);
     if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
     if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
     if (this.of(topic.id).length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
-    this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs]);
+    this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, isLenient]);
     return null;
   }
 
@@ -141,7 +146,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
   /** Any later record ends the sealing: it has the new placement, or reopens the old one. @returns whether it has moved keys under a seal */
   topicChanged(topic: TopicState): boolean {
-    const { brokerName, groups } = this.#ports;
+    const { brokerName, controls, groups } = this.#ports;
     const { id: topicId, placement, queues } = topic;
     const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
     const change = this.#changes.get(topicId);
@@ -149,7 +154,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
     const sealing = this.#sealing.get(topicId);
     if (sealing === undefined || sealing[0] === topic.version) return false;
-    const [version, layout, purpose] = sealing;
+    const [version, layout, purpose, , isLenient] = sealing;
     this.#sealing.delete(topicId);
     if (layout === keyLayoutOf(placement)) return false;
 
@@ -158,7 +163,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : closedBy]);
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
-    const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (consumes(group, topic) ? group.name : [])));
+    // With order by queue, one job holds up all others, even the delayed part that it waits for. An operator must ask for that.
+    const waits = (group: GroupState): boolean =>
+      consumes(group, topic) && (!isLenient || controls.of(group.name)?.settings.order === 'key');
+    const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (waits(group) ? group.name : [])));
     this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, ends, peers, waiting, stragglers: new Map() }]);
     return true;
   }
