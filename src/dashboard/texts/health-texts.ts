@@ -34,6 +34,10 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
     cause: 'Some jobs keep failing while others are finished. Look for a tag or key that they share.',
   },
   behind: { title: 'Behind', cause: 'New jobs wait behind a backlog that will not be gone soon.' },
+  sealed: {
+    title: 'Waits for older messages',
+    cause: 'Keys have moved, and newer messages have waited for older ones for over half an hour. `ledgermq group explain` says where.',
+  },
   limited: { title: 'Over its limit', cause: 'For over half an hour, more jobs have arrived than a limit or back-off lets through.' },
 };
 

@@ -15,11 +15,17 @@ export const TROUBLES = [
   'blocked',
   'partlyFailing',
   'behind',
+  'sealed',
   'limited',
 ] as const;
 export type Trouble = (typeof TROUBLES)[number];
 
-const STAND_INS: Readonly<Partial<Record<Trouble, Trouble>>> = { expiring: 'behind', skipping: 'stalled', partlyFailing: 'failing' };
+const STAND_INS: Readonly<Partial<Record<Trouble, Trouble>>> = {
+  expiring: 'behind',
+  skipping: 'stalled',
+  partlyFailing: 'failing',
+  sealed: 'limited',
+};
 
 /** The nearest trouble that release 0.5.0 knows. It rejects an answer with any other `kind`. */
 export const basicKindOf = (kind: Trouble): Trouble => STAND_INS[kind] ?? kind;

@@ -46,6 +46,19 @@ test.each(READERS)('%s is healthy in its new broker group while the old one work
   }),
 );
 
+test('a long wait at a seal is not blamed on a limit', () =>
+  inLab(1, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
+    const jobs = lab.app.jobs(topic);
+    await jobs.work(() => lab.sleep(20_000), { ordered: true });
+    await jobs.addMany(range(120).map(() => ({ body: '', orderingKey: 'k' })));
+    await lab.move(topic, 'b');
+    for (const _ of range(32)) await Promise.all([jobs.add('', { orderingKey: 'k' }), lab.sleep(60_000)]);
+
+    const { queues } = await lab.ask('b', Op.jobQueueHealth, { from: '', countsDelayed: false });
+    expect(queues).toMatchObject([{ trouble: { kind: 'limited', exactKind: 'sealed' } }]);
+  }));
+
 test.each([
   ['its own progress excuses', true, ['none']],
   ["another job's progress does not excuse", false, ['none', 'skipping']],

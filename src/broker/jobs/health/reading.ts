@@ -53,6 +53,8 @@ export interface Reading {
   readonly dependent: number;
   /** Jobs behind a failed, slow or waiting job of their ordering key. */
   readonly blocked: number;
+  /** Jobs that wait for older ones in the topic's former queues. */
+  readonly sealed: number;
   readonly heldBy: QueueHealth['heldBy'];
   /** The group or its keys have a rate or a concurrency. */
   readonly hasLimit: boolean;
@@ -111,6 +113,7 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
     attempts,
     workers,
     consumers,
+    sealed,
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
     hasLimit: [share?.limit, share?.limit.perKey].some((limit) => limit !== undefined && limit.messages + limit.concurrency > 0),
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,

@@ -37,6 +37,8 @@ const CATCH_UP_MS = 300_000;
 /** Longer than a deployment, or than a peak that a limit is meant to flatten. */
 export const HELD_MS = 1_800_000;
 
+type Hold = Extract<Trouble, 'paused' | 'sealed' | 'limited'>;
+
 /** What earlier readings have found. */
 export interface Past {
   /** The samples of the last minutes, oldest first. */
@@ -84,20 +86,23 @@ function isDeserted({ consumers, inProgress, isStream, sample }: Reading, earlie
   return consumers + inProgress === 0 && (!isStream || sample.moved === (earlier.at(-1) ?? sample).moved);
 }
 
-/** Jobs wait in a pause without an end, or the backlog behind a limit or a back-off grows. A bulk that is worked off is no hold. */
-export function holdOf({ sample, pause }: Reading, earlier: readonly Sample[]): 'paused' | 'limited' | null {
+/** Jobs wait in a pause without an end, or the backlog behind a limit, back-off or seal grows. A bulk that is worked off is no hold. */
+export function holdOf(now: Reading, earlier: readonly Sample[]): Hold | null {
+  const { sample, pause } = now;
   if (pause !== null && !pause.isBackOff) return pause.untilMs === UNTIL_RESUMED && sample.held > 0 ? 'paused' : null;
   const [first = sample] = earlier;
   // A limit is not reached at each moment.
   const isHeld = [...earlier.slice(-RECENT_STEPS), sample].some(({ held }) => held > 0);
-  return isHeld && sample.ready + sample.held > first.ready + first.held ? 'limited' : null;
+  return isHeld && sample.ready + sample.held > first.ready + first.held ? barrierOf(now) : null;
 }
 
+const barrierOf = ({ sealed, sample }: Reading): Hold => (2 * sealed > sample.held ? 'sealed' : 'limited');
+
 /** The hold that a queue can have, by a single reading. */
-export function possibleHoldOf(now: Reading): 'paused' | 'limited' | null {
+export function possibleHoldOf(now: Reading): Hold | null {
   const { sample, pause, hasLimit } = now;
   if (pause !== null && !pause.isBackOff) return holdOf(now, []);
-  return sample.held > 0 || (hasLimit && sample.ready > 0) ? 'limited' : null;
+  return sample.held > 0 || (hasLimit && sample.ready > 0) ? barrierOf(now) : null;
 }
 
 /** In a quiet queue, a new leader would need minutes to see a streak again. So it goes on until a job is finished. */
