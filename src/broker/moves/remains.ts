@@ -1,6 +1,7 @@
 /** What a broker group still has of a job queue that has moved away. */
 import { LedgerError } from '../../protocol/errors.ts';
 import { formatMessageId, type MessageId } from '../../protocol/message-id.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import type { Diagnosis } from '../../protocol/operations/diagnosis.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { groupQueue } from '../groups/describe.ts';
@@ -46,4 +47,17 @@ export function checkNotInParcel({ moves }: BrokerStateMachine, topic: TopicStat
   const wanted = formatMessageId(id);
   if (parcel.jobs.some(([msgId]) => msgId === wanted))
     throw new LedgerError('BUSY', `job ${wanted} is on its way to broker group ${parcel.to}; ${resumeText(topic.name, parcel.to)}`);
+}
+
+/** Like checkNotInParcel(), for a request about all delayed jobs. */
+export function checkNoParcel({ moves }: BrokerStateMachine, { id, name }: TopicState): void {
+  const to = moves.parcels.get(id)?.to;
+  if (to !== undefined)
+    throw new LedgerError('BUSY', `delayed jobs of ${name} are on their way to broker group ${to}; ${resumeText(name, to)}`);
+}
+
+/** The broker groups to which a job queue has moved from this one. */
+export function laterHomes({ seals }: BrokerStateMachine, { id, placement }: TopicState): string[] {
+  const closedBy = seals.closedBy(id);
+  return closedBy === null || closedBy === 'order' ? [] : openPlaces(placement).map(({ brokerName }) => brokerName);
 }

@@ -33,6 +33,8 @@ export class JobRemoval {
   readonly #group: string;
   readonly #topic: string;
   readonly #options: RemoveAllOptions;
+  /** A delayed job may have arrived in these broker groups after their walk had passed its place. */
+  readonly #laterHomes = new Set<string>();
 
   /** @throws LedgerError BAD_REQUEST, BAD_NAME */
   constructor(port: GroupPort, timeoutMs: number, group: string, topic: string, options: RemoveAllOptions) {
@@ -49,15 +51,22 @@ export class JobRemoval {
     const failed: FailedGroup[] = [];
     let [removed, running] = [0, 0];
     let isLowerBound = false;
+    let isSecondWalk = false;
     let places: readonly RemovalPlace[] | undefined;
     do {
       const step = await this.step(places);
       removed += step.removed;
-      running += step.running;
+      if (!isSecondWalk) running += step.running;
       isLowerBound ||= step.isLowerBound === true;
       failed.push(...step.failed);
       places = step.next;
       this.#options.onProgress?.({ removed, running });
+
+      if (places.length === 0 && failed.length === 0 && this.#laterHomes.size > 0) {
+        places = Array.from(this.#laterHomes, (brokerName) => ({ brokerName, after: [] }));
+        this.#laterHomes.clear();
+        isSecondWalk = true;
+      }
     } while (places.length > 0);
     return { removed, ...(isLowerBound && { isLowerBound }), running, failed };
   }
@@ -76,6 +85,7 @@ export class JobRemoval {
     const ask = async (brokerName: string) => {
       const after = places?.find((place) => place.brokerName === brokerName)?.after ?? [];
       const { body, isRepeated } = await this.#port.askLeader(brokerName, Op.jobRemoveAll, { ...request, after }, this.#timeoutMs);
+      for (const home of body.movedTo ?? []) this.#laterHomes.add(home);
       return { ...body, isRepeated };
     };
     // After the first step, an error must not hide what has been removed.

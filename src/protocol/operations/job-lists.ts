@@ -123,5 +123,7 @@ export const jobRemoveAll = operation(179, {
     running: u53,
     /** Missing: the removal has ended. */
     next: optional(removalPlace),
+    /** The job queue has moved, so delayed jobs may have left for these broker groups. */
+    movedTo: optional(list(name)),
   }),
 });

@@ -6,10 +6,14 @@
  * finds fewer jobs. Apply checks each job again: one that a worker has taken meanwhile stays.
  *
  * A place is [number of the state, log time at which its walk began, place in its list…].
+ *
+ * If the queue has moved away, a further step follows the last state. It waits until no delayed job is under way, and names the groups
+ * in which the client must look once more.
  */
 import { LedgerError } from '../../../protocol/errors.ts';
 import type { ListedState, ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
+import { checkNoParcel, laterHomes } from '../../moves/remains.ts';
 import type { PopService } from '../../pop/service.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import { refusalError } from '../../refusals/causes.ts';
@@ -78,6 +82,10 @@ export class BulkRemoval {
     const states = statesOf(request);
     const [number = 0, beganMs = Math.ceil(context.replica.logTimeMs()), ...after] = request.after;
     const state = states[number];
+    if (number === states.length) {
+      checkNoParcel(context.state, topic);
+      return { removed: 0, running: 0, movedTo: laterHomes(context.state, topic) };
+    }
     if (state === undefined) throw new LedgerError('BAD_REQUEST', 'after is not valid: pass `next` of the previous answer unchanged');
     const walk = { wanted: { ...request, state }, after, beganMs, endMs };
     const { jobs, next } = await entries.steadily(
@@ -85,7 +93,8 @@ export class BulkRemoval {
       () => false,
     );
     const place = next === null ? [number + 1] : [number, beganMs, ...next];
-    const rest = next !== null || number + 1 < states.length ? { next: place } : {};
+    const mayHaveLeft = !request.isTrial && states.includes('delayed') && laterHomes(context.state, topic).length > 0;
+    const rest = next !== null || number + 1 < states.length || mayHaveLeft ? { next: place } : {};
     if (state === 'inProgress') return { removed: 0, running: jobs.length, ...rest };
     if (request.isTrial) return { removed: jobs.length, running: 0, ...rest };
     const { removed, mayHaveMissed } = await new Removals(scope, commands)
