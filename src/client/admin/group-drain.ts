@@ -148,6 +148,8 @@ export class GroupDrain {
         const record = newestRecord(topic, described);
         const home = onlyHomeOf(record);
         if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
+        // An earlier command without `--keep-order` may have switched the queue.
+        if (withJobs) await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false }, ADMIN_TIMEOUT_MS);
         const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
         await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
         await carrier.carry(from, withJobs);

@@ -46,12 +46,13 @@ test('a forced removal saves the delayed jobs of a job queue', () =>
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
   }));
 
-test.each(['--keep-order', 'a later move'])('with %s, a drained job with a result keeps its key', (how) =>
+test.each(['--keep-order', 'a later move', 'a later --keep-order'])('with %s, a drained job with a result keeps its key', (how) =>
   inLab(async ({ queue, topics, move, homes }) => {
     const add = () => queue.add('x', { keepResult: true, ...unique('k') });
     const job = await add();
     await topics.drain('a', how === '--keep-order');
     if (how === 'a later move') await move((await homes()).join());
+    if (how === 'a later --keep-order') await topics.drain('a', true);
     expect(await add()).toMatchObject({ duplicateOf: job.msgId });
   }),
 );
