@@ -153,7 +153,7 @@ test.each(['quiet', 'busy'])('a flow that blocks its own key in a %s queue is re
     expect.soft(queue?.trouble?.kind).toBe(traffic === 'quiet' ? 'blocked' : undefined);
     expect.soft(blockedKeys?.longest).toMatchObject([{ key: 'k', behind: 1 }]);
     expect.soft(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
-    const logged = event.mock.calls.flatMap(([name, fields]) => (name === 'waiting job blocks its key' ? fields : []));
+    const logged = event.mock.calls.flatMap(([name, fields]) => (name === 'waiting job blocks its key' ? [fields] : []));
     expect(logged).toMatchObject([{ group: 'steps', topic: 'steps', msgId }]);
 
     await steps.remove(msgId);
