@@ -94,7 +94,8 @@ export class ReceivedBatch extends BatchReader {
 
   /** The offset that the message at an offset of the queue had in its first queue. */
   originOffsetAt(offset: number): number {
-    return this.reference === null ? offset : this.reference.originOffset + offset - this.baseOffset;
+    // The sum of two shifted offsets can exceed 2^53.
+    return this.reference === null ? offset : this.reference.originOffset + (offset - this.baseOffset);
   }
 }
 

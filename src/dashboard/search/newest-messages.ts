@@ -127,7 +127,7 @@ class Tail {
 
   /** Retention can leave a few old jobs among millions of offsets. So steps grow over gaps, and shrink when they find too many messages. */
   async extend(cluster: Cluster): Promise<void> {
-    const from = Math.max(this.minOffset, this.from - this.#width, Math.floor((this.#tooFar + this.from) / 2));
+    const from = Math.max(this.minOffset, this.from - this.#width, this.from - Math.ceil((this.from - this.#tooFar) / 2));
     const room = PAGE_ROWS - this.messages.length;
     const found = await this.#read(cluster, from, room + 1);
     if (found.length > room) {
