@@ -1,5 +1,6 @@
 """Obeys the commands of ../driver.ts with RocketMQ's client for Python."""
 
+import asyncio
 import json
 import math
 import sys
@@ -10,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from rocketmq import (ClientConfiguration, ConsumeResult, Credentials, FilterExpression, Message, MessageListener, Producer,
                       PushConsumer, SimpleConsumer, TransactionChecker, TransactionResolution)
 from rocketmq.grpc_protocol import FilterType
+from rocketmq.v5.client.connection.rpc_client import RpcClient
 
 INVISIBLE_S = 10
 AWAIT_S = 5
@@ -31,6 +33,12 @@ def configuration(command):
     return ClientConfiguration(command["endpoints"], Credentials(), request_timeout=REQUEST_S)
 
 
+def start(client):
+    # If its route arrives very early, version 5.1.2 opens its telemetry stream in this thread, which fails without its event loop.
+    asyncio.set_event_loop(RpcClient.get_channel_io_loop())
+    client.startup()
+
+
 class Checker(TransactionChecker):
     def __init__(self, client):
         self.client = client
@@ -44,7 +52,7 @@ class Checker(TransactionChecker):
 def produce(command):
     client = command["client"]
     producer = Producer(configuration(command), command["topics"], checker=Checker(client))
-    producer.startup()
+    start(producer)
     clients[client] = producer
 
 
@@ -154,11 +162,11 @@ def consume(command):
     subscription = {command["topic"]: expression}
     if command["kind"] == "push":
         consumer = PushConsumer(configuration(command), command["group"], Listener(command), subscription)
-        consumer.startup()
+        start(consumer)
         clients[command["client"]] = consumer
     else:
         consumer = SimpleConsumer(configuration(command), command["group"], subscription, AWAIT_S)
-        consumer.startup()
+        start(consumer)
         clients[command["client"]] = Loop(consumer, command)
 
 
