@@ -112,29 +112,28 @@ export class TopicAdmin extends TopicRecords {
   }
 
   /**
-   * The queues in `opened` take sends only once the topic's settings are in effect there. If this is interrupted, they stay closed, and the
-   * same change continues it.
+   * The queues in `opened` take sends only once the topic's settings are in effect there, and all its broker groups know of them: a change
+   * through a group that has missed them would delete them. If this is interrupted, they stay closed, and the same change continues it.
    */
   async #spread(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], opened: readonly string[]): Promise<TopicOutcome> {
-    const sources = described.map(({ describedBy }) => describedBy).filter((brokerName) => !opened.includes(brokerName));
-    let next = record;
-    try {
-      const [spread] = (await TopicSpread.read(this.port, [record], sources)) as [TopicSpread];
-      if (spread.isEmpty) return await this.put(record, described);
-      const closed = await this.put(closedIn(record, opened), described);
-      if (closed.groups.some(({ error }) => error !== null)) return closed;
-      next = { ...record, version: record.version + 1 };
-      await spread.copyTo(opened);
-    } catch (thrown) {
+    const where = opened.join(', ');
+    let warning: string | undefined;
+    const notCopied = (thrown: unknown): undefined => {
       const { code, detail } = orInternal(thrown);
-      const where = opened.join(', ');
       if (code !== 'NO_PERMISSION')
         throw new LedgerError(code, `${record.topic} takes no sends in ${where} until its settings are there: ${detail}`);
       // The permission for a topic is enough to give it queues.
-      const warning = `${record.topic} has queues in ${where}, but its settings and its groups' offsets were not all copied there: ${detail}. An administrator finds missing settings with 'ledgermq cluster check'`;
-      return { ...(await this.put(next, described)), warning };
-    }
-    return this.put(next, await this.describe([record.topic]));
+      warning = `${record.topic} has queues in ${where}, but its settings and its groups' offsets were not all copied there: ${detail}. An administrator finds missing settings with 'ledgermq cluster check'`;
+    };
+
+    const sources = described.map(({ describedBy }) => describedBy).filter((brokerName) => !opened.includes(brokerName));
+    const [spread] = (await TopicSpread.read(this.port, [record], sources).catch(notCopied)) ?? [];
+    const closed = await this.put(closedIn(record, opened), described);
+    if (closed.groups.some(({ error }) => error !== null)) return closed;
+    if (spread?.isEmpty === false) await spread.copyTo(opened).catch(notCopied);
+
+    const outcome = await this.put({ ...record, version: record.version + 1 }, await this.describe([record.topic]));
+    return warning === undefined ? outcome : { ...outcome, warning };
   }
 
   async delete(topic: string): Promise<TopicOutcome[]> {

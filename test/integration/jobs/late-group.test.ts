@@ -183,6 +183,23 @@ test('topics from before feature level 12 are remembered once a group has that l
     { featureLevelAutoRaise: 'off' },
   ));
 
+test('a topic loses no message if one of its broker groups misses a spread, and then changes it alone', () =>
+  simulate(1, GROUPS, async (cluster) => {
+    await put(cluster, 'events', ['a', 'c'], 3);
+    await restartOnly(cluster, 'a', 'b');
+    expect(isApplied(await topicsOf(coreOf(cluster)).update('events', { queues: 8 }, ['b']))).toBe(false);
+    const producer = cluster.client().producer();
+    for (let i = 0; i < 30; i++) await producer.send({ topic: 'events', body: 'x' });
+
+    await restartOnly(cluster, 'c');
+    for (const queues of [20, 21]) await topicsOf(coreOf(cluster)).update('events', { queues });
+    await restartOnly(cluster, ...GROUPS);
+    await cluster.sleep(20_000);
+
+    const queues = (await topicsOf(coreOf(cluster)).describe(['events'])).flatMap((each) => each.queues);
+    expect(queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)).toBe(30);
+  }));
+
 describe('a job queue that was created twice', () => {
   /** The one in `b` and `c` is hidden. */
   async function createTwice(cluster: Cluster, wanted = DEFAULT_TOPIC) {
