@@ -47,7 +47,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxPopCheckpointsPerQueue: ['such deliveries that one group has in progress from one queue', DELIVERY_WAITS],
   maxPopRetries: ['jobs of one job queue that wait for a retry or for other jobs', 'new jobs do not start'],
   popCheckpointFloor: [
-    'deliveries that each queue may still have from feature level 12 on when others have used up those limits, up to a fifth more in all',
+    'deliveries that workers can still take from a queue when others have used up those limits, which then grow by up to a fifth (level 12)',
     DELIVERY_WAITS,
   ],
   maxPopWaiting: [
