@@ -129,7 +129,8 @@ export class TopicAdmin extends TopicRecords {
     const sources = described.map(({ describedBy }) => describedBy).filter((brokerName) => !opened.includes(brokerName));
     const [spread] = (await TopicSpread.read(this.port, [record], sources).catch(notCopied)) ?? [];
     const closed = await this.put(closedIn(record, opened), described);
-    if (closed.groups.some(({ error }) => error !== null)) return closed;
+    if (closed.groups.some(({ error }) => error !== null))
+      return { ...closed, warning: `${record.topic} takes no sends in ${where} yet: repeat the change when all its broker groups answer` };
     if (spread?.isEmpty === false) await spread.copyTo(opened).catch(notCopied);
 
     const outcome = await this.put({ ...record, version: record.version + 1 }, await this.describe([record.topic]));

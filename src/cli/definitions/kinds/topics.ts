@@ -6,7 +6,7 @@ import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
 import { openPlaces } from '../../../protocol/open-places.ts';
 import type { Place } from '../../../protocol/operations/routes.ts';
-import { messagesIn } from '../../../protocol/operations/topics.ts';
+import { messagesIn, shiftOf, type TopicDescription } from '../../../protocol/operations/topics.ts';
 import { Op } from '../../../protocol/operations.ts';
 import { Perm } from '../../../protocol/perm.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES, prioritiesFault, prioritiesField } from '../../../protocol/priorities.ts';
@@ -31,6 +31,8 @@ interface Definition {
 
 interface Topic extends Existing<Definition> {
   readonly placement: readonly Place[];
+  /** The broker groups in which it has had messages, or from which it has moved away. */
+  readonly usedIn: readonly string[];
   readonly messages: number;
 }
 
@@ -109,6 +111,17 @@ function growth(placement: readonly Place[], existing: readonly Place[], { sessi
   return placement.filter(({ brokerName, queues }) => now[brokerName] !== queues);
 }
 
+const isUsed = (topic: TopicDescription): boolean =>
+  topic.movedAway !== undefined || topic.queues.some(({ maxOffset }) => maxOffset > shiftOf(topic));
+
+/** The places that the file names, and that an interrupted change has left closed. */
+async function unopenedOf({ queues }: Definition, topic: Topic | undefined, { outlook }: Target): Promise<Place[]> {
+  if (topic === undefined || typeof queues !== 'object') return [];
+  const drained = await outlook.closedGroups();
+  const named = topic.placement.filter((place) => queues[place.brokerName] === place.queues);
+  return named.filter(({ brokerName, perm }) => perm === Perm.read && !drained.has(brokerName) && !topic.usedIn.includes(brokerName));
+}
+
 async function needOpen(places: readonly Place[], { outlook }: Target): Promise<void> {
   const closed = await outlook.closedGroups();
   const name = places.find(({ brokerName }) => closed.has(brokerName))?.brokerName;
@@ -136,7 +149,7 @@ export const TOPICS: Kind<Definition, Topic> = {
     const jobTopics = new Set(answers.length > 1 ? (await listJobQueues(target)).map(({ topic }) => topic) : []);
     return [
       ...Map.groupBy(
-        answers.flatMap(({ body }) => body.topics),
+        answers.flatMap(({ brokerName, body }) => body.topics.map((each) => ({ ...each, brokerName }))),
         ({ topic }) => topic,
       ),
     ].map(([name, described]) => {
@@ -160,11 +173,13 @@ export const TOPICS: Kind<Definition, Topic> = {
         },
         isUneven: described.length < placement.length || described.some((each) => each.version !== version),
         placement,
+        usedIn: described.filter(isUsed).map(({ brokerName }) => brokerName),
         messages: messagesIn(described.flatMap((each) => each.queues)),
       };
     });
   },
-  async differences(given, { definition, placement }, target) {
+  async differences(given, existing, target) {
+    const { definition, placement } = existing;
     const wanted = withPresentQueues(given, placement, target);
     if (wanted !== given) target.warn(`topic ${wanted.name} has more queues than "queues" names, and keeps them`);
     const queues = byGroup(await nextPlacementOf(wanted, placement, target));
@@ -174,10 +189,11 @@ export const TOPICS: Kind<Definition, Topic> = {
       target.warn(
         `topic ${wanted.name} is in ${used}, not ${named}: "queues" names a broker group that is drained, removed or unknown, or one that the queue has left`,
       );
+    const opened = (await unopenedOf(given, existing, target)).map(({ brokerName }) => `queues in ${brokerName}: closed → open`);
     return changedFields(
       { ...definition, ...wanted, queues, priorities: wanted.priorities ?? 0 },
       { ...definition, queues: byGroup(placement), priorities: definition.priorities ?? 0 },
-    );
+    ).concat(opened);
   },
   async put(given, existing, target) {
     const wanted = withPresentQueues(given, existing?.placement ?? [], target);
@@ -187,7 +203,7 @@ export const TOPICS: Kind<Definition, Topic> = {
     const settings = { perm: parsePerm(wanted.perm), messageType, priorities };
     const replication = wanted.replication === undefined ? undefined : parseReplication(wanted.replication);
     const placement = await (existing === undefined ? newPlacementOf(wanted, target) : nextPlacementOf(wanted, existing.placement, target));
-    const places = growth(placement, existing?.placement ?? [], target);
+    const places = [...growth(placement, existing?.placement ?? [], target), ...(await unopenedOf(given, existing, target))];
     if (typeof queues === 'object') await needOpen(places, target);
     target.outlook.expectTopic(name, { brokerNames: Object.keys(byGroup(placement)), priorities: priorities ?? 0 });
     if (existing !== undefined && places.length > 0)

@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
+import { closedIn, planUpdate } from '../../../../src/client/admin/topic-plan.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { cli } from '../../../unit/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
@@ -202,4 +203,25 @@ test('more queues come with a warning only for a stream whose backlog has orderi
   await producer.send({ topic, body: 'waits', orderingKey: 'ann', queue: { topic, brokerName: 'a', queueId: 0 } });
   const { stderr } = await cluster.cli('topic', 'update', topic, '--queues', '3');
   expect(stderr).toMatch(/moves the keys of unconsumed messages in orders\n.*\n.*--keep-order/);
+});
+
+test('a repeat of definitions apply opens the queues that an interrupted one has left closed, but not drained ones', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster.json('topic', 'create', 'events', '--group', 'a');
+  using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
+  const topics = session.topics();
+  const described = await topics.describe(['events']);
+  await topics.put(closedIn(planUpdate('events', described, { queues: 8 }, ['b']), ['b']), described);
+
+  const openAfterApply = async () => {
+    const file = JSON.stringify({ topics: [{ name: 'events', queues: { a: 8, b: 8 } }] });
+    expect(await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, file)).toMatchObject({
+      exit: 0,
+    });
+    return (await topics.describe(['events']))[0]?.placement.flatMap(({ brokerName, perm }) => (perm === undefined ? brokerName : []));
+  };
+  expect(await openAfterApply()).toEqual(['a', 'b']);
+  await cluster.json('cluster', 'drain', 'b');
+  expect(await openAfterApply()).toEqual(['a']);
 });
