@@ -47,7 +47,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxPopCheckpointsPerQueue: ['such deliveries that one group has in progress from one queue', DELIVERY_WAITS],
   maxPopRetries: ['jobs of one job queue that wait for a retry or for other jobs', 'new jobs do not start'],
   popCheckpointFloor: [
-    'deliveries that workers can still take from a queue when others have used up those limits, which then grow by up to a fifth (level 12)',
+    'deliveries from one queue after you have filled the limits above with other queues; those grow by up to a fifth for it (level 12)',
     DELIVERY_WAITS,
   ],
   maxPopWaiting: [
@@ -102,7 +102,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxAnsweredClients: ['clients that have recently changed something, such as a topic', 'the longest idle cannot get a lost answer again'],
   answerMs: ['time since the last change by such a client', 'it cannot get a lost answer again'],
   maxAnswerNumbers: [
-    'size of the answers to those changes, in units of 8 bytes',
+    'size of the answers to the changes that you have made in that time, in units of 8 bytes',
     'a repetition can fail with `ANSWER_FORGOTTEN`: check whether the request took effect',
   ],
   maxRelocatedBatches: [
