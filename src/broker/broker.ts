@@ -76,6 +76,8 @@ export interface BrokerGauges {
   /** Why the last check of retention did not trim the log. */
   readonly retentionWait: WaitReason | null;
   readonly oldBacklogs: readonly OldBacklog[];
+  /** Quota of kept results. Its default depends on the disks, which only the leader measures. */
+  readonly resultQuotaBytes: number;
   /** Bytes of entries that were appended to the log again since the process started, so that a trim could remove the originals. */
   readonly relocatedBytes: number;
   /** Pulls answered since the process started, from the hot tail (hot) and from segment files (cold). */
@@ -204,7 +206,7 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   get gauges(): BrokerGauges {
-    const { commands, produce, pulls, relocation, retention, routes, timers } = this.#services;
+    const { commands, produce, pulls, relocation, resultPacker, retention, routes, timers } = this.#services;
     return {
       hotAnswers: pulls.reader.hotAnswers,
       coldAnswers: pulls.reader.coldAnswers,
@@ -215,6 +217,7 @@ export class Broker implements RequestHandler, ApplyListener {
       pinnedBytes: retention.pinnedBytes,
       retentionWait: this.#context.observations.retentionWait?.reason ?? null,
       oldBacklogs: this.#context.observations.oldBacklogs,
+      resultQuotaBytes: resultPacker.quotaBytes,
       relocatedBytes: relocation.relocatedBytes,
       pendingCommands: commands.size,
       waiters: pulls.waiters.size,

@@ -495,7 +495,11 @@ export const METRICS = {
     'Bytes of backlogs and of messages with a longer retention than the log, which are kept as copies at its end.',
   ),
   ledgermq_results_kept_bytes: gauge('bytes', [], 'Results of jobs that are kept for longer than the log.'),
-  ledgermq_results_quota_bytes: gauge('bytes', [], 'Quota for these results. Those above 1 KiB have one half, and the others the rest.'),
+  ledgermq_results_quota_bytes: gauge(
+    'bytes',
+    [],
+    'Quota for these results. Those above 1 KiB have one half, and the others the rest (leader).',
+  ),
   ledgermq_results_lost_total: counter('results', [], 'Results of jobs that were deleted before the end of their retention (leader).'),
   ledgermq_log_carried_batches: gauge('batches', [], 'Batches whose original place in the log was deleted and that are read from a copy.'),
 

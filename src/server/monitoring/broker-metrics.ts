@@ -180,7 +180,7 @@ function bindResults(registry: MetricsRegistry, view: ServerView): void {
     if (view.stateMachine) emit(keptResultBytes(view.stateMachine.topics));
   });
   registry.source('ledgermq_results_quota_bytes', (emit) => {
-    if (view.stateMachine) emit(view.stateMachine.retentions.ofResults.maxBytes);
+    if (view.broker?.ready === true) emit(view.broker.gauges.resultQuotaBytes);
   });
   registry.source('ledgermq_results_lost_total', (emit) => {
     if (view.broker?.ready === true) emit(view.stateMachine?.keptResults.lost?.total ?? 0);

@@ -149,6 +149,16 @@ describe('metrics of a server', () => {
     await group.until(id, '/metrics', ({ text }) => metricValue(text, 'ledgermq_consumer_retrying_messages', labels) === 2);
   });
 
+  test('metrics: the leader alone shows the quota of results, with its cap before the first packing', async () => {
+    await using group = await TestGroup.make();
+    group.flags = { ...STEADY_LEADER, segmentBytes: '16MiB', retentionBytes: '100MiB' };
+    await group.start(1, 2, 3);
+    await group.ready();
+    const [id] = [...group.servers].find(([, { broker }]) => broker?.ready === true) as [number, Server];
+    await group.until(id, '/metrics', ({ text }) => metricValue(text, 'ledgermq_results_quota_bytes') === 5 * 2 ** 20);
+    expect(metricValue((await group.get((id % 3) + 1, '/metrics')).text, 'ledgermq_results_quota_bytes')).toBeNaN();
+  });
+
   test('metrics: a client cannot make series by naming groups that do not exist', () => {
     const topics = new Set(['orders']);
     const counters = new BrokerCounters(
