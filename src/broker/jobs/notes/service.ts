@@ -126,12 +126,12 @@ export class NoteService {
     });
   }
 
-  /** One refused job is better than a queue whose workers stop. @throws LedgerError GROUP_MODE_CONFLICT */
+  /** One refused job is better than a queue whose workers all stop. @throws LedgerError GROUP_MODE_CONFLICT */
   #checkWorkers(session: Session, group: string, topic: string): void {
     const { access, state } = this.#context;
-    const workers = this.#parts.pops.registry.withPaused(group);
-    const older = workers.find(({ topics, levelForNotes }) => topics.has(topic) && state.featureLevel < levelForNotes);
-    if (older === undefined) return;
+    const workers = this.#parts.pops.registry.withPaused(group).filter(({ topics }) => topics.has(topic));
+    const [older] = workers;
+    if (older === undefined || workers.some(({ levelForNotes }) => state.featureLevel >= levelForNotes)) return;
 
     const worker = access.mayInspectGroup(session, group) ? `its worker ${older.name} at ${older.address}` : 'one of its workers';
     const cause = `job queue ${topic} cannot have results or jobs with after, because ${worker} does not know them`;

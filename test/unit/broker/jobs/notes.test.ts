@@ -21,6 +21,16 @@ test.each([
   expect((await notes.pop(fields)).count).toBe(1);
 });
 
+test.each([FEATURE_LEVELS.v11, FEATURE_LEVELS.v12])('an older worker beside a current one prevents no mark at level %i', async (level) => {
+  const notes = new Notes(level);
+  await notes.pop({ waitMs: 0, consumer: { kind: 'push', id: 'older' } });
+  await notes.pop({ waitMs: 0, knowsNotes: true });
+  expect(await notes.ask(Op.jobQueueMark, JOBS)).toEqual({});
+  notes.add(0);
+  expect(await notes.ask(Op.pop, pop)).toBe('GROUP_MODE_CONFLICT');
+  expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
+});
+
 test('a mark refuses the pops of an older worker that come after its proposal, but not those of another group', async () => {
   const notes = new Notes();
   const marked = notes.ask(Op.jobQueueMark, JOBS);
