@@ -15,9 +15,8 @@ level_is_too_low() {
 
   # An added broker group takes the level of the others within 16 s.
   level_refusals=$((level_refusals + 1))
-  if [ $level_refusals -lt 10 ]; then return; fi
+  if [ $level_refusals -ne 10 ]; then return; fi
 
-  echo 'The definitions need a higher feature level, and settings.featureLevelAutoRaise is off. Upgrade without the refused definition.'
-  echo 'When you need no way back to the older release, run `ledgermq cluster upgrade`, and upgrade with that definition again.'
-  exit 2
+  echo 'The definitions need a higher feature level, and settings.featureLevelAutoRaise is off. This Job waits for that level.'
+  echo 'When you need no way back to the older release, run `ledgermq cluster upgrade`. Or upgrade without the refused definition.'
 }

@@ -126,7 +126,7 @@ metadata:
   labels: {{ merge (dict "app.kubernetes.io/component" "definitions") $labels | toJson }}
   annotations: {{ dict "ledgermq.io/applies" $applies "ledgermq.io/template" $template | toJson }}
 spec:
-  # Exit code 2 means a wrong definition, password or level. Other failures may come from a rollout, and get two more attempts.
+  # Exit code 2 means a wrong definition or password. Other failures may come from a rollout, and get two more attempts.
   backoffLimit: 2
   podFailurePolicy:
     rules:

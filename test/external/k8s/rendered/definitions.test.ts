@@ -102,10 +102,10 @@ test('an older image gets no flags that it does not know', async () => {
 });
 
 test.each([
-  ['raises a new cluster', 'off', [1, 1], [], { status: 0, attempts: 2 }],
-  ['does not raise a cluster with topics', 'off', [1, 1], ['mails'], { status: 2, attempts: 10 }],
-  ['does not raise an upgraded cluster', 'false', [1, 11], [], { status: 2, log: expect.stringContaining('`ledgermq cluster upgrade`') }],
-  ['waits if the level is not held', 'on', [11], [], { status: 0, attempts: 50 }],
+  ['raises a new cluster', 'off', [1, 1], [], { attempts: 2, advices: 0 }],
+  ['waits for the operator of a cluster with topics', 'off', [1, 1], ['mails'], { attempts: 50, advices: 1 }],
+  ['waits for the operator of an upgraded cluster', 'false', [1, 11], [], { attempts: 50, advices: 1 }],
+  ['waits if the level is not held', 'on', [11], [], { attempts: 50, advices: 0 }],
 ])('for definitions that need a higher level, the Job %s', async (_, setting, levels, topics, outcome) => {
   // The first raise finds a replica down.
   const program = `case "$1 $2" in
@@ -114,7 +114,8 @@ test.each([
     'cluster upgrade') if [ -e asked ]; then touch raised; else touch asked; echo '{"featureLevel":1}'; fi ;;
     'definitions apply') echo >>attempts; [ -e raised ] || [ $(wc -l <attempts) -eq 50 ] || { echo FEATURE_LEVEL; exit 1; } ;;
   esac`;
-  expect(await runWith(program, `--set settings.featureLevelAutoRaise=${setting}`)).toMatchObject(outcome);
+  const { log, ...ran } = await runWith(program, `--set settings.featureLevelAutoRaise=${setting}`);
+  expect({ ...ran, advices: log.split('`ledgermq cluster upgrade`').length - 1 }).toEqual({ status: 0, ...outcome });
 });
 
 test('the Jobs and the test have a limit for the processor exactly if the brokers have one', async () => {
