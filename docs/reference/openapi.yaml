@@ -33,7 +33,7 @@ paths:
         - { name: properties, in: query, schema: { type: array, items: { type: string } }, description: NAME=VALUE for each property. }
         - { name: Idempotency-Key, in: header, schema: { type: string }, description: 'Of the jobs with one key, one is stored in each window, by default five minutes.' }
         - { name: traceparent, in: header, schema: { type: string }, description: W3C Trace Context. }
-        - { name: Prefer, in: header, schema: { type: string }, example: wait=20, description: '`wait`: seconds to wait for the job to end, at most 60. `handling=strict`: JSON in an unknown encoding gets 415 instead of a warning.' }
+        - { name: Prefer, in: header, schema: { type: string }, example: wait=20, description: '`wait`: seconds to wait for the job to end, at most 60. `handling=strict`: JSON in an unknown encoding gets 415 instead of a warning, and a job waits for a quota for 3 seconds at most instead of 30, and otherwise gets 429.' }
       requestBody:
         description: The body of the job, of up to 4 MiB. Brokers accept any other type of content, too.
         content:

@@ -4,12 +4,12 @@ import { JOB_PROPERTIES, type JobMessage } from '../../client/producing/dedup.ts
 import { Property } from '../../protocol/properties.ts';
 import { HttpRefusal } from './answers.ts';
 import type { JobHead } from './request.ts';
+import { isStrict } from './request-options.ts';
 
 const CHARSET = /;\s*charset\s*=\s*"?([^\s";]+)/i;
 const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
 /** Some libraries add a charset to every type, also to that of an image. */
 const TEXT_TYPE = /^text\/|^[^;]*(json|xml|yaml|csv|script|sql|graphql|urlencoded)\s*(;|$)/i;
-const STRICT = /\bhandling\s*=\s*"?strict\b/i;
 const ESCAPE = 0x1b;
 const UNREADABLE = 'the JSON is not UTF-8, so workers may read it wrongly: send UTF-8, or name its charset in Content-Type';
 
@@ -20,7 +20,8 @@ export interface BodyCharset {
 }
 
 /** Finds what a worker must know to read the body as text. The bytes stay as they are. @throws HttpRefusal 415 */
-export function charsetOf({ 'content-type': type = '', prefer = '' }: JobHead['headers'], body: Uint8Array): BodyCharset {
+export function charsetOf(headers: JobHead['headers'], body: Uint8Array): BodyCharset {
+  const type = headers['content-type'] ?? '';
   const label = CHARSET.exec(type)?.[1];
   const isText = (label === undefined ? JSON_TYPE : TEXT_TYPE).test(type);
   if (!isText) return {};
@@ -30,7 +31,7 @@ export function charsetOf({ 'content-type': type = '', prefer = '' }: JobHead['h
   if (!JSON_TYPE.test(type) || isUtf8(body)) return {};
 
   // A worker may decode such bytes itself, so only the sender can ask for a refusal.
-  if (STRICT.test(prefer)) throw new HttpRefusal(415, 'BAD_REQUEST', UNREADABLE);
+  if (isStrict(headers)) throw new HttpRefusal(415, 'BAD_REQUEST', UNREADABLE);
   return { warning: UNREADABLE };
 }
 

@@ -2,10 +2,12 @@ import { createHash } from 'node:crypto';
 import { hostOf } from '../../base/host-port.ts';
 import type { JobQueue } from '../../client/jobs/job-queue.ts';
 import type { LedgerClient } from '../../client/ledger-client.ts';
+import { PRODUCER_DEFAULTS, type ProducerOptions } from '../../client/options.ts';
 import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { HostShares } from './host-shares.ts';
-import type { Verb } from './request.ts';
+import type { JobHead } from './request.ts';
+import { isStrict } from './request-options.ts';
 
 /** A failed login is repeated for 3 s, because a new user may be unknown for a moment. */
 const LOGIN_MS = 10_000;
@@ -17,7 +19,7 @@ export const UNUSED_MS = 120_000;
 /** A client remembers each name, also of queues that do not exist. Beyond this, another one takes its place. */
 const MAX_QUEUES = 4_000;
 /** Many HTTP clients give up after 5 s, and could not know that their job is stored later. */
-const MAX_QUOTA_WAIT_MS = 3_000;
+const STRICT_QUOTA_WAIT_MS = 3_000;
 
 /** A user at one address, on which permissions may depend. */
 export interface HttpLogin {
@@ -46,6 +48,14 @@ export function keyOf(login: HttpLogin | null): string {
   const { user, password, address, scope } = login;
   const text = JSON.stringify([user, password, scope, scope === undefined && hostOf(address)]);
   return createHash('sha256').update(text).digest('base64');
+}
+
+function producerFor({ verb, headers }: JobHead): ProducerOptions {
+  // A quota lets a bulk in by parts. If the rest were refused early, no repetition would get further.
+  if (verb === 'bulk') return {};
+  if (verb === undefined && isStrict(headers)) return { maxQuotaWaitMs: STRICT_QUOTA_WAIT_MS };
+  // A job that would time out anyway is refused at once.
+  return { maxQuotaWaitMs: PRODUCER_DEFAULTS.deliveryTimeoutMs };
 }
 
 /** A bounded number of clients, one for each login. */
@@ -106,13 +116,11 @@ export class ClientPool {
     }
   }
 
-  queueOf(open: PooledClient, name: string, group: string, verb: Verb | undefined): JobQueue {
-    // A quota lets a bulk in by parts. If the rest were refused early, no repetition would get further.
-    const isPatient = verb === 'bulk';
-    const key = `${name} ${group} ${isPatient}`;
+  queueOf(open: PooledClient, name: string, group: string, head: JobHead): JobQueue {
+    const producer = producerFor(head);
+    const key = `${name} ${group} ${producer.maxQuotaWaitMs}`;
     // With a producer of its own, a queue that a quota throttles delays no other one.
-    const queue =
-      open.queues.get(key) ?? open.client.jobs(name, { group, producer: isPatient ? {} : { maxQuotaWaitMs: MAX_QUOTA_WAIT_MS } });
+    const queue = open.queues.get(key) ?? open.client.jobs(name, { group, producer });
     open.queues.set(key, queue);
     if (open.queues.size > MAX_QUEUES) this.retire(open);
     return queue;

@@ -65,7 +65,7 @@ export class HttpClients {
   async withQueue<T>(head: JobHead, name: string, group: string, action: (queue: JobQueue) => Promise<T>): Promise<T> {
     const login = this.#loginOf(head);
     const act = (open: PooledClient): Promise<T> => {
-      const queue = this.#pool.queueOf(open, name, group, head.verb);
+      const queue = this.#pool.queueOf(open, name, group, head);
       return head.verb === 'take' ? this.#pool.asWorker(open, () => action(queue)) : action(queue);
     };
 

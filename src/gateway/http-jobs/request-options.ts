@@ -192,6 +192,11 @@ export function waitMsOf({ prefer = '' }: JobHead['headers'], defaultMs = 0): nu
   return Math.min(Math.ceil(waitMs), MAX_WAIT_S * 1_000);
 }
 
+/** Whether the request has `Prefer: handling=strict` (RFC 7240). */
+export function isStrict({ prefer = '' }: JobHead['headers']): boolean {
+  return /\bhandling\s*=\s*"?strict\b/i.test(prefer);
+}
+
 /** Joins the options of the query with those of the headers. */
 export function addOptionsOf(options: AddOptions<KeepResult>, headers: JobHead['headers'], waits: boolean): AddOptions<KeepResult> {
   const { 'idempotency-key': key, traceparent, tracestate } = headers;

@@ -19,21 +19,40 @@ afterAll(async () => {
   await broker[Symbol.asyncDispose]();
 });
 
-test('beyond a quota, a job gets 429 and is not stored, and other queues go on', async () => {
+const STRICT = { prefer: 'handling=strict' };
+
+test('beyond a quota, a job waits until it is stored', async () => {
+  await client.admin().setQuota({ namespace: 'slow' }, { bytesPerSecond: 1_000 });
+  await http('POST slow%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(6_000)) });
+  expect(await http('POST slow%25mails/jobs')).toMatchObject({ status: 201 });
+}, 60_000);
+
+test('jobs that a quota would delay beyond their timeout get 429', async () => {
+  await client.admin().setQuota({ namespace: 'late' }, { bytesPerSecond: 100 });
+  await http('POST late%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(25_000)) });
+  // After a timeout, the second job would never have been sent, and would know of no quota.
+  for (let count = 0; count < 2; count++) {
+    const refused = await http('POST late%25mails/jobs');
+    expect(refused).toMatchObject({ status: 429, json: { code: 'QUOTA_EXCEEDED' } });
+    expect(Number(refused.headers['retry-after'])).toBeGreaterThan(30);
+  }
+}, 25_000);
+
+test('beyond a quota, a job with handling=strict gets 429 and is not stored, and other queues go on', async () => {
   await client.admin().setQuota({ namespace: 'shop' }, { bytesPerSecond: 1_000 });
   // The next job would wait for 25 s, which its timeout allows.
   expect(await http('POST shop%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(25_000)) })).toMatchObject({ status: 201 });
-  const refused = await http('POST shop%25mails/jobs');
+  const refused = await http('POST shop%25mails/jobs', { headers: STRICT });
   expect(refused).toMatchObject({ status: 429, json: { code: 'QUOTA_EXCEEDED' } });
   expect(Number(refused.headers['retry-after'])).toBeGreaterThan(1);
   expect(await http('POST unlimited/jobs')).toMatchObject({ status: 201 });
   expect(await client.jobs('shop%mails').counts()).toMatchObject({ waiting: 1 });
 }, 60_000);
 
-test('a bulk waits for its quota', async () => {
+test('a bulk waits for its quota, even with handling=strict', async () => {
   await client.admin().setQuota({ namespace: 'news' }, { bytesPerSecond: 1_000 });
   await http('POST news%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(4_000)) });
-  expect(await http('POST news%25mails/bulk', { body: '{"jobs":[{"body":1}]}' })).toMatchObject({ status: 200 });
+  expect(await http('POST news%25mails/bulk', { body: '{"jobs":[{"body":1}]}', headers: STRICT })).toMatchObject({ status: 200 });
 }, 60_000);
 
 const NAME = '"Müller €"';
