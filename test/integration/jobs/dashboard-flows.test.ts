@@ -1,4 +1,5 @@
 import { expect, test, vi } from 'vitest';
+import { StateLimits } from '../../../src/broker/limits.ts';
 import { NO_METRICS } from '../../../src/broker/ports.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerAction, answerPage } from '../../../src/dashboard/answers/dispatch.ts';
@@ -160,3 +161,77 @@ test.each(['quiet', 'busy'])('a flow that blocks its own key in a %s queue is re
     expect((await steps.outcome(second)).state).toBe('finished');
   }),
 );
+
+test.each([
+  ['another topic', 'videos', 'a'],
+  ['another broker group', 'videos', 'b'],
+  ['the same topic', 'orders', 'a'],
+])('jobs behind one that waits for a long part in %s are no trouble', (_, topic, brokerName) =>
+  simulate(1, ['a', 'b'], async ({ client, options, sleep }) => {
+    using event = vi.spyOn(NO_METRICS, 'event');
+    const app = client();
+    await app.admin().createTopic('orders', { queues: 1 }, ['a']);
+    await app.admin().createTopic('videos', { queues: 1 }, [brokerName]);
+    for (const name of ['orders', 'videos'])
+      await app.jobs(name).work(
+        async (job) => {
+          for (let step = 0; job.text() === 'encode' && step < 80; step++) await sleep(10_000).then(() => job.setProgress(step));
+        },
+        { ordered: 'key' },
+      );
+    const orders = app.jobs('orders');
+    const part = await app.jobs(topic).add('encode', { orderingKey: 'part', keepResult: true });
+    await orders.add('publish', { orderingKey: 'k', after: [part] });
+    const later = await orders.add('notify', { orderingKey: 'k', keepResult: true });
+    // Within one broker group, the leader also sees through a second flow that needs the later job.
+    if (brokerName === 'a') await orders.add('archive', { orderingKey: 'other', after: [later] });
+
+    for (let minutes = 0; minutes < 12; minutes++) {
+      await sleep(60_000);
+      expect((await groupNow(dashboardOf(options), 'orders')).queue).toMatchObject({ trouble: null });
+    }
+
+    expect((await groupNow(dashboardOf(options), 'orders')).blockedKeys?.longest).toMatchObject([{ key: 'k', behind: 1 }]);
+    await sleep(120_000);
+    expect(await orders.counts()).toMatchObject({ waiting: 0, inProgress: 0 });
+    expect(event.mock.calls.filter(([name]) => name === 'waiting job blocks its key')).toEqual([]);
+  }),
+);
+
+test.each([
+  ['another topic', 'a', 'blocked'],
+  ['another broker group', 'b', undefined],
+])('a flow that blocks its own key through %s is reported', (_, brokerName, trouble) =>
+  simulate(1, ['a', 'b'], async ({ client, options, sleep }) => {
+    using event = vi.spyOn(NO_METRICS, 'event');
+    const app = client();
+    await app.admin().createTopic('steps', { queues: 1 }, ['a']);
+    await app.admin().createTopic('others', { queues: 1 }, [brokerName]);
+    const steps = app.jobs('steps', { keepResult: true });
+    const others = app.jobs('others', { keepResult: true });
+    await steps.work(() => {}, { ordered: 'key' });
+    await others.work(() => {});
+    const first = await steps.add('first', { orderingKey: 'k', delayMs: 5_000 });
+    const { msgId } = await steps.add('third', { orderingKey: 'k', after: [await others.add('second', { after: [first] })] });
+    await sleep(720_000);
+
+    const { cause, queue } = await groupNow(dashboardOf(options), 'steps');
+    expect(queue?.trouble?.kind).toBe(trouble);
+    expect(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
+    expect(event.mock.calls.filter(([name]) => name === 'waiting job blocks its key')).toMatchObject([[expect.anything(), { msgId }]]);
+  }),
+);
+
+test('jobs behind a waiting one are a trouble when they fill their queue, and so stop other keys', () =>
+  simulate(1, ['a'], async ({ client, options, sleep }) => {
+    using _room = vi.spyOn(StateLimits as { maxPopWaiting: number }, 'maxPopWaiting', 'get').mockReturnValue(100);
+    const app = client();
+    await app.admin().createTopic('orders', { queues: 1 });
+    const orders = app.jobs('orders');
+    await orders.work(() => {}, { ordered: 'key' });
+    await orders.add('publish', { orderingKey: 'k', after: [await orders.add('encode', { delayMs: HOUR_MS, keepResult: true })] });
+    await orders.addMany(Array.from({ length: 60 }, () => ({ body: 'notify', orderingKey: 'k' })));
+    await orders.add('stopped', { orderingKey: 'other' });
+    await sleep(120_000);
+    expect((await groupNow(dashboardOf(options), 'orders')).queue?.trouble?.kind).toBe('blocked');
+  }));

@@ -2,6 +2,7 @@ import { unlessAssertion } from '../../../base/assert.ts';
 import type { Task } from '../../../base/task.ts';
 import type { Scheduler } from '../../../io/scheduler.ts';
 import type { BrokerContext } from '../../context.ts';
+import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { EndReader, Finding } from './end-reader.ts';
 import type { Place, Places } from './places.ts';
@@ -45,11 +46,15 @@ interface Watch {
   readonly msgId: string;
   readonly listeners: Set<Listener>;
   place: Place | null;
+  /** As of its last visit. */
+  holdup: Checkpoint | null;
   isUnfinished: boolean;
   /** Without a place: the monotonic time of the next read, and the pause after it. */
   readAtMs: number;
   pauseMs: number;
 }
+
+const UNREAD = { place: null, holdup: null, isUnfinished: false, readAtMs: 0, pauseMs: 0 } as const;
 
 const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${id} ${msgId} ${group}`;
 
@@ -58,6 +63,8 @@ const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${i
  * state, so no path of removal, expiry or reset has to know of watches. Their owners bound their number.
  */
 export class EndWatches {
+  /** Checkpoints behind which a watched job has waited in order by key. */
+  readonly aheadOfWatched: WeakSet<Checkpoint> = new WeakSet();
   readonly #context: BrokerContext;
   readonly #ends: EndReader;
   readonly #places: Places;
@@ -83,7 +90,7 @@ export class EndWatches {
 
     const key = keyOf(topic, group, msgId);
     const known = this.#watches.get(key);
-    const watch = known ?? { key, topic, group, msgId, listeners: new Set(), place: null, isUnfinished: false, readAtMs: 0, pauseMs: 0 };
+    const watch = known ?? { key, topic, group, msgId, listeners: new Set(), ...UNREAD };
     watch.listeners.add(listener);
     if (known === undefined) {
       this.#watches.set(key, watch);
@@ -101,6 +108,12 @@ export class EndWatches {
     if (watch !== undefined) this.#end(watch, 'ended');
   }
 
+  /** The checkpoint that keeps a watched job from ending: its own, or that of the first job of its key. */
+  holdupOf({ topic: name, group, msgId }: WatchedJob): Checkpoint | null {
+    const topic = this.#context.state.topics.named(name);
+    return (topic && this.#watches.get(keyOf(topic, group, msgId))?.holdup) ?? null;
+  }
+
   stateChanged(): void {
     this.#rounds.hasten();
   }
@@ -112,6 +125,10 @@ export class EndWatches {
   #visit(watch: Watch): void {
     const { place, topic, group, readAtMs } = watch;
     if (place === null ? this.#context.clock.monotonicMs() >= readAtMs : !this.#places.holds(place, topic, group)) this.#find(watch);
+
+    const holdup = watch.place && this.#places.holdupOf(watch.place, group);
+    watch.holdup = holdup?.checkpoint ?? null;
+    if (holdup?.isAhead === true) this.aheadOfWatched.add(holdup.checkpoint);
   }
 
   #find(watch: Watch): void {

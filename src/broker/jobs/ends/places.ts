@@ -1,6 +1,8 @@
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { DelayService } from '../../delay/service.ts';
+import { KeyIndex } from '../../pop/by-key/key-index.ts';
+import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import { type JobStates, sightingsFor } from '../job-state.ts';
 import type { Readership } from '../readership.ts';
@@ -8,6 +10,13 @@ import type { Sighting, Trace } from '../trace.ts';
 
 /** Where an unfinished job is: in a queue, at a timer, or in an open transaction. */
 export type Place = Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
+
+/** The checkpoint that keeps a job from ending. */
+export interface Holdup {
+  readonly checkpoint: Checkpoint;
+  /** It is that of an earlier job with the same ordering key, and not the job's own. */
+  readonly isAhead: boolean;
+}
 
 export interface PlaceParts {
   readonly context: BrokerContext;
@@ -42,6 +51,15 @@ export class Places {
     const isThere = offset === null ? timer !== undefined && delays.stillWaits(timer) : offset >= queue.minOffset;
     if (!isThere || topics.queue(queue.topic.id, queue.queueId) !== queue || !this.hasGroup(topic, group)) return false;
     return isUnfinished(states.at(group, { queue, offset, expiresAtMs, timeMs: 0, attempts: 0, isCancelled: false }));
+  }
+
+  /** @returns null if the job only waits for its time or for a worker */
+  holdupOf(place: Place, group: string): Holdup | null {
+    if ('halfPosition' in place || place.offset === null) return null;
+    const popped = this.#parts.context.state.pop.queue(group, place.queue.topic.id, place.queue.queueId);
+    const ahead = KeyIndex.of(popped)?.aheadOf(place.offset) ?? null;
+    const checkpoint = ahead ?? popped?.checkpointWith(place.offset);
+    return checkpoint === undefined ? null : { checkpoint, isAhead: ahead !== null };
   }
 
   /** A group that is marked but not registered gets its jobs when its first worker starts. */

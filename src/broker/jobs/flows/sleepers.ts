@@ -1,6 +1,7 @@
 import { unlessAssertion } from '../../../base/assert.ts';
 import { take } from '../../../base/take.ts';
 import type { Task } from '../../../base/task.ts';
+import type { EarlierJob } from '../../../protocol/after-list.ts';
 import { Property } from '../../../protocol/properties.ts';
 import type { BrokerContext } from '../../context.ts';
 import { readForKeys } from '../../pop/by-key/key-hashes.ts';
@@ -11,6 +12,7 @@ import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { Place } from '../../pop/state/pop-queue.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
+import type { EndWatches } from '../ends/end-watches.ts';
 import { Rounds } from '../ends/rounds.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
@@ -25,8 +27,10 @@ const READ_TOGETHER = 256;
  */
 const UNNOTED_MS = 30_000;
 const MAX_NOTE_READS = 64;
-/** A job that has slept this long in front of others of its key is logged. */
+/** A job that may block its own flow is logged when it has slept this long. */
 const BLOCKING_MS = 600_000;
+/** Sleeping jobs that one visit follows in search of a cycle. */
+const MAX_CHAIN = 16;
 
 class Sleeper implements SleepingJob {
   readonly key: string;
@@ -58,6 +62,7 @@ interface Parts {
   readonly notes: NoteReader;
   readonly pool: PartPool;
   readonly wakes: Wakes;
+  readonly watches: EndWatches;
 }
 
 const offsetOf = ({ checkpoint }: Sleeper): number => checkpoint.baseOffset;
@@ -66,6 +71,7 @@ const offsetOf = ({ checkpoint }: Sleeper): number => checkpoint.baseOffset;
 export class Sleepers {
   readonly #parts: Parts;
   readonly #sleepers = new Map<string, Sleeper>();
+  readonly #byCheckpoint = new WeakMap<Checkpoint, Sleeper>();
   readonly #rounds: Rounds<Sleeper>;
   readonly #unread = new Set<Sleeper>();
   #isReading = false;
@@ -92,6 +98,7 @@ export class Sleepers {
     if (earlier !== undefined) this.#forget(earlier);
 
     this.#sleepers.set(sleeper.key, sleeper);
+    this.#byCheckpoint.set(checkpoint, sleeper);
     this.#rounds.start();
     this.#readSoon(sleeper);
   }
@@ -122,11 +129,36 @@ export class Sleepers {
       sleeper.unnotedSinceMs ??= nowMs;
       const isDue = nowMs - sleeper.unnotedSinceMs >= UNNOTED_MS && this.#noteReads < MAX_NOTE_READS;
       if (isDue) void this.#wakeUnlessNoted(sleeper, stored.topic, watch.ended);
-    } else if (watch !== null && nowMs - checkpoint.delivery.sinceMs >= BLOCKING_MS && KeyIndex.of(popped)?.behind(checkpoint.baseOffset))
-      this.#reportBlocking(sleeper, stored.topic.name);
+    } else if (this.#parts.watches.aheadOfWatched.has(checkpoint)) this.#checkBlocking(sleeper, stored.topic.name, nowMs);
   }
 
-  /** Its parts may in turn wait for a job behind it. That chain can span broker groups, so a leader cannot tell it from a slow one. */
+  /** A job behind it is awaited, perhaps by one of its own parts. Only a proven cycle is a trouble; a possible one is logged. */
+  #checkBlocking(sleeper: Sleeper, topic: string, nowMs: number): void {
+    const { checkpoint } = sleeper;
+    const { deadlocked } = this.#parts.context.observations.attempts;
+    const chain = this.#chainOf(sleeper);
+    if (chain === 'cycle') deadlocked.add(checkpoint);
+    else deadlocked.delete(checkpoint);
+    if (chain !== 'ends' && nowMs - checkpoint.delivery.sinceMs >= BLOCKING_MS) this.#reportBlocking(sleeper, topic);
+  }
+
+  /** Follows each job's next part to the sleeping job that holds it up. @returns `unknown` if that leaves the broker group, or is too far */
+  #chainOf(first: Sleeper): 'ends' | 'cycle' | 'unknown' {
+    const { context, watches } = this.#parts;
+    let sleeper: Sleeper | undefined = first;
+    for (let length = 0; length < MAX_CHAIN; length++) {
+      const part: EarlierJob | undefined = sleeper.watch?.next;
+      if (part === undefined) return 'ends';
+      if (part.brokerName !== context.state.brokerName) return 'unknown';
+
+      const holdup = watches.holdupOf(part);
+      sleeper = holdup === null ? undefined : this.#byCheckpoint.get(holdup);
+      if (sleeper === undefined) return 'ends';
+      if (sleeper === first) return 'cycle';
+    }
+    return 'unknown';
+  }
+
   #reportBlocking({ queue: { group }, msgId }: Sleeper, topic: string): void {
     const { metrics, observations } = this.#parts.context;
     if (observations.warned.add(`flow ${group} ${topic}`, null) > 1) return;

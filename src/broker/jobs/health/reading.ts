@@ -51,7 +51,7 @@ export interface Reading {
   /** Jobs that handlers have postponed, and jobs that wait for other jobs. */
   readonly postponed: number;
   readonly dependent: number;
-  /** Jobs behind a failed, slow or waiting job of their ordering key. */
+  /** Jobs behind a failed, slow or deadlocked job of their ordering key. */
   readonly blocked: number;
   /** Jobs that wait for older ones in the topic's former queues. */
   readonly sealed: number;
@@ -85,7 +85,7 @@ export function* judgedTopicsOf({ scheduler, state }: BrokerContext, group: Grou
 export function* readQueue(sources: HealthSources, group: GroupState, topic: TopicState): Task<Reading> {
   const { context, pops, retryCounts, stuckSchedules } = sources;
   const { clock, observations, state } = context;
-  const { arrived, retrying, heldByKeys, ...jobs } = yield* countJobs(context, group, topic);
+  const { arrived, retrying, heldByKeys, behindFlows, ...jobs } = yield* countJobs(context, group, topic);
   const attempts = observations.attempts.of(group, topic);
   const ofStream = isStream(context, group);
   const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
@@ -99,7 +99,7 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
   const { finished, failed, failedFirst, died, expired, returned } = attempts;
   const { pause = null, limits } = state.controls.of(group.name) ?? {};
   const share = limits?.get(topic.name);
-  const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - heldByKeys);
+  const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - behindFlows - heldByKeys);
   const isLimited = due > 0 && share !== undefined && pops.gate.useOf(group.name, share).reached !== undefined;
   const ready = pause !== null || isLimited ? 0 : Math.max(0, due - sealed);
   const held = due - ready + heldByKeys;
@@ -141,10 +141,11 @@ function* finishedIn(context: BrokerContext, group: GroupState, topic: TopicStat
 
 type Count = 'arrived' | 'unfinished' | 'inProgress' | 'retrying' | 'dueRetries' | 'postponed' | 'dependent' | 'heldByKeys' | 'blocked';
 
-function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState): Task<Record<Count, number>> {
+/** `behindFlows` are the jobs behind a sleeping job of their key. They wait by intent, so they are not `blocked`. */
+function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState): Task<Record<Count | 'behindFlows', number>> {
   const { observations, replica, scheduler, state } = context;
   const sum = { arrived: 0, unfinished: 0, inProgress: 0, retrying: 0, dueRetries: 0, postponed: 0, dependent: 0, heldByKeys: 0 };
-  const blocked = new BlockedKeySummary();
+  const blocked = new BlockedKeySummary((checkpoint) => checkpoint.isSleeping && !observations.attempts.deadlocked.has(checkpoint));
   for (const queue of topic.queues) {
     if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
     const [popped, logTimeMs] = [state.pop.queue(group.name, topic.id, queue.queueId), replica.logTimeMs()];
@@ -162,5 +163,5 @@ function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState
     }
     if (scheduler.shouldYield(lagCostOf(popped))) yield;
   }
-  return { ...sum, blocked: blocked.messages };
+  return { ...sum, blocked: blocked.messages, behindFlows: blocked.excused };
 }

@@ -2,7 +2,8 @@
  * # The health of a job queue or a stream
  *
  * A queue is in trouble when jobs that could run do not, or when it finishes fewer jobs than arrive. The age of its oldest job says
- * nothing: a job may wait by intent for its retry, for other jobs, for a limit, at a seal, or for the end of a pause.
+ * nothing: a job may wait by intent for its retry, for other jobs, for a limit, at a seal, or for the end of a pause. So do the jobs
+ * behind one that waits for other jobs, unless its flow needs one of them.
  *
  * A stream is judged like a queue whose jobs are its messages. Its leader sees only commits, so it cannot tell which messages are running.
  *

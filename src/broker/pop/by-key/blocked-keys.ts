@@ -13,15 +13,27 @@ const SLOW_MS = 30_000;
 export class BlockedKeySummary {
   keys = 0;
   messages = 0;
+  /** Messages behind excused ones, except in a full queue, where they stop other keys. They are no part of `messages`. */
+  excused = 0;
+  readonly #isExcused: (checkpoint: Checkpoint) => boolean;
   #fullQueues = 0;
   /** Those with the most messages so far, longest first. */
   #longest: BlockedKey[] = [];
+
+  constructor(isExcused: (checkpoint: Checkpoint) => boolean = () => false) {
+    this.#isExcused = isExcused;
+  }
 
   add(popped: PopQueue, queue: QueueState, logTimeMs: number, room: WaitingRoom): void {
     const index = KeyIndex.of(popped);
     if (index === null) return;
     const before = this.messages;
+    let excused = 0;
     for (const checkpoint of popped.checkpoints.values()) {
+      if (this.#isExcused(checkpoint)) {
+        excused += index.behind(checkpoint.baseOffset);
+        continue;
+      }
       if (!isBlocking(checkpoint, logTimeMs)) continue;
       const attempts = Math.max(1, checkpoint.attempts + 1);
       const dependence = checkpoint.isSleeping && { isDependent: true };
@@ -37,7 +49,10 @@ export class BlockedKeySummary {
     const { size } = popped.waiting;
     // Any backlog fills the room of a queue. That stops other keys only if the waiting messages do not move.
     const isFull = (index.hasUnread || popped.cursor < queue.nextOffset) && !needsPreparing(queue, popped, popped.cursor, room);
-    if (isFull && 2 * (this.messages - before) > size) this.#fullQueues++;
+    if (isFull && 2 * (this.messages - before + excused) > size) {
+      this.#fullQueues++;
+      this.messages += excused;
+    } else this.excused += excused;
   }
 
   #list(key: BlockedKey): void {

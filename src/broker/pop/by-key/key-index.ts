@@ -361,6 +361,14 @@ export class KeyIndex implements QueueWatcher {
     return key?.first === offset && !key.isKeyless ? key.size - 1 : 0;
   }
 
+  /** The checkpoint of the message for which this one waits in order by key; null if it is the first of its key, or that is not known. */
+  aheadOf(offset: number): Checkpoint | null {
+    if (!this.#rule.isOrdered) return null;
+    const key = this.#jobs.get(offset)?.key ?? this.#keys.get(this.#lines.hashOf(offset) ?? NO_KEY);
+    if (key === undefined || key.isKeyless || key.first === offset) return null;
+    return this.#jobs.get(key.first)?.checkpoint ?? null;
+  }
+
   // ---- following apply ---------------------------------------------------------------------------------------------------
 
   placed(checkpoint: Checkpoint): void {
