@@ -22,6 +22,7 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
   /** Tracing callbacks, one for each unacknowledged message, to call when its processing ends. */
   #ends: (() => void)[] = [];
   #left = false;
+  #hasAcknowledged = false;
   readonly #saw = (): void => {
     this.#seen += 1;
   };
@@ -29,6 +30,7 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
   /**
    * @param begin starts the consumer; returns null when it has started
    * @param processing called for each delivered message; null: no tracing
+   * @param onThrown called by throw() if a message was acknowledged, which the caller may not have handled
    */
   constructor(
     loops: Loops,
@@ -78,13 +80,14 @@ export class MessageIterator implements AsyncIterator<ReceivedMessage> {
 
   /** A loop never calls this. `Readable.from()` does when its stream fails, and then discards the messages that it has read ahead. */
   async throw(error: unknown): Promise<never> {
-    this.#onThrown();
+    if (this.#hasAcknowledged) this.#onThrown();
     await this.return();
     throw error;
   }
 
   #acknowledge(): void {
     this.#seen -= 1;
+    this.#hasAcknowledged = true;
     this.#loops.acknowledge(this.#loop);
     (this.#steps.shift() as LoopStep).isOver = true;
     this.#ends.shift()?.();

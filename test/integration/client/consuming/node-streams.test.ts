@@ -26,3 +26,22 @@ test.each([
     expect(value.text()).toBe(kind === 'a plain loop' ? '1' : '2');
   }),
 );
+
+test.each([0, 1])('a failed Node stream that has finished none of %i messages gives no advice to replay', (messages) =>
+  simulate(1, ['a'], async ({ client, sleep, warnings }) => {
+    const app = client();
+    await app.admin().createTopic('orders', { queues: 1 });
+    if (messages > 0) await app.producer().send({ topic: 'orders', body: '1' });
+    const consumer = app.consumer({ group: 'audit', topic: 'orders' });
+    const stream = Readable.from(consumer, { highWaterMark: 1 }).on('error', () => {});
+    stream.read();
+    await sleep(1_000);
+    expect(stream.readableLength).toBe(messages);
+
+    stream.destroy(new Error('aborted'));
+    await sleep(1_000);
+
+    expect(warnings).toEqual([]);
+    expect(await app.admin().backlog('audit')).toMatchObject({ lag: messages });
+  }),
+);
