@@ -20,7 +20,8 @@ interface RestoreFlags extends Record<string, unknown> {
 }
 
 const DRILL =
-  'the replica has no archiveUrl, so this counts as a drill, and offsets are not shifted. If clients will move to this cluster, restore with the setting archiveUrl: otherwise readers that keep their own offsets skip messages';
+  'the replica has no archiveUrl, so this counts as a drill, and the cluster reports no missing broker group until it has an archive. If clients will move to this cluster, restore with the setting archiveUrl';
+const UNSHIFTED = 'in a drill, offsets are not shifted, so readers that keep their own offsets skip messages';
 const DELETED_AGAIN =
   'if other broker groups kept running, a topic that they have deleted since the restored time is deleted here, too. `ledgermq archive replay TOPIC --from URL --create --groups --waiting` brings it back';
 
@@ -63,7 +64,8 @@ async function run(context: Context, { from, time, history, replace = false, kee
   note(context, `the archive of group ${brokerName} covers ${showRanges(survey.ranges)}`);
   note(context, `the restored group will have feature level ${RESTORED_LEVEL}, whatever it had then; older releases cannot run it`);
   const isDrill = !replace && archiveUrl === '';
-  if (isDrill && !keepOffsets) note(context, DRILL);
+  if (isDrill) note(context, DRILL);
+  if (isDrill && !keepOffsets) note(context, UNSHIFTED);
   if (replace) note(context, DELETED_AGAIN);
   using _directory = await holdDirectory(dataDir);
   const progress = new Progress(context, 2_000);

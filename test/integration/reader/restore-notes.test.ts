@@ -20,11 +20,11 @@ beforeAll(async () => {
 afterAll(() => broker?.stop());
 
 /** Restores to a volume with 1,000 MiB beside its reserve. */
-async function restore(usedMib: number): Promise<Ran> {
+async function restore(usedMib: number, ...flags: string[]): Promise<Ran> {
   const space = vi.spyOn(NodeDisk.prototype, 'space').mockResolvedValue({ totalBytes: 1_032 * MIB, freeBytes: (1_032 - usedMib) * MIB });
   onTestFinished(() => space.mockRestore());
   const settings = ['--cluster-id', 'drill', '--segment-bytes', '16MiB', '--data-dir', broker.path(`restored-${usedMib}`)];
-  const ran = await cli(['archive', 'restore', '--from', broker.path('archive'), '--json', ...settings]);
+  const ran = await cli(['archive', 'restore', '--from', broker.path('archive'), '--json', ...settings, ...flags]);
   expect(ran, ran.stderr).toMatchObject({ exit: 0 });
   return ran;
 }
@@ -38,4 +38,18 @@ test('a restore says which feature level the group will have', async () => {
 
 test('a restore warns of a disk from which retention would delete messages at once', async () => {
   expect((await restore(800)).stderr).toMatch(/warning: the disk of \S+ is 80 % full.*before you start the replica/);
+});
+
+test('a restore without an archive says that missing broker groups go unreported, also with --keep-offsets', async () => {
+  const unreported = /counts as a drill.*reports no missing broker group until it has an archive/;
+  const { stderr: plain } = await restore(100);
+  expect(plain).toMatch(unreported);
+  expect(plain).toContain('offsets are not shifted');
+
+  const { stderr: keeping } = await restore(101, '--keep-offsets');
+  expect(keeping).toMatch(unreported);
+  expect(keeping).not.toContain('offsets are not shifted');
+
+  const { stderr: real } = await restore(102, '--archive-url', broker.path('archive'), '--archive-key-file', 'none');
+  expect(real).not.toContain('counts as a drill');
 });
