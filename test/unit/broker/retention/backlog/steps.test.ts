@@ -57,6 +57,35 @@ test('a send that is refused between two steps is told to wait for the copies', 
   expect([...disks.session.details.values()].at(-1)).toMatch(/retention is copying the messages that must be kept/);
 });
 
+function refusalOfSend({ broker, session }: SmallDisks): unknown {
+  broker.sent(session, 'clicks', 0, makeBatch({}));
+  return [...session.answers.values()].at(-1);
+}
+
+test('while retention frees space, sends are refused with BUSY for five seconds, and then with DISK_FULL', async () => {
+  const disks = await stepping();
+  await burst(disks);
+  expect(refusalOfSend(disks)).toBe('BUSY');
+
+  // No measurement ends meanwhile, so the refusal and its way out stay.
+  disks.broker.clock.advance(4_999);
+  expect(refusalOfSend(disks)).toBe('BUSY');
+  disks.broker.clock.advance(1);
+  expect(refusalOfSend(disks)).toBe('DISK_FULL');
+});
+
+test('without a way to free space, sends are refused with DISK_FULL at once', async () => {
+  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  disks.place('g', 0);
+  disks.fill(10, 'jobs');
+  await disks.check();
+  expect(disks.fill(1 / 4, 'jobs')).toBe(true);
+
+  disks.foreign = [9.5, 9.5, 9.5];
+  await disks.check();
+  expect(refusalOfSend(disks)).toBe('DISK_FULL');
+});
+
 test('workers go on beside the steps, but leave them their space', async () => {
   const disks = await stepping();
   expect(await disks.pop({ maxMessages: 1 })).toMatchObject({ count: 1 });
