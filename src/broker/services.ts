@@ -171,7 +171,7 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
   const entries = new StoredEntries(context, reader, ids);
   const ofRetention = createRetention(context, { commands, disks, reader, entries }, options);
   const delays = new DelayService(context, commands, entries, ids, timers);
-  const groups = new GroupService(context, commands, pops.abandoned);
+  const groups = new GroupService(context, commands, pops.abandoned, retryCounts);
   const transactions = new TransactionService(context, commands, gathered, reader);
   const outlook = new Outlook(context, () => disks.refusesSends);
   const produce = new ProduceService(

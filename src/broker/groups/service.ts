@@ -13,6 +13,8 @@ import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { causeFor, refusalError } from '../refusals/causes.ts';
 import { joinCause } from '../refusals/join-cause.ts';
+import type { RetryCounts } from '../retries/retry-counts.ts';
+import { warnOfStrandedRetries } from '../retries/unfinished-retries.ts';
 import type { Session } from '../session.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import { joinCommand, joinRefusal } from './group-join.ts';
@@ -81,6 +83,7 @@ export class GroupService implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #abandonedPops: AbandonedPops;
+  readonly #retryCounts: RetryCounts;
   readonly #starts: GroupStarts;
   readonly #assignments: MemberAssignments;
   #joinCount = 0;
@@ -93,10 +96,11 @@ export class GroupService implements Lifecycle {
   readonly #changed = new Set<string>();
   #isFollowing = false;
 
-  constructor(context: BrokerContext, commands: PendingCommands, abandonedPops: AbandonedPops) {
+  constructor(context: BrokerContext, commands: PendingCommands, abandonedPops: AbandonedPops, retryCounts: RetryCounts) {
     this.#context = context;
     this.#commands = commands;
     this.#abandonedPops = abandonedPops;
+    this.#retryCounts = retryCounts;
     this.#revocations = new GroupRevocations(context, commands);
     this.#starts = new GroupStarts(context, commands);
     this.#assignments = new MemberAssignments(context.state);
@@ -134,6 +138,7 @@ export class GroupService implements Lifecycle {
         return;
       }
       if (isNew) this.#context.metrics.groupCreatedMs(this.#context.clock.monotonicMs() - arrivedMs);
+      if (command.strategy === 'broadcasting') void warnOfStrandedRetries(this.#context, this.#retryCounts, group);
       // The answer may wait for many turns. The timeout of the member's earlier session must not end this one meanwhile.
       const earlier = this.#memberships.get(group)?.get(member);
       if (earlier !== undefined && !session.closed) this.#context.deadlines.set(earlier, sessionTimeoutMs);

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { NO_METRICS } from '../../../src/broker/ports.ts';
 import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
 import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
@@ -65,6 +66,45 @@ test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves
     await jobs.add('next');
     await sleep(15_000);
     expect(ran).toEqual(['next']);
+  }),
+);
+
+test.each(['run', 'skipped'])('a change to broadcasting warns of the retries until they were %s', (way) =>
+  simulate(1, ['a'], async ({ client, sleep }) => {
+    using event = vi.spyOn(NO_METRICS, 'event');
+    const logged = () => event.mock.calls.flatMap(([name, fields]) => (name === 'broadcasting strands retries' ? [fields] : []));
+    const broadcast = async () => {
+      const members = [1, 2].map(() => client().consumer({ ...STREAM, messageModel: 'broadcasting', handler: () => {} }));
+      await Promise.all(members.map((member) => member.start()));
+      await sleep(15_000);
+      return () => Promise.all(members.map((member) => member.close()));
+    };
+    const app = client();
+    await sendOrders(app, 20);
+    const failing = app.consumer({ ...STREAM, handler: () => 'RECONSUME_LATER' });
+    await failing.start();
+    await sleep(2_000);
+    await failing.close();
+
+    const stop = await broadcast();
+    const remedy = expect.stringMatching(/without broadcasting.*ledgermq group lag sms.*ledgermq group skip sms --topic %RETRY%sms/);
+    expect(logged()).toEqual([{ group: 'sms', retries: 20, remedy }]);
+    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 20 });
+
+    if (way === 'skipped') await app.admin().resetOffsets('sms', '%RETRY%sms', 'last');
+    await stop();
+    let retried = 0;
+    const consumer = app.consumer({ ...STREAM, handler: () => void retried++ });
+    await consumer.start();
+    await sleep(2_000);
+    await consumer.close();
+    expect(retried).toBe(way === 'run' ? 20 : 0);
+    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0 });
+
+    // Longer than the leader suppresses a repeated warning.
+    await sleep(700_000);
+    await broadcast();
+    expect(logged()).toHaveLength(1);
   }),
 );
 
