@@ -1,8 +1,9 @@
 import { type Command, InvalidArgumentError } from 'commander';
-import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS, type GroupPort } from '../../client/admin/every-group.ts';
 import type { JobQuery, ListedJob, RemoveAllOptions } from '../../client/admin/job-list-types.ts';
 import { JobLists } from '../../client/admin/job-lists.ts';
 import { JobRemoval } from '../../client/admin/job-removal.ts';
+import { reportingLostErrors } from '../../client/admin/lost-errors.ts';
 import { declaredText } from '../../client/body-text.ts';
 import { JOB_STATE_TEXTS, noteText, waitText } from '../../dashboard/texts/job-texts.ts';
 import { LISTED_STATES, type ListedState, MAX_LISTED_JOBS, REMOVABLE_STATES } from '../../protocol/operations/job-lists.ts';
@@ -95,11 +96,16 @@ function bodyOf({ bodyStart, bodyBytes, charset }: ListedJob): string | null {
   }
 }
 
+function filtered<T>(context: Context, session: AdminSession, call: (port: GroupPort) => Promise<T>): Promise<T> {
+  return reportingLostErrors(session.groups(), call, (text) => note(context, `warning: ${text}`));
+}
+
 async function list(context: Context, group: string, flags: JobsFlags): Promise<void> {
   const { topic = group } = flags;
   const query = Object.fromEntries(['state' as const, ...QUERY_FLAGS].map((flag) => [flag, flags[flag]])) as unknown as JobQuery;
   using session = await AdminSession.open(context, flags);
-  const { jobs, next, failed } = await new JobLists(session.groups(), ADMIN_TIMEOUT_MS).list(group, topic, query).catch(rethrowAsUsage);
+  const page = filtered(context, session, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).list(group, topic, query));
+  const { jobs, next, failed } = await page.catch(rethrowAsUsage);
   endWith(context, failed);
   if (flags.json) {
     const rows = jobs.map((job) => ({ ...job, bodyStart: bodyOf(job) }));
@@ -117,7 +123,8 @@ async function retry(context: Context, group: string, flags: JobsFlags): Promise
   const { topic = group } = flags;
   const filter = Object.fromEntries(FILTER_FLAGS.map((flag) => [flag, flags[flag]]));
   using session = await AdminSession.open(context, flags);
-  const { started, failed } = await new JobLists(session.groups(), ADMIN_TIMEOUT_MS).runRetries(group, topic, filter);
+  const run = filtered(context, session, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).runRetries(group, topic, filter));
+  const { started, failed } = await run;
   if (flags.json) writeJson(context, { group, topic, started, failed: failedGroups(failed) });
   else write(context, `${group}: ${grouped(started)} ${started === 1 ? 'retry' : 'retries'} of ${topic} made due\n`);
   endWith(context, failed);
@@ -133,8 +140,8 @@ async function remove(context: Context, group: string, flags: RemoveFlags): Prom
   const onProgress: RemoveAllOptions['onProgress'] = (soFar) => progress.tick(() => `${text(soFar.removed)} so far`);
   const options = { ...Object.fromEntries(filters), all, dryRun, onProgress };
   using session = await AdminSession.open(context, flags);
-  const run = async () => new JobRemoval(session.groups(), ADMIN_TIMEOUT_MS, group, topic, options).run();
-  const { removed, isLowerBound, running, failed } = await run().catch(rethrowAsUsage);
+  const run = filtered(context, session, (port) => new JobRemoval(port, ADMIN_TIMEOUT_MS, group, topic, options).run());
+  const { removed, isLowerBound, running, failed } = await run.catch(rethrowAsUsage);
   if (flags.json) writeJson(context, { group, topic, dryRun, removed, isLowerBound, running, failed: failedGroups(failed) });
   else write(context, `${group}: ${isLowerBound ? 'at least ' : ''}${text(removed)}\n`);
   if (running > 0)

@@ -66,6 +66,7 @@ import type { JobCounts, JobFilter, JobPage, JobQuery, RemoveAllOptions, Removed
 import { JobLists } from './job-lists.ts';
 import { JobRemoval } from './job-removal.ts';
 import { JobAdmin, type JobStates, type RemoveOptions } from './jobs.ts';
+import { reportingLostErrors } from './lost-errors.ts';
 import { findMessage, foundMessage, type MessageQuery, type MessageQueryResult, queryMessages } from './message-search.ts';
 import {
   type DelayedList,
@@ -526,7 +527,7 @@ export class Admin {
    * @throws LedgerError GROUP_MODE_CONFLICT unless the group pops; FEATURE_LEVEL, and as listJobs()
    */
   async removeJobs(group: string, topic: string | TypedTopic, options: RemoveAllOptions): Promise<RemovedJobs> {
-    return this.#warned(`removeJobs(${group})`, new JobRemoval(this.#groups, ADMIN_TIMEOUT_MS, group, nameOf(topic), options).run());
+    return this.#filtered(`removeJobs(${group})`, (port) => new JobRemoval(port, ADMIN_TIMEOUT_MS, group, nameOf(topic), options).run());
   }
 
   /**
@@ -535,7 +536,7 @@ export class Admin {
    * group pops; the error of a broker group if none answers
    */
   async listJobs(group: string, topic: string | TypedTopic, query: JobQuery): Promise<JobPage> {
-    return this.#warned(`listJobs(${group})`, this.#jobLists.list(group, nameOf(topic), query));
+    return this.#filtered(`listJobs(${group})`, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).list(group, nameOf(topic), query));
   }
 
   /** Counts the jobs in each state. @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND; the error of a broker group if none answers */
@@ -554,7 +555,7 @@ export class Admin {
 
   /** Makes the retries due that wait now: all, or those that match. A job that fails again is not started a second time. @throws as listJobs() */
   async runRetries(group: string, topic: string | TypedTopic, filter?: JobFilter): Promise<StartedRetries> {
-    return this.#warned(`runRetries(${group})`, this.#jobLists.runRetries(group, nameOf(topic), filter));
+    return this.#filtered(`runRetries(${group})`, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).runRetries(group, nameOf(topic), filter));
   }
 
   /**
@@ -694,6 +695,12 @@ export class Admin {
     const result = await asked;
     warnOfMissed(this.#core.warnings, call, result.failed);
     return result;
+  }
+
+  /** As #warned(), for a call that may filter jobs by their error. */
+  #filtered<T extends { readonly failed: readonly FailedGroup[] }>(call: string, ask: (port: GroupPort) => Promise<T>): Promise<T> {
+    const warn = (text: string): void => this.#core.warnings.warn(`${call} lost errors`, () => `${call}: ${text}`);
+    return this.#warned(call, reportingLostErrors(this.#groups, ask, warn));
   }
 
   /** Sends a request to the leaders of all broker groups. @throws LedgerError as askEveryGroup() */

@@ -51,6 +51,9 @@ export type JobRow = Value<typeof jobRow>;
 
 const filters = { tag: optional(text), key: optional(text), orderingKey: optional(text), error: optional(text) };
 
+/** Retries that the filters have passed over only because retention has deleted their error. Missing: none, or an older broker. */
+const lostErrors = optional(u53);
+
 /** Another broker group knows the group, so its name is right. If it has not begun here, all jobs wait for it. Older brokers ignore it. */
 const isReadElsewhere = optional(bool);
 
@@ -73,6 +76,7 @@ export const jobList = operation(175, {
     jobs: list(jobRow, MAX_LISTED_JOBS),
     /** The list is complete up to here. Missing: it has ended. */
     next: optional(listPlace),
+    lostErrors,
   }),
 });
 
@@ -125,5 +129,6 @@ export const jobRemoveAll = operation(179, {
     next: optional(removalPlace),
     /** The job queue has moved, so delayed jobs may have left for these broker groups. */
     movedTo: optional(list(name)),
+    lostErrors,
   }),
 });

@@ -4,6 +4,7 @@ import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
 import { decompressBodies } from '../../../protocol/body-codecs.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { type JobRow, LISTED_BODY_BYTES } from '../../../protocol/operations/job-lists.ts';
+import { REASON_NOT_RETAINED } from '../../../protocol/operations/jobs.ts';
 import type { RequestBody } from '../../../protocol/operations.ts';
 import { Property } from '../../../protocol/properties.ts';
 import { DEFAULT_BATCH_LIMITS } from '../../../protocol/record-batch.ts';
@@ -53,6 +54,7 @@ export class Rows {
   readonly #letters: LetterFailures;
   readonly #batches = new Map<number, Batch>();
   #keptBytes = 0;
+  #lostErrors = 0;
 
   constructor(scope: Scope, states: JobStates, request: Wanted) {
     this.#scope = scope;
@@ -61,6 +63,11 @@ export class Rows {
     this.#letters = new LetterFailures(scope, scope.group, LETTERS_PER_READ);
     const used = request.state === 'deadLetter' ? undefined : scope.context.observations.filters.of(request.group, request.topic);
     this.#filter = { tagHashes: used?.tagHashes ?? [], sql: used?.sql === undefined ? null : new SqlFilter(used.sql) };
+  }
+
+  /** The field of an answer that counts the candidates which were left out only because their error is deleted. */
+  get passedOver(): { readonly lostErrors?: number } {
+    return this.#lostErrors === 0 ? {} : { lostErrors: this.#lostErrors };
   }
 
   /** @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
@@ -81,13 +88,17 @@ export class Rows {
 
   async #match(candidate: Candidate): Promise<Match | null> {
     const before = this.#stateOf(candidate, Number.POSITIVE_INFINITY);
-    if (before === null || !(await this.#hasFailure(before))) return null;
+    const hasFailure = before !== null && (await this.#hasFailure(before));
+    if (hasFailure === false) return null;
     const located = candidate.located ?? (await this.#scope.locator.locate(candidate.queue, candidate.offset as number));
     if (located === null) return null;
     const batch = await this.#batchOf(located.reference);
     const index = located.reference.messageIndex;
     const state = this.#stateOf(candidate, batch.messages.wholeProperty(index, Property.expiresAtMs) ?? Number.POSITIVE_INFINITY);
-    return state !== null && this.#isWanted(batch, index) ? { state, located, batch } : null;
+    if (state === null || !this.#isWanted(batch, index)) return null;
+    if (hasFailure === true) return { state, located, batch };
+    this.#lostErrors++;
+    return null;
   }
 
   async #rowOf(candidate: Candidate, { state, located, batch }: Match): Promise<Row> {
@@ -133,14 +144,15 @@ export class Rows {
     return letter === undefined ? failureAt(this.#scope, failurePosition) : this.#letters.at(letter.offset);
   }
 
-  async #hasFailure(state: State): Promise<boolean> {
+  async #hasFailure(state: State): Promise<boolean | 'unknown'> {
     const { error, errorParts, worker } = this.#request;
     if ((error ?? errorParts ?? worker) === undefined) return true;
     const { reason, consumer } = { ...state, ...(await this.#failureOf(state)) };
     const hasError = [error === undefined ? undefined : [error], errorParts].every(
       (parts) => parts === undefined || (reason !== undefined && hasParts(reason, parts)),
     );
-    return hasError && consumer === (worker ?? consumer);
+    if (hasError && consumer === (worker ?? consumer)) return true;
+    return reason === REASON_NOT_RETAINED ? 'unknown' : false;
   }
 
   #isWanted({ bytes, messages }: Batch, index: number): boolean {

@@ -50,6 +50,7 @@ interface Parts {
 interface Page {
   readonly rows: readonly Row[];
   readonly next?: ListPlace;
+  readonly lostErrors?: number;
 }
 
 export class JobListService {
@@ -160,12 +161,12 @@ export class JobListService {
       if (passed === null) untilMs = Math.max(endMs, clock.monotonicMs() + MIN_ROWS_MS);
       const isCandidate = 'queue' in candidate;
       const isOver = (isCandidate && rows.length === request.limit) || clock.monotonicMs() >= untilMs;
-      if (isOver && passed !== null) return { rows, next: passed };
+      if (isOver && passed !== null) return { rows, next: passed, ...maker.passedOver };
       const row = isCandidate ? await maker.of(candidate) : null;
       if (row !== null) rows.push(await this.#withNotes(scope, request.state, row));
       passed = candidate.place;
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
-    return { rows };
+    return { rows, ...maker.passedOver };
   }
 }

@@ -55,6 +55,7 @@ interface Found {
   readonly jobs: readonly Candidate[];
   /** null: the list has ended. */
   readonly next: ListPlace | null;
+  readonly lostErrors?: number;
 }
 
 const isNarrowed = ({ tag, key, orderingKey, error, errorParts, worker }: Omit<Wanted, 'state'>): boolean =>
@@ -88,13 +89,13 @@ export class BulkRemoval {
     }
     if (state === undefined) throw new LedgerError('BAD_REQUEST', 'after is not valid: pass `next` of the previous answer unchanged');
     const walk = { wanted: { ...request, state }, after, beganMs, endMs };
-    const { jobs, next } = await entries.steadily(
+    const { jobs, next, ...passedOver } = await entries.steadily(
       () => this.#find(scope, walk),
       () => false,
     );
     const place = next === null ? [number + 1] : [number, beganMs, ...next];
     const mayHaveLeft = !request.isTrial && states.includes('delayed') && laterHomes(context.state, topic).length > 0;
-    const rest = next !== null || number + 1 < states.length || mayHaveLeft ? { next: place } : {};
+    const rest = next !== null || number + 1 < states.length || mayHaveLeft ? { next: place, ...passedOver } : passedOver;
     if (state === 'inProgress') return { removed: 0, running: jobs.length, ...rest };
     if (request.isTrial) return { removed: jobs.length, running: 0, ...rest };
     const { removed, mayHaveMissed } = await new Removals(scope, commands)
@@ -119,9 +120,9 @@ export class BulkRemoval {
         if (isLater && scope.topic.priorities === 0) break;
         if (!isLater && (readsJobs ? await rows.has(candidate) : rows.counts(candidate))) jobs.push(candidate);
       }
-      if (jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs) return { jobs, next: candidate.place };
+      if (jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs) return { jobs, next: candidate.place, ...rows.passedOver };
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
-    return { jobs, next: null };
+    return { jobs, next: null, ...rows.passedOver };
   }
 }

@@ -130,6 +130,20 @@ test('an error is read from the files, is in a snapshot, and says when retention
   expect((await lists.page('retrying')).jobs).toMatchObject([{ reason: REASON_NOT_RETAINED, attempts: 1 }]);
 });
 
+test('a filter by error counts the retries that it passes over because their error is deleted', async () => {
+  const lists = new Lists(FEATURE_LEVELS.v11);
+  lists.sendJobs(1);
+  await lists.fail('503');
+  expect(await lists.page('retrying', { error: '404' })).toEqual({ jobs: [] });
+  await lists.trim();
+
+  expect(await lists.page('retrying', { error: '503' })).toEqual({ jobs: [], lostErrors: 1 });
+  expect(await lists.page('retrying', { error: '503', tag: 'other' })).toEqual({ jobs: [] });
+  expect(await lists.page('retrying', { error: REASON_NOT_RETAINED })).toEqual({ jobs: [expect.anything()] });
+  const removal = { ...JOBS, state: 'retrying', error: '503', isTrial: false, after: [] } as const;
+  expect(await lists.ask(Op.jobRemoveAll, removal)).toEqual({ removed: 0, running: 0, lostErrors: 1 });
+});
+
 test('a repeated request to run the retries leaves those that have failed again', async () => {
   const lists = new Lists();
   lists.sendJobs(1);
