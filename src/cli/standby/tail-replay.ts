@@ -172,7 +172,7 @@ export class TailReplay {
     const { route, queues } = await this.#core.router.find(topic, COPY_TIMEOUT_MS);
     if (queues.length === 0) throw new LedgerError('QUEUES_CLOSED', `${topic} has no queue that takes messages`);
     const choice = new QueueChoice(queues, route.priorities);
-    const all = parcels.map((parcel) => outgoingOf(parcel, choice, this.#core.io.clock.wallMs()));
+    const all = parcels.map((parcel) => outgoingOf(parcel, choice, this.#reader, this.#core.io.clock.wallMs()));
 
     const arePresent = await Promise.all(all.map((one) => this.#journal.has(keyOf(one)) || this.#isPresent(one)));
     for (const one of all.filter((_, at) => arePresent[at])) this.#settle(one, 'present');
@@ -236,18 +236,24 @@ export class TailReplay {
   }
 }
 
-function outgoingOf({ line, group }: Parcel, choice: QueueChoice, nowMs: number): Outgoing {
+function outgoingOf({ line, group }: Parcel, choice: QueueChoice, reader: TailReader, nowMs: number): Outgoing {
   const { msgId, bornTimeMs } = line;
   const isForAll = group === EVERY_GROUP;
   const message = importedOf(isForAll ? line : { ...line, systemProperties: { ...line.systemProperties, [Property.onlyGroup]: group } });
-  const op = isForAll ? sendOpOf(line, nowMs) : Op.send;
+  const op = isForAll ? sendOpOf(line, reader, nowMs) : Op.send;
   return { line, group, msgId, op, queue: choice.of(message, 0), message: { ...message, bornTimeMs }, deliverAtMs: message.deliverAtMs };
 }
 
-/** The application may have added the job again. A key whose window has ended may belong to another message by now. */
-function sendOpOf({ systemProperties: system = {}, bornTimeMs }: MessageLine, nowMs: number): SendOp {
-  if (system[Property.dedupKey] === undefined) return Op.send;
-  if (system[Property.dedupUntil] !== undefined) return Op.sendJobs;
+/**
+ * The application may have added the job again. A key whose window has ended may belong to another message by now. So may one that its
+ * job has released, as a dead letter does: taking it again would drop a later job of the tail as a duplicate.
+ */
+function sendOpOf({ topic, msgId, systemProperties: system = {}, bornTimeMs }: MessageLine, reader: TailReader, nowMs: number): SendOp {
+  const key = system[Property.dedupKey];
+  const group = system[Property.dedupGroup];
+  if (key === undefined) return Op.send;
+  if (system[Property.dedupUntil] !== undefined) return reader.holdsKey(topic, msgId, key, group ?? '') ? Op.sendJobs : Op.send;
   if (bornTimeMs + Number(system[Property.dedupWindowMs] ?? DEFAULT_DEDUP_WINDOW_MS) <= nowMs) return Op.send;
-  return system[Property.dedupGroup] === undefined ? Op.sendDeduplicated : Op.sendUnique;
+  if (group === undefined) return Op.sendDeduplicated;
+  return reader.holdsKey(topic, msgId, key, null) ? Op.sendUnique : Op.send;
 }

@@ -86,6 +86,18 @@ export class TailReader {
     return open.length === groups.length ? [addressee] : open;
   }
 
+  /**
+   * Whether a message had its deduplication key at the end of the tail.
+   * @param group the one whose progress releases a key with `dedupUntil`; null: the key has a window
+   */
+  holdsKey(name: string, msgId: string, key: string, group: string | null): boolean {
+    const { dedupKeys, jobKeys, logTimeMs, topics } = this.#tail.state;
+    const topicId = topics.named(name)?.id ?? 0;
+    const bytes = Buffer.from(key);
+    const holder = group === null ? dedupKeys.find(topicId, bytes, logTimeMs) : jobKeys.find(topicId, bytes, group, logTimeMs);
+    return holder?.msgId === msgId;
+  }
+
   async #queued(unit: Unit, group: SourceGroup, state: BrokerStateMachine): Promise<TailPart> {
     const { topic, topicId, count } = unit;
     if (this.#isOlder(unit, group)) return { kind: 'older', topic, count };

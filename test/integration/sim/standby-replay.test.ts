@@ -111,11 +111,33 @@ test('a job that one group of workers had finished reaches only the other one', 
   expect([await handledAt(world, 'west'), await handledAt(world, 'west', 'audit')]).toEqual([[], ['half done']]);
 });
 
-test('a job that the application has added again with its key is left out', async () => {
-  const addKeyed: Work = (client) => client.jobs('mails').add('welcome', { dedupKey: 'ada' });
+test.each([
+  {},
+  { dedupUntil: 'finished' },
+  { dedupUntil: 'started', delayMs: 3_600_000 },
+  { dedupUntilFinishedBy: 'mails', dedupWindowMs: 3_600_000 },
+] as const)('a job that the application has added again with its key is left out: %j', async (options) => {
+  const addKeyed: Work = (client) => client.jobs('mails').add('welcome', { dedupKey: 'adä', ...options });
   using world = await afterLosing(addKeyed);
   await world.use(addKeyed);
   expect(await world.run('west', replaying())).toEqual({ mails: { duplicate: 1 } });
+});
+
+test.each([
+  ['dedupUntil', { dedupKey: 'ada', dedupUntil: 'finished' }],
+  ['dedupUntilFinishedBy', { dedupKey: 'ada', dedupUntilFinishedBy: 'mails', dedupWindowMs: 3_600_000 }],
+] as const)('a dead letter does not take the key of a later job with %s', async (_, key) => {
+  using world = await afterLosing(async (client, io) => {
+    const jobs = client.jobs('mails');
+    await jobs.add('dead', key);
+    const worker = await jobs.work(() => Promise.reject(new NonRetryableError('refused')));
+    await sleep(io.clock, 500);
+    await worker.close();
+    expect((await jobs.add('later', key)).duplicate).toBeFalsy();
+  });
+  expect(await world.run('west', replaying())).toEqual({ mails: { sent: 2 } });
+  expect(await world.use((client) => client.jobs('mails').add('again', key))).toMatchObject({ duplicate: true });
+  expect(await handledAt(world, 'west')).toEqual(['dead', 'later']);
 });
 
 test('a missing topic is named, and its messages follow once it exists', async () => {
