@@ -289,25 +289,25 @@ export class Router {
    * was just added to the topic may learn of it later than the clients. Concurrent calls for a topic share one check.
    */
   isGone(name: string): Promise<boolean> {
-    const asked = this.#goneQuestions.get(name) ?? this.#askWhetherGone(name).finally(() => this.#goneQuestions.delete(name));
+    const asked =
+      this.#goneQuestions.get(name) ?? this.#isMissingIn([...this.#brokers.keys()], name).finally(() => this.#goneQuestions.delete(name));
     this.#goneQuestions.set(name, asked);
     return asked;
   }
 
-  async #askWhetherGone(name: string): Promise<boolean> {
-    const leaders = [...this.#brokers.keys()].map((brokerName) => this.leader(brokerName));
+  /** Whether another broker group in the topic's route describes the topic, or cannot be asked. */
+  async mayExistBeside(name: string, brokerName: string): Promise<boolean> {
+    const placed = this.#topics.get(name)?.route.placement.map((place) => place.brokerName) ?? [];
+    const others = placed.filter((other) => other !== brokerName);
+    return !(await this.#isMissingIn(others, name));
+  }
+
+  async #isMissingIn(brokerNames: readonly string[], name: string): Promise<boolean> {
+    const leaders = brokerNames.map((brokerName) => this.leader(brokerName));
     const answers = await Promise.all(
       leaders.map((link) => (link?.ready ? this.#askOne(link, [name], this.#options.requestTimeoutMs) : Promise.resolve(null))),
     );
     return answers.every((answer) => answer?.topics.length === 0);
-  }
-
-  /** Whether the leader of another broker group in the topic's route still describes the topic. */
-  async isKnownBeside(name: string, brokerName: string): Promise<boolean> {
-    const others = this.#topics.get(name)?.route.placement.filter((place) => place.brokerName !== brokerName) ?? [];
-    const links = others.flatMap((place) => this.leader(place.brokerName) ?? []).filter(({ ready }) => ready);
-    const answers = await Promise.all(links.map((link) => this.#askOne(link, [name], this.#options.requestTimeoutMs)));
-    return answers.some((answer) => answer !== null && answer.topics.length > 0);
   }
 
   /** Waits until a broker has answered a route request. @throws LedgerError NO_ROUTE */

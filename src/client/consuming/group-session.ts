@@ -148,7 +148,7 @@ export class GroupSession {
       if (!(error instanceof LedgerError)) throw error;
       delayMs = REJOIN_DELAY_MS;
       this.#joinAgain = true;
-      const isEarly = error.code === 'TOPIC_NOT_FOUND' && (await this.#existElsewhere());
+      const isEarly = error.code === 'TOPIC_NOT_FOUND' && (await this.#mayExistElsewhere());
       if (!this.#closed && !isEarly) this.#events.failed(this, error);
     }
     this.#answer.resolve();
@@ -159,8 +159,8 @@ export class GroupSession {
   }
 
   /** A broker group that joins a topic may learn of it later than the clients. */
-  async #existElsewhere(): Promise<boolean> {
-    const known = await Promise.all(this.#options.topics.map((topic) => this.#core.router.isKnownBeside(topic, this.brokerName)));
+  async #mayExistElsewhere(): Promise<boolean> {
+    const known = await Promise.all(this.#options.topics.map((topic) => this.#core.router.mayExistBeside(topic, this.brokerName)));
     return known.every(Boolean);
   }
 

@@ -123,7 +123,7 @@ export class PopSource {
       if (code === 'GROUP_MODE_CONFLICT') [this.#isKnown, this.#wasRefused] = [false, true];
       if (code === 'DEADLINE_EXCEEDED') this.#maxBytes = Math.min(maxBytes, Math.max(MIN_POP_BYTES, Math.floor(maxBytes / 2)));
       // A broker group that joins a topic may learn of it later than the clients, and one that leaves it earlier.
-      if (code === 'TOPIC_NOT_FOUND' && (await this.#core.router.isKnownBeside(this.topic, this.brokerName))) return null;
+      if (code === 'TOPIC_NOT_FOUND' && (await this.#core.router.mayExistBeside(this.topic, this.brokerName))) return null;
       throw error;
     });
     if (reply === null) return null;

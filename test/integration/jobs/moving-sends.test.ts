@@ -124,7 +124,7 @@ describe('while a broker group is drained', () => {
       expect(await Promise.all(senders)).not.toContain('b');
     }));
 
-  test('consumers do not miss their topic in a group that has yet to learn of it, but report a deletion', () =>
+  test.each(['up', 'down'])('consumers do not miss their topic in a joining group while the old one is %s, but report a deletion', (old) =>
     simulate(5, ['a', 'b'], async (cluster) => {
       const admin = cluster.client().admin();
       await admin.createTopic(topic, {}, ['a']);
@@ -144,6 +144,11 @@ describe('while a broker group is drained', () => {
       cluster.links.set('a', 'b', { cut: true });
       await core.askLeader('a', Op.topicPut, record);
       await cluster.sleep(2_000);
+      if (old === 'down') {
+        cluster.kill('a');
+        await cluster.sleep(3_000);
+        cluster.start('a');
+      }
       cluster.links.heal();
       await cluster.sleep(5_000);
       expect(codes).toEqual([]);
@@ -151,7 +156,8 @@ describe('while a broker group is drained', () => {
       await admin.deleteTopic(topic);
       await cluster.sleep(30_000);
       expect(codes).toContain('TOPIC_NOT_FOUND');
-    }));
+    }),
+  );
 
   test('a send that insists on one of its queues is refused', () =>
     simulate(4, GROUPS, async (cluster) => {
