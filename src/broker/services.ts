@@ -233,7 +233,10 @@ function createGroupAdmin(
   leaderNotes: LeaderNotePort,
 ): Pick<Services, 'controlChanges' | 'controls' | 'groupAdmin' | 'groupRemoval' | 'sealWaits'> {
   const wakePulls = (group: string): void => pulls.waiters.wakeIf(({ request }) => request.group === group);
-  const sealWaits = new SealWaits(context, commands, leaderNotes, wakePulls);
+  const sealWaits = new SealWaits(context, commands, leaderNotes, {
+    wakePulls,
+    popsStopAt: (seal, group) => pops.gate.stopsAt(seal, group),
+  });
   const isWaiting = (group: string): boolean => pops.isWaitedFor(group) || retryCounts.of(group) !== 0;
   return {
     controls: new ControlService(context, pops.gate),

@@ -27,6 +27,14 @@ const STRAGGLERS_MS = 1_000;
 const MAX_REPEAT_MS = 10_000;
 /** A larger burst could displace pings in the receiver's socket buffer. */
 const MAX_NOTES_PER_CHECK = 100;
+/** The longest wait of consumers at a lenient seal. Older jobs may wait for days, or be in a broker group that is down. */
+const LENIENT_WAIT_MS = 10_000;
+
+interface Consumers {
+  wakePulls(group: string): void;
+  /** Whether a pop of the group that needs order has come to the seal. */
+  popsStopAt(seal: Seal, group: string): boolean;
+}
 
 /** What this leader knows of one consumer group at one seal. */
 interface Wait {
@@ -38,6 +46,7 @@ interface Wait {
   seen: KeyFilter | null;
   /** Monotonic. */
   finishedAtMs: number | null;
+  givesUpAtMs: number | null;
   stragglersAtMs: number;
   tellAtMs: number;
   repeatMs: number;
@@ -49,18 +58,18 @@ export class SealWaits implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #notes: LeaderNotePort;
-  readonly #wakePulls: (group: string) => void;
+  readonly #consumers: Consumers;
   #waits = new WeakMap<Seal, Map<string, Wait>>();
   #isChecking = false;
   #notesLeft = 0;
   dueMs = 0;
   slot = -1;
 
-  constructor(context: BrokerContext, commands: PendingCommands, notes: LeaderNotePort, wakePulls: (group: string) => void) {
+  constructor(context: BrokerContext, commands: PendingCommands, notes: LeaderNotePort, consumers: Consumers) {
     this.#context = context;
     this.#commands = commands;
     this.#notes = notes;
-    this.#wakePulls = wakePulls;
+    this.#consumers = consumers;
     notes.listen('finished', (note) => this.#heard(note));
     notes.listen('stragglers', (note) => this.#heard(note));
   }
@@ -89,6 +98,7 @@ export class SealWaits implements Deadline, Lifecycle {
       for (const group of seal.waiting) {
         this.#check(seal, group);
         this.#checkStragglers(seal, group);
+        if (seal.isLenient) this.#checkDeadline(seal, group);
         if (scheduler.shouldYield()) yield;
       }
     }
@@ -110,6 +120,18 @@ export class SealWaits implements Deadline, Lifecycle {
       wait.tellAtMs = clock.monotonicMs() + wait.repeatMs;
       for (const peer of awaited) this.#tell({ peer, topic: topic.name, group, version: seal.version, wantsAnswer: 1 });
     }
+  }
+
+  /** The time runs from the first consumer on. The peers may be down, so the clock gives a token above theirs. */
+  #checkDeadline(seal: Seal, group: string): void {
+    const { clock, replica, state } = this.#context;
+    const topic = state.topics.withId(seal.topicId);
+    const hasMembers = (state.groups.named(group)?.members.size ?? 0) > 0;
+    if (topic === undefined || !(hasMembers || this.#consumers.popsStopAt(seal, group))) return;
+
+    const wait = this.#waitOf(seal, group);
+    wait.givesUpAtMs ??= clock.monotonicMs() + LENIENT_WAIT_MS;
+    if (clock.monotonicMs() >= wait.givesUpAtMs) this.#pass(topic, seal, group, tokenAt(replica.logTimeMs()));
   }
 
   #isFinishedHere(topic: TopicState, seal: Seal, group: string): boolean {
@@ -176,6 +198,7 @@ export class SealWaits implements Deadline, Lifecycle {
       stragglers: new Map(),
       seen: null,
       finishedAtMs: null,
+      givesUpAtMs: null,
       stragglersAtMs: Number.NEGATIVE_INFINITY,
       tellAtMs: Number.NEGATIVE_INFINITY,
       repeatMs: CHECK_MS / 2,
@@ -215,7 +238,7 @@ export class SealWaits implements Deadline, Lifecycle {
     this.#commands.propose(passing(group, [seal], token), (error) => {
       wait.isPassing = false;
       if (error !== null) return;
-      this.#wakePulls(group);
+      this.#consumers.wakePulls(group);
       for (const peer of seal.peers) this.#tell({ peer, topic, group, version: seal.version, wantsAnswer: 0 });
     });
   }
@@ -242,7 +265,7 @@ export class SealWaits implements Deadline, Lifecycle {
       command: passing(group, seals, tokenAt(replica.logTimeMs())),
       logged: ['consumer group end wait', { group, topics: topics.join() }],
       response: () => {
-        this.#wakePulls(group);
+        this.#consumers.wakePulls(group);
         return { topics };
       },
     });

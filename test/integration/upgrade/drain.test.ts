@@ -131,9 +131,36 @@ test('a group with the setting for order by key finishes its older jobs first', 
     await Promise.all(['1', '2', '3'].map(add));
     await topics.drain('a');
     await add('4');
+    await sleep(60_000);
     const ran: string[] = [];
     await queue.work((job) => sleep(100).then(() => void ran.push(job.text())), { ordered: 'key' });
 
     await until(() => ran.length === 4);
     expect(ran).toEqual(['1', '2', '3', '4']);
+  }));
+
+test.each([800, 2_100])('a group with that setting goes on when the older jobs of %i keys wait for delayed parts', (count) =>
+  withOlder(async ({ app, queue, topics, until }) => {
+    await app.admin().setGroupSettings('q', { order: 'key' });
+    const ran = new Set<string>();
+    await queue.work((job) => void ran.add(job.text()), { ordered: 'key', concurrency: 64 });
+    const parts = await queue.addMany(range(count).map((i) => ({ body: 'part', keepResult: true, ...LATER, orderingKey: `p${i}` })));
+    await queue.addMany(parts.map((part, i) => ({ body: 'last', after: [part], orderingKey: `l${i}` })));
+    await topics.drain('a');
+    await queue.addMany(range(300).map((i) => ({ body: `new ${i}`, orderingKey: `n${i}` })));
+
+    await until(() => ran.size === 300);
+  }),
+);
+
+test('a group with that setting goes on while the drained group is down', () =>
+  withOlder(async ({ app, queue, topics, kill }) => {
+    await app.admin().setGroupSettings('q', { order: 'key' });
+    await queue.add('old', { orderingKey: 'k' });
+    await topics.drain('a');
+    const job = await queue.add('new', { orderingKey: 'k', keepResult: true });
+    kill('a');
+    await queue.work((job) => job.text(), { ordered: 'key' });
+
+    expect(await queue.outcome(job, PATIENT)).toMatchObject({ result: 'new' });
   }));

@@ -24,6 +24,8 @@ export interface Seal {
   /** Of the last record with that placement. */
   readonly version: number;
   readonly purpose: SealPurpose;
+  /** No operator has asked for order, so a wait ends after a short time (../waits.ts). */
+  readonly isLenient: boolean;
   /** By queue id. */
   readonly ends: readonly number[];
   /** The other broker groups that have sealed. */
@@ -37,7 +39,15 @@ export interface Seal {
 export const endAt = (seal: Seal | undefined, { queueId, nextOffset }: QueueState): number =>
   seal === undefined ? nextOffset : (seal.ends[queueId] ?? 0);
 
-type PackedSeal = readonly [number, number, SealPurpose, ends: readonly number[], peers: readonly string[], waiting: readonly string[]];
+type PackedSeal = readonly [
+  topicId: number,
+  version: number,
+  purpose: SealPurpose,
+  isLenient: boolean,
+  ends: readonly number[],
+  peers: readonly string[],
+  waiting: readonly string[],
+];
 type Packed = readonly [readonly [number, Sealing][], readonly [number, Change][], readonly PackedSeal[]];
 
 interface SealPorts {
@@ -167,7 +177,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const waits = (group: GroupState): boolean =>
       consumes(group, topic) && (!isLenient || controls.of(group.name)?.settings.order === 'key');
     const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (waits(group) ? group.name : [])));
-    this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, ends, peers, waiting, stragglers: new Map() }]);
+    this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, isLenient, ends, peers, waiting, stragglers: new Map() }]);
     return true;
   }
 
@@ -180,7 +190,15 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   }
 
   pack(): Packed {
-    const packSeal = (seal: Seal): PackedSeal => [seal.topicId, seal.version, seal.purpose, seal.ends, seal.peers, [...seal.waiting]];
+    const packSeal = (seal: Seal): PackedSeal => [
+      seal.topicId,
+      seal.version,
+      seal.purpose,
+      seal.isLenient,
+      seal.ends,
+      seal.peers,
+      [...seal.waiting],
+    ];
     return [[...this.#sealing], [...this.#changes], this.all().map(packSeal)];
   }
 
@@ -188,10 +206,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const [sealing, changes, seals] = packed as Packed;
     for (const row of sealing) this.#sealing.set(...row);
     for (const row of changes) this.#changes.set(...row);
-    for (const [topicId, version, purpose, ends, peers, waiting] of seals)
+    for (const [topicId, version, purpose, isLenient, ends, peers, waiting] of seals)
       this.#set(topicId, [
         ...this.of(topicId),
-        { topicId, version, purpose, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
+        { topicId, version, purpose, isLenient, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
       ]);
   }
 }
