@@ -100,7 +100,7 @@ export class Borrower implements Deadline, Lifecycle {
       claim.isIdle = !isValid || this.#parts.dueAtMs(topic, request) > replica.logTimeMs();
       const isOver = !isValid || (claim.isIdle && wasIdle);
       if (isOver) this.#claims.delete(key);
-      if (isOver || claim.elsewhere >= ALL_IN_USE) this.#report(topic, request.group);
+      this.#report(topic, request.group);
       if (isOver) this.#parts.wake(topic.id, request.group);
     }
     if (this.#claims.size > 0) deadlines.set(this, LOAN_BEAT_MS);

@@ -6,6 +6,9 @@ import type { TopicState } from '../topics/state/topics.ts';
 import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts } from './parts.ts';
 import { compareTickets, type Loan, loanKey } from './state.ts';
 
+/** Ten seconds. Counted in beats, so that a pause of this process does not pass for the borrower's silence. */
+const MAX_SILENT_BEATS = 10_000 / LOAN_BEAT_MS;
+
 /** The leader's side of the shares that its broker group lends (state.ts). */
 export class Lender implements Deadline, Lifecycle {
   readonly #parts: LoanParts;
@@ -13,6 +16,7 @@ export class Lender implements Deadline, Lifecycle {
   readonly #running = new WeakMap<Loan, number>();
   /** By loanKey(). One change at a time, or two borrowers could each wait for the other's loan to end. */
   readonly #changing = new Set<string>();
+  #silentBeats = new WeakMap<Loan, number>();
   dueMs = 0;
   slot = -1;
 
@@ -37,8 +41,29 @@ export class Lender implements Deadline, Lifecycle {
   due(): void {
     const { deadlines, leadership, state } = this.#parts.context;
     if (!leadership.ready || state.loans.isEmpty) return;
-    for (const loan of state.loans.all()) this.#grant(loan);
+    for (const loan of state.loans.all()) {
+      const beats = (this.#silentBeats.get(loan) ?? 0) + 1;
+      this.#silentBeats.set(loan, beats);
+      if (beats > MAX_SILENT_BEATS && this.#isLenient(loan)) this.#takeBack(loan);
+      else this.#grant(loan);
+    }
     deadlines.set(this, LOAN_BEAT_MS);
+  }
+
+  leadershipLost(): void {
+    this.#silentBeats = new WeakMap();
+  }
+
+  /** A drain without flags marks a job queue that it moves, and closes a spread one without a seal. */
+  #isLenient({ topicId }: Loan): boolean {
+    const { moves, seals } = this.#parts.context.state;
+    return moves.lenient.has(topicId) || !seals.hasChanged(topicId);
+  }
+
+  /** Acts as if the borrower had taken its next ticket. */
+  #takeBack({ topicId, group, borrower: peer, term, serial }: Loan): void {
+    const { version } = this.#parts.context.state.topics.withId(topicId) as TopicState;
+    this.#change(topicId, { peer, group, version, term, serial: serial + 1 }, true);
   }
 
   /** If the ticket is not the borrower's any more, it answers with its present one. */
@@ -55,6 +80,7 @@ export class Lender implements Deadline, Lifecycle {
     const topic = state.topics.named(note.topic);
     if (!leadership.ready || topic?.version !== note.version || state.featureLevel < LevelOf.loans) return;
     const loan = state.loans.of(topic.id, group).find(({ borrower }) => borrower === peer);
+    if (loan !== undefined) this.#silentBeats.delete(loan);
     if (loan !== undefined && compareTickets(note, loan) <= 0) return;
 
     if (wantsLoan === 1 && this.lent(topic.id, group, peer) < ALL_IN_USE) this.#change(topic.id, note, false);
@@ -65,12 +91,17 @@ export class Lender implements Deadline, Lifecycle {
     }
   }
 
-  #change(topicId: number, { peer: borrower, group, version, term, serial }: LeaderNote<'borrow'>, isEnded: boolean): void {
+  #change(
+    topicId: number,
+    { peer: borrower, group, version, term, serial }: Omit<LeaderNote<'borrow'>, 'topic' | 'running' | 'wantsLoan'>,
+    isEnded: boolean,
+  ): void {
     const key = loanKey(topicId, group);
     if (this.#changing.has(key)) return;
     this.#changing.add(key);
-    this.#parts.commands.propose({ type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded }, () =>
-      this.#changing.delete(key),
-    );
+    this.#parts.commands.propose({ type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded }, () => {
+      this.#changing.delete(key);
+      if (isEnded) this.#parts.wake(topicId, group);
+    });
   }
 }

@@ -7,6 +7,8 @@
  *
  * Only the lender replicates a loan. The borrower names it by a *ticket*, and takes a later one whenever it stops delivering, as each new
  * leader does. So a later ticket proves that a loan is over, and a late grant has no effect.
+ *
+ * After a drain without flags, the lender also ends the loan of a silent borrower. If that is only cut off, both deliver meanwhile.
  */
 import { openPlaces } from '../../protocol/open-places.ts';
 import { type GroupControls, isUnbounded } from '../controls/state/group-controls.ts';

@@ -94,6 +94,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return this.#seals.get(topicId) ?? [];
   }
 
+  hasChanged(topicId: number): boolean {
+    return this.#changes.has(topicId);
+  }
+
   closedBy(topicId: number): SealPurpose | null {
     return this.#changes.get(topicId)?.[1] ?? null;
   }

@@ -161,6 +161,64 @@ test('a drained broker group without jobs gives up its share of a spread queue, 
     expect(seen.most).toBe(2);
   }));
 
+test.each([
+  ['a drain', { concurrency: 2 }, 'a'],
+  ['a drain', { messages: 2, perMs: 1_000 }, 'a'],
+  ['a drain', { perKey: { concurrency: 1 } }, 'a'],
+  ['its undo', { concurrency: 2 }, 'b'],
+])('after %s, a queue with %j goes on while its former broker group is down', (_, limit, down) =>
+  inLab(10, async (lab) => {
+    await lab.topics.drain('c');
+    const { add, finish } = await open(lab, limit);
+    if (down === 'b') await lab.topics.drain('a');
+    await add(10, 600_000);
+    await (down === 'b' ? lab.topics.open('a') : lab.topics.drain('a'));
+    lab.kill(down);
+    await add(5);
+    await finish(5, 13_000);
+  }),
+);
+
+test('a spread queue goes on when its drained broker group fails with the limit', () =>
+  inLab(11, async (lab) => {
+    const { jobs, seen, add, finish } = await open(lab, { concurrency: 2 }, ['a', 'b']);
+    await jobs.addMany(range(20).map((i) => ({ body: { ms: 1_000, failures: 0 }, delayMs: 5_000, orderingKey: `k${i}` })));
+    await lab.topics.drain('a');
+    await lab.until(() => [...seen.finished.values()].includes('a'));
+    lab.kill('a');
+    const added = await add(5);
+    await lab.until(() => added.every(({ msgId }) => seen.finished.has(msgId)), 30_000);
+
+    lab.start('a');
+    await finish(25);
+  }));
+
+test('a drained broker group keeps the limit through a long backlog, and borrows it again after a failure', () =>
+  inLab(12, async (lab) => {
+    const { seen, add, finish } = await open(lab, { concurrency: 1 });
+    await add(60, 1_000);
+    await lab.topics.drain('a');
+    await add(60, 1_000);
+    await finish(30);
+    expect(new Set(seen.finished.values())).toEqual(new Set(['a']));
+
+    await lab.restart('a', 20_000);
+    expect(seen.finished.size).toBeGreaterThan(35);
+    await finish(120, 200_000);
+    expect(seen.most).toBe(1);
+  }));
+
+test('after a move, the limit stays with a broker group that is down', () =>
+  inLab(13, async (lab) => {
+    const { seen, add } = await open(lab, { concurrency: 1 });
+    await add(2, 600_000);
+    await lab.move('calls', 'b');
+    lab.kill('a');
+    await add(1);
+    await lab.sleep(30_000);
+    expect(seen.most).toBe(1);
+  }));
+
 test.each(seedsOr([1, 2, 3, 4]))('a limit holds through moves, restarts, and lost, late and repeated notes, seed %i', (seed) =>
   inLab(seed, async (lab) => {
     const { random } = lab.options.io;
