@@ -66,7 +66,8 @@ export class MoveService {
   async expect(request: RequestBody<'moveExpect'>): Promise<void> {
     const { commands, context } = this.#parts;
     const { id: topicId, placement } = this.#topicOf(request);
-    const brokerNames = placement.map(({ brokerName }) => brokerName).filter((name) => name !== context.state.brokerName);
+    const others = placement.map(({ brokerName }) => brokerName).filter((name) => name !== context.state.brokerName);
+    const brokerNames = others.filter((name) => request.from === undefined || name === request.from);
     await commands.commit({ type: 'formerHomesAdd', topicId, brokerNames, isLenient: request.isLenient });
   }
 

@@ -113,7 +113,7 @@ export class GroupDrain {
     let left: string[];
     if (force) {
       await this.drain(false);
-      await this.#carry('out', true);
+      await this.#carry('out', false, true);
       left = await leftOn(this.#port, this.#brokerName).catch(({ message }: Error) => [`messages that could not be counted (${message})`]);
     } else {
       await this.#carry('out', false);
@@ -142,14 +142,14 @@ export class GroupDrain {
   }
 
   /** For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an interrupted command. */
-  async #carry(direction: 'out' | 'in', withJobs: boolean): Promise<void> {
+  async #carry(direction: 'out' | 'in', keepsOrder: boolean, withJobs: boolean = keepsOrder): Promise<void> {
     for (const [topic, described] of Map.groupBy(await this.#topics.describe([]), (each) => each.topic)) {
       for (const { describedBy: from } of described.filter(({ movedAway }) => movedAway !== undefined)) {
         const record = newestRecord(topic, described);
         const home = onlyHomeOf(record);
         if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
         // An earlier command without `--keep-order` may have switched the queue.
-        if (withJobs) await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false }, ADMIN_TIMEOUT_MS);
+        if (keepsOrder) await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false, from }, ADMIN_TIMEOUT_MS);
         const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
         await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
         await carrier.carry(from, withJobs);

@@ -26,8 +26,13 @@ export const moveStatus = operation(240, {
 export const moveExpect = operation(241, {
   needs: { topic: 'Update' },
   answeredBy: 'currentLeader',
-  /** `isLenient`: it does not wait for a silent group, and does not ask about the keys of jobs with `keepResult`. */
-  request: map({ topic: name, isLenient: bool }),
+  request: map({
+    topic: name,
+    /** It does not wait for a silent group, and does not ask about the keys of jobs with `keepResult`. */
+    isLenient: bool,
+    /** Adds only this group to those that it asks. */
+    from: optional(name),
+  }),
   response: empty,
 });
 
