@@ -82,8 +82,8 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
     return await removeLost(context, session, brokerName, flags);
   }
   const hasLetters = await warnOfDeadLetters(context, session, brokerName);
-  const hasResults = await warnOfResults(context, session, brokerName);
-  if ((hasLetters || hasResults) && !isForced) await confirm(context, flags);
+  await warnOfResults(context, session, brokerName);
+  if (hasLetters && !isForced) await confirm(context, flags);
   const carried = new CarryReport(context, 'removed');
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
   if (isForced) {
@@ -108,15 +108,13 @@ async function warnOfDeadLetters(context: Context, session: AdminSession, broker
   return true;
 }
 
-/** @returns whether the broker group has results of jobs */
-async function warnOfResults(context: Context, session: AdminSession, brokerName: string): Promise<boolean> {
+async function warnOfResults(context: Context, session: AdminSession, brokerName: string): Promise<void> {
   const [results] = await keptResultsAt(session.groups(), [brokerName]);
-  if (results === undefined) return false;
+  if (results === undefined) return;
   note(context, `warning: broker group ${brokerName} has results of jobs (${results.count}), which are lost when it is removed`);
   const queues = await queuesWithResults(session, brokerName);
   if (queues.length > 0) note(context, `These job queues keep results there: ${listText(queues)}.`);
   note(context, 'Jobs that still wait for them become dead letters. Leave the group drained until those have run.');
-  return true;
 }
 
 /** It serves advice, so it leaves out the job queues that cannot be asked. */

@@ -31,7 +31,7 @@ const TIMEOUT_MS = 5_000;
 const CONCURRENT_QUEUES = 16;
 const MAX_NAMED = 20;
 
-/** Warns, and asks at a terminal. A script goes on. @throws CommandError if the answer is no */
+/** Warns. At a terminal it also asks, but only for jobs: scripts that run there rely on that. @throws CommandError if the answer is no */
 export async function confirmKeyMoves(context: Context, port: GroupPort, moves: readonly KeyMove[], flags: YesFlags): Promise<void> {
   const brokerNames = [...new Set(moves.flatMap(({ placement }) => placement.map(({ brokerName }) => brokerName)))];
   const byTopic = async <Row extends { readonly topic: string }>(list: Lister<Row>): Promise<Map<string, Row[]>> => {
@@ -49,7 +49,7 @@ export async function confirmKeyMoves(context: Context, port: GroupPort, moves: 
   warn(context, streams, 'unconsumed messages');
   if (streams.size > 0) note(context, 'A later message with the same ordering key can overtake such a message.');
   note(context, 'To keep the order, use `topic update` or `cluster drain` with --keep-order, or stop sending until the backlog is empty.');
-  await confirm(context, flags);
+  if (queues.size > 0) await confirm(context, flags);
 }
 
 function warn(context: Context, found: ReadonlyMap<KeyMove, HasKeys>, what: string): void {

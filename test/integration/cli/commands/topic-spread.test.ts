@@ -180,11 +180,10 @@ test('a drain and a removal warn of results, whose default retention is no defin
     'has results of jobs (1), which are lost when it is removed\nThese job queues keep results there: parts.',
   );
   expect(await cli(['cluster', 'drain', 'a'], env)).toMatchObject({ exit: 0, stderr });
-  expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 1, stderr });
-  expect(await cli(['cluster', 'remove', 'a'], env)).toMatchObject({ exit: 0, stderr });
+  expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 0, stderr });
 });
 
-test('more queues come with a warning only for a stream whose backlog has ordering keys', async () => {
+test('more queues come with a warning, but no question, only for a stream whose backlog has ordering keys', async () => {
   const cluster = await TestCluster.start({}, { groups: 1, replicas: 1 });
   onTestFinished(() => cluster.stop());
   const client = cluster.client({ logger: false });
@@ -201,7 +200,9 @@ test('more queues come with a warning only for a stream whose backlog has orderi
   expect(await cluster.cli('topic', 'update', topic, '--queues', '2')).toMatchObject({ exit: 0, stderr: '' });
 
   await producer.send({ topic, body: 'waits', orderingKey: 'ann', queue: { topic, brokerName: 'a', queueId: 0 } });
-  const { stderr } = await cluster.cli('topic', 'update', topic, '--queues', '3');
+  const env = { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() };
+  const { exit, stderr } = await cli(['topic', 'update', topic, '--queues', '3'], env, 'n\n', true);
+  expect(exit).toBe(0);
   expect(stderr).toMatch(/moves the keys of unconsumed messages in orders\n.*\n.*--keep-order/);
 });
 
