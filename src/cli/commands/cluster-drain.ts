@@ -9,6 +9,7 @@ import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts
 import { topicPortOf } from '../../client/admin/topic-admin.ts';
 import { isDrained } from '../../client/admin/topic-plan.ts';
 import type { TopicOutcome } from '../../client/admin/topic-records.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { changeInterruptibly } from '../connection/interruptible-topics.ts';
@@ -62,7 +63,7 @@ async function drain(context: Context, brokerName: string, flags: DrainFlags): P
   const isUndo = flags.undo ?? false;
   if (!isUndo) await warnOfDeadLetters(context, session, brokerName);
   if (!isUndo) await warnOfResults(context, session, brokerName);
-  if (flags.keepOrder !== true) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo), flags);
+  await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo, flags.keepOrder === true), flags);
 
   const carried = new CarryReport(context);
   const outcomes = await changeInterruptibly(context, session, (topics) =>
@@ -87,7 +88,7 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   const carried = new CarryReport(context, 'removed');
   // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
   if (isForced) {
-    await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false), flags);
+    await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false, true), flags);
     await changeInterruptibly(context, session, (topics) => topics.drain(brokerName, false, carried.listener));
   }
   const schedules = await moveSchedules(session, brokerName);
@@ -133,12 +134,18 @@ const jobQueueNames = async (session: AdminSession, brokerName: string): Promise
 const listText = (names: readonly string[]): string =>
   names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '');
 
-/** The topics that a drain closes in the broker group, or that its end opens there. */
-async function keyMovesOf(session: AdminSession, brokerName: string, isUndo: boolean): Promise<KeyMove[]> {
+/**
+ * The topics that a drain closes in the broker group, or that its end opens there.
+ * @param carries job queues that move as a whole take their keys along
+ */
+async function keyMovesOf(session: AdminSession, brokerName: string, isUndo: boolean, carries: boolean): Promise<KeyMove[]> {
   const { topics } = (await session.leader(Op.topicList, { topics: [] }, brokerName)).body;
   return topics
     .filter((each) => each.movedAway !== 'move' && isDrained(each, brokerName) === isUndo)
-    .map(({ topic, placement }) => ({ topic, placement, changesGroups: true }));
+    .map(({ topic, placement, movedAway }) => {
+      const movesWhole = openPlaces(placement).length === 1 && (!isUndo || movedAway === 'drain');
+      return { topic, placement, changesGroups: true, carriesKeys: carries && movesWhole };
+    });
 }
 
 async function removeLost(context: Context, session: AdminSession, lost: string, flags: RemoveFlags): Promise<void> {

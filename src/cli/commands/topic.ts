@@ -172,8 +172,7 @@ async function update(context: Context, topic: string, flags: UpdateFlags): Prom
     throw usageError('--group needs --queues: the number of queues in the broker group');
   using session = await AdminSession.open(context, flags);
   for (const brokerName of flags.group ?? []) session.broker(brokerName);
-  if (queues !== undefined && !flags.keepOrder)
-    await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
+  if (queues !== undefined) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
   const outcome = await session.topics().update(topic, { queues, perm, messageType, replication }, flags.group, flags.keepOrder);
   changed(context, flags, 'updated', outcome);
   if (outcome.warning !== undefined) {

@@ -3,11 +3,14 @@ import type { GroupPort } from '../../client/admin/every-group.ts';
 import { JobLists } from '../../client/admin/job-lists.ts';
 import { type JobQueueRow, jobQueuesAt } from '../../client/admin/queue-moves.ts';
 import { LedgerError } from '../../protocol/errors.ts';
+import { openPlaces } from '../../protocol/open-places.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
+import { Op } from '../../protocol/operations.ts';
 import type { Context } from '../context.ts';
 import { note } from '../output/output.ts';
 import { confirm, type YesFlags } from './confirm.ts';
+import type { KeepOrderFlags } from './keep-order.ts';
 import { type Backlog, backlogsAt, beginsWithKeys } from './keyed-backlogs.ts';
 
 /** A topic whose keys a command is about to move. */
@@ -17,6 +20,10 @@ export interface KeyMove {
   readonly placement: readonly Place[];
   /** Broker groups begin or cease to take its messages. Otherwise only ordering keys move. */
   readonly changesGroups: boolean;
+  /** The command takes its deduplication keys along. */
+  readonly carriesKeys?: boolean;
+  /** It completes an interrupted change, which has asked already. */
+  readonly isResumed?: boolean;
 }
 
 /** `perhaps`: its jobs or messages could not all be read. */
@@ -32,7 +39,15 @@ const CONCURRENT_QUEUES = 16;
 const MAX_NAMED = 20;
 
 /** Warns. At a terminal it also asks, but only for jobs: scripts that run there rely on that. @throws CommandError if the answer is no */
-export async function confirmKeyMoves(context: Context, port: GroupPort, moves: readonly KeyMove[], flags: YesFlags): Promise<void> {
+export async function confirmKeyMoves(
+  context: Context,
+  port: GroupPort,
+  moves: readonly KeyMove[],
+  flags: KeepOrderFlags & YesFlags,
+): Promise<void> {
+  await warnOfDedupKeys(context, port, moves);
+  if (flags.keepOrder === true) return;
+
   const brokerNames = [...new Set(moves.flatMap(({ placement }) => placement.map(({ brokerName }) => brokerName)))];
   const byTopic = async <Row extends { readonly topic: string }>(list: Lister<Row>): Promise<Map<string, Row[]>> => {
     const rows = await Promise.all(brokerNames.map((brokerName) => list(port, brokerName, TIMEOUT_MS).catch(orElse<Row[]>([]))));
@@ -49,7 +64,24 @@ export async function confirmKeyMoves(context: Context, port: GroupPort, moves: 
   warn(context, streams, 'unconsumed messages');
   if (streams.size > 0) note(context, 'A later message with the same ordering key can overtake such a message.');
   note(context, 'To keep the order, use `topic update` or `cluster drain` with --keep-order, or stop sending until the backlog is empty.');
-  if (queues.size > 0) await confirm(context, flags);
+  if ([...queues.keys()].some(({ isResumed }) => isResumed !== true)) await confirm(context, flags);
+}
+
+/** Each broker group knows only its own keys. A key's window outlasts its job, and keeping the order does not help. */
+async function warnOfDedupKeys(context: Context, port: GroupPort, moves: readonly KeyMove[]): Promise<void> {
+  const places = moves
+    .filter(({ changesGroups, carriesKeys }) => changesGroups && carriesKeys !== true)
+    .flatMap(({ topic, placement }) => openPlaces(placement).map(({ brokerName }) => ({ topic, brokerName })));
+  const found = new Set<string>();
+  const look = async ([brokerName, own]: [string, typeof places]): Promise<void> => {
+    const wanted = new Set(own.map(({ topic }) => topic));
+    const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [] }, TIMEOUT_MS);
+    for (const { topic, dedup } of body.topics) if (wanted.has(topic) && (dedup?.keys ?? 0) > 0) found.add(topic);
+  };
+  const byGroup = Map.groupBy(places, ({ brokerName }) => brokerName);
+  await Promise.all(Array.from(byGroup, (entry) => look(entry).catch(orElse(undefined))));
+  if (found.size > 0)
+    note(context, `warning: a dedupKey that is taken in ${listText([...found].sort())} can be stored again in another broker group`);
 }
 
 function warn(context: Context, found: ReadonlyMap<KeyMove, HasKeys>, what: string): void {

@@ -203,14 +203,16 @@ export const TOPICS: Kind<Definition, Topic> = {
     const settings = { perm: parsePerm(wanted.perm), messageType, priorities };
     const replication = wanted.replication === undefined ? undefined : parseReplication(wanted.replication);
     const placement = await (existing === undefined ? newPlacementOf(wanted, target) : nextPlacementOf(wanted, existing.placement, target));
-    const places = [...growth(placement, existing?.placement ?? [], target), ...(await unopenedOf(given, existing, target))];
+    const unopened = await unopenedOf(given, existing, target);
+    const places = [...growth(placement, existing?.placement ?? [], target), ...unopened];
     if (typeof queues === 'object') await needOpen(places, target);
     target.outlook.expectTopic(name, { brokerNames: Object.keys(byGroup(placement)), priorities: priorities ?? 0 });
     if (existing !== undefined && places.length > 0)
       target.outlook.keyMoves.push({
         topic: name,
         placement: existing.placement,
-        changesGroups: placement.length > existing.placement.length,
+        changesGroups: placement.length > existing.placement.length || unopened.length > 0,
+        isResumed: unopened.length > 0,
       });
     const topics = target.session.topics();
     return async () => {

@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { closedIn, planUpdate } from '../../../../src/client/admin/topic-plan.ts';
@@ -74,7 +77,9 @@ test('a job queue gets one broker group, and another one in a drain, which first
   await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
 
   await mails.add('later', { delayMs: 3_600_000 });
-  expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe('moved 1 delayed job\n');
+  expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe(
+    'warning: a dedupKey that is taken in unique can be stored again in another broker group\nmoved 1 delayed job\n',
+  );
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
   expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({ moved: { schedules: 1, delayedJobs: 2 } });
   for (const home of ['a', 'b']) {
@@ -225,4 +230,50 @@ test('a repeat of definitions apply opens the queues that an interrupted one has
   expect(await openAfterApply()).toEqual(['a', 'b']);
   await cluster.json('cluster', 'drain', 'b');
   expect(await openAfterApply()).toEqual(['a']);
+});
+
+test('a change of broker groups warns, without asking, of the deduplication keys that stay behind', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const warned = async (...args: string[]) => {
+    const { exit, stderr } = await cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true);
+    expect(exit).toBe(0);
+    return /dedupKey that is taken in (.*) can be stored again/.exec(stderr)?.[1];
+  };
+  const client = cluster.client({ logger: false });
+  for (const topic of ['events', 'plain']) await cluster.json('topic', 'create', topic, '--group', 'a');
+  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'a');
+  await client.producer().send({ topic: 'events', body: 'x', dedupKey: 'k' });
+  const mails = client.jobs('mails');
+  await mails.add('x', { dedupKey: 'k' });
+  const worker = await mails.work(() => {});
+  await mails.idle();
+  await worker.close();
+
+  expect.soft(await warned('topic', 'update', 'events', '--queues', '9')).toBeUndefined();
+  expect.soft(await warned('topic', 'update', 'plain', '--group', 'b', '--queues', '8')).toBeUndefined();
+  expect.soft(await warned('topic', 'update', 'events', '--group', 'b', '--queues', '8', '--keep-order')).toBe('events');
+  expect.soft(await warned('cluster', 'drain', 'a', '--keep-order')).toBe('events');
+  expect.soft(await warned('cluster', 'drain', 'a', '--undo', '--keep-order')).toBeUndefined();
+  expect.soft(await warned('cluster', 'drain', 'a')).toBe('events, mails');
+  expect.soft(await warned('cluster', 'drain', 'a')).toBeUndefined();
+});
+
+test('a repeat of definitions apply that opens queues in another broker group warns of their keys, without asking', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'a');
+  await cluster.client().jobs('mails').add('x', { dedupKey: 'k', orderingKey: 'ann' });
+  using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
+  const described = await session.topics().describe(['mails']);
+  await session.topics().put(closedIn(planUpdate('mails', described, { queues: 8 }, ['b']), ['b']), described);
+
+  const dir = mkdtempSync(join(tmpdir(), 'spread-'));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const file = join(dir, 'topics.json');
+  writeFileSync(file, JSON.stringify({ topics: [{ name: 'mails', queues: { a: 8, b: 8 } }] }));
+  expect(await cli(['definitions', 'apply', file], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true)).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('dedupKey can be stored again'),
+  });
 });
