@@ -89,7 +89,7 @@ export interface JobCounts {
   readonly retrying: number;
   readonly delayed: number;
   readonly deadLetter: number;
-  /** false: there may be more jobs, because a count took too long or a broker group did not answer. */
+  /** false: there may be more jobs, because a count took too long, a broker group did not answer, or delayed jobs are moving. */
   readonly isComplete: boolean;
   /** Broker groups that did not answer. */
   readonly failed: readonly FailedGroup[];

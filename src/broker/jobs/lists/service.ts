@@ -92,12 +92,14 @@ export class JobListService {
         countDead(scope, endMs),
         retryCounts.whenCounted(() => countStreamRetries(scope, retryCounts, endMs), request.group),
       ]);
+      // Only the new broker group knows how many jobs of a parcel it counts already.
+      const hasParcel = context.state.moves.parcels.has(scope.topic.id);
       return {
         ...inQueues,
         retrying: inQueues.retrying + ofStream.messages,
         delayed: delayed.messages,
         deadLetter: dead.messages,
-        isComplete: delayed.isComplete && dead.isComplete && ofStream.isComplete,
+        isComplete: delayed.isComplete && dead.isComplete && ofStream.isComplete && !hasParcel,
       };
     });
   }

@@ -38,3 +38,13 @@ test.each(['scheduleStop', 'scheduleSet'] as const)('a schedule whose move was k
     expect(scheduleProblems(schedules)).toMatchObject([{ remedy }]);
   }),
 );
+
+test('the counts are marked as incomplete while a killed move has delayed jobs in its parcel', () =>
+  inLab(async ({ queue, mortal, move }) => {
+    await queue.add('x', { delayMs: DAY_MS });
+    await expect(mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b')).rejects.toThrow();
+    expect(await queue.counts()).toMatchObject({ isComplete: false });
+
+    await move('b');
+    expect(await queue.counts()).toMatchObject({ delayed: 1, isComplete: true });
+  }));
