@@ -18,6 +18,8 @@ const OPTIONS = new Shape<RemoveAllOptions>(
 export interface RemovalPlace {
   readonly brokerName: string;
   readonly after: readonly number[];
+  /** A delayed job may have moved here after the first walk had passed its place. It begins when all first walks have ended. */
+  readonly isSecondWalk?: boolean;
 }
 
 /** What one step has done. */
@@ -33,8 +35,6 @@ export class JobRemoval {
   readonly #group: string;
   readonly #topic: string;
   readonly #options: RemoveAllOptions;
-  /** A delayed job may have arrived in these broker groups after their walk had passed its place. */
-  readonly #laterHomes = new Set<string>();
 
   /** @throws LedgerError BAD_REQUEST, BAD_NAME */
   constructor(port: GroupPort, timeoutMs: number, group: string, topic: string, options: RemoveAllOptions) {
@@ -51,22 +51,15 @@ export class JobRemoval {
     const failed: FailedGroup[] = [];
     let [removed, running] = [0, 0];
     let isLowerBound = false;
-    let isSecondWalk = false;
     let places: readonly RemovalPlace[] | undefined;
     do {
       const step = await this.step(places);
       removed += step.removed;
-      if (!isSecondWalk) running += step.running;
+      running += step.running;
       isLowerBound ||= step.isLowerBound === true;
-      failed.push(...step.failed);
+      failed.push(...step.failed.filter(({ brokerName }) => !failed.some((each) => each.brokerName === brokerName)));
       places = step.next;
       this.#options.onProgress?.({ removed, running });
-
-      if (places.length === 0 && failed.length === 0 && this.#laterHomes.size > 0) {
-        places = Array.from(this.#laterHomes, (brokerName) => ({ brokerName, after: [] }));
-        this.#laterHomes.clear();
-        isSecondWalk = true;
-      }
     } while (places.length > 0);
     return { removed, ...(isLowerBound && { isLowerBound }), running, failed };
   }
@@ -81,11 +74,16 @@ export class JobRemoval {
   ): Promise<RemovalStep> {
     const { all: _, onProgress: __, dryRun: isTrial = false, ...filters } = this.#options;
     const request = { topic: this.#topic, group: this.#group, isTrial, ...filters, ...more };
-    const brokerNames = places?.map(({ brokerName }) => brokerName) ?? (await this.#port.brokerNames(this.#topic));
+    const isSecondWalk = places?.every((place) => place.isSecondWalk === true) === true;
+    const { now = [], later = [] } = Object.groupBy(places ?? [], (place) =>
+      place.isSecondWalk === true && !isSecondWalk ? 'later' : 'now',
+    );
+    const laterHomes = new Set(later.map(({ brokerName }) => brokerName));
+    const brokerNames = places === undefined ? await this.#port.brokerNames(this.#topic) : now.map(({ brokerName }) => brokerName);
     const ask = async (brokerName: string) => {
-      const after = places?.find((place) => place.brokerName === brokerName)?.after ?? [];
+      const after = now.find((place) => place.brokerName === brokerName)?.after ?? [];
       const { body, isRepeated } = await this.#port.askLeader(brokerName, Op.jobRemoveAll, { ...request, after }, this.#timeoutMs);
-      for (const home of body.movedTo ?? []) this.#laterHomes.add(home);
+      for (const home of body.movedTo ?? []) laterHomes.add(home);
       return { ...body, isRepeated };
     };
     // After the first step, an error must not hide what has been removed.
@@ -93,11 +91,17 @@ export class JobRemoval {
     const { answers, failed } = first ?? (await askAll(brokerNames, ask));
     const unread = await askAll(first?.unread ?? [], (brokerName) => this.#checkUnread(brokerName));
     const isLowerBound = !isTrial && (failed.length > 0 || answers.some(({ body }) => body.isRepeated));
+
+    const goingOn = answers.flatMap(({ brokerName, body: { next: after } }) =>
+      after === undefined || (isSecondWalk && laterHomes.has(brokerName))
+        ? []
+        : { brokerName, after, ...(isSecondWalk && { isSecondWalk }) },
+    );
     return {
       removed: answers.reduce((sum, { body }) => sum + body.removed, 0),
       ...(isLowerBound && { isLowerBound }),
-      running: answers.reduce((sum, { body }) => sum + body.running, 0),
-      next: answers.flatMap(({ brokerName, body }) => (body.next === undefined ? [] : { brokerName, after: body.next })),
+      running: isSecondWalk ? 0 : answers.reduce((sum, { body }) => sum + body.running, 0),
+      next: [...goingOn, ...Array.from(laterHomes, (brokerName) => ({ brokerName, after: [], isSecondWalk: true }))],
       failed: [...failed, ...unread.failed],
     };
   }

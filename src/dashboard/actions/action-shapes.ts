@@ -53,7 +53,7 @@ const job = new Shape<Actions['runJob']['request']>(
 );
 const removalPlace = new Shape<RemovalPlace>(
   'places',
-  { brokerName: text, after: list(whole(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 'numbers') },
+  { brokerName: text, after: list(whole(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 'numbers'), isSecondWalk: flag },
   { required: ['brokerName', 'after'] },
 );
 const removal = new Shape<Actions['removeJobs']['request']>(

@@ -51,7 +51,7 @@ interface JobQueue {
 }
 
 /** Where a removal goes on in each broker group. */
-export type RemovalPlaces = readonly { readonly brokerName: string; readonly after: readonly number[] }[];
+export type RemovalPlaces = readonly { readonly brokerName: string; readonly after: readonly number[]; readonly isSecondWalk?: boolean }[];
 
 export interface RemovalResult {
   readonly removed: number;

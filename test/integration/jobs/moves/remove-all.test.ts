@@ -1,6 +1,10 @@
 import { expect, test } from 'vitest';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
 import { JobRemoval } from '../../../../src/client/admin/job-removal.ts';
+import { ACTION_SHAPES } from '../../../../src/dashboard/actions/action-shapes.ts';
+import { removeJobs } from '../../../../src/dashboard/actions/jobs.ts';
+import type { RemovalPlaces } from '../../../../src/dashboard/api/actions.ts';
+import type { Sources } from '../../../../src/dashboard/sources.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { DAY_MS, inLab } from './lab.ts';
 
@@ -29,4 +33,32 @@ test('removeAll() follows a delayed job that moves meanwhile', () =>
       failed: [],
     });
     expect(await delayed()).toEqual([0, 0, 0]);
+  }));
+
+test('the steps of a removal on the dashboard follow a delayed job that moves meanwhile', () =>
+  inLab(async ({ queue, move, port, delayed }) => {
+    await queue.add('x', { delayMs: DAY_MS });
+    await move('b');
+    const sources = { cluster: { ...port, brokerNames: async () => ['a'] } } as unknown as Sources;
+
+    let [removed, from] = [0, {} as { places?: RemovalPlaces }];
+    while (from.places?.length !== 0) {
+      const request = ACTION_SHAPES.removeJobs.read({ group: 'q', topic: 'q', state: 'delayed', narrowing: {}, ...from });
+      const step = await removeJobs(sources, request);
+      removed += step.removed;
+      from = { places: step.next };
+    }
+    expect([removed, await delayed()]).toEqual([1, [0, 0, 0]]);
+  }));
+
+test('removeAll() counts a running job of the new broker group once, and names that group once if it is down', () =>
+  inLab(async ({ queue, move, sleep, until, kill }) => {
+    await move('b');
+    await queue.add('x');
+    await queue.work(() => sleep(DAY_MS));
+    await until(async () => (await queue.counts()).inProgress === 1);
+    expect(await queue.removeAll({ all: true })).toEqual({ removed: 0, running: 1, failed: [] });
+
+    kill('b');
+    expect((await queue.removeAll({ all: true })).failed).toMatchObject([{ brokerName: 'b' }]);
   }));
