@@ -44,7 +44,7 @@ export class Lender implements Deadline, Lifecycle {
     for (const loan of state.loans.all()) {
       const beats = (this.#silentBeats.get(loan) ?? 0) + 1;
       this.#silentBeats.set(loan, beats);
-      if (beats > MAX_SILENT_BEATS && this.#isLenient(loan)) this.#takeBack(loan);
+      if (beats > MAX_SILENT_BEATS && !state.seals.isStrictlyClosed(loan.topicId, loan.borrower)) this.#takeBack(loan);
       else this.#grant(loan);
     }
     deadlines.set(this, LOAN_BEAT_MS);
@@ -52,12 +52,6 @@ export class Lender implements Deadline, Lifecycle {
 
   leadershipLost(): void {
     this.#silentBeats = new WeakMap();
-  }
-
-  /** A drain without flags marks a job queue that it moves, and closes a spread one without a seal. */
-  #isLenient({ topicId }: Loan): boolean {
-    const { moves, seals } = this.#parts.context.state;
-    return moves.lenient.has(topicId) || !seals.hasChanged(topicId);
   }
 
   /** Acts as if the borrower had taken its next ticket. */

@@ -9,6 +9,7 @@ import type { BrokerContext } from '../context.ts';
 import { keyRatesUsedForMs } from '../controls/key-rate-use.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
+import { isClosedIn } from '../moves/remains.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { CommandOf } from '../state/commands.ts';
@@ -113,7 +114,8 @@ export class SealWaits implements Deadline, Lifecycle {
 
     const wait = this.#waitOf(seal, group);
     const awaited = this.#awaitedPeers(topic, seal, group);
-    if (awaited.length === 0) this.#pass(topic, seal, group, Math.max(state.tokens.of(state.appliedIndex), ...wait.tokens.values()));
+    const highest = Math.max(state.tokens.of(state.appliedIndex), ...wait.tokens.values());
+    if (awaited.length === 0) this.#pass(topic, seal, group, this.#tokenAbove(highest, seal));
     else if (clock.monotonicMs() >= wait.tellAtMs && this.#notesLeft > 0) {
       this.#notesLeft -= awaited.length;
       wait.repeatMs = Math.min(2 * wait.repeatMs, MAX_REPEAT_MS);
@@ -122,16 +124,31 @@ export class SealWaits implements Deadline, Lifecycle {
     }
   }
 
-  /** The time runs from the first consumer on. The peers may be down, so the clock gives a token above theirs. */
+  /** The time runs from the first consumer on. */
   #checkDeadline(seal: Seal, group: string): void {
-    const { clock, replica, state } = this.#context;
+    const { clock, state } = this.#context;
     const topic = state.topics.withId(seal.topicId);
     const hasMembers = (state.groups.named(group)?.members.size ?? 0) > 0;
     if (topic === undefined || !(hasMembers || this.#consumers.popsStopAt(seal, group))) return;
 
     const wait = this.#waitOf(seal, group);
     wait.givesUpAtMs ??= clock.monotonicMs() + LENIENT_WAIT_MS;
-    if (clock.monotonicMs() >= wait.givesUpAtMs) this.#pass(topic, seal, group, tokenAt(replica.logTimeMs()));
+    if (clock.monotonicMs() >= wait.givesUpAtMs) this.#pass(topic, seal, group, this.#earlyToken([seal]));
+  }
+
+  /**
+   * The fencing token for a wait that may end before the older messages have. The peers may be down, so the clock gives one above theirs.
+   * A closed broker group keeps its tokens, or its older messages would fence out the newer ones of the open groups.
+   */
+  #earlyToken(seals: readonly Seal[]): number {
+    const { replica, state } = this.#context;
+    const topics = seals.flatMap(({ topicId }) => state.topics.withId(topicId) ?? []);
+    return topics.every((topic) => isClosedIn(topic, state.brokerName)) ? KEEP_TOKENS : tokenAt(replica.logTimeMs());
+  }
+
+  /** The fencing token with which a consumer group goes on, given the highest one that the broker groups have named. */
+  #tokenAbove(named: number, seal: Seal): number {
+    return seal.isLenient ? this.#earlyToken([seal]) : named;
   }
 
   #isFinishedHere(topic: TopicState, seal: Seal, group: string): boolean {
@@ -175,7 +192,7 @@ export class SealWaits implements Deadline, Lifecycle {
       all |= told.keys;
       token = Math.max(token, told.token);
     }
-    if (all !== seal.stragglers.get(group)) this.#freeOthers(seal, group, all, token);
+    if (all !== seal.stragglers.get(group)) this.#freeOthers(seal, group, all, this.#tokenAbove(token, seal));
   }
 
   /** The fencing tokens rise first. */
@@ -254,15 +271,14 @@ export class SealWaits implements Deadline, Lifecycle {
     }
   }
 
-  /** The peers may be down, so the clock gives a token above theirs. */
   end({ group }: RequestBody<'groupEndWait'>): Answer<'groupEndWait'> {
-    const { replica, state } = this.#context;
+    const { state } = this.#context;
     if (state.groups.named(group) === undefined) throw new LedgerError('GROUP_NOT_FOUND', `consumer group ${group} does not exist`);
     const seals = state.seals.all().filter(({ waiting }) => waiting.has(group));
     const topics = [...new Set(seals.flatMap(({ topicId }) => state.topics.withId(topicId)?.name ?? []))];
     if (topics.length === 0) return { topics };
     return change({
-      command: passing(group, seals, tokenAt(replica.logTimeMs())),
+      command: passing(group, seals, this.#earlyToken(seals)),
       logged: ['consumer group end wait', { group, topics: topics.join() }],
       response: () => {
         this.#consumers.wakePulls(group);

@@ -15,8 +15,11 @@ import type { KeyFilter } from './key-filter.ts';
 
 /** A topic that waits for its next record. `version` and `layout` are those of the present one. */
 type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number, isLenient: boolean];
-/** The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group. */
-type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null];
+/**
+ * The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group. `strictlyClosed` are the
+ * broker groups that have been closed since a change that was not lenient.
+ */
+type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null, strictlyClosed: readonly string[]];
 
 /** Where the messages of a former placement end. It exists until all consumer groups of that time have passed it. */
 export interface Seal {
@@ -94,8 +97,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return this.#seals.get(topicId) ?? [];
   }
 
-  hasChanged(topicId: number): boolean {
-    return this.#changes.has(topicId);
+  isStrictlyClosed(topicId: number, brokerName: string): boolean {
+    return this.#changes.get(topicId)?.[2].includes(brokerName) ?? false;
   }
 
   closedBy(topicId: number): SealPurpose | null {
@@ -164,7 +167,9 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const { id: topicId, placement, queues } = topic;
     const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
     const change = this.#changes.get(topicId);
-    if (change !== undefined && isOpenIn(brokerName)) this.#changes.set(topicId, [change[0], null]);
+    const closed = placement.flatMap((place) => (isOpenIn(place.brokerName) ? [] : place.brokerName));
+    const stillStrict = closed.filter((name) => this.isStrictlyClosed(topicId, name));
+    if (change !== undefined) this.#changes.set(topicId, [change[0], isOpenIn(brokerName) ? null : change[1], stillStrict]);
 
     const sealing = this.#sealing.get(topicId);
     if (sealing === undefined || sealing[0] === topic.version) return false;
@@ -174,7 +179,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
     // The end of a drain must not bring back a queue that an operator has moved since.
     const closedBy = purpose === 'move' ? purpose : (change?.[1] ?? purpose);
-    this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : closedBy]);
+    this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : closedBy, isLenient ? stillStrict : closed]);
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
     // With order by queue, one job holds up all others, even the delayed part that it waits for. An operator must ask for that.

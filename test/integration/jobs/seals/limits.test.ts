@@ -179,19 +179,24 @@ test.each([
   }),
 );
 
-test('a spread queue goes on when its drained broker group fails with the limit', () =>
-  inLab(11, async (lab) => {
-    const { jobs, seen, add, finish } = await open(lab, { concurrency: 2 }, ['a', 'b']);
-    await jobs.addMany(range(20).map((i) => ({ body: { ms: 1_000, failures: 0 }, delayMs: 5_000, orderingKey: `k${i}` })));
-    await lab.topics.drain('a');
-    await lab.until(() => [...seen.finished.values()].includes('a'));
-    lab.kill('a');
-    const added = await add(5);
-    await lab.until(() => added.every(({ msgId }) => seen.finished.has(msgId)), 30_000);
+test.each(['no change', 'growth with --keep-order'])(
+  'after %s, a spread queue goes on when its drained group fails with the limit',
+  (past) =>
+    inLab(11, async (lab) => {
+      const { jobs, seen, add, finish } = await open(lab, { concurrency: 2 }, ['a', 'b']);
+      if (past !== 'no change') await lab.topics.update('calls', { queues: 4 }, undefined, true);
+      await lab.sleep(20_000);
+      await jobs.addMany(range(20).map((i) => ({ body: { ms: 1_000, failures: 0 }, delayMs: 5_000, orderingKey: `k${i}` })));
+      await lab.topics.drain('a');
+      await lab.until(() => [...seen.finished.values()].includes('a'));
+      lab.kill('a');
+      const added = await add(5);
+      await lab.until(() => added.every(({ msgId }) => seen.finished.has(msgId)), 30_000);
 
-    lab.start('a');
-    await finish(25);
-  }));
+      lab.start('a');
+      await finish(25);
+    }),
+);
 
 test('a drained broker group keeps the limit through a long backlog, and borrows it again after a failure', () =>
   inLab(12, async (lab) => {
@@ -217,6 +222,26 @@ test('after a move, the limit stays with a broker group that is down', () =>
     await add(1);
     await lab.sleep(30_000);
     expect(seen.most).toBe(1);
+  }));
+
+test('a drain with --keep-order leaves the limit with a group that is down, even after an earlier drain without flags', () =>
+  inLab(14, async (lab) => {
+    await lab.topics.drain('c');
+    const { seen, add } = await open(lab, { concurrency: 2 });
+    await lab.topics.drain('a');
+    await lab.topics.open('a');
+    await lab.topics.update('calls', { queues: 2 }, ['b']);
+    await lab.sleep(3_000);
+    const queue = { topic: 'calls', brokerName: 'b', queueId: 0 };
+    const producer = lab.app.producer({ messageQueueSelector: () => queue });
+    for (const _ of range(6)) await producer.send({ topic: 'calls', body: { ms: 600_000, failures: 0 }, delayMs: 5_000 });
+    await lab.topics.drain('b', true);
+    await lab.until(() => seen.running === 2);
+
+    lab.kill('b');
+    await add(5, 600_000);
+    await lab.sleep(30_000);
+    expect(seen.most).toBe(2);
   }));
 
 test.each(seedsOr([1, 2, 3, 4]))('a limit holds through moves, restarts, and lost, late and repeated notes, seed %i', (seed) =>
