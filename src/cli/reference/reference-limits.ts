@@ -47,7 +47,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxPopCheckpointsPerQueue: ['such deliveries that one group has in progress from one queue', DELIVERY_WAITS],
   maxPopRetries: ['jobs of one job queue that wait for a retry or for other jobs', 'new jobs do not start'],
   popCheckpointFloor: [
-    'deliveries from one queue after you have filled the limits above with other queues; those grow by up to a fifth for it (level 12)',
+    'deliveries that a queue still gets after you have filled the limits above with other queues, until those are exceeded by a fifth (level 12)',
     DELIVERY_WAITS,
   ],
   maxPopWaiting: [
