@@ -9,7 +9,6 @@ import type { BrokerContext } from '../context.ts';
 import { keyRatesUsedForMs } from '../controls/key-rate-use.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
-import { isClosedIn } from '../moves/remains.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { CommandOf } from '../state/commands.ts';
@@ -141,14 +140,12 @@ export class SealWaits implements Deadline, Lifecycle {
    * A closed broker group keeps its tokens, or its older messages would fence out the newer ones of the open groups.
    */
   #earlyToken(seals: readonly Seal[]): number {
-    const { replica, state } = this.#context;
-    const topics = seals.flatMap(({ topicId }) => state.topics.withId(topicId) ?? []);
-    return topics.every((topic) => isClosedIn(topic, state.brokerName)) ? KEEP_TOKENS : tokenAt(replica.logTimeMs());
+    return seals.some(({ isOpen }) => isOpen) ? tokenAt(this.#context.replica.logTimeMs()) : KEEP_TOKENS;
   }
 
   /** The fencing token with which a consumer group goes on, given the highest one that the broker groups have named. */
   #tokenAbove(named: number, seal: Seal): number {
-    return seal.isLenient ? this.#earlyToken([seal]) : named;
+    return seal.isOpen && !seal.isLenient ? named : this.#earlyToken([seal]);
   }
 
   #isFinishedHere(topic: TopicState, seal: Seal, group: string): boolean {

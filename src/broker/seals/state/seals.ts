@@ -29,6 +29,8 @@ export interface Seal {
   readonly purpose: SealPurpose;
   /** No operator has asked for order, so a wait ends after a short time (../waits.ts). */
   readonly isLenient: boolean;
+  /** This broker group takes sends in the placement that follows. */
+  readonly isOpen: boolean;
   /** By queue id. */
   readonly ends: readonly number[];
   /** The other broker groups that have sealed. */
@@ -47,6 +49,7 @@ type PackedSeal = readonly [
   version: number,
   purpose: SealPurpose,
   isLenient: boolean,
+  isOpen: boolean,
   ends: readonly number[],
   peers: readonly string[],
   waiting: readonly string[],
@@ -166,10 +169,11 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const { brokerName, controls, groups } = this.#ports;
     const { id: topicId, placement, queues } = topic;
     const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
+    const isOpen = isOpenIn(brokerName);
     const change = this.#changes.get(topicId);
     const closed = placement.flatMap((place) => (isOpenIn(place.brokerName) ? [] : place.brokerName));
     const stillStrict = closed.filter((name) => this.isStrictlyClosed(topicId, name));
-    if (change !== undefined) this.#changes.set(topicId, [change[0], isOpenIn(brokerName) ? null : change[1], stillStrict]);
+    if (change !== undefined) this.#changes.set(topicId, [change[0], isOpen ? null : change[1], stillStrict]);
 
     const sealing = this.#sealing.get(topicId);
     if (sealing === undefined || sealing[0] === topic.version) return false;
@@ -179,14 +183,17 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
     // The end of a drain must not bring back a queue that an operator has moved since.
     const closedBy = purpose === 'move' ? purpose : (change?.[1] ?? purpose);
-    this.#changes.set(topicId, [version, isOpenIn(brokerName) ? null : closedBy, isLenient ? stillStrict : closed]);
+    this.#changes.set(topicId, [version, isOpen ? null : closedBy, isLenient ? stillStrict : closed]);
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
     // With order by queue, one job holds up all others, even the delayed part that it waits for. An operator must ask for that.
     const waits = (group: GroupState): boolean =>
       consumes(group, topic) && (!isLenient || controls.of(group.name)?.settings.order === 'key');
     const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (waits(group) ? group.name : [])));
-    this.#set(topicId, [...this.of(topicId), { topicId, version, purpose, isLenient, ends, peers, waiting, stragglers: new Map() }]);
+    this.#set(topicId, [
+      ...this.of(topicId),
+      { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, stragglers: new Map() },
+    ]);
     return true;
   }
 
@@ -204,6 +211,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
       seal.version,
       seal.purpose,
       seal.isLenient,
+      seal.isOpen,
       seal.ends,
       seal.peers,
       [...seal.waiting],
@@ -215,10 +223,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const [sealing, changes, seals] = packed as Packed;
     for (const row of sealing) this.#sealing.set(...row);
     for (const row of changes) this.#changes.set(...row);
-    for (const [topicId, version, purpose, isLenient, ends, peers, waiting] of seals)
+    for (const [topicId, version, purpose, isLenient, isOpen, ends, peers, waiting] of seals)
       this.#set(topicId, [
         ...this.of(topicId),
-        { topicId, version, purpose, isLenient, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
+        { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
       ]);
   }
 }

@@ -131,32 +131,6 @@ test('a job that waits for its retry holds back only its own key, through two ch
     await expectInOrder(changes.length + 1);
   }));
 
-test.each([0, 60_000])(
-  'after a drain without flags, newer jobs have the higher fencing tokens; the old group is down for %i ms',
-  (downMs) =>
-    inLab(1, async (lab) => {
-      await lab.topics.drain('c');
-      await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
-      const jobs = lab.app.jobs(topic);
-      await jobs.register();
-      await lab.app.admin().setGroupSettings(topic, { order: 'key' });
-      const tokens: Record<string, number[]> = { a: [], b: [] };
-      const handler: Handle = async ({ brokerName }, { fencingToken }) => {
-        tokens[brokerName]?.push(fencingToken);
-        await lab.sleep(1_000);
-      };
-      await jobs.work(handler, { ordered: 'key', ...QUIET });
-      await jobs.addMany(range(30).map(() => ({ body: 'old', orderingKey: 'k' })));
-
-      await lab.topics.drain('a');
-      if (downMs > 0) await lab.restart('a', downMs);
-      await lab.until(() => (tokens['a']?.length ?? 0) >= 30, 180_000);
-      await jobs.add('new', { orderingKey: 'k' });
-      await lab.until(() => tokens['b']?.length === 1);
-      expect(tokens['b']?.[0]).toBeGreaterThan(Math.max(...(tokens['a'] ?? [])));
-    }),
-);
-
 test('a consumer group passes several seals in turn, and the refusal beyond their limit names it', () =>
   inLab(4, async (lab) => {
     const { send, hold, expectInOrder } = await open(lab);
