@@ -73,8 +73,12 @@ test('the jobs of an interrupted move keep their keys, name the remedy, and outl
     expect(await queue.counts()).toMatchObject({ waiting: 1, delayed: 0 });
   }));
 
-test('a schedule skips while its last job runs in the old group', () =>
-  inLab(async ({ queue, move, sleep, until }) => {
+test('a schedule skips while its last job runs in the old group, and is a trouble if that lasts', () =>
+  inLab(async ({ queue, move, port, sleep, until }) => {
+    const troubles = async () => {
+      const { body } = await port.askLeader('b', Op.jobQueueHealth, { from: '', countsDelayed: false }, 1_000);
+      return body.queues.flatMap(({ trouble }) => trouble?.exactKind ?? trouble?.kind ?? []);
+    };
     const gate = Promise.withResolvers<void>();
     const runs: string[] = [];
     await queue.setSchedule('count', { everyMs: 2_000, skipIfUnfinished: true });
@@ -82,10 +86,14 @@ test('a schedule skips while its last job runs in the old group', () =>
     await until(() => runs.length === 1);
     await move('b');
     await sleep(20_000);
-    expect(runs).toEqual(['a']);
+    expect([runs, await troubles()]).toEqual([['a'], []]);
+
+    await sleep(220_000);
+    expect([runs, await troubles()]).toEqual([['a'], ['skipping']]);
 
     gate.resolve();
     await until(() => runs.includes('b'));
+    await until(async () => (await troubles()).length === 0);
   }));
 
 test('what has moved is found at once while the old group is down, and nothing else passes for absent', () =>
