@@ -77,6 +77,7 @@ async function pace(rate: number, seconds: number): Promise<Paced> {
   const cpuMs = (usedCpuMs() - beforeMs) / outcome.jobs;
   const sorted = Float64Array.from(outcome.latenciesMs ?? []).sort();
   const [p50Ms = Number.NaN, p99Ms = Number.NaN] = [0.5, 0.99].map((part) => sorted[Math.floor(sorted.length * part)]);
+  console.error(`    p50 ${p50Ms.toFixed(0)} ms, p99 ${p99Ms.toFixed(0)} ms, ${(cpuMs * 1000).toFixed(0)} µs for a job`);
   return { p50Ms, p99Ms, cpuMs, holds: p99Ms <= HELD_P99_MS && outcome.jobs / outcome.seconds >= HELD_SHARE * rate };
 }
 
