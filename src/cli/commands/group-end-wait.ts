@@ -6,7 +6,7 @@ import { AdminSession } from '../connection/admin-session.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { endWith, failedGroups } from '../output/failed-groups.ts';
-import { write, writeJson } from '../output/output.ts';
+import { note, write, writeJson } from '../output/output.ts';
 
 export function registerEndWait(group: Command, context: Context): void {
   const text = 'Gives a group the messages that wait behind a move, or a change with --keep-order. They can then overtake older ones.';
@@ -30,5 +30,7 @@ async function endWait(context: Context, group: string, flags: ClientFlags): Pro
       context,
       topics.length > 0 ? `${group} no longer waits in ${topics.join(', ')}\n` : `${group} does not wait for older messages\n`,
     );
+  if (topics.length > 0)
+    note(context, `warning: fencing tokens can fall; if ${group} stores them, reset them when the older messages are finished`);
   endWith(context, failed);
 }

@@ -27,7 +27,11 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
   await expect.poll(async () => (await cluster.cli('group', 'explain', 'billing')).stdout).toContain('group end-wait billing');
   await expect.poll(() => begun).toEqual(['a']);
 
-  expect(await cluster.cli('group', 'end-wait', 'billing')).toMatchObject({ exit: 0, stdout: 'billing no longer waits in orders\n' });
+  expect(await cluster.cli('group', 'end-wait', 'billing')).toMatchObject({
+    exit: 0,
+    stdout: 'billing no longer waits in orders\n',
+    stderr: expect.stringContaining('fencing tokens can fall'),
+  });
   await expect.poll(() => begun).toEqual(['a', 'b']);
   expect(await cluster.json('group', 'end-wait', 'billing')).toEqual({ group: 'billing', topics: [], failed: [] });
   expect(await cluster.cli('group', 'end-wait', 'typo')).toMatchObject({ exit: 1, stderr: expect.stringContaining('typo does not exist') });
