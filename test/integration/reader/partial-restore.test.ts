@@ -54,6 +54,8 @@ test('a drill of one broker group does not expect the other', LONG, async () => 
   for (const command of ['cluster resume', 'cluster status', 'verify', 'topic list', 'group list']) await succeeds(run(drill, command));
   await succeeds(run(drill, 'definitions apply -', DEFINITIONS));
   await succeeds(run(drill, 'send mails --body new'));
+  // It may be a real restore whose bucket does not exist yet.
+  expect(drill.server.stateMachine?.shift.current).toBeGreaterThan(0);
 
   const copy = offlineState('a');
   copy.restore(drill.server.stateMachine?.snapshot() ?? expect.unreachable());
