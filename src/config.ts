@@ -191,7 +191,7 @@ export const SETTINGS = {
     'bytes',
     16 * MIB,
     16 * GIB,
-    'Size of each segment file of the CommitLog. It must be a multiple of 1 MiB and cannot be changed for an existing broker group. 0: the size that the group has. A new group then takes a 32nd of its smallest volume, within 16 MiB and 1 GiB, or 1 GiB if featureLevelAutoRaise is off.',
+    'Size of each segment file of the CommitLog. It must be a multiple of 1 MiB and cannot be changed for an existing broker group. 0: the size that the group has. A new group then takes a 32nd of its smallest volume, within 16 MiB and 1 GiB.',
   ),
   hotTailBytes: num(
     64 * MIB,

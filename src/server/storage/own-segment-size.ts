@@ -10,8 +10,15 @@ import type { AnnouncedSize } from '../../replica/membership/formation.ts';
 
 export const segmentBytesOf = (meta: Meta): number => meta.segmentBytes ?? DEFAULT_SEGMENT_BYTES;
 
-/** Without a setting, releases up to 0.5.0 open only segments of the default size. */
-const mayGoBack = (config: BrokerConfig): boolean => config.featureLevelAutoRaise === 'off';
+/** The format of 0.6.0. Without a setting, older releases take a trimmed log with segments of another size than the default for damaged. */
+const FORMAT_OF_CHOSEN_SIZES = 12;
+
+/** The format of a directory whose group has just formed. A held feature level would otherwise let those releases in. */
+export function formatAfter(config: BrokerConfig, meta: Meta): number {
+  const isFounder = meta.formedWith?.[meta.replicaId] === meta.incarnation;
+  const isChosen = isFounder && config.segmentBytes === 0 && segmentBytesOf(meta) !== DEFAULT_SEGMENT_BYTES;
+  return isChosen ? Math.max(meta.formatVersion, FORMAT_OF_CHOSEN_SIZES) : meta.formatVersion;
+}
 
 /** Changes nothing. Rejects with LogForeign if the setting contradicts the log, or with a DiskError. */
 export async function findSegmentBytes(config: BrokerConfig, disk: Disk, meta: Meta): Promise<number> {
@@ -29,10 +36,10 @@ export async function findSegmentBytes(config: BrokerConfig, disk: Disk, meta: M
   if (configured !== 0) return configured;
 
   const isNew = meta.segmentBytes === undefined && meta.formedWith === null && meta.following === undefined;
-  return isNew && !mayGoBack(config) ? segmentBytesFor((await disk.space(dataDir)).totalBytes) : segmentBytesOf(meta);
+  return isNew ? segmentBytesFor((await disk.space(dataDir)).totalBytes) : segmentBytesOf(meta);
 }
 
 export function announcedSizeOf(config: BrokerConfig, meta: Meta): AnnouncedSize {
   if (config.segmentBytes !== 0 || meta.formedWith !== null) return { segmentBytes: segmentBytesOf(meta) };
-  return mayGoBack(config) ? {} : { proposedSegmentBytes: segmentBytesOf(meta) };
+  return { proposedSegmentBytes: segmentBytesOf(meta) };
 }

@@ -45,11 +45,28 @@ describe('a new group', () => {
     ['at least 16 MiB', [0.25, 0.25, 0.25], {}, 16 * MIB],
     ['at most 1 GiB', [100, 200, 300], {}, GIB],
     ['the setting of one replica', [10, 10, 10], { segmentBytes: 512 * MIB }, 512 * MIB],
-    ['1 GiB if a replica must be able to go back', [10, 10, 10], { featureLevelAutoRaise: 'off' }, GIB],
+    ['the same size if its feature level is held', [10, 10, 10], { featureLevelAutoRaise: 'off' }, 320 * MIB],
   ])('takes %s', async ([, volumes, ofFirst, segmentBytes]) => {
     const group = new Group(1, UNSET);
     for (const [at, volumeGib] of volumes.entries()) start(group, at + 1, volumeGib, at === 0 ? ofFirst : {});
     await expectWhole(group, segmentBytes);
+  });
+
+  test.for<[string, number, Partial<BrokerConfig>, number]>([
+    ['keeps out the releases that do not know its size', 10, {}, 12],
+    ['lets all releases in if it has the default size', 100, {}, 1],
+    ['lets all releases in if it has a setting', 10, { segmentBytes: 512 * MIB }, 1],
+  ])('with a held feature level %s', async ([, volumeGib, config, format]) => {
+    const group = new Group(1, UNSET);
+    for (const id of ALL) start(group, id, volumeGib, { ...config, featureLevelAutoRaise: 'off' });
+    await group.run(3_000);
+    for (const id of ALL) {
+      expect(group.servers.get(id)?.stateMachine?.featureLevel).toBe(1);
+      group.kill(id);
+      const formats: number[] = [];
+      await group.decide(id, async (disk) => void formats.push(parseMeta(await readText(disk, '/data/meta.json'), '/data').formatVersion));
+      expect(formats).toEqual([format]);
+    }
   });
 
   test('with different settings starts, and warns', async () => {
