@@ -18,6 +18,8 @@ export const DAY = 24 * 3_600_000;
 export class SmallDisks {
   /** Segments' worth of other files on each disk; the first is the leader's. */
   foreign = [0, 0, 0];
+  /** Set while the files before a trim are not deleted yet. */
+  filesBegin: number | null = null;
   /** The followers' last reports, if they have sent none since. */
   #reports: (DiskSpace & { readonly position: number })[] | null = null;
   readonly broker: BrokerHarness;
@@ -35,6 +37,7 @@ export class SmallDisks {
       segmentBytes: SEGMENT,
       space,
       voters: () => 3,
+      filesBegin: () => this.filesBegin ?? this.state.startPosition(),
       others: () => this.#reports ?? [this.#disk(1), this.#disk(2)],
     };
     this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });

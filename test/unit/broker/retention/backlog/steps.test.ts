@@ -74,6 +74,17 @@ test('while retention frees space, sends are refused with BUSY for five seconds,
   expect(refusalOfSend(disks)).toBe('DISK_FULL');
 });
 
+test('a new leader refuses sends with BUSY while the files of the last trim are deleted', async () => {
+  const disks = await stepping();
+  const { replica } = disks.broker;
+  replica.follow(replica.role().term + 1);
+  disks.filesBegin = 0;
+  disks.foreign = [4, 4, 4];
+  replica.leadReady();
+  await nextSecond(disks);
+  expect(refusalOfSend(disks)).toBe('BUSY');
+});
+
 test('without a way to free space, sends are refused with DISK_FULL at once', async () => {
   const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
   disks.place('g', 0);
