@@ -16,6 +16,21 @@ const POLL_MS = 2;
 /** A disk counts as full while it is in its reserve, where writes still succeed. They may wait a second for their space there. */
 const STALLED_MS = 2_500;
 
+/** Divides groups into runs of at most so many bytes. A larger group is a run of its own. */
+export function* runsOf(groups: readonly ArchivedGroup[], maxBytes: number): Generator<ArchivedGroup[]> {
+  let first = 0;
+  let sizeBytes = 0;
+  for (const [at, { bytes }] of groups.entries()) {
+    if (at > first && sizeBytes + bytes.length > maxBytes) {
+      yield groups.slice(first, at);
+      first = at;
+      sizeBytes = 0;
+    }
+    sizeBytes += bytes.length;
+  }
+  if (first < groups.length) yield groups.slice(first);
+}
+
 /**
  * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its sealed segments. All methods reject with a
  * DiskError.
@@ -57,13 +72,11 @@ export class LogWriter {
 
   /** @param groups adjacent in their memory, as those of one chunk are */
   async appendGroups(groups: readonly ArchivedGroup[]): Promise<void> {
-    for (let first = 0, end = 0; first < groups.length; first = end) {
-      const { buffer, byteOffset } = (groups[first] as ArchivedGroup).bytes;
-      let sizeBytes = 0;
-      do sizeBytes += (groups[end++] as ArchivedGroup).bytes.length;
-      while (sizeBytes + (groups[end]?.bytes.length ?? Number.POSITIVE_INFINITY) <= RUN_BYTES);
+    for (const run of runsOf(groups, RUN_BYTES)) {
+      const { buffer, byteOffset } = (run[0] as ArchivedGroup).bytes;
+      const sizeBytes = run.reduce((sum, { bytes }) => sum + bytes.length, 0);
       await this.#until(() => this.#mayAppend(sizeBytes));
-      const result = this.log.appendGroups(new Uint8Array(buffer, byteOffset, sizeBytes), groups.slice(first, end));
+      const result = this.log.appendGroups(new Uint8Array(buffer, byteOffset, sizeBytes), run);
       if (!result.ok) throw this.log.poisoned ?? new Error(`the archive does not continue entry ${this.log.lastIndex} (${result.reason})`);
       this.log.compressBefore(this.log.lastIndex);
     }

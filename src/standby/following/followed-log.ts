@@ -1,11 +1,12 @@
 import type { ArchivedGroup, LogEnd } from '../../archive/read-log.ts';
-import { LogWriter } from '../../archive/restore/log-writer.ts';
+import { LogWriter, runsOf } from '../../archive/restore/log-writer.ts';
 import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { BrokerConfig } from '../../config.ts';
 import { isOutOfSpace } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
+import { sleep } from '../../io/waits.ts';
 import { BLOCK_BYTES } from '../../log/layout.ts';
 import { baseOf } from '../../log/segments/segment.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
@@ -17,6 +18,12 @@ import type { Recovered } from '../../replica/recovery/recover.ts';
 import { Snapshots } from '../../replica/snapshots/snapshots.ts';
 import { EntryType } from '../../replica/types.ts';
 import type { LogPoint, Takeover } from '../handover.ts';
+
+/** Of a segment. The other site leaves a quarter of one free when its disks are fullest. */
+const STEP_SHARE = 1 / 16;
+/** Longer than the compression of the largest segment. */
+const FREEING_MS = 120_000;
+const FREEING_POLL_MS = 20;
 
 /** The recovered files of a data directory. */
 export interface OpenFiles extends Recovered {
@@ -43,13 +50,15 @@ export type Promotion = Pick<Takeover, 'term' | 'epoch' | 'isComplete' | 'isSusp
  */
 export class FollowedLog {
   readonly files: OpenFiles;
+  readonly #ports: FollowedLogPorts;
   readonly #writer: LogWriter;
   readonly #applier: Applier;
   readonly #snapshots: Snapshots;
   #failure: { readonly error: unknown } | null = null;
   #wake: () => void = () => undefined;
 
-  constructor(files: OpenFiles, { io, config, onEvent }: FollowedLogPorts) {
+  constructor(files: OpenFiles, ports: FollowedLogPorts) {
+    const { io, config, onEvent } = ports;
     const { clock, scheduler } = io;
     const { log, state: stateMachine, derived, applied } = files;
     const common = {
@@ -61,6 +70,7 @@ export class FollowedLog {
       failed: (error: unknown) => this.abort(error),
     };
     this.files = files;
+    this.#ports = ports;
     this.#writer = new LogWriter(log, io, `${config.dataDir}/commitlog`);
     this.#snapshots = new Snapshots({
       ...common,
@@ -82,6 +92,8 @@ export class FollowedLog {
           this.#snapshots.segmentStarts(index, logTimeMs, base);
         },
         advanced: (index) => {
+          // A disk that has no room for the snapshot of a trim deletes without it, as that of a follower does.
+          this.#snapshots.leaderBeginsAt(stateMachine.startPosition());
           if (index === log.lastIndex) this.#snapshots.advanced(index, this.#applier.logTimeMs, this.#applier.endPosition);
           this.#wake();
         },
@@ -89,6 +101,7 @@ export class FollowedLog {
       applied.index,
       applied.position,
     );
+    this.#snapshots.leaderBeginsAt(stateMachine.startPosition());
   }
 
   get end(): LogEnd {
@@ -107,9 +120,33 @@ export class FollowedLog {
     return log.lastIndex > log.start.index && state.startPosition() + BLOCK_BYTES >= log.start.position;
   }
 
+  /** Whether the disk is short of space, and is going to get some back without further entries. */
+  get isFreeingSpace(): boolean {
+    const { log, state } = this.files;
+    return log.compressor.isFreeingSpace || (log.diskFull && this.#snapshots.filesBegin < state.startPosition());
+  }
+
+  /**
+   * The other site has deleted and compressed its files before it wrote on, and its disks are no larger. So this one takes the log in small
+   * steps, and waits for that space between them.
+   */
   async append(groups: readonly ArchivedGroup[]): Promise<void> {
-    await this.#writer.appendGroups(groups);
-    await this.#applyAll();
+    for (const step of runsOf(groups, STEP_SHARE * this.files.log.verifier.segmentBytes)) {
+      await this.#untilFreed();
+      await this.#writer.appendGroups(step);
+      await this.#applyAll();
+    }
+  }
+
+  async #untilFreed(): Promise<void> {
+    const { io, config } = this.#ports;
+    // A deletion can hang on a snapshot that has no room. The writer then finds the disk full, and reports that.
+    const endMs = io.clock.monotonicMs() + FREEING_MS;
+    for (;;) {
+      this.files.log.noteFreeSpace(await io.disk.space(config.dataDir), false);
+      if (this.#failure !== null || !this.isFreeingSpace || io.clock.monotonicMs() >= endMs) return;
+      await sleep(io.clock, FREEING_POLL_MS);
+    }
   }
 
   /** Resolves when the whole log is applied and durable. */

@@ -1,5 +1,6 @@
 import type { History } from '../../archive/history.ts';
 import { readLog } from '../../archive/read-log.ts';
+import { formatSize } from '../../base/units.ts';
 import { HardStateFile } from '../../log/metadata/hard-state.ts';
 import type { Following, Meta } from '../../log/metadata/meta.ts';
 import { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
@@ -48,6 +49,21 @@ export class LogCopy {
     await this.#log.settled();
     this.#isApplied = true;
     return this.#log;
+  }
+
+  /** Names the cause and the remedy. Rejects with a DiskError. */
+  async describeFullDisk(): Promise<string> {
+    const { io, config } = this.#ports;
+    const { totalBytes } = await io.disk.space(config.dataDir);
+    const log = this.#log?.files.log;
+    const volume = `its volume of ${formatSize(totalBytes)}`;
+    const use =
+      log === undefined
+        ? `${volume} has no room for the log`
+        : `the log takes ${formatSize(log.diskBytes(log.start.position, log.endPosition))} of ${volume}`;
+    if (this.#log?.isFreeingSpace === true)
+      return `its disk is full until old segments are deleted or compressed: ${use}. If that lasts, remove other files from the volume, or enlarge it`;
+    return `its disk is full, and site ${config.standbyOf} still had all of this log: ${use}. Remove other files from the volume, or make it as large as those of that site`;
   }
 
   /** Ends a long replay. */

@@ -158,7 +158,7 @@ export class StandbyReplica {
     this.#reading = null;
     if (this.#isStopped && error instanceof StoreError) return false;
     if (error instanceof StoreError) this.#setProblem(error.message);
-    else if (isOutOfSpace(error)) this.#setProblem('its disk is full; it needs one as large as those of the other site');
+    else if (isOutOfSpace(error)) this.#setProblem(await this.#copy.describeFullDisk());
     else if (isDamage(error)) await this.#discard(error.message);
     else throw error;
     return false;
