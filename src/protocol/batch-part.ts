@@ -18,6 +18,12 @@ import {
  * own checksum. Ids, sequences, born times, tags, keys and properties are those of the stored messages; bodies are not compressed.
  */
 
+/** Consecutive messages of a batch, by their indexes: from…to−1. */
+export interface MessageRange {
+  readonly from: number;
+  readonly to: number;
+}
+
 /** The uncompressed bodies region of a batch: within the batch, or decompressed into other memory. */
 export interface BodiesRegion {
   readonly bytes: Uint8Array;

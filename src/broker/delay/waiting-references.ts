@@ -97,12 +97,18 @@ export class WaitingReferences {
   /** @returns for each batch the id of its first message, as four numbers. Like the times above, they are not verified */
   async firstIdsOf(batches: readonly StoredBatch[]): Promise<number[][]> {
     const ids: number[][] = new Array(batches.length);
-    const headers = batches.map(({ position: name }, i) => ({ i, position: this.#batchAt(name), sizeBytes: BATCH_HEADER_BYTES }));
-    await this.ranges.read(headers, (i, header) => {
+    const headers = batches.map(({ position }) => ({ position, sizeBytes: BATCH_HEADER_BYTES }));
+    await this.readStarts(headers, (i, header) => {
       const high = batchIdHigh(header, 0);
       ids[i] = [readU32(high, 0), readU32(high, 4), readU32(high, 8), batchIdLow(header, 0)];
     });
     return ids;
+  }
+
+  /** Reads the first `sizeBytes` of each batch, behind the header of its entry. They are not verified, and valid only during the call. */
+  readStarts(starts: readonly StoredBatch[], found: (i: number, start: Uint8Array) => void): Promise<void> {
+    const ranges = starts.map(({ position: name, sizeBytes }, i) => ({ i, position: this.#batchAt(name), sizeBytes }));
+    return this.ranges.read(ranges, found);
   }
 
   /** Like Reader.stored() for each batch, but reads neighbours together. Rejects with LedgerError REPAIRING or OFFSET_OUT_OF_RANGE. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { NonRetryableError } from '../../../src/index.ts';
-import { countOf, describeJob } from '../account.ts';
+import { countOf, describeJob, type Job } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
 import type { Stage } from '../stage.ts';
@@ -13,8 +13,11 @@ interface Booking {
 async function makeLetters(stage: Stage<Booking>): Promise<() => Promise<void>> {
   const account = stage.unique();
   const reason = `${account} is closed`;
-  const add = () => stage.add({ account });
-  const [single, removed, ...others] = await Promise.all([add(), add(), add(), add()]);
+  // Retention copies the letters without the finished jobs of their batch.
+  const open = stage.unique();
+  stage.application.setup.flags.add(open);
+  const bulk = await stage.addMany(16, (at) => ({ account: at % 4 === 0 ? account : open }));
+  const [single, removed, ...others] = bulk.filter((_, at) => at % 4 === 0) as [Job, Job, ...Job[]];
   await stage.untilRun('dead', single, removed, ...others);
 
   return async () => {

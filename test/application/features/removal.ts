@@ -4,7 +4,7 @@ import type { Job } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
 import type { Stage } from '../stage.ts';
-import { HOUR_MS } from '../times.ts';
+import { DAY_MS, DAYS, HOUR_MS } from '../times.ts';
 
 /** The account takes the cluster's answer as the job's fate, and later checks that the workers agree. */
 async function remove(stage: Stage, job: Job): Promise<void> {
@@ -28,5 +28,12 @@ export const removal: Feature = {
     assert.equal(later.fate, 'removed');
     const due = await stage.addMany(4, {}, (at) => ({ delayMs: at * stage.random.between(0, 30) }));
     await Promise.all(due.map((job) => remove(stage, job)));
+  },
+  /** Retention copies the reminders that are left without the removed ones of their batch. */
+  async beforeDays(stage) {
+    const reminders = await stage.addMany(12, {}, { delayMs: (DAYS - 0.5) * DAY_MS });
+    const left = reminders.filter((_, at) => at % 4 === 1);
+    await Promise.all(reminders.filter((job) => !left.includes(job)).map((job) => remove(stage, job)));
+    return () => stage.untilRun('finished', ...left);
   },
 };

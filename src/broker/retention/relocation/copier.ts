@@ -1,12 +1,16 @@
 import { readU16, readU32, readU53 } from '../../../base/bytes.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
+import type { MessageRange } from '../../../protocol/batch-part.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
+import { batchChecksum, tagBloom } from '../../../protocol/record-batch.ts';
 import { EntryType } from '../../../replica/types.ts';
 import { type BrokerContext, refusalCode } from '../../context.ts';
 import type { StoredBatch, WaitingReferences } from '../../delay/waiting-references.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import { type DeliveryReference, REFERENCE_BYTES } from '../../references/state/delivery.ts';
+import { Slicer } from '../../pull/slices.ts';
+import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import type { PlainCommand } from '../../state/commands.ts';
+import { byBatch, type Need, slicedBytes } from './needs.ts';
 
 /** Maximum size and number of copies in flight: they must not fill the log's pipeline and delay what clients send. */
 const WINDOW_BYTES = 1024 * 1024;
@@ -24,6 +28,20 @@ export interface Copy {
   readonly storedMs: number;
 }
 
+/** A reference to a copy. */
+export interface Copied {
+  readonly reference: DeliveryReference;
+  /** Set if it places only some messages of the original reference: the index of the first one in the original batch. */
+  readonly firstIndex: number | null;
+}
+
+/** An entry that is about to be copied. */
+interface Source {
+  readonly entry: Uint8Array;
+  readonly needs: readonly Need[];
+  readonly batches: ReadonlyMap<MessageRange, Uint8Array> | null;
+}
+
 const ended = (): LedgerError => new LedgerError('NOT_LEADER', 'the relocation has ended');
 
 /** Writes the entries of one relocation. After end(), it writes nothing more, and all its promises reject. */
@@ -33,6 +51,7 @@ export class Copier {
   readonly #references: WaitingReferences;
   /** Index of a copy in flight → callbacks that wait for its position. */
   readonly #inFlight = new Map<number, PromiseWithResolvers<number>>();
+  readonly #slicer = new Slicer();
   isEnded = false;
   copiedBytes = 0;
 
@@ -69,15 +88,76 @@ export class Copier {
     return copies;
   }
 
-  async #append(entry: Uint8Array): Promise<number> {
-    const [topicId, queueId] = [readU32(entry, Entry.topicId), readU16(entry, Entry.queueId)];
-    const body = entry.subarray(ENTRY_HEADER_BYTES);
-    const index = this.#context.replica.propose(EntryType.relocated, topicId, queueId, readU32(entry, Entry.bodyChecksum), body);
+  /** Copies batches whole or in slices, whichever takes less space. @returns for each need the references that replace its own */
+  async copyNeeded(needs: readonly Need[]): Promise<Map<Need, readonly Copied[]>> {
+    const { scheduler } = this.#context;
+    const copied = new Map<Need, readonly Copied[]>(needs.map((need) => [need, []]));
+    const wanted = needs.filter(({ slices }) => slices?.length !== 0);
+    const sharing = byBatch(wanted);
+
+    for (const window of windowsOf(wanted.map(({ reference }) => reference))) {
+      const entries = await this.#references.entriesOf(window);
+      const sources: Source[] = [];
+      for (const [i, entry] of entries.entries()) {
+        const own = sharing.get((window[i] as StoredBatch).position) as Need[];
+        const batches = this.#slice(entry, own);
+        sources.push({ entry, needs: own, batches });
+        // Decompression can take a millisecond for each batch.
+        if (batches !== null && scheduler.shouldYield()) await scheduler.pause('background');
+      }
+      if (this.isEnded) throw ended();
+      await Promise.all(sources.map((source) => this.#appendAll(source, copied)));
+    }
+    return copied;
+  }
+
+  /** @returns a batch for each slice; null if the entry is copied whole */
+  #slice(entry: Uint8Array, needs: readonly Need[]): Map<MessageRange, Uint8Array> | null {
+    const batch = entry.subarray(ENTRY_HEADER_BYTES);
+    if (slicedBytes(needs, batch) === null) return null;
+
+    const batches = new Map<MessageRange, Uint8Array>();
+    for (const slice of needs.flatMap(({ slices }) => slices ?? [])) {
+      const sliced = this.#slicer.only(batch, 0, batch.length, readU53(entry, Entry.position), slice.from, slice.to);
+      if (sliced === null) return null;
+      batches.set(slice, sliced);
+    }
+    return batches;
+  }
+
+  async #appendAll({ entry, needs, batches }: Source, copied: Map<Need, readonly Copied[]>): Promise<void> {
+    if (batches === null) {
+      const position = await this.#append(entry);
+      for (const need of needs) copied.set(need, [{ firstIndex: null, reference: { ...need.reference, position } }]);
+      return;
+    }
+
+    const appendSlice = async ({ reference }: Need, slice: MessageRange): Promise<Copied> => {
+      const batch = batches.get(slice) as Uint8Array;
+      const position = await this.#append(entry, batch);
+      const copy = { position, sizeBytes: ENTRY_HEADER_BYTES + batch.length, count: slice.to - slice.from, tagBloom: tagBloom(batch) };
+      if (reference.messageIndex !== WHOLE_BATCH) return { firstIndex: null, reference: { ...reference, ...copy, messageIndex: 0 } };
+      return { firstIndex: slice.from, reference: { ...reference, ...copy } };
+    };
+    const appendSlices = async (need: Need): Promise<void> => {
+      copied.set(need, await Promise.all((need.slices ?? []).map((slice) => appendSlice(need, slice))));
+    };
+    await Promise.all(needs.map(appendSlices));
+  }
+
+  /** @param slice is copied in place of the entry's batch */
+  async #append(entry: Uint8Array, slice?: Uint8Array): Promise<number> {
+    const topicId = readU32(entry, Entry.topicId);
+    const queueId = readU16(entry, Entry.queueId);
+    const body = slice ?? entry.subarray(ENTRY_HEADER_BYTES);
+    const checksum = slice === undefined ? readU32(entry, Entry.bodyChecksum) : batchChecksum(slice, 0);
+    const index = this.#context.replica.propose(EntryType.relocated, topicId, queueId, checksum, body);
     if (typeof index === 'string') throw new LedgerError(refusalCode(index), `the copy of an entry was not proposed: ${index}`);
+
     const applied = Promise.withResolvers<number>();
     this.#inFlight.set(index, applied);
     const position = await applied.promise;
-    this.copiedBytes += entry.length;
+    this.copiedBytes += ENTRY_HEADER_BYTES + body.length;
     return position;
   }
 

@@ -9,6 +9,7 @@ import type { QueueState } from '../../topics/state/topics.ts';
 import type { HalfMessage } from '../../transactions/state/half-messages.ts';
 import type { Cost } from '../plan.ts';
 import { NeededBatches } from './needed-batches.ts';
+import { copyBytesOf, type Need, needOfTimer } from './needs.ts';
 
 /** Decoding and noting the references of so many units takes about 3 ms. */
 const UNITS_PER_READ = 2_048;
@@ -18,10 +19,9 @@ const UNITS_PER_ROUND = 16_384;
 const DUE_SOON_MS = 2_000;
 
 /** A waiting unit, and the reference that delivers it. `reference.position`: where the batch was stored first. */
-export interface RelocatedUnit {
+export interface RelocatedUnit extends Need {
   readonly position: number;
   readonly dueMs: number;
-  readonly reference: DeliveryReference;
   /** The batch is copied with the unit, whose new reference names the copy. Otherwise the batch keeps its name. */
   readonly takesBatch: boolean;
 }
@@ -90,11 +90,16 @@ export class RelocationScan {
       return names.bytes - before;
     };
     await this.halfMessages((half) => count(half.topicId, half.sizeBytes));
-    await this.#eachWaiting(true, (position, reference) => {
-      const { topicId, sizeBytes } = reference;
-      if (position < this.#before) count(topicId, REFERENCE_BYTES + (this.#takesBatch(position, reference) ? sizeBytes : 0));
-      if (position < this.#before && !this.#movesTimers) rows++;
-      if (this.#needsName(position, reference)) count(topicId, named(reference.position, sizeBytes));
+    await this.#eachWaiting(true, async (units) => {
+      const moved = units.filter(({ position }) => position < this.#before);
+      const copies = await copyBytesOf(
+        moved.filter(({ takesBatch }) => takesBatch),
+        this.#references,
+      );
+      for (const unit of moved) if (unit.slices?.length !== 0) count(unit.reference.topicId, REFERENCE_BYTES + (copies.get(unit) ?? 0));
+      if (!this.#movesTimers) rows += moved.length;
+      for (const { reference } of units.filter((unit) => this.#needsName(unit)))
+        count(reference.topicId, named(reference.position, reference.sizeBytes));
     });
     let deliveredBytes = 0;
     await this.#deliveredNames((name, sizeBytes) => {
@@ -132,7 +137,7 @@ export class RelocationScan {
       soon ||= this.#isSoon(dueMs);
       return soon ? 'end' : dueMs;
     });
-    return { relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found) }, soon };
+    return { relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found, false) }, soon };
   }
 
   /**
@@ -146,7 +151,7 @@ export class RelocationScan {
     let isComplete = true;
     const flush = async (): Promise<true> => {
       const round = { units: found.units.splice(0), dueMs: found.dueMs.splice(0) };
-      if (round.units.length > 0) await move(await this.#withReferences(round), isNear);
+      if (round.units.length > 0) await move(await this.#withReferences(round, true), isNear);
       return true;
     };
     // The far ones go first: near ones need rows, and must not keep the others waiting if there are too few.
@@ -173,8 +178,8 @@ export class RelocationScan {
    * @param visit called with the name and the size of each
    */
   async names(visit: Visit): Promise<void> {
-    await this.#eachWaiting(false, (position, reference) => {
-      if (this.#needsName(position, reference)) visit(reference.position, reference.sizeBytes);
+    await this.#eachWaiting(false, (units) => {
+      for (const unit of units) if (this.#needsName(unit)) visit(unit.reference.position, unit.reference.sizeBytes);
     });
     await this.#deliveredNames(visit);
   }
@@ -188,8 +193,8 @@ export class RelocationScan {
       if (state.timers.waitIn(topic)) continue;
       for (const queue of topic.queues) {
         const references = { queue, from: await firstOffsetFrom(queue, this.#retainedFrom), isPending: isReference };
-        await this.#eachUnit(references, end, (_position, { position: name, sizeBytes }) => {
-          if (this.#liesBefore(name)) visit(name, sizeBytes);
+        await this.#eachRead(references, end, async ({ units }) => {
+          for (const { position: name, sizeBytes } of await this.#references.of(units)) if (this.#liesBefore(name)) visit(name, sizeBytes);
         });
         // A queue without retained units is not read, and so gives the event loop no turn.
         if (scheduler.shouldYield()) await scheduler.pause('background');
@@ -198,31 +203,30 @@ export class RelocationScan {
   }
 
   /** Visits the waiting references in the whole log. @param withBatches also the delayed batches in the part before the trim */
-  async #eachWaiting(withBatches: boolean, visit: (position: number, reference: DeliveryReference) => void): Promise<void> {
+  async #eachWaiting(withBatches: boolean, visit: (units: readonly RelocatedUnit[]) => void | Promise<void>): Promise<void> {
     if (!this.#context.state.timers.referenceCounts.referBefore(this.#before)) return;
     for (const waiting of [...this.#levels(), ...this.#buckets()]) {
       const isPending: UnitTest = (units, i) =>
         (isReference(units, i) || (withBatches && (units.position[i] as number) < this.#before)) && waiting.isPending(units, i);
-      await this.#eachUnit({ ...waiting, isPending }, Number.POSITIVE_INFINITY, visit);
+      await this.#eachRead({ ...waiting, isPending }, Number.POSITIVE_INFINITY, async (found) =>
+        visit(await this.#withReferences(found, 'bucket' in waiting)),
+      );
     }
   }
 
-  /** Visits the pending units before `end`, each with its position and the reference that delivers it. */
-  async #eachUnit(
-    { queue, from, isPending }: WaitingQueue,
-    end: number,
-    visit: (position: number, reference: DeliveryReference) => void,
-  ): Promise<void> {
-    const found: WaitingUnit[] = [];
+  /** Visits the pending units before `end`, as many at a time as one read takes. The times are due times only in the wheel. */
+  async #eachRead({ queue, from, isPending }: WaitingQueue, end: number, visit: (found: Found) => Promise<void>): Promise<void> {
+    const found: Found = { units: [], dueMs: [] };
     const flush = async (): Promise<true> => {
-      const units = found.splice(0);
-      for (const [i, reference] of (await this.#references.of(units)).entries()) visit((units[i] as WaitingUnit).position, reference);
+      if (found.units.length > 0) await visit({ units: found.units.splice(0), dueMs: found.dueMs.splice(0) });
       return true;
     };
     await this.#visit(queue, from, (units, i) => {
       if ((units.position[i] as number) >= end) return false;
-      if (isPending(units, i)) found.push(unitOf(units, i));
-      return found.length < UNITS_PER_READ || flush();
+      if (!isPending(units, i)) return true;
+      found.units.push(unitOf(units, i));
+      found.dueMs.push(units.logTimeMs[i] as number);
+      return found.units.length < UNITS_PER_READ || flush();
     });
     await flush();
   }
@@ -240,8 +244,8 @@ export class RelocationScan {
   }
 
   /** Whether the batch of a waiting unit has to be copied under its name. */
-  #needsName(position: number, reference: DeliveryReference): boolean {
-    const isSettledByMove = position < this.#before && (this.#takesBatch(position, reference) || this.#isOfDeletedTopic(reference));
+  #needsName({ position, reference, takesBatch }: RelocatedUnit): boolean {
+    const isSettledByMove = position < this.#before && (takesBatch || this.#isOfDeletedTopic(reference));
     return !isSettledByMove && this.#liesBefore(reference.position);
   }
 
@@ -290,14 +294,19 @@ export class RelocationScan {
     return found;
   }
 
-  async #withReferences({ units, dueMs }: Found): Promise<RelocatedUnit[]> {
+  /** @param isInWheel the messages of a level move there with their cancellations, and are sliced by a later trim */
+  async #withReferences({ units, dueMs }: Found, isInWheel: boolean): Promise<RelocatedUnit[]> {
+    const { scheduler, state } = this.#context;
     const relocated: RelocatedUnit[] = [];
     for (let from = 0; from < units.length; from += UNITS_PER_READ) {
-      if (from > 0) await this.#context.scheduler.pause('background');
+      if (from > 0) await scheduler.pause('background');
       const references = await this.#references.of(units.slice(from, from + UNITS_PER_READ));
       references.forEach((reference, i) => {
         const { position } = units[from + i] as WaitingUnit;
-        relocated.push({ position, dueMs: dueMs[from + i] as number, reference, takesBatch: this.#takesBatch(position, reference) });
+        const takesBatch = this.#takesBatch(position, reference);
+        const cancelled = takesBatch && isInWheel ? state.timers.cancelled.of(reference.position) : undefined;
+        const { slices } = needOfTimer(reference, cancelled, state.featureLevel);
+        relocated.push({ position, dueMs: dueMs[from + i] as number, reference, takesBatch, slices });
       });
     }
     return relocated;

@@ -77,8 +77,9 @@ export class RetainedQueue {
     const [head, tail] = [this.#units[from], this.#units[to]];
     const added = [...units];
     if (head?.run !== undefined && head.baseOffset < first.baseOffset) added.unshift(partOfRun(head, head.baseOffset, first.baseOffset));
-    if (tail?.run !== undefined && tail.baseOffset < end) {
-      added.push(partOfRun(tail, end, endOf(tail)));
+    if (tail !== undefined && tail.baseOffset < end) {
+      // A single batch reaches beyond the new units only if they are its slices, and its rest is a gap.
+      if (tail.run !== undefined) added.push(partOfRun(tail, end, endOf(tail)));
       to++;
     }
     this.#bytes -= this.#bytesOf(from, to + 1);
@@ -120,13 +121,14 @@ export class RetainedQueue {
     into.length = 0;
     const limit = Math.min(maxUnits, into.capacity);
     const add = (unit: RetainedUnit, batches: readonly RetainedUnit[]): number =>
-      addBatches(into, limit, batches, Math.max(fromOffset, unit.baseOffset), Math.min(before, endOf(unit)));
+      addBatches(into, limit, unit, batches, fromOffset, before);
     for (let at = this.indexOf(fromOffset); at < this.#units.length && into.length < limit; at++) {
       const unit = this.#units[at] as RetainedUnit;
       if (unit.baseOffset >= before) break;
       const batches = unit.run === undefined ? [unit] : this.#runs.known(unit.run);
-      if (batches === undefined) return into.length > 0 ? into.length : this.batchesOf(unit).then((read) => add(unit, read));
-      add(unit, batches);
+      if (batches !== undefined) add(unit, batches);
+      else if (into.length > 0) break;
+      else return this.batchesOf(unit).then((read) => add(unit, read) || this.readUnits(endOf(unit), before, maxUnits, into));
     }
     return into.length;
   }
@@ -208,11 +210,20 @@ type PackedUnit = [number, number, number, number, number, number, number, numbe
 const indexIn = (units: readonly RetainedUnit[], offset: number): number =>
   firstWhere(0, units.length, (at) => endOf(units[at] as RetainedUnit) > offset);
 
-/** Adds the batches that have the offsets [from, to), until `into` has `limit` units. @returns its length */
-function addBatches(into: UnitBatch, limit: number, batches: readonly RetainedUnit[], from: number, to: number): number {
-  for (let at = indexIn(batches, from); at < batches.length && into.length < limit; at++) {
+/** Adds the batches of a unit that have the offsets [from, to), until `into` has `limit` units. @returns its length */
+function addBatches(
+  into: UnitBatch,
+  limit: number,
+  unit: RetainedUnit,
+  batches: readonly RetainedUnit[],
+  from: number,
+  to: number,
+): number {
+  for (let at = indexIn(batches, Math.max(from, unit.baseOffset)); at < batches.length && into.length < limit; at++) {
     const batch = batches[at] as RetainedUnit;
-    if (batch.baseOffset >= to) break;
+    if (batch.baseOffset >= Math.min(to, endOf(unit))) break;
+    // A run that ends or begins within a batch has lost that batch to its slices.
+    if (batch.baseOffset < unit.baseOffset || endOf(batch) > endOf(unit)) continue;
     const i = into.length++;
     into.baseOffset[i] = batch.baseOffset;
     into.position[i] = batch.referencePosition;

@@ -2,11 +2,11 @@
  * Workers finish jobs in any order, so a backlog can be a few old jobs among millions of finished ones. Before the leader copies it, the
  * finished jobs become *gaps*: offsets that are deleted, although earlier ones are not.
  *
- *  - The leader measures a trim with the gaps that it expects (`../planner.ts`), proposes `thin`, and copies the batches that are left.
+ *  - The leader measures a trim with the gaps that it expects (`../planner.ts`), proposes `thin`, and copies the jobs that are left.
  *  - Apply works out the gaps from its own tables. So a gap never takes a message that a group needs, whatever the leader knew.
  *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../../pop/state/pop-table.ts`). So gaps never
  *    shrink. They end when the queue begins behind them.
- *  - Batches are copied whole, so readers leave out the gaps within them. Nothing would keep such a message for a stream's retry.
+ *  - A batch may be copied whole, so readers leave out the gaps within it. Nothing would keep such a message for a stream's retry.
  */
 
 import { assert } from '../../../../base/assert.ts';
