@@ -6,7 +6,8 @@ import { Op } from '../../src/protocol/operations.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { patch } from './canaries/canary.ts';
 import { Violation } from './checkers/violation.ts';
-import { SEGMENT_BYTES, SmallDisks } from './small-disks.ts';
+import { SEGMENT_BYTES } from './full-disks/replica.ts';
+import { SmallDisks } from './full-disks/small-disks.ts';
 import { WireClient } from './wire-client.ts';
 import { insist, sleep } from './workloads/workload.ts';
 

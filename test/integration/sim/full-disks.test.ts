@@ -1,11 +1,32 @@
 import { expect, test } from 'vitest';
-import { fillDisks, IMPORTS, KINDS, keepWithinRule, peakAtStart, workInReserve } from '../../sim/full-disks.ts';
+import { rushStandby } from '../../sim/canaries/full-disks.ts';
+import {
+  fillDisks,
+  IMPORTS,
+  KINDS,
+  keepEveryState,
+  keepWithinRule,
+  peakAtStart,
+  upgradeFullStandby,
+  workInReserve,
+} from '../../sim/full-disks/scenario.ts';
 import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 
 /** Consecutive seeds take the kinds of runs in rotation. */
 const SEEDS = Number(process.env['LEDGERMQ_DISK_SEEDS'] ?? KINDS);
 
 test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed));
+
+test.each([
+  ['dead', 'batch'],
+  ['stream-dead', 'compressed'],
+  ['sleeping', 'batch'],
+  ['cancelled', 'batch'],
+] as const)('a few messages that are %s keep only themselves (%s)', (state, shape) =>
+  keepEveryState(1, 0, { kept: [state, shape, 1 / 32] }),
+);
+
+test('a standby whose disk is already full catches up, and can be promoted', () => upgradeFullStandby(1, rushStandby));
 
 test.each([1.2, 1.5])('a slow worker leads out of disks that have %f segments free', (free) => workInReserve(2, free));
 

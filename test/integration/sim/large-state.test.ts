@@ -7,8 +7,9 @@ import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { GIB } from '../../../src/config/setting.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { segmentBytesFor } from '../../../src/log/segments/segment-size.ts';
+import { SEGMENT_BYTES } from '../../sim/full-disks/replica.ts';
+import { SmallDisks } from '../../sim/full-disks/small-disks.ts';
 import { Prng } from '../../sim/prng.ts';
-import { SEGMENT_BYTES, SmallDisks } from '../../sim/small-disks.ts';
 import { insist, sleep } from '../../sim/workloads/workload.ts';
 
 /** What a file system leaves of 10Gi. */

@@ -1,4 +1,5 @@
 import { OffsetRuns } from '../../../src/broker/pop/state/offset-runs.ts';
+import { Slicer } from '../../../src/broker/pull/slices.ts';
 import { CopyCosts, type Survey } from '../../../src/broker/retention/backlog/copy-costs.ts';
 import { BacklogExpiry } from '../../../src/broker/retention/backlog/expiry.ts';
 import type { Backlog } from '../../../src/broker/retention/backlog/state/backlogs.ts';
@@ -8,9 +9,11 @@ import { GapTable } from '../../../src/broker/retention/gaps/state/gap-table.ts'
 import type { Cost } from '../../../src/broker/retention/plan.ts';
 import { TrimCosts } from '../../../src/broker/retention/trim-costs.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
-import { fillDisks, keepWithinRule, workInReserve } from '../full-disks.ts';
-import { SEGMENT_BYTES } from '../small-disks.ts';
-import { type Canary, patch } from './canary.ts';
+import { Snapshots } from '../../../src/replica/snapshots/snapshots.ts';
+import { FollowedLog } from '../../../src/standby/following/followed-log.ts';
+import { SEGMENT_BYTES } from '../full-disks/replica.ts';
+import { fillDisks, keepEveryState, keepWithinRule, workInReserve } from '../full-disks/scenario.ts';
+import { type Canary, patch, patchGetter, together } from './canary.ts';
 
 const withOldJobs = (seed: number): Promise<void> => keepWithinRule(seed, 0, { hasHooks: true });
 
@@ -23,6 +26,13 @@ const spareOnly = (change: (backlogs: Backlog[]) => unknown[]) => () =>
       function (this: GapTable, ...args: never[]) {
         return change(original.apply(this, args));
       },
+  );
+
+/** A standby appends at once, and deletes only after the snapshot of a trim. */
+export const rushStandby = (): (() => void) =>
+  together(
+    patchGetter(FollowedLog.prototype, 'isFreeingSpace', () => false),
+    patch(Snapshots.prototype, 'leaderBeginsAt', () => () => {}),
   );
 
 export const FULL_DISK_CANARIES: readonly Canary[] = [
@@ -82,6 +92,20 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
             return { ...cost, hasRows: cost.waitingBytes === 0 };
           },
       ),
+  },
+  {
+    name: 'a dead letter keeps its whole batch',
+    breaks: 'sends go on while all that must be kept fits into its share of the volume',
+    caughtBy: ['full for good'],
+    scenario: (seed) => keepEveryState(seed, 0, { kept: ['dead', 'batch', 1 / 32] }),
+    plant: () => patch(Slicer.prototype, 'only', () => () => null),
+  },
+  {
+    name: 'a standby appends faster than it deletes',
+    breaks: 'a standby with equal disks catches up',
+    caughtBy: ['full for good'],
+    scenario: (seed) => keepWithinRule(seed, 1, { hasStandby: true, isSlow: false }),
+    plant: rushStandby,
   },
   {
     name: 'no gaps are made',

@@ -6,20 +6,25 @@
  * operator. They draw volumes from the smallest allowed one on, and backlogs of more single sends than the state has units. No send
  * of a producer that is slower than the copying may fail.
  *
- * Both kinds draw a job queue with waiting retries, results and resets (`full-disks-hooks.ts`), and invoices with an extended retention.
+ * Both kinds draw a job queue with waiting retries, results and resets (`hooks.ts`), and invoices with an extended retention. A third kind
+ * checks the same rule for every state in which a message must be kept, and for every way to send it (`kept.ts`).
+ *
+ * Half of all seeds have a standby with equal disks (`standby.ts`).
  */
 
-import type { LedgerClient } from '../../src/client/ledger-client.ts';
-import type { Message } from '../../src/client/types.ts';
-import type { Io } from '../../src/io/io.ts';
-import { LedgerError } from '../../src/protocol/errors.ts';
-import { EXTENDED_RETENTION } from '../../src/protocol/operations/backlogs.ts';
-import { Violation } from './checkers/violation.ts';
-import { Hooks, LATE_RETRIES, RETRY_MS } from './full-disks-hooks.ts';
-import { Prng } from './prng.ts';
-import { SEGMENT_BYTES, SmallDisks } from './small-disks.ts';
-import { withStateLimits } from './state-limits.ts';
-import { insist, sleep } from './workloads/workload.ts';
+import type { LedgerClient } from '../../../src/client/ledger-client.ts';
+import type { Message } from '../../../src/client/types.ts';
+import type { Io } from '../../../src/io/io.ts';
+import { LedgerError } from '../../../src/protocol/errors.ts';
+import { EXTENDED_RETENTION } from '../../../src/protocol/operations/backlogs.ts';
+import { Violation } from '../checkers/violation.ts';
+import { Prng } from '../prng.ts';
+import { withStateLimits } from '../state-limits.ts';
+import { insist, sleep } from '../workloads/workload.ts';
+import { Hooks, LATE_RETRIES, RETRY_MS } from './hooks.ts';
+import { Kept, MAX_COUNTED_BYTES, OVERHEAD_BYTES, REMINDER_MS, type Shape, STATES, type State } from './kept.ts';
+import { SEGMENT_BYTES } from './replica.ts';
+import { SmallDisks } from './small-disks.ts';
 
 /** The first two must never need an operator. A peak comes last, because it fills the disks. */
 export const LOADS = ['reminders', 'expired', 'letters', 'forgotten', 'peak'] as const;
@@ -30,8 +35,6 @@ const LARGE_PER_SEGMENT = Math.floor(SEGMENT_BYTES / 32_768);
 /** So small that a slow worker writes more to the log than the jobs took. */
 const JOB_BYTES = 2_000;
 const JOBS_PER_BATCH = 16;
-/** Dead letters are kept for longer, so none may be deleted meanwhile. */
-const REMINDER_MS = 20 * 86_400_000;
 /** Longest time for which sends may be refused while the operator follows the advice. */
 const PATIENCE_MS = 120_000;
 const PHASE_MS = 600_000;
@@ -51,11 +54,9 @@ const KEPT_SHARES = [
   [10, 1 / 3],
   [20, 1 / 2],
 ] as const;
-/** The rule counts so much for each message besides its body. */
-const OVERHEAD_BYTES = 400;
 const IMPORT_QUEUES = 4;
-/** The smallest backlog that the rule allows on 10 segments has more single sends. */
-const RETAINED_UNITS = 256;
+/** By line of the rule. From 10 segments on, the largest backlog that it allows has more single sends. */
+const RETAINED_UNITS = [256, 256, 512] as const;
 /** A send in each lane goes into one block of the log. The segments of `text` are compressed, so they are smaller than their copies. */
 export const IMPORTS = {
   large: { lanes: 1, bodyBytes: 3_700, randomShare: 1 },
@@ -161,6 +162,23 @@ class Run {
     }
   }
 
+  /** Sends until each state has its part of `keptBytes` by the rule, or more than `maxBytes` are written. */
+  async keepAll(client: LedgerClient, io: Io, all: readonly Kept[], keptBytes: number, maxBytes: number): Promise<void> {
+    const senders = [];
+    for (const kept of all) senders.push({ kept, send: await kept.start(client, io), leftBytes: keptBytes / all.length });
+    for (let writtenBytes = 0; writtenBytes < maxBytes; ) {
+      const sender = senders.reduce((a, b) => (b.leftBytes > a.leftBytes ? b : a));
+      if (sender.leftBytes < MAX_COUNTED_BYTES) break;
+      const sent = await sender.send().catch(refusalOf);
+      if (typeof sent === 'string') throw new Violation('full for good', `within the rule, with ${all.map(({ name }) => name)}: ${sent}`);
+      sender.leftBytes -= sent.countedBytes;
+      writtenBytes += sent.writtenBytes;
+      await this.#slowDown(io, sent.writtenBytes);
+    }
+    while (!all.every(({ isSettled }) => isSettled)) await sleep(io, 200);
+    await client.close();
+  }
+
   /** Sends events or hooks, which their groups finish at once. */
   async traffic(client: LedgerClient, io: Io, segments: number): Promise<void> {
     const producer = this.#pace === 'slow' ? client.producer({ compressType: 'none' }) : producerOf(client);
@@ -177,7 +195,7 @@ class Run {
     addHook?: (body: Uint8Array) => Promise<void>,
   ): Promise<void> {
     let takenMs = io.clock.monotonicMs();
-    for (let left = count; left > 0; ) {
+    for (let left = Math.ceil(count); left > 0; ) {
       const message = this.#message('events', LARGE_BYTES);
       const sent = await (addHook?.(message.body) ?? producer.send(message)).catch(refusalOf);
       if (typeof sent === 'string' || left % 4 === 1) await client.admin().resetOffsets('events', 'events', 'last').catch(refusalOf);
@@ -251,13 +269,38 @@ export async function workInReserve(seed: number, freeSegments: number): Promise
   await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, 1));
 }
 
-/** Seeds of so many kinds follow each other: one for each load, and one for each line of the rule. */
-export const KINDS = LOADS.length + KEPT_SHARES.length;
+/** A standby has filled its disks because of a bug, and is started without that. @throws Violation */
+export async function upgradeFullStandby(seed: number, plantBug: () => () => void): Promise<void> {
+  const group = new SmallDisks(seed, [11], true);
+  const run = new Run(group, new Prng(seed), 'fast');
+  await setUp(group, run);
+  await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, 3 * SEGMENT_BYTES, IMPORTS.large));
+  group.pauseStandby();
+  await group.act('sends go on', PHASE_MS, (client, io) => run.traffic(client, io, 16));
+
+  const removeBug = plantBug();
+  const failure = await group.resumeStandby().catch((error: Error) => error);
+  removeBug();
+  if (!failure?.message.includes('disk is full')) throw new Violation('not live', `the standby was to fill its disk: ${failure}`);
+
+  group.pauseStandby();
+  await group.promoteStandby(true);
+  await group.act('the import is done', PHASE_MS, (client, io) => run.finish(client, io, 'import'));
+}
+
+/** Seeds of so many kinds follow each other: one for each load, and two for each line of the rule. */
+export const KINDS = LOADS.length + 2 * KEPT_SHARES.length;
 
 /** @param chosen in place of the drawn loads @throws Violation */
 export function fillDisks(seed: number, chosen?: readonly Load[]): Promise<void> {
+  if (chosen !== undefined) return overfill(seed, false, chosen);
+  // The number of kinds is odd, so each has a standby in turn.
+  const hasStandby = seed % 2 === 1;
   const line = (seed % KINDS) - LOADS.length;
-  return chosen === undefined && line >= 0 ? keepWithinRule(seed, line) : overfill(seed, chosen);
+  if (line < 0) return overfill(seed, hasStandby);
+  return line < KEPT_SHARES.length
+    ? keepWithinRule(seed, line, { hasStandby })
+    : keepEveryState(seed, line - KEPT_SHARES.length, { hasStandby });
 }
 
 /** In place of what a seed draws. */
@@ -265,48 +308,87 @@ interface Chosen {
   readonly import?: Import;
   readonly isSlow?: boolean;
   readonly hasHooks?: boolean;
+  readonly hasStandby?: boolean;
+  /** With the share of each batch that is kept. */
+  readonly kept?: readonly [State, Shape, number];
+}
+
+/** @param line of KEPT_SHARES @returns a group whose smallest volume has `size` segments, and what the rule lets it keep */
+function groupWithinRule(seed: number, prng: Prng, line: number, hasStandby = false) {
+  const [least, share] = KEPT_SHARES[line] as (typeof KEPT_SHARES)[number];
+  const size = least + (prng.chance(0.6) ? 0 : prng.between(1, 4));
+  const volumes = prng.chance(0.5) ? [size] : prng.shuffle([size, size, size + prng.between(0, 4)]);
+  return { group: new SmallDisks(seed, volumes, hasStandby), size, keptBytes: share * size * SEGMENT_BYTES };
 }
 
 /** @param line of KEPT_SHARES @throws Violation */
 export function keepWithinRule(seed: number, line: number, chosen: Chosen = {}): Promise<void> {
-  return withStateLimits({ maxRetainedUnits: RETAINED_UNITS }, async () => {
+  return withStateLimits({ maxRetainedUnits: RETAINED_UNITS[line] as number }, async () => {
     const prng = new Prng(seed);
-    const [least, share] = KEPT_SHARES[line] as (typeof KEPT_SHARES)[number];
-    const size = least + (prng.chance(0.6) ? 0 : prng.between(1, 4));
-    const volumes = prng.chance(0.5) ? [size] : prng.shuffle([size, size, size + prng.between(0, 4)]);
-    const group = new SmallDisks(seed, volumes);
+    const { group, size, keptBytes } = groupWithinRule(seed, prng, line, chosen.hasStandby);
     const { isSlow = prng.chance(0.7), hasHooks = prng.chance(0.6) } = chosen;
     const run = new Run(group, prng.fork(), isSlow ? 'slow' : 'fast', hasHooks);
-    const keptBytes = share * size * SEGMENT_BYTES;
     const invoiceBytes = prng.pick([0, 0.1]) * keptBytes;
-    await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+    await setUp(group, run);
     await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
     await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, keptBytes - invoiceBytes, chosen.import));
-    for (const round of [1, 2]) {
-      await group.act(`sends go on, round ${round}`, PHASE_MS, (client, io) => run.traffic(client, io, size / 2));
-      // More than the volume holds has been written by now, so the import must have been copied.
-      if (round === 2 && group.state.retained.size === 0) throw new Violation('full for good', 'the import was never copied');
-      if (prng.chance(0.5)) group.restartLeader();
-    }
+    await goOn(group, run, prng, size);
+    // More than the volume holds has been written by now, so the import must have been copied.
+    if (group.state.retained.size === 0) throw new Violation('full for good', 'the import was never copied');
+    if (prng.chance(0.5)) group.restartLeader();
     await group.act('the import is done', PHASE_MS, (client, io) => run.finish(client, io, 'import'));
     await finishWaiting(group, run);
     if (deletedInvoices(group) > 0) throw new Violation('backlog deleted', `within the rule: ${deletedInvoices(group)} invoices`);
   });
 }
 
-async function overfill(seed: number, chosen?: readonly Load[]): Promise<void> {
+/** @param line of KEPT_SHARES @throws Violation */
+export async function keepEveryState(seed: number, line: number, chosen: Chosen = {}): Promise<void> {
+  const prng = new Prng(seed);
+  const { group, size, keptBytes } = groupWithinRule(seed, prng, line, chosen.hasStandby);
+  const states = prng.shuffle([...STATES]).slice(0, prng.between(1, 2 + 2 * line));
+  const all = chosen.kept === undefined ? states.map((state) => new Kept(prng.fork(), state)) : [new Kept(prng.fork(), ...chosen.kept)];
+  const run = new Run(group, prng.fork(), 'slow');
+  await setUp(group, run);
+  await group.act('the sends', PHASE_MS, (client, io) => run.keepAll(client, io, all, keptBytes, 1.5 * size * SEGMENT_BYTES));
+  await goOn(group, run, prng, size);
+
+  await group.allCatchUp(PATIENCE_MS);
+  if (prng.chance(0.5)) group.restartLeader();
+  for (const kept of all) await group.act(`${kept.name} is committed`, PHASE_MS, (client) => kept.commit(client));
+  await group.skip(REMINDER_MS);
+  for (const kept of all) await group.act(`${kept.name} arrives`, PHASE_MS, (client, io) => kept.finish(client, io));
+}
+
+async function setUp(group: SmallDisks, run: Run): Promise<void> {
+  await group.installStandby();
+  await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+}
+
+/** Writes as much as a volume holds. A standby misses most of that, and takes over for the rest. */
+async function goOn(group: SmallDisks, run: Run, prng: Prng, size: number): Promise<void> {
+  group.pauseStandby();
+  await group.act('sends go on', PHASE_MS, (client, io) => run.traffic(client, io, (2 * size) / 3));
+  if (prng.chance(0.5)) group.restartLeader();
+  await group.promoteStandby(prng.chance(0.5));
+  await group.act('sends go on at last', PHASE_MS, (client, io) => run.traffic(client, io, size / 3));
+}
+
+async function overfill(seed: number, hasStandby: boolean, chosen?: readonly Load[]): Promise<void> {
   const prng = new Prng(seed);
   const size = prng.between(12, 16);
   const volumes = prng.chance(0.25) ? [size] : prng.shuffle([size, size + prng.between(0, 4), size - prng.between(0, 5)]);
   const loads = chosen ?? LOADS.filter((_, at) => at === seed % KINDS || prng.chance(0.3));
-  const group = new SmallDisks(seed, volumes);
+  const group = new SmallDisks(seed, volumes, hasStandby);
   const run = new Run(group, prng.fork(), 'beyondRule', chosen === undefined && prng.chance(0.5));
   const invoiceBytes = chosen === undefined ? prng.pick([0, 0.25, 3]) * SEGMENT_BYTES : 0;
-  await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
+  await setUp(group, run);
   await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
   for (const load of loads) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
   if (prng.chance(0.5)) group.restartLeader();
+  group.pauseStandby();
   await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, size + 4));
+  await group.promoteStandby(prng.chance(0.5));
   await group.act('all jobs are done', PHASE_MS, (client, io) => run.finish(client, io, 'jobs'));
   await finishWaiting(group, run);
 

@@ -1,13 +1,13 @@
 /**
- * The busy job queue of `full-disks.ts`. Two groups finish its large jobs at once, but the small jobs of some customers fail, and wait for
+ * The busy job queue of `scenario.ts`. Two groups finish its large jobs at once, but the small jobs of some customers fail, and wait for
  * their retry until the run ends. One group keeps results. The other keeps the order of keys, so further jobs wait behind its failed ones.
  */
 
-import type { LedgerClient } from '../../src/client/ledger-client.ts';
-import type { Io } from '../../src/io/io.ts';
-import { Violation } from './checkers/violation.ts';
-import type { Prng } from './prng.ts';
-import { insist, sleep } from './workloads/workload.ts';
+import type { LedgerClient } from '../../../src/client/ledger-client.ts';
+import type { Io } from '../../../src/io/io.ts';
+import { Violation } from '../checkers/violation.ts';
+import type { Prng } from '../prng.ts';
+import { insist, sleep } from '../workloads/workload.ts';
 
 export const HOOKS = 'hooks';
 const AUDIT = 'audit';
