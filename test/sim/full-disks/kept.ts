@@ -33,6 +33,8 @@ export type Shape = (typeof SHAPES)[number];
 export const REMINDER_MS = 20 * 86_400_000;
 /** The rule for sizing counts so much for each message besides its body. */
 export const OVERHEAD_BYTES = 400;
+/** It counts so much of a snapshot for each message in these states. */
+const SNAPSHOT_BYTES: Partial<Record<State, number>> = { open: 120, retrying: 40, sleeping: 40 };
 const BODY_BYTES = 1_000;
 const BATCH_MESSAGES = 32;
 /** Of one send. */
@@ -52,6 +54,7 @@ interface Draft {
 export interface Sent {
   /** By the rule for sizing. */
   readonly countedBytes: number;
+  readonly snapshotBytes: number;
   /** Roughly, in the log. */
   readonly writtenBytes: number;
 }
@@ -107,7 +110,12 @@ export class Kept {
       const kept = drafts.filter(({ tag }) => tag === 'kept').length;
       // The manual counts the whole batch while a stream's message waits for its retry.
       const counted = topic === 'stream-retrying' && kept > 0 ? drafts.length : kept;
-      return { countedBytes: counted * (BODY_BYTES + OVERHEAD_BYTES), writtenBytes: BLOCK_BYTES + drafts.length * BODY_BYTES };
+      const snapshotBytes = kept * (SNAPSHOT_BYTES[topic] ?? 0);
+      return {
+        countedBytes: counted * (BODY_BYTES + OVERHEAD_BYTES),
+        snapshotBytes,
+        writtenBytes: BLOCK_BYTES + drafts.length * BODY_BYTES,
+      };
     };
   }
 
@@ -186,7 +194,8 @@ export class Kept {
 
   /** Call it before the time of the delays passes. */
   async commit(client: LedgerClient): Promise<void> {
-    for (const id of this.#transactions) await client.admin().endTransaction(id, 'commit');
+    while (this.#transactions.length > 0)
+      await Promise.all(this.#transactions.splice(0, BATCH_MESSAGES).map((id) => client.admin().endTransaction(id, 'commit')));
   }
 
   /** Call it after REMINDER_MS. Each kept message must arrive as it was sent. @throws Violation */

@@ -162,16 +162,17 @@ class Run {
     }
   }
 
-  /** Sends until each state has its part of `keptBytes` by the rule, or more than `maxBytes` are written. */
+  /** Sends until each state has its part of `keptBytes` by the rule, the snapshots have their part, or `maxBytes` are written. */
   async keepAll(client: LedgerClient, io: Io, all: readonly Kept[], keptBytes: number, maxBytes: number): Promise<void> {
     const senders = [];
     for (const kept of all) senders.push({ kept, send: await kept.start(client, io), leftBytes: keptBytes / all.length });
-    for (let writtenBytes = 0; writtenBytes < maxBytes; ) {
+    for (let writtenBytes = 0, snapshotBytes = 0; writtenBytes < maxBytes && snapshotBytes < SEGMENT_BYTES / 3; ) {
       const sender = senders.reduce((a, b) => (b.leftBytes > a.leftBytes ? b : a));
       if (sender.leftBytes < MAX_COUNTED_BYTES) break;
       const sent = await sender.send().catch(refusalOf);
       if (typeof sent === 'string') throw new Violation('full for good', `within the rule, with ${all.map(({ name }) => name)}: ${sent}`);
       sender.leftBytes -= sent.countedBytes;
+      snapshotBytes += sent.snapshotBytes;
       writtenBytes += sent.writtenBytes;
       await this.#slowDown(io, sent.writtenBytes);
     }
@@ -403,12 +404,13 @@ function deletedInvoices({ state }: SmallDisks): number {
 }
 
 async function finishWaiting(group: SmallDisks, run: Run): Promise<void> {
-  await group.allCatchUp(PATIENCE_MS);
   const { hooks } = run;
   if (hooks !== null) {
     await group.skip(RETRY_MS);
     await group.act('all hooks are done', PHASE_MS, (client, io) => hooks.finish(client, io));
   }
+  // A minority of full disks costs no unconsumed message, so a waiting hook can keep more log than the smallest disk holds.
+  await group.allCatchUp(PATIENCE_MS);
   if (run.owed.reminders.size === 0) return;
   await group.skip(REMINDER_MS);
   await group.act('all reminders arrive', PHASE_MS, (client, io) => run.finish(client, io, 'reminders'));
