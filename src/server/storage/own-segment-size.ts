@@ -13,10 +13,9 @@ export const segmentBytesOf = (meta: Meta): number => meta.segmentBytes ?? DEFAU
 /** The format of 0.6.0. Without a setting, older releases take a trimmed log with segments of another size than the default for damaged. */
 const FORMAT_OF_CHOSEN_SIZES = 12;
 
-/** The format of a directory whose group has just formed. A held feature level would otherwise let those releases in. */
+/** The format of a directory that has founded or joined its group. A held feature level would otherwise let those releases in. */
 export function formatAfter(config: BrokerConfig, meta: Meta): number {
-  const isFounder = meta.formedWith?.[meta.replicaId] === meta.incarnation;
-  const isChosen = isFounder && config.segmentBytes === 0 && segmentBytesOf(meta) !== DEFAULT_SEGMENT_BYTES;
+  const isChosen = config.segmentBytes === 0 && segmentBytesOf(meta) !== DEFAULT_SEGMENT_BYTES;
   return isChosen ? Math.max(meta.formatVersion, FORMAT_OF_CHOSEN_SIZES) : meta.formatVersion;
 }
 

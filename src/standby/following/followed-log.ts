@@ -54,6 +54,10 @@ export class FollowedLog {
   readonly #writer: LogWriter;
   readonly #applier: Applier;
   readonly #snapshots: Snapshots;
+  /** The log's starts, each with an entry after which it holds. The first one is the newest that was found durable. */
+  readonly #trims: { readonly index: number; readonly start: number }[];
+  /** While space is being freed: the free bytes at the last look, and until when further ones must come. */
+  #freeing: { readonly freeBytes: number; readonly untilMs: number } | null = null;
   #failure: { readonly error: unknown } | null = null;
   #wake: () => void = () => undefined;
 
@@ -92,8 +96,8 @@ export class FollowedLog {
           this.#snapshots.segmentStarts(index, logTimeMs, base);
         },
         advanced: (index) => {
-          // A disk that has no room for the snapshot of a trim deletes without it, as that of a follower does.
-          this.#snapshots.leaderBeginsAt(stateMachine.startPosition());
+          const start = stateMachine.startPosition();
+          if (start > (this.#trims.at(-1)?.start ?? 0)) this.#trims.push({ index, start });
           if (index === log.lastIndex) this.#snapshots.advanced(index, this.#applier.logTimeMs, this.#applier.endPosition);
           this.#wake();
         },
@@ -101,7 +105,7 @@ export class FollowedLog {
       applied.index,
       applied.position,
     );
-    this.#snapshots.leaderBeginsAt(stateMachine.startPosition());
+    this.#trims = [{ index: applied.index, start: stateMachine.startPosition() }];
   }
 
   get end(): LogEnd {
@@ -138,21 +142,37 @@ export class FollowedLog {
     }
   }
 
+  /** Gives up if no space comes, as when a deletion hangs on a snapshot. The writer then finds the disk full, and reports that. */
   async #untilFreed(): Promise<void> {
     const { io, config } = this.#ports;
-    // A deletion can hang on a snapshot that has no room. The writer then finds the disk full, and reports that.
-    const endMs = io.clock.monotonicMs() + FREEING_MS;
-    for (;;) {
-      this.files.log.noteFreeSpace(await io.disk.space(config.dataDir), false);
-      if (this.#failure !== null || !this.isFreeingSpace || io.clock.monotonicMs() >= endMs) return;
-      await sleep(io.clock, FREEING_POLL_MS);
+    for (; this.#failure === null; await sleep(io.clock, FREEING_POLL_MS)) {
+      const space = await io.disk.space(config.dataDir);
+      this.files.log.noteFreeSpace(space, false);
+      this.#allowDeletion();
+      if (!this.isFreeingSpace) {
+        this.#freeing = null;
+        return;
+      }
+
+      const nowMs = io.clock.monotonicMs();
+      const last = this.#freeing;
+      const untilMs = last === null || space.freeBytes > last.freeBytes ? nowMs + FREEING_MS : last.untilMs;
+      this.#freeing = { freeBytes: space.freeBytes, untilMs };
+      if (nowMs >= untilMs) return;
     }
+  }
+
+  /** A full disk deletes without the snapshot of a trim, as that of a follower does. But a crash must not take the trim's copies back. */
+  #allowDeletion(): void {
+    const { durableIndex } = this.files.log;
+    while ((this.#trims[1]?.index ?? Number.POSITIVE_INFINITY) <= durableIndex) this.#trims.shift();
+    this.#snapshots.leaderBeginsAt(this.#trims[0]?.start ?? 0);
   }
 
   /** Resolves when the whole log is applied and durable. */
   async settled(): Promise<void> {
     await this.#applyAll();
-    await this.#writer.durable();
+    await this.#writer.durable().finally(() => this.#allowDeletion());
   }
 
   /**

@@ -13,7 +13,6 @@
 import { isWithinShare, largestShare } from '../../../base/fair-share.ts';
 import type { Budget, Task } from '../../../base/task.ts';
 import { findMessageProperty } from '../../../protocol/batch-keys.ts';
-import type { MessageRange } from '../../../protocol/batch-part.ts';
 import {
   type DedupUntil,
   dedupGroupOf,
@@ -180,12 +179,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     }
   }
 
-  /** These messages of a delayed batch are the batch at another position from now on. */
-  moved(from: number, to: number, slice: MessageRange): void {
-    for (const row of this.#rows.delayedAt(from)) {
-      const index = this.#rows.read(row, this.#row).messageIndex as number;
-      if (index >= slice.from && index < slice.to) this.#rows.move(row, to, index - slice.from);
-    }
+  /** A delayed batch is known by another position from now on. */
+  moved(from: number, to: number): void {
+    for (const row of this.#rows.delayedAt(from)) this.#rows.move(row, to, this.#rows.read(row, this.#row).messageIndex);
   }
 
   cancelled(position: number, messageIndex: number): void {

@@ -1,7 +1,6 @@
 import { isWithinShare } from '../../../base/fair-share.ts';
 import { SortedRows } from '../../../base/sorted-rows.ts';
 import type { Budget, Task } from '../../../base/task.ts';
-import type { MessageRange } from '../../../protocol/batch-part.ts';
 import { StateLimits } from '../../limits.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 
@@ -93,16 +92,11 @@ export class Cancellations {
     this.#counts.set(topicId, (this.#counts.get(topicId) ?? 0) + 1);
   }
 
-  /** These messages of a batch have moved, and are the batch at another position. */
-  move(from: number, to: number, slice: MessageRange): void {
-    const moved: number[] = [];
-    for (const row of this.#rows.between(from + slice.from, from + slice.to)) {
-      if (row[POSITION] !== from) break;
-      moved.push((row[KEY] as number) - from);
-    }
-    for (const index of moved) {
+  /** The batch has moved to another position. */
+  move(from: number, to: number): void {
+    for (const index of this.of(from) ?? []) {
       const isEarly = this.hasRunEarly(from, index);
-      this.add(to, index - slice.from, this.#remove(from + index), isEarly);
+      this.add(to, index, this.#remove(from + index), isEarly);
     }
   }
 

@@ -1,5 +1,5 @@
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, flag, number } from '../../state/command.ts';
+import { command, field, number } from '../../state/command.ts';
 
 const timersDueFields = {
   fromDueMs: number,
@@ -80,15 +80,4 @@ export const DELAY_COMMANDS = {
   }),
   /** The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no rows. */
   timersMove: command(141, LevelOf.movedTimers, { units: field<readonly number[]>() }),
-  /**
-   * Like `timersCarry` if `isNear`, else like `timersMove`, but the timers in `sliced` leave their cancelled messages behind. They have
-   * the form of `units`, and each has a reference for each slice that is left. `firstIndexes` has for each reference where its slice began
-   * in the batch, or WHOLE_BATCH.
-   */
-  timersSlice: command(145, LevelOf.slicedBatches, {
-    units: field<readonly number[]>(),
-    sliced: field<readonly number[]>(),
-    firstIndexes: field<readonly number[]>(),
-    isNear: flag,
-  }),
 };

@@ -10,7 +10,7 @@ import { isDlqTopic } from '../../../../protocol/names.ts';
 import { DeliveryEntry } from '../../../references/state/delivery.ts';
 import { LevelOf } from '../../../settings/state/feature-level.ts';
 import { decodeCommand } from '../../../state/commands.ts';
-import { endOf, type RetainedUnit, type RunEntry } from './retained-unit.ts';
+import type { RetainedUnit, RunEntry } from './retained-unit.ts';
 
 /** Maximum number of references in a `retain` entry. */
 export const BATCHES_PER_RUN = 1_024;
@@ -83,9 +83,9 @@ export function batchesIn(entry: Uint8Array, { position }: RunEntry): RetainedUn
   return unitsOf(command.from, command.logTimesMs, delivery, 'offsets' in command ? command.offsets : undefined);
 }
 
-/** Those batches of its entry that have an offset of a run. */
+/** Those batches of its entry that belong to a run. */
 export const batchesOf = ({ baseOffset, count }: RetainedUnit, all: readonly RetainedUnit[]): RetainedUnit[] =>
-  all.filter((batch) => endOf(batch) > baseOffset && batch.baseOffset < baseOffset + count);
+  all.filter((batch) => batch.baseOffset >= baseOffset && batch.baseOffset < baseOffset + count);
 
 /** Reads the batches of runs from the log, and keeps those of the last entries. Not part of the state. */
 export class RunReader {
