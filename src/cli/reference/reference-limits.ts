@@ -76,7 +76,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'cancelling another fails',
   ],
   maxCancelledMessagesSinceV10: [
-    'the same from level 10 on, with those that you run early, and from level 13 on only until retention deletes them; one topic may have four fifths',
+    'the same from level 10 on, with those that you run early; one topic may have four fifths',
     'doing so with another fails',
   ],
   maxGroupBeginnings: [

@@ -110,9 +110,10 @@ export class Kept {
       const kept = drafts.filter(({ tag }) => tag === 'kept').length;
       // The manual counts the whole batch while a stream's message waits for its retry.
       const counted = topic === 'stream-retrying' && kept > 0 ? drafts.length : kept;
+      const cancelledBytes = topic === 'cancelled' ? (drafts.length - kept) * OVERHEAD_BYTES : 0;
       const snapshotBytes = kept * (SNAPSHOT_BYTES[topic] ?? 0);
       return {
-        countedBytes: counted * (BODY_BYTES + OVERHEAD_BYTES),
+        countedBytes: counted * (BODY_BYTES + OVERHEAD_BYTES) + cancelledBytes,
         snapshotBytes,
         writtenBytes: BLOCK_BYTES + drafts.length * BODY_BYTES,
       };
@@ -193,9 +194,11 @@ export class Kept {
   }
 
   /** Call it before the time of the delays passes. */
-  async commit(client: LedgerClient): Promise<void> {
+  async commit(client: LedgerClient, io: Io): Promise<void> {
     while (this.#transactions.length > 0)
-      await Promise.all(this.#transactions.splice(0, BATCH_MESSAGES).map((id) => client.admin().endTransaction(id, 'commit')));
+      await Promise.all(
+        this.#transactions.splice(0, BATCH_MESSAGES).map((id) => insist(io, () => client.admin().endTransaction(id, 'commit'))),
+      );
   }
 
   /** Call it after REMINDER_MS. Each kept message must arrive as it was sent. @throws Violation */

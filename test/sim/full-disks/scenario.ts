@@ -356,7 +356,7 @@ export async function keepEveryState(seed: number, line: number, chosen: Chosen 
 
   await group.allCatchUp(PATIENCE_MS);
   if (prng.chance(0.5)) group.restartLeader();
-  for (const kept of all) await group.act(`${kept.name} is committed`, PHASE_MS, (client) => kept.commit(client));
+  for (const kept of all) await group.act(`${kept.name} is committed`, PHASE_MS, (client, io) => kept.commit(client, io));
   await group.skip(REMINDER_MS);
   for (const kept of all) await group.act(`${kept.name} arrives`, PHASE_MS, (client, io) => kept.finish(client, io));
 }

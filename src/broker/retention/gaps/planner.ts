@@ -6,8 +6,8 @@ import type { KeptOffsets } from '../backlog/state/backlogs.ts';
 import type { Gaps } from './state/gaps.ts';
 import { thinned } from './state/thinned.ts';
 
-/** The backlogs that are worth thinning: up to which offset each may be, and the gaps that its queue then has. */
-export type PlannedGaps = ReadonlyMap<QueueState, { readonly to: number; readonly gaps: Gaps }>;
+/** The backlogs that are worth thinning: between which offsets that spares copies, and the gaps that each queue then has. */
+export type PlannedGaps = ReadonlyMap<QueueState, { readonly from: number; readonly to: number; readonly gaps: Gaps }>;
 export const NO_PLANNED_GAPS: PlannedGaps = new Map();
 
 export const gapsOf = (queue: QueueState, planned: PlannedGaps): Gaps => planned.get(queue)?.gaps ?? queue.gaps;
@@ -34,15 +34,17 @@ export class GapPlanner {
 
     for (const [queue, backlogs] of byQueue) {
       if (scheduler.shouldYield()) await scheduler.pause('background');
-      const from = kept.get(queue) as number;
+      const keptFrom = kept.get(queue) as number;
       const to = Math.max(queue.logMinOffset, ends.get(queue.topic.id)?.[queue.queueId] ?? 0);
-      if (from >= to || backlogs.every(({ popped }) => popped === null)) continue;
+      if (keptFrom >= to || backlogs.every(({ popped }) => popped === null)) continue;
 
       const gaps = await scheduler.run(thinned(queue, backlogs, to, scheduler), { priority: 'background' });
+      // The batch of the first unfinished job may begin with finished ones.
+      const from = state.featureLevel >= LevelOf.slicedBatches ? Math.max(queue.minOffset, keptFrom - 1) : keptFrom;
       const added = Math.max(0, gaps.length - queue.gaps.length);
       if (added > room || gaps.countBetween(from, to) <= queue.gaps.countBetween(from, to)) continue;
       room -= added;
-      planned.set(queue, { to, gaps });
+      planned.set(queue, { from, to, gaps });
     }
     return planned;
   }

@@ -1,8 +1,7 @@
 import { readU16, readU32, readU53 } from '../../../base/bytes.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
-import type { MessageRange } from '../../../protocol/batch-part.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
-import { batchChecksum, tagBloom } from '../../../protocol/record-batch.ts';
+import { batchChecksum, batchCount, tagBloom } from '../../../protocol/record-batch.ts';
 import { EntryType } from '../../../replica/types.ts';
 import { type BrokerContext, refusalCode } from '../../context.ts';
 import type { StoredBatch, WaitingReferences } from '../../delay/waiting-references.ts';
@@ -10,7 +9,7 @@ import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import { Slicer } from '../../pull/slices.ts';
 import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import type { PlainCommand } from '../../state/commands.ts';
-import { byBatch, type Need, slicedBytes } from './needs.ts';
+import { byBatch, type Need, reducedBytes } from './needs.ts';
 
 /** Maximum size and number of copies in flight: they must not fill the log's pipeline and delay what clients send. */
 const WINDOW_BYTES = 1024 * 1024;
@@ -31,15 +30,16 @@ export interface Copy {
 /** A reference to a copy. */
 export interface Copied {
   readonly reference: DeliveryReference;
-  /** Set if it places only some messages of the original reference: the index of the first one in the original batch. */
-  readonly firstIndex: number | null;
+  /** Number of messages that the original reference placed before those of this one. */
+  readonly skipped: number;
 }
 
 /** An entry that is about to be copied. */
 interface Source {
   readonly entry: Uint8Array;
   readonly needs: readonly Need[];
-  readonly batches: ReadonlyMap<MessageRange, Uint8Array> | null;
+  /** The batches for each need; null: all share a copy of the whole entry. */
+  readonly reduced: readonly (readonly Uint8Array[])[] | null;
 }
 
 const ended = (): LedgerError => new LedgerError('NOT_LEADER', 'the relocation has ended');
@@ -88,22 +88,21 @@ export class Copier {
     return copies;
   }
 
-  /** Copies batches whole or in slices, whichever takes less space. @returns for each need the references that replace its own */
+  /** Copies batches whole or reduced, whichever takes less space. @returns for each need the references that replace its own */
   async copyNeeded(needs: readonly Need[]): Promise<Map<Need, readonly Copied[]>> {
     const { scheduler } = this.#context;
-    const copied = new Map<Need, readonly Copied[]>(needs.map((need) => [need, []]));
-    const wanted = needs.filter(({ slices }) => slices?.length !== 0);
-    const sharing = byBatch(wanted);
+    const copied = new Map<Need, readonly Copied[]>();
+    const sharing = byBatch(needs);
 
-    for (const window of windowsOf(wanted.map(({ reference }) => reference))) {
+    for (const window of windowsOf(needs.map(({ reference }) => reference))) {
       const entries = await this.#references.entriesOf(window);
       const sources: Source[] = [];
       for (const [i, entry] of entries.entries()) {
         const own = sharing.get((window[i] as StoredBatch).position) as Need[];
-        const batches = this.#slice(entry, own);
-        sources.push({ entry, needs: own, batches });
+        const reduced = this.#reduce(entry, own);
+        sources.push({ entry, needs: own, reduced });
         // Decompression can take a millisecond for each batch.
-        if (batches !== null && scheduler.shouldYield()) await scheduler.pause('background');
+        if (reduced !== null && scheduler.shouldYield()) await scheduler.pause('background');
       }
       if (this.isEnded) throw ended();
       await Promise.all(sources.map((source) => this.#appendAll(source, copied)));
@@ -111,46 +110,53 @@ export class Copier {
     return copied;
   }
 
-  /** @returns a batch for each slice; null if the entry is copied whole */
-  #slice(entry: Uint8Array, needs: readonly Need[]): Map<MessageRange, Uint8Array> | null {
+  #reduce(entry: Uint8Array, needs: readonly Need[]): Source['reduced'] {
     const batch = entry.subarray(ENTRY_HEADER_BYTES);
-    if (slicedBytes(needs, batch) === null) return null;
+    if (reducedBytes(needs, batch) === null) return null;
 
-    const batches = new Map<MessageRange, Uint8Array>();
-    for (const slice of needs.flatMap(({ slices }) => slices ?? [])) {
-      const sliced = this.#slicer.only(batch, 0, batch.length, readU53(entry, Entry.position), slice.from, slice.to);
-      if (sliced === null) return null;
-      batches.set(slice, sliced);
-    }
-    return batches;
+    const position = readU53(entry, Entry.position);
+    const reduced = needs.map(({ slices = [], cancelled }) =>
+      cancelled === undefined
+        ? slices.map(({ from, to }) => this.#slicer.only(batch, 0, batch.length, position, from, to))
+        : [this.#slicer.emptied(batch, position, cancelled)],
+    );
+    return reduced.every((batches): batches is Uint8Array[] => !batches.includes(null)) ? reduced : null;
   }
 
-  async #appendAll({ entry, needs, batches }: Source, copied: Map<Need, readonly Copied[]>): Promise<void> {
-    if (batches === null) {
+  async #appendAll({ entry, needs, reduced }: Source, copied: Map<Need, readonly Copied[]>): Promise<void> {
+    if (reduced === null) {
       const position = await this.#append(entry);
-      for (const need of needs) copied.set(need, [{ firstIndex: null, reference: { ...need.reference, position } }]);
+      for (const need of needs) copied.set(need, [{ reference: { ...need.reference, position }, skipped: 0 }]);
       return;
     }
 
-    const appendSlice = async ({ reference }: Need, slice: MessageRange): Promise<Copied> => {
-      const batch = batches.get(slice) as Uint8Array;
-      const position = await this.#append(entry, batch);
-      const copy = { position, sizeBytes: ENTRY_HEADER_BYTES + batch.length, count: slice.to - slice.from, tagBloom: tagBloom(batch) };
-      if (reference.messageIndex !== WHOLE_BATCH) return { firstIndex: null, reference: { ...reference, ...copy, messageIndex: 0 } };
-      return { firstIndex: slice.from, reference: { ...reference, ...copy } };
-    };
-    const appendSlices = async (need: Need): Promise<void> => {
-      copied.set(need, await Promise.all((need.slices ?? []).map((slice) => appendSlice(need, slice))));
-    };
-    await Promise.all(needs.map(appendSlices));
+    const appending = needs.map(async (need, i): Promise<void> => {
+      const batches = reduced[i] as readonly Uint8Array[];
+      copied.set(need, await Promise.all(batches.map((batch, at) => this.#appendReduced(entry, batch, need, at))));
+    });
+    await Promise.all(appending);
   }
 
-  /** @param slice is copied in place of the entry's batch */
-  async #append(entry: Uint8Array, slice?: Uint8Array): Promise<number> {
+  /** @param at number of the need's slice */
+  async #appendReduced(entry: Uint8Array, batch: Uint8Array, { reference, slices }: Need, at: number): Promise<Copied> {
+    const position = await this.#append(entry, batch);
+    const copy = {
+      ...reference,
+      position,
+      sizeBytes: ENTRY_HEADER_BYTES + batch.length,
+      count: batchCount(batch, 0),
+      tagBloom: tagBloom(batch),
+    };
+    if (reference.messageIndex !== WHOLE_BATCH) return { reference: { ...copy, messageIndex: 0 }, skipped: 0 };
+    return { reference: copy, skipped: slices?.[at]?.from ?? 0 };
+  }
+
+  /** @param reduced is copied in place of the entry's batch */
+  async #append(entry: Uint8Array, reduced?: Uint8Array): Promise<number> {
     const topicId = readU32(entry, Entry.topicId);
     const queueId = readU16(entry, Entry.queueId);
-    const body = slice ?? entry.subarray(ENTRY_HEADER_BYTES);
-    const checksum = slice === undefined ? readU32(entry, Entry.bodyChecksum) : batchChecksum(slice, 0);
+    const body = reduced ?? entry.subarray(ENTRY_HEADER_BYTES);
+    const checksum = reduced === undefined ? readU32(entry, Entry.bodyChecksum) : batchChecksum(reduced, 0);
     const index = this.#context.replica.propose(EntryType.relocated, topicId, queueId, checksum, body);
     if (typeof index === 'string') throw new LedgerError(refusalCode(index), `the copy of an entry was not proposed: ${index}`);
 

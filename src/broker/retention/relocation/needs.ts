@@ -1,53 +1,62 @@
 /**
  * What a copy must keep of a batch. A dead letter, a sleeping job or a reminder can wait for weeks, and must not keep the finished or
- * cancelled messages that were sent with it. So a batch is copied in *slices* if these take less space than all of it. Each slice is a
- * batch of its own, with the ids, keys and properties of its messages (`src/protocol/batch-part.ts`).
+ * cancelled messages that were sent with it. So a copy is *reduced* if that takes less space than the whole batch
+ * (`src/protocol/batch-part.ts`):
+ *
+ *  - For a queue, it consists of *slices*. Each is a batch of consecutive messages, with their ids, keys and properties.
+ *  - For a timer, it lacks the bodies of the cancelled messages. Their ids stay, so lookups know of the cancellation until the due time.
  */
 
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
-import { type MessageRange, partBytes } from '../../../protocol/batch-part.ts';
+import { bytesWithoutBodies, partBytes } from '../../../protocol/batch-part.ts';
 import { unitAt } from '../../../protocol/record-batch.ts';
 import type { WaitingReferences } from '../../delay/waiting-references.ts';
 import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { BrokerStateMachine } from '../../state/state-machine.ts';
+import type { QueueState } from '../../topics/state/topics.ts';
 import { BATCHES_PER_RUN } from '../extended/state/runs.ts';
 import type { Gaps } from '../gaps/state/gaps.ts';
 
+/** Consecutive messages of a batch, by their indexes: from…to−1. */
+export interface MessageRange {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** It has at most one of the two lists. Without one, the whole batch is needed. */
 export interface Need {
   readonly reference: DeliveryReference;
-  /** Ascending; null: the whole batch. */
-  readonly slices: readonly MessageRange[] | null;
+  /** Ascending, and not empty. */
+  readonly slices?: readonly MessageRange[];
+  /** Indexes of messages, ascending. No other reference shares the copy. */
+  readonly cancelled?: readonly number[] | undefined;
 }
 
 /** The most references that the copies can take. One entry must have all those of a batch. */
-export const referenceCountOf = ({ slices }: Need): number => Math.max(1, slices?.length ?? 1);
+export const referenceCountOf = ({ slices }: Need): number => slices?.length ?? 1;
+
+/** The most slices that gaps may make of one batch. With an extended retention, each would take one of the state's units. */
+export function maxSlicesIn({ topic }: QueueState, { featureLevel, retentions }: BrokerStateMachine): number {
+  if (featureLevel < LevelOf.slicedBatches) return 0;
+  return retentions.of(topic) === undefined ? BATCHES_PER_RUN : 1;
+}
 
 /** The messages that a reference places in a queue from an offset on, without those in gaps. */
-export function needInQueue(reference: DeliveryReference, offset: number, gaps: Gaps, featureLevel: number): Need {
+export function needInQueue(reference: DeliveryReference, offset: number, gaps: Gaps, maxSlices: number): Need {
   const { messageIndex, count } = reference;
   if (messageIndex !== WHOLE_BATCH) return { reference, slices: [{ from: messageIndex, to: messageIndex + count }] };
-  if (featureLevel < LevelOf.slicedBatches || gaps.firstFrom(offset) >= offset + count) return { reference, slices: null };
+  const end = offset + count;
+  if (maxSlices === 0 || gaps.firstFrom(offset) >= end) return { reference };
 
-  const deleted = [...gaps.between(offset, offset + count)].map(([start, end]) => ({ from: start - offset, to: end - offset }));
-  return needWithout(reference, deleted);
-}
-
-/** The messages that a timer delivers. @param cancelled indexes of those that it must leave out, ascending */
-export function needOfTimer(reference: DeliveryReference, cancelled: readonly number[] | undefined, featureLevel: number): Need {
-  if (featureLevel < LevelOf.slicedBatches || cancelled === undefined) return { reference, slices: null };
-
-  const deleted = cancelled.map((index) => ({ from: index, to: index + 1 }));
-  return needWithout(reference, deleted);
-}
-
-function needWithout(reference: DeliveryReference, deleted: readonly MessageRange[]): Need {
   const slices: MessageRange[] = [];
-  let from = 0;
-  for (const next of [...deleted, { from: reference.count, to: reference.count }]) {
-    if (from < next.from) slices.push({ from, to: next.from });
-    from = next.to;
+  for (let from = gaps.skip(offset); from < end; ) {
+    // The last slice includes any further gaps.
+    const to = slices.length + 1 < maxSlices ? Math.min(gaps.firstFrom(from), end) : gaps.skipBack(end - 1) + 1;
+    slices.push({ from: from - offset, to: to - offset });
+    from = gaps.skip(to);
   }
-  return { reference, slices: slices.length > BATCHES_PER_RUN ? null : slices };
+  return slices.length === 0 ? { reference } : { reference, slices };
 }
 
 /** Divides a list so that the references to the copies of each group fit into one entry. */
@@ -69,19 +78,22 @@ export function* inEntries<T extends Need>(needs: readonly T[]): Generator<T[]> 
 /** By the position at which each batch was stored first. */
 export const byBatch = <T extends Need>(needs: readonly T[]): Map<number, T[]> => Map.groupBy(needs, ({ reference }) => reference.position);
 
+const isWhole = ({ slices, cancelled }: Need): boolean => slices === undefined && cancelled === undefined;
+
 /**
  * @param needs all of one batch
- * @param batch its bytes, at least up to the index unit behind the last slice
- * @returns the space that the slices take, with the references that they add; null if the whole batch takes no more
+ * @param batch its bytes, at least up to the index unit behind the last message that is needed
+ * @returns the space that the reduced copies take, with the references that they add; null if the whole batch takes no more
  */
-export function slicedBytes(needs: readonly Need[], batch: Uint8Array): number | null {
+export function reducedBytes(needs: readonly Need[], batch: Uint8Array): number | null {
+  if (needs.some(isWhole)) return null;
   let bytes = 0;
-  for (const { slices } of needs) {
-    if (slices === null) return null;
-    for (const { from, to } of slices) bytes += ENTRY_HEADER_BYTES + partBytes(batch, 0, from, to);
-    bytes += REFERENCE_BYTES * Math.max(0, slices.length - 1);
+  for (const need of needs) {
+    if (need.cancelled !== undefined) bytes += ENTRY_HEADER_BYTES + bytesWithoutBodies(batch, need.cancelled);
+    for (const { from, to } of need.slices ?? []) bytes += ENTRY_HEADER_BYTES + partBytes(batch, 0, from, to);
+    bytes += REFERENCE_BYTES * (referenceCountOf(need) - 1);
   }
-  return bytes >= 0 && bytes < (needs[0] as Need).reference.sizeBytes ? bytes : null;
+  return bytes > 0 && bytes < (needs[0] as Need).reference.sizeBytes ? bytes : null;
 }
 
 /**
@@ -94,19 +106,18 @@ export async function copyBytesOf(needs: readonly Need[], references: WaitingRef
     for (const need of sharing) shares.set(need, Math.ceil((bytes ?? need.reference.sizeBytes) / sharing.length));
   };
 
-  const sliced: Need[][] = [];
+  const reducible: Need[][] = [];
   for (const sharing of byBatch(needs).values()) {
-    if (sharing.some(({ slices }) => slices === null)) share(sharing, null);
-    else if (sharing.every(({ slices }) => slices?.length === 0)) share(sharing, 0);
-    else sliced.push(sharing);
+    if (sharing.some(isWhole)) share(sharing, null);
+    else reducible.push(sharing);
   }
-  if (sliced.length === 0) return shares;
+  if (reducible.length === 0) return shares;
 
-  const starts = sliced.map((sharing) => {
-    const { position, sizeBytes } = (sharing[0] as Need).reference;
-    const end = sharing.reduce((most, { slices }) => Math.max(most, slices?.at(-1)?.to ?? 0), 0);
+  const starts = reducible.map((sharing) => {
+    const { position, sizeBytes, count } = (sharing[0] as Need).reference;
+    const end = sharing.reduce((most, { slices }) => Math.max(most, slices?.at(-1)?.to ?? count), 0);
     return { position, sizeBytes: Math.min(unitAt(0, end + 1), sizeBytes - ENTRY_HEADER_BYTES) };
   });
-  await references.readStarts(starts, (i, start) => share(sliced[i] as Need[], slicedBytes(sliced[i] as Need[], start)));
+  await references.readStarts(starts, (i, start) => share(reducible[i] as Need[], reducedBytes(reducible[i] as Need[], start)));
   return shares;
 }

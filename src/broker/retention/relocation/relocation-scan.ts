@@ -9,7 +9,7 @@ import type { QueueState } from '../../topics/state/topics.ts';
 import type { HalfMessage } from '../../transactions/state/half-messages.ts';
 import type { Cost } from '../plan.ts';
 import { NeededBatches } from './needed-batches.ts';
-import { copyBytesOf, type Need, needOfTimer } from './needs.ts';
+import { copyBytesOf, type Need } from './needs.ts';
 
 /** Decoding and noting the references of so many units takes about 3 ms. */
 const UNITS_PER_READ = 2_048;
@@ -96,7 +96,7 @@ export class RelocationScan {
         moved.filter(({ takesBatch }) => takesBatch),
         this.#references,
       );
-      for (const unit of moved) if (unit.slices?.length !== 0) count(unit.reference.topicId, REFERENCE_BYTES + (copies.get(unit) ?? 0));
+      for (const unit of moved) count(unit.reference.topicId, REFERENCE_BYTES + (copies.get(unit) ?? 0));
       if (!this.#movesTimers) rows += moved.length;
       for (const { reference } of units.filter((unit) => this.#needsName(unit)))
         count(reference.topicId, named(reference.position, reference.sizeBytes));
@@ -137,7 +137,7 @@ export class RelocationScan {
       soon ||= this.#isSoon(dueMs);
       return soon ? 'end' : dueMs;
     });
-    return { relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found, false) }, soon };
+    return { relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found) }, soon };
   }
 
   /**
@@ -151,7 +151,7 @@ export class RelocationScan {
     let isComplete = true;
     const flush = async (): Promise<true> => {
       const round = { units: found.units.splice(0), dueMs: found.dueMs.splice(0) };
-      if (round.units.length > 0) await move(await this.#withReferences(round, true), isNear);
+      if (round.units.length > 0) await move(await this.#withReferences(round), isNear);
       return true;
     };
     // The far ones go first: near ones need rows, and must not keep the others waiting if there are too few.
@@ -208,9 +208,7 @@ export class RelocationScan {
     for (const waiting of [...this.#levels(), ...this.#buckets()]) {
       const isPending: UnitTest = (units, i) =>
         (isReference(units, i) || (withBatches && (units.position[i] as number) < this.#before)) && waiting.isPending(units, i);
-      await this.#eachRead({ ...waiting, isPending }, Number.POSITIVE_INFINITY, async (found) =>
-        visit(await this.#withReferences(found, 'bucket' in waiting)),
-      );
+      await this.#eachRead({ ...waiting, isPending }, Number.POSITIVE_INFINITY, async (found) => visit(await this.#withReferences(found)));
     }
   }
 
@@ -294,20 +292,19 @@ export class RelocationScan {
     return found;
   }
 
-  /** @param isInWheel the messages of a level move there with their cancellations, and are sliced by a later trim */
-  async #withReferences({ units, dueMs }: Found, isInWheel: boolean): Promise<RelocatedUnit[]> {
+  async #withReferences({ units, dueMs }: Found): Promise<RelocatedUnit[]> {
     const { scheduler, state } = this.#context;
     const relocated: RelocatedUnit[] = [];
     for (let from = 0; from < units.length; from += UNITS_PER_READ) {
       if (from > 0) await scheduler.pause('background');
-      const references = await this.#references.of(units.slice(from, from + UNITS_PER_READ));
-      references.forEach((reference, i) => {
+      for (const [i, reference] of (await this.#references.of(units.slice(from, from + UNITS_PER_READ))).entries()) {
         const { position } = units[from + i] as WaitingUnit;
         const takesBatch = this.#takesBatch(position, reference);
-        const cancelled = takesBatch && isInWheel ? state.timers.cancelled.of(reference.position) : undefined;
-        const { slices } = needOfTimer(reference, cancelled, state.featureLevel);
-        relocated.push({ position, dueMs: dueMs[from + i] as number, reference, takesBatch, slices });
-      });
+        // A cancellation lasts as long as its timer, and moves with it.
+        const cancelled = takesBatch ? state.timers.cancelled.of(reference.position) : undefined;
+        relocated.push({ position, dueMs: dueMs[from + i] as number, reference, takesBatch, cancelled });
+        if (cancelled !== undefined && scheduler.shouldYield(cancelled.length)) await scheduler.pause('background');
+      }
     }
     return relocated;
   }

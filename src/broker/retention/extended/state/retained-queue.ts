@@ -5,7 +5,7 @@ import type { UnitBatch } from '../../../../log/indexes/consume-queue-types.ts';
 import { REFERENCE_BYTES } from '../../../references/state/delivery.ts';
 import type { Gaps } from '../../gaps/state/gaps.ts';
 import { endOf, type RetainedUnit } from './retained-unit.ts';
-import { batchesOf, partOfRun, type RunReader } from './runs.ts';
+import { batchesOf, isInRun, partOfRun, type RunReader } from './runs.ts';
 
 /** Numbers in a packed unit. A queue that has runs adds their entry to each unit. */
 export const RETAINED_COLUMNS = { plain: 7, withRuns: 9 } as const;
@@ -222,8 +222,7 @@ function addBatches(
   for (let at = indexIn(batches, Math.max(from, unit.baseOffset)); at < batches.length && into.length < limit; at++) {
     const batch = batches[at] as RetainedUnit;
     if (batch.baseOffset >= Math.min(to, endOf(unit))) break;
-    // A run that ends or begins within a batch has lost that batch to its slices.
-    if (batch.baseOffset < unit.baseOffset || endOf(batch) > endOf(unit)) continue;
+    if (!isInRun(unit, batch)) continue;
     const i = into.length++;
     into.baseOffset[i] = batch.baseOffset;
     into.position[i] = batch.referencePosition;

@@ -10,7 +10,7 @@ import { isDlqTopic } from '../../../../protocol/names.ts';
 import { DeliveryEntry } from '../../../references/state/delivery.ts';
 import { LevelOf } from '../../../settings/state/feature-level.ts';
 import { decodeCommand } from '../../../state/commands.ts';
-import type { RetainedUnit, RunEntry } from './retained-unit.ts';
+import { endOf, type RetainedUnit, type RunEntry } from './retained-unit.ts';
 
 /** Maximum number of references in a `retain` entry. */
 export const BATCHES_PER_RUN = 1_024;
@@ -83,9 +83,11 @@ export function batchesIn(entry: Uint8Array, { position }: RunEntry): RetainedUn
   return unitsOf(command.from, command.logTimesMs, delivery, 'offsets' in command ? command.offsets : undefined);
 }
 
-/** Those batches of its entry that belong to a run. */
-export const batchesOf = ({ baseOffset, count }: RetainedUnit, all: readonly RetainedUnit[]): RetainedUnit[] =>
-  all.filter((batch) => batch.baseOffset >= baseOffset && batch.baseOffset < baseOffset + count);
+/** Whether a batch of its entry belongs to a run. A run that begins or ends within the batch has lost it to its slices. */
+export const isInRun = (run: RetainedUnit, batch: RetainedUnit): boolean =>
+  batch.baseOffset >= run.baseOffset && endOf(batch) <= endOf(run);
+
+export const batchesOf = (run: RetainedUnit, all: readonly RetainedUnit[]): RetainedUnit[] => all.filter((batch) => isInRun(run, batch));
 
 /** Reads the batches of runs from the log, and keeps those of the last entries. Not part of the state. */
 export class RunReader {

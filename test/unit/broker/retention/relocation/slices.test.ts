@@ -145,6 +145,24 @@ describe('unfinished jobs', () => {
     expect([await jobs.pullAll(), jobs.state.retained.bytes < COPY_BYTES]).toEqual([[7], true]);
   });
 
+  test('keep only themselves if all finished jobs come before them', async () => {
+    const jobs = new Jobs();
+    jobs.add(50);
+    jobs.finish((offset) => offset < 49);
+    await jobs.trim();
+    expect([await jobs.pullAll(), jobs.state.retained.bytes < COPY_BYTES]).toEqual([[49], true]);
+  });
+
+  test('take one unit for each batch beside an extended retention', async () => {
+    const jobs = new Jobs();
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: DAY, maxBytes: SEGMENT });
+    jobs.add(50);
+    jobs.finish((offset) => offset !== 20 && offset !== 22);
+    await jobs.trim();
+    const { size, bytes } = jobs.state.retained;
+    expect([await jobs.pullAll(), size, bytes < 3 * COPY_BYTES]).toEqual([[20, 22], 1, true]);
+  });
+
   test('that need more references than one entry has are all copied', async () => {
     const jobs = new Jobs();
     for (let batches = 0; batches < 120; batches++) jobs.add(30);
@@ -157,11 +175,12 @@ describe('unfinished jobs', () => {
     expect(jobs.state.retained.bytes).toBeLessThan(1_200 * COPY_BYTES);
   });
 
-  test('are read once while a run is partly replaced by slices', () => {
+  test('are read once while a run is partly replaced by slices', async () => {
     const unit = (baseOffset: number, count: number) => ({
       ...{ baseOffset, count, referencePosition: 0, position: 0, sizeBytes: 1, tagBloom: 0, logTimeMs: 0 },
     });
-    const retained = new RetainedQueue({ known: () => [unit(0, 10), unit(10, 10), unit(20, 10)] } as unknown as RunReader);
+    const batches = [unit(0, 10), unit(10, 10), unit(20, 10)];
+    const retained = new RetainedQueue({ known: () => batches, read: async () => batches } as unknown as RunReader);
     const read = (): number[] => {
       const units = new UnitBatch(10);
       return [...units.baseOffset.subarray(0, retained.readUnits(0, 30, 10, units) as number)];
@@ -171,6 +190,9 @@ describe('unfinished jobs', () => {
     expect(read()).toEqual([3, 10, 20]);
     retained.put([unit(12, 1), unit(15, 1)]);
     expect(read()).toEqual([3, 12, 15, 20]);
+    // Exports and lookups go this way.
+    const listed = await Promise.all(retained.units.map((each) => retained.batchesOf(each)));
+    expect(listed.flat().map(({ baseOffset }) => baseOffset)).toEqual([3, 12, 15, 20]);
   });
 });
 
@@ -219,47 +241,42 @@ describe('dead letters', () => {
 });
 
 describe('delayed jobs', () => {
-  test.each(seedsOr(seedsFrom(1, 8)))('seed %i: cancelled ones leave the disk, and the others run once, with their keys', async (seed) => {
-    const prng = new Prng(seed);
-    const jobs = new Jobs();
-    const cancellations = new Map<number, number>();
-    const cancelSome = (share: number): void => {
-      for (const job of range(0, jobs.sent).filter((each) => !cancellations.has(each) && prng.chance(share)))
-        cancellations.set(job, jobs.broker.request(jobs.session, Op.delayCancel, { id: idOf(job), topic: 'jobs' }));
-    };
-    jobs.place('g', 0);
-    for (let round = 0; round < 4; round++) {
-      for (let batches = prng.between(1, 3); batches > 0; batches--) jobs.addDelayed(prng.between(1, 12), 30 * DAY);
-      cancelSome(prng.pick([0.1, 0.5]));
-      await jobs.settle();
-      jobs.fill(3);
-      jobs.beginCheck(4);
-      let turnsLeft = prng.between(0, 6);
-      await jobs.settle(() => void (turnsLeft-- === 0 && cancelSome(0.2)));
-    }
-    await jobs.trim();
-    expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual([...cancellations].map(() => ({})));
-    expect([cancellations.size > 0, jobs.state.timers.cancelled.messages]).toEqual([true, 0]);
+  test.each(seedsOr(seedsFrom(1, 8)))(
+    'seed %i: cancelled ones lose their bodies, and the others run once, with their keys',
+    async (seed) => {
+      const prng = new Prng(seed);
+      const jobs = new Jobs();
+      const cancellations = new Map<number, number>();
+      const cancelSome = (share: number): void => {
+        for (const job of range(0, jobs.sent).filter((each) => !cancellations.has(each) && prng.chance(share)))
+          cancellations.set(job, jobs.broker.request(jobs.session, Op.delayCancel, { id: idOf(job), topic: 'jobs' }));
+      };
+      jobs.place('g', 0);
+      for (let round = 0; round < 4; round++) {
+        for (let batches = prng.between(1, 3); batches > 0; batches--) jobs.addDelayed(prng.between(1, 12), 30 * DAY);
+        cancelSome(prng.pick([0.1, 0.5]));
+        await jobs.settle();
+        jobs.fill(3);
+        jobs.beginCheck(4);
+        let turnsLeft = prng.between(0, 6);
+        await jobs.settle(() => void (turnsLeft-- === 0 && cancelSome(0.2)));
+      }
+      await jobs.trim();
+      expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual([...cancellations].map(() => ({})));
+      for (const job of cancellations.keys()) expect(await jobs.ask(Op.delayCancel, { id: idOf(job), topic: 'jobs' })).toEqual({});
+      const copiedBefore = jobs.broker.broker.gauges.relocatedBytes;
+      await jobs.trim();
+      const copiedBytes = jobs.broker.broker.gauges.relocatedBytes - copiedBefore;
+      expect(copiedBytes).toBeGreaterThan(0);
+      expect(copiedBytes).toBeLessThan(jobs.sent * COPY_BYTES - cancellations.size * BODY_BYTES);
 
-    await jobs.check(31);
-    const waited = range(0, jobs.sent).filter((job) => !cancellations.has(job));
-    expect(await jobs.pullAll()).toEqual(waited);
-    jobs.finish((offset) => offset % 2 === 0);
-    const holders = range(0, jobs.sent).filter((job) => jobs.state.jobKeys.find(1, Buffer.from(`${job}`), 'g', jobs.state.logTimeMs));
-    expect([holders, jobs.state.timers.referenceCounts.pack()]).toEqual([waited.filter((_, offset) => offset % 2 === 1), []]);
-    jobs.expectSameElsewhere();
-  });
-
-  test.each([
-    [FEATURE_LEVELS.v12, 2],
-    [FEATURE_LEVELS.v13, 0],
-  ])('at feature level %i, a batch that is cancelled whole leaves %i rows after a trim', async (level, rows) => {
-    const jobs = new Jobs(level);
-    jobs.addDelayed(2, 30 * DAY);
-    for (const job of [0, 1]) await jobs.ask(Op.delayCancel, { id: idOf(job), topic: 'jobs' });
-    await jobs.trim();
-    const { cancelled, wheel } = jobs.state.timers;
-    expect([cancelled.messages, wheel.pending]).toEqual([rows, rows / 2]);
-    jobs.expectSameElsewhere();
-  });
+      await jobs.check(31);
+      const waited = range(0, jobs.sent).filter((job) => !cancellations.has(job));
+      expect(await jobs.pullAll()).toEqual(waited);
+      jobs.finish((offset) => offset % 2 === 0);
+      const holders = range(0, jobs.sent).filter((job) => jobs.state.jobKeys.find(1, Buffer.from(`${job}`), 'g', jobs.state.logTimeMs));
+      expect([holders, jobs.state.timers.referenceCounts.pack()]).toEqual([waited.filter((_, offset) => offset % 2 === 1), []]);
+      jobs.expectSameElsewhere();
+    },
+  );
 });
