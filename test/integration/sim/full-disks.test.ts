@@ -18,12 +18,12 @@ const SEEDS = Number(process.env['LEDGERMQ_DISK_SEEDS'] ?? KINDS);
 test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed));
 
 test.each([
-  ['dead', 'batch'],
-  ['stream-dead', 'compressed'],
-  ['sleeping', 'batch'],
-  ['cancelled', 'batch'],
-] as const)('a few messages that are %s keep only themselves (%s)', (state, shape) =>
-  keepEveryState(1, 0, { kept: [state, shape, 1 / 32] }),
+  ['dead', 'batch', 0],
+  ['stream-dead', 'compressed', 0],
+  ['sleeping', 'batch', 0],
+  ['cancelled', 'batch', 1],
+] as const)('a few messages that are %s keep only themselves (%s)', (state, shape, line) =>
+  keepEveryState(1, line, { kept: [state, shape, 1 / 32] }),
 );
 
 test('a standby whose disk is already full catches up, and can be promoted', () => upgradeFullStandby(1, rushStandby));

@@ -170,7 +170,9 @@ describe('unfinished jobs', () => {
       jobs.run({ type: 'popTake', group: 'g', topicId: 1, queueId: 0, from, count: 900, invisibleMs: 1_000 });
     jobs.finish((offset) => offset % 3 > 0);
     jobs.fill(10);
+    const handling = vi.spyOn(jobs.state.retained, 'handle');
     await jobs.trim();
+    expect(Math.max(...handling.mock.calls.map(([, , placed]) => placed.references.length))).toBe(1_020);
     expect(await jobs.pullAll()).toEqual(range(0, 1_200).map((at) => 3 * at));
     expect(jobs.state.retained.bytes).toBeLessThan(1_200 * COPY_BYTES);
   });
