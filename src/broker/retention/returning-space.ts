@@ -3,6 +3,8 @@ import type { Volumes } from './disk-rules.ts';
 
 /** A follower may not have deleted the files of a trim until the log has grown by this share of a segment. */
 const DELETING_SHARE = 1 / 8;
+/** The same in time, for a log that stands still. */
+const DELETING_MS = 1_500;
 
 export interface MadeTrim {
   /** The start and the end of the log after it. */
@@ -11,6 +13,8 @@ export interface MadeTrim {
   readonly freedBytes: number;
   /** Its copies out of compressed segments are so much larger than those. */
   readonly expandedBytes: number;
+  /** Monotonic time. */
+  readonly madeMs: number;
 }
 
 interface LogExtent {
@@ -33,6 +37,14 @@ export class ReturningSpace {
 
   note(trim: MadeTrim): void {
     this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(-StateLimits.maxTrimPlaces);
+  }
+
+  /**
+   * The reports have ended a refusal. The log has stood still meanwhile, so their positions do not show which trims they include. Counting
+   * those again would let sends use up the reserve.
+   */
+  sendsResume(nowMs: number): void {
+    this.#trims = this.#trims.map((trim) => (nowMs < trim.madeMs + DELETING_MS ? trim : { ...trim, freedBytes: 0 }));
   }
 
   addTo(volumes: Volumes, { filesBegin, endPosition, segmentBytes }: LogExtent): Volumes {

@@ -13,9 +13,20 @@ test.each([
   ['copies whose segment is compressed', 0, { ...LOG, endPosition: 1_200 }, 300, 100],
 ])('the space that sends can expect with %s', (_name, grownBytes, log, freeBytes, promisedBytes) => {
   const returning = new ReturningSpace();
-  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 40 });
+  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 40, madeMs: 0 });
   const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes }], voters: 1, reserveBytes: 200, promisedBytes: 100 };
   expect(returning.addTo(volumes, log)).toMatchObject({ spaces: [{ freeBytes }], promisedBytes });
+});
+
+test.each([
+  [1_000, 330],
+  [2_000, 300],
+])('a trim after which sends were refused for %i ms is counted once', (ms, freeBytes) => {
+  const returning = new ReturningSpace();
+  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 0, madeMs: 0 });
+  returning.sendsResume(ms);
+  const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes: 49 }], voters: 1, reserveBytes: 200, promisedBytes: 0 };
+  expect(returning.addTo(volumes, LOG).spaces).toMatchObject([{ freeBytes }]);
 });
 
 test('copies that are being written count like finished ones, up to a segment in all', () => {
@@ -24,6 +35,6 @@ test('copies that are being written count like finished ones, up to a segment in
   returning.expandingBytes = 60;
   expect(returning.addTo(volumes, LOG).promisedBytes).toBe(110);
 
-  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 20, expandedBytes: 60 });
+  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 20, expandedBytes: 60, madeMs: 0 });
   expect(returning.addTo(volumes, LOG).promisedBytes).toBe(70);
 });
